@@ -1,5 +1,6 @@
 //! Fuzz targets for the hardware verifiers in homing-attest.
 
+use homing_attest::collateral::Import;
 use homing_attest::{Collateral, Evidence, Platform, Roots, verify};
 use homing_base::Wall;
 
@@ -34,7 +35,9 @@ pub fn evidence_verify(data: &[u8]) {
 
 /// Checks that collateral survives an export and that its subjects are safe to print.
 pub fn collateral_parse(data: &[u8]) {
-    let Ok(collateral) = Collateral::parse(data) else { return };
+    let mut import = Import::default();
+    let imported = import.add(data).and_then(|()| import.finish(&Collateral::default()));
+    let Ok(collateral) = imported else { return };
     assert!(collateral.items().all(|item| !item.subject.contains(char::is_control)));
     assert_eq!(Collateral::parse(collateral.to_json().as_bytes()), Ok(collateral));
 }

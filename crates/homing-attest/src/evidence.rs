@@ -4,6 +4,7 @@
 //! evidence = CBOR array of byte strings: the report, then each endorsement
 //! ```
 
+use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
@@ -11,6 +12,7 @@ use homing_base::{Wall, text};
 use minicbor::bytes::ByteSlice;
 use serde::{Deserialize, Serialize};
 
+use crate::azure::{self, Envelope};
 use crate::collateral::{Item, Kind};
 use crate::limits::{ENDORSEMENTS_MAX, REPORT_BYTES_MAX};
 use crate::{Claims, Collateral, Roots, VerifyError, intel, nitro, nvidia, reader, snp};
@@ -50,6 +52,11 @@ impl Platform {
     /// Guesses the platform from the start of a report.
     #[must_use]
     pub fn of_report(report: &[u8]) -> Option<Self> {
+        Self::of_native_report(&native_report(report).ok()?)
+    }
+
+    /// Guesses the platform of a report in the hardware's own format.
+    pub(crate) fn of_native_report(report: &[u8]) -> Option<Self> {
         match report {
             [3..=5, 0, 2, 0, 0x81, ..] => Some(Self::Tdx),
             [3..=5, 0, 2, 0, 0, ..] => Some(Self::Sgx),
@@ -79,7 +86,7 @@ impl FromStr for Platform {
 /// Unverified evidence, as a device produces it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    /// The quote, report or document in the vendor's format.
+    /// The quote, report or document in the vendor's format, or Azure's parts in one envelope.
     pub report: Vec<u8>,
     /// Certificates and other [collateral items](Item) that the attester supplies.
     pub endorsements: Vec<Vec<u8>>,
@@ -109,6 +116,7 @@ impl Evidence {
     }
 
     /// Reads a report as tools save it: binary, hex, Base64, or the JSON of NVIDIA's `nvattest`.
+    /// Azure's HCL report is accepted in place of an SEV-SNP report.
     pub fn from_file(contents: &[u8]) -> Result<Self, VerifyError> {
         let text = text::decode(contents).ok().filter(|_| Platform::of_report(contents).is_none());
         let decoded = match text.as_deref().map(str::trim) {
@@ -123,7 +131,7 @@ impl Evidence {
             Some(text) => reader::hex(text).or_else(|| reader::base64(text)),
             None => None,
         };
-        Ok(decoded.unwrap_or_else(|| contents.to_vec()).into())
+        azure::wrap_saved_report(decoded.unwrap_or_else(|| contents.to_vec())).map(Self::from)
     }
 
     /// Parses the endorsements.
@@ -151,19 +159,29 @@ pub fn verify(
     collateral: &Collateral,
     now: Wall,
 ) -> Result<Claims, VerifyError> {
-    let report = &evidence.report;
-    if let Some(found) = Platform::of_report(report).filter(|found| *found != platform) {
+    let envelope = Envelope::parse(&evidence.report)?;
+    let report = envelope.as_ref().map_or(&evidence.report, |envelope| &envelope.hardware);
+    if let Some(found) = Platform::of_native_report(report).filter(|found| *found != platform) {
         return Err(VerifyError::rejected(format!("expected {platform} evidence, found {found}")));
     }
     let mut collateral = collateral.clone();
     collateral.merge_untrusted(now, evidence.stapled()?);
     let context = Context { roots, collateral, now };
-    match platform {
+    let claims = match platform {
         Platform::Tdx | Platform::Sgx => intel::verify(platform, report, &context),
         Platform::Snp => snp::verify(report, &context),
         Platform::Nitro => nitro::verify(report, &context),
         Platform::Nvidia => nvidia::verify(report, &context),
+    }?;
+    match envelope {
+        Some(envelope) => envelope.verify(claims),
+        None => Ok(claims),
     }
+}
+
+/// Returns what the hardware signed, without the envelope that evidence from Azure has.
+pub(crate) fn native_report(report: &[u8]) -> Result<Cow<'_, [u8]>, VerifyError> {
+    Ok(Envelope::parse(report)?.map_or(report.into(), |envelope| envelope.hardware.into()))
 }
 
 /// Everything that a report is verified against.

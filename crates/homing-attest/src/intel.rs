@@ -11,7 +11,7 @@ use homing_base::Wall;
 use homing_base::time::Timestamp;
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
-use x509_parser::prelude::X509Name;
+use x509_parser::prelude::{X509Certificate, X509Name};
 
 use crate::collateral::Kind;
 use crate::error::printable;
@@ -135,7 +135,7 @@ fn invalid_collateral(reason: impl std::fmt::Display) -> VerifyError {
     VerifyError::malformed("Intel collateral", reason)
 }
 
-fn parse_collateral(json: &[u8]) -> Result<QuoteCollateralV3, VerifyError> {
+pub(crate) fn parse_collateral(json: &[u8]) -> Result<QuoteCollateralV3, VerifyError> {
     let collateral = serde_json::from_slice(json).map_err(invalid_collateral)?;
     // Collateral serves a whole family, so one machine's certificate must not replace another's.
     Ok(QuoteCollateralV3 { pck_certificate_chain: None, ..collateral })
@@ -175,13 +175,9 @@ pub(crate) fn check_collateral_integrity(json: &[u8]) -> Result<(), VerifyError>
         ),
     ] {
         let chain = x509::certificates(chain.as_bytes())?;
-        let signer = x509::parse(&chain[0])?;
-        UnparsedPublicKey::new(
-            &ECDSA_P256_SHA256_FIXED,
-            &signer.public_key().subject_public_key.data,
-        )
-        .verify(text.as_bytes(), signature)
-        .map_err(|_| damaged(what))?;
+        if !signed(&x509::parse(&chain[0])?, text, signature) {
+            return Err(damaged(what));
+        }
     }
     let issuers = x509::certificates(set.pck_crl_issuer_chain.as_bytes())?;
     for crl in [&set.pck_crl, &set.root_ca_crl].into_iter().filter_map(|der| parse_crl(der)) {
@@ -192,4 +188,10 @@ pub(crate) fn check_collateral_integrity(json: &[u8]) -> Result<(), VerifyError>
         }
     }
     Ok(())
+}
+
+/// Returns whether the certificate's key signed a TCB info or QE identity.
+pub(crate) fn signed(signer: &X509Certificate<'_>, text: &str, signature: &[u8]) -> bool {
+    let key = &signer.public_key().subject_public_key.data;
+    UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key).verify(text.as_bytes(), signature).is_ok()
 }

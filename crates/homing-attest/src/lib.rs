@@ -18,9 +18,11 @@ pub mod statement;
 pub mod tpm;
 pub mod x509;
 
+mod azure;
 mod claims;
 mod error;
 mod evidence;
+mod http;
 mod intel;
 mod nitro;
 mod nvidia;

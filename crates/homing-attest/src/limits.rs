@@ -32,3 +32,9 @@ pub const STATUS_LIFETIME_DEFAULT: Duration = Duration::from_secs(60 * 60);
 pub const REFRESH_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 /// Longest wait for a vendor's service or tool.
 pub const VENDOR_TIME_MAX: Duration = Duration::from_secs(30);
+/// The wait after a `429` without `Retry-After`. AMD allows about one request in this time.
+pub const THROTTLE_PAUSE_DEFAULT: Duration = Duration::from_secs(10);
+/// Longest wait for a busy service. One that asks for more is left to the next refresh.
+pub const THROTTLE_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Maximum repetitions of one request to a busy service.
+pub const THROTTLE_RETRIES_MAX: usize = 5;

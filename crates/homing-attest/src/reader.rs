@@ -33,6 +33,10 @@ impl<'a> Reader<'a> {
         self.array().map(u16::from_le_bytes)
     }
 
+    pub(crate) fn u32_le(&mut self) -> Result<u32, VerifyError> {
+        self.array().map(u32::from_le_bytes)
+    }
+
     /// Reads a little-endian 16-bit length and that many bytes.
     pub(crate) fn sized_le(&mut self) -> Result<&'a [u8], VerifyError> {
         let len = self.u16_le()?;
@@ -41,6 +45,11 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.rest.is_empty()
+    }
+
+    /// Returns the bytes that are left.
+    pub(crate) fn rest(self) -> &'a [u8] {
+        self.rest
     }
 
     /// Fails if any bytes are left.

@@ -8,7 +8,7 @@
 
 use data_encoding::HEXLOWER;
 use der::Decode;
-use der::asn1::AnyRef;
+use der::asn1::{AnyRef, OctetStringRef};
 use sev::Generation;
 use sev::firmware::guest::AttestationReport;
 use sev::firmware::host::TcbVersion;
@@ -236,7 +236,7 @@ impl KeyId {
 
     pub(crate) fn of_certificate(key: &X509Certificate<'_>) -> Option<Self> {
         let chip = match (x509::extension(key, OID_CHIP_ID), x509::extension(key, OID_PROVIDER)) {
-            (Some(chip), None) if chip.len() <= CHIP_ID.len() => Some(chip.to_vec()),
+            (Some(extension), None) => Some(certified_chip(extension)?.to_vec()),
             (None, Some(_)) => None,
             _ => return None,
         };
@@ -270,6 +270,13 @@ impl std::fmt::Display for KeyId {
             None => write!(f, "VLEK {}", self.tcb_text(" ")),
         }
     }
+}
+
+/// Reads a hardware ID, which is either bare or wrapped in an OCTET STRING. The lengths differ.
+fn certified_chip(extension: &[u8]) -> Option<&[u8]> {
+    let is_id = |bytes: &&[u8]| [TURIN_CHIP_ID_BYTES, CHIP_ID.len()].contains(&bytes.len());
+    let wrapped = || Some(OctetStringRef::from_der(extension).ok()?.as_bytes());
+    Some(extension).filter(is_id).or_else(|| wrapped().filter(is_id))
 }
 
 fn uses_vlek(report: &AttestationReport) -> bool {

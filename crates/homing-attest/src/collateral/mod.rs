@@ -8,6 +8,7 @@
 //! ```
 
 mod cache;
+mod import;
 mod item;
 mod query;
 mod refresh;
@@ -17,9 +18,11 @@ use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
 use homing_base::{Wall, text};
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 pub use self::cache::{Cache, CacheError};
+pub use self::import::Import;
 pub use self::item::{Item, Kind};
 pub(crate) use self::query::Query;
 pub use self::refresh::{Refresh, RefreshReport, refresh};
@@ -41,7 +44,7 @@ impl Collateral {
         let parts = match text::decode(contents).as_deref().map(str::trim) {
             Ok(json) if json.starts_with('{') => split_json(json)?,
             Ok(xml) if xml.starts_with('<') => vec![xml.into()],
-            _ => x509::pem_blocks(contents)?,
+            _ => der_blocks(contents)?,
         };
         if parts.len() > CACHE_ITEMS_MAX {
             return Err(VerifyError::malformed(
@@ -116,6 +119,19 @@ impl Collateral {
 impl FromIterator<Item> for Collateral {
     fn from_iter<I: IntoIterator<Item = Item>>(items: I) -> Self {
         Self { items: items.into_iter().map(|item| (item.id.clone(), item)).collect() }
+    }
+}
+
+/// Decodes certificates or CRLs as services send them: in DER, PEM or hex, or as percent-encoded PEM
+/// in the headers of a response.
+fn der_blocks(contents: &[u8]) -> Result<Vec<Vec<u8>>, VerifyError> {
+    let text = text::decode(contents).unwrap_or_default();
+    if text.contains("BEGIN%20") {
+        return x509::pem_blocks(&percent_decode_str(&text).collect::<Vec<_>>());
+    }
+    match reader::hex(&text).filter(|der| !der.is_empty()) {
+        Some(der) => Ok(vec![der]),
+        None => x509::pem_blocks(contents),
     }
 }
 

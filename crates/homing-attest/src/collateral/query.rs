@@ -6,6 +6,7 @@ use homing_base::Wall;
 use serde::{Deserialize, Serialize};
 
 use super::{Collateral, Item, Kind};
+use crate::evidence::native_report;
 use crate::limits::REFRESH_AGE;
 use crate::{Evidence, Platform, VerifyError, intel, nvidia, snp, x509};
 
@@ -48,12 +49,13 @@ impl Query {
         let certificates =
             stapled.of_kind(Kind::Certificate).chain(known.of_kind(Kind::Certificate));
         let certificates: Vec<_> = certificates.map(|item| item.bytes().to_vec()).collect();
+        let report = native_report(&evidence.report)?;
         match platform {
             Platform::Tdx | Platform::Sgx => {
-                Ok(vec![Self::Intel(intel::Family::of_quote(&evidence.report)?)])
+                Ok(vec![Self::Intel(intel::Family::of_quote(&report)?)])
             }
-            Platform::Snp => snp::queries(&evidence.report, &certificates),
-            Platform::Nvidia => nvidia::queries(&evidence.report, &certificates),
+            Platform::Snp => snp::queries(&report, &certificates),
+            Platform::Nvidia => nvidia::queries(&report, &certificates),
             Platform::Nitro => Ok(Vec::new()),
         }
     }

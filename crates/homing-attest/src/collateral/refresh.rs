@@ -40,7 +40,7 @@ pub struct Refresh<'a> {
     pub roots: &'a Roots,
     /// Whether to fetch recent items too.
     pub force: bool,
-    /// Receives the description of each item before it is fetched.
+    /// Receives a note before each download and each pause.
     pub progress: &'a (dyn Fn(&str) + Sync),
 }
 
@@ -49,14 +49,14 @@ impl Refresh<'_> {
     pub async fn run(&self, now: Wall, cache: &Cache) -> Result<RefreshReport, CacheError> {
         let mut known = cache.load()?;
         let (mut queue, mut done) = (VecDeque::from(cache.queries()?), Vec::new());
-        let mut services = Services::new(self.sources);
+        let mut services = Services::new(self.sources, self.progress);
         let mut report = RefreshReport::default();
         while let Some(query) = queue.pop_front() {
             if done.contains(&query) {
                 continue;
             }
             if self.force || query.is_due(now, &known) {
-                (self.progress)(&query.to_string());
+                (self.progress)(&format!("fetching {query}"));
                 match services.fetch(&query).await.and_then(|body| self.accept(now, &query, &body))
                 {
                     Ok(answer) => {

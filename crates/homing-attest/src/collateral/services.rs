@@ -4,18 +4,21 @@
 //! certificates are ignored.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use dcap_qvl::QuoteCollateralV3;
 use homing_base::with_causes;
 use homing_outbound::Outbound;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{StatusCode, Url};
-use serde_json::value::RawValue;
 
-use super::Query;
+use super::import::{QE_IDENTITY, SignedJson, TCB_INFO};
+use super::{Query, der_blocks};
 use crate::intel::Family;
-use crate::limits::{ITEM_BYTES_MAX, VENDOR_TIME_MAX};
-use crate::{VerifyError, reader, x509};
+use crate::limits::{
+    ITEM_BYTES_MAX, THROTTLE_PAUSE_DEFAULT, THROTTLE_PAUSE_MAX, THROTTLE_RETRIES_MAX,
+};
+use crate::{VerifyError, http};
 
 /// Unlike a PCCS, Intel's service has no endpoint for this CRL.
 const INTEL_ROOT_CRL: &str = "https://certificates.trustedservices.intel.com/IntelSGXRootCA.der";
@@ -63,6 +66,8 @@ pub(super) enum FetchError {
     Unreachable { host: String, reason: String },
     #[error("{host} returned {status}")]
     Status { host: String, status: StatusCode },
+    #[error("{host} returned {status}; try again in {} s", pause.as_secs())]
+    Busy { host: String, status: StatusCode, pause: Duration },
     #[error("the response exceeds {ITEM_BYTES_MAX} bytes")]
     TooLarge,
     #[error("the response does not contain {0}")]
@@ -71,20 +76,17 @@ pub(super) enum FetchError {
     Invalid(#[from] VerifyError),
 }
 
-fn client(url: &Url) -> Result<reqwest::Client, String> {
-    let builder = Outbound::current().http_client(url).map_err(|e| e.to_string())?;
-    builder.timeout(VENDOR_TIME_MAX).build().map_err(|e| e.to_string())
-}
-
 pub(super) struct Services<'a> {
     sources: &'a Sources,
-    /// The hosts that could not be reached, so that each costs at most one timeout.
-    unreachable: BTreeMap<String, FetchError>,
+    /// Receives a note before each pause.
+    progress: &'a (dyn Fn(&str) + Sync),
+    /// The hosts that were unreachable or stayed busy, so that each delays a refresh only once.
+    abandoned: BTreeMap<String, FetchError>,
 }
 
 impl<'a> Services<'a> {
-    pub(super) fn new(sources: &'a Sources) -> Self {
-        Self { sources, unreachable: BTreeMap::new() }
+    pub(super) fn new(sources: &'a Sources, progress: &'a (dyn Fn(&str) + Sync)) -> Self {
+        Self { sources, progress, abandoned: BTreeMap::new() }
     }
 
     /// Returns the answer in a format that [`super::Collateral::parse`] reads.
@@ -133,8 +135,7 @@ impl<'a> Services<'a> {
         let pck_crl =
             self.send(&format!("{shared}/pckcrl?ca={authority}&encoding=der"), None).await?;
         let root_crl = self.send(&root_crl, None).await?;
-        let (tcb_info, tcb_info_signature) = tcb.signed_json("tcbInfo")?;
-        let (qe_identity, qe_identity_signature) = qe.signed_json("enclaveIdentity")?;
+        let (tcb_info, qe_identity) = (tcb.signed_json(TCB_INFO)?, qe.signed_json(QE_IDENTITY)?);
         let collateral = QuoteCollateralV3 {
             pck_crl_issuer_chain: pck_crl.header("SGX-PCK-CRL-Issuer-Chain")?,
             root_ca_crl: root_crl.crl()?,
@@ -142,16 +143,17 @@ impl<'a> Services<'a> {
             tcb_info_issuer_chain: tcb
                 .header("SGX-TCB-Info-Issuer-Chain")
                 .or_else(|_| tcb.header("TCB-Info-Issuer-Chain"))?,
-            tcb_info,
-            tcb_info_signature,
+            tcb_info: tcb_info.text,
+            tcb_info_signature: tcb_info.signature,
             qe_identity_issuer_chain: qe.header("SGX-Enclave-Identity-Issuer-Chain")?,
-            qe_identity,
-            qe_identity_signature,
+            qe_identity: qe_identity.text,
+            qe_identity_signature: qe_identity.signature,
             pck_certificate_chain: None,
         };
         Ok(serde_json::to_vec(&collateral).expect("collateral is plain data"))
     }
 
+    /// Sends a request, and repeats it after the pause that a busy service asks for.
     async fn send(
         &mut self,
         url: &str,
@@ -160,11 +162,36 @@ impl<'a> Services<'a> {
         let url = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let url = url.ok_or(FetchError::Url)?;
         let host = url.origin().ascii_serialization();
-        if let Some(error) = self.unreachable.get(&host) {
+        if let Some(error) = self.abandoned.get(&host) {
             return Err(error.clone());
         }
-        let client = client(&url)
-            .map_err(|reason| FetchError::Unreachable { host: host.clone(), reason })?;
+        let mut retries = 0;
+        loop {
+            match self.send_once(&host, url.clone(), ocsp_request).await {
+                Err(FetchError::Busy { pause, .. })
+                    if retries < THROTTLE_RETRIES_MAX && pause <= THROTTLE_PAUSE_MAX =>
+                {
+                    (self.progress)(&format!("{host} is busy; waiting {} s", pause.as_secs()));
+                    tokio::time::sleep(pause).await;
+                    retries += 1;
+                }
+                Err(error @ (FetchError::Busy { .. } | FetchError::Unreachable { .. })) => {
+                    self.abandoned.insert(host, error.clone());
+                    return Err(error);
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn send_once(
+        &self,
+        host: &str,
+        url: Url,
+        ocsp_request: Option<&[u8]>,
+    ) -> Result<Response, FetchError> {
+        let client = http::client(&Outbound::current(), &url)
+            .map_err(|reason| FetchError::Unreachable { host: host.to_owned(), reason })?;
         let request = match ocsp_request {
             Some(body) => client
                 .post(url)
@@ -172,26 +199,27 @@ impl<'a> Services<'a> {
                 .body(body.to_vec()),
             None => client.get(url),
         };
-        let mut give_up = |error: reqwest::Error| {
-            let error = FetchError::Unreachable {
-                host: host.clone(),
-                reason: with_causes(&error.without_url()),
-            };
-            self.unreachable.insert(host.clone(), error.clone());
-            error
+        let unreachable = |error: reqwest::Error| FetchError::Unreachable {
+            host: host.to_owned(),
+            reason: with_causes(&error.without_url()),
         };
-        let mut response = request.send().await.map_err(&mut give_up)?;
-        if !response.status().is_success() {
-            return Err(FetchError::Status { host, status: response.status() });
-        }
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(&mut give_up)? {
-            body.extend_from_slice(&chunk);
-            if body.len() > ITEM_BYTES_MAX {
-                return Err(FetchError::TooLarge);
+        let response = request.send().await.map_err(unreachable)?;
+        let (status, headers) = (response.status(), response.headers().clone());
+        let pause = match status {
+            StatusCode::TOO_MANY_REQUESTS => {
+                http::retry_after(&headers).or(Some(THROTTLE_PAUSE_DEFAULT))
             }
+            StatusCode::SERVICE_UNAVAILABLE => http::retry_after(&headers),
+            _ => None,
+        };
+        if let Some(pause) = pause {
+            return Err(FetchError::Busy { host: host.to_owned(), status, pause });
         }
-        Ok(Response { headers: response.headers().clone(), body })
+        if !status.is_success() {
+            return Err(FetchError::Status { host: host.to_owned(), status });
+        }
+        let body = http::read_body(response).await.map_err(unreachable)?;
+        Ok(Response { headers, body: body.ok_or(FetchError::TooLarge)? })
     }
 }
 
@@ -211,21 +239,11 @@ impl Response {
         Ok(percent_encoding::percent_decode(value.as_bytes()).decode_utf8_lossy().into_owned())
     }
 
-    /// Returns the exact text of a signed field, and its signature.
-    fn signed_json(&self, name: &'static str) -> Result<(String, Vec<u8>), FetchError> {
-        let split = || {
-            let fields: BTreeMap<&str, &RawValue> = serde_json::from_slice(&self.body).ok()?;
-            let signature = reader::hex(fields.get("signature")?.get().trim_matches('"'))?;
-            Some((fields.get(name)?.get().to_owned(), signature))
-        };
-        split().ok_or(FetchError::Missing(name))
+    fn signed_json(&self, name: &'static str) -> Result<SignedJson, FetchError> {
+        SignedJson::parse(&self.body, name).ok_or(FetchError::Missing(name))
     }
 
-    /// Decodes a CRL, which services send as DER, PEM or hex.
     fn crl(&self) -> Result<Vec<u8>, FetchError> {
-        match str::from_utf8(&self.body).ok().and_then(reader::hex) {
-            Some(der) => Ok(der),
-            None => Ok(x509::pem_blocks(&self.body)?.concat()),
-        }
+        Ok(der_blocks(&self.body)?.concat())
     }
 }

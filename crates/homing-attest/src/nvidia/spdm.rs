@@ -6,8 +6,8 @@
 //! block     index u8 | 01 | len u16 | type u8 | len u16 | digest
 //! field     id u16 | len u16 | value
 //! ```
-//! Integers are little-endian. The signature covers every byte before it. The field IDs are those
-//! of NVIDIA's verifier.
+//! Integers are little-endian. The signature covers every byte before it, and zeros may follow it.
+//! The field IDs are those of NVIDIA's verifier.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,10 @@ impl<'a> Report<'a> {
         let _responder_nonce = reader.take(32)?;
         let fields = parse_fields(reader.sized_le()?)?;
         let signature = reader.take(SIGNATURE_BYTES)?;
-        reader.finish()?;
+        let padding = reader.rest();
+        if padding.iter().any(|byte| *byte != 0) {
+            return Err(VerifyError::malformed(WHAT, "it has trailing bytes"));
+        }
 
         let field = |id| fields.get(&id).copied();
         let name = |id| {
@@ -76,7 +79,7 @@ impl<'a> Report<'a> {
             board: [name(PROJECT)?, name(PROJECT_SKU)?, name(CHIP_SKU)?].join("_").to_uppercase(),
             firmware_id: field(FIRMWARE_ID),
             decoder_disabled: field(DECODER_STATUS) == Some(DISABLED),
-            signed: &bytes[..bytes.len() - SIGNATURE_BYTES],
+            signed: &bytes[..bytes.len() - padding.len() - SIGNATURE_BYTES],
             signature,
         })
     }

@@ -3,6 +3,7 @@
 //! The producers follow the documented kernel and vendor interfaces, and have not been run on real
 //! hardware. All calls block.
 
+pub(crate) mod azure;
 #[cfg(target_os = "linux")]
 mod devices;
 mod gramine;
@@ -16,11 +17,13 @@ use std::fmt::{Debug, Display};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde::Serialize;
 
 use crate::error::printable;
 use crate::limits::ITEM_BYTES_MAX;
+use crate::tpm::Tpm;
 use crate::{Evidence, Platform};
 
 /// A source of evidence.
@@ -84,43 +87,74 @@ pub struct Detection {
     pub probes: Vec<Probe>,
 }
 
-/// Searches this machine for attestation devices.
-#[must_use]
-pub fn detect() -> Detection {
-    detect_under(Path::new("/"), &std::env::var_os("PATH").unwrap_or_default())
+/// The scope of a search for devices.
+#[derive(Clone, Copy, Debug)]
+pub struct Search<'a> {
+    /// The platforms to look for. The devices of others are not touched.
+    pub platforms: &'a [Platform],
+    /// The TPM, through which Azure delivers SEV-SNP and TDX reports.
+    pub tpm: &'a Arc<Tpm>,
+    /// The base URL of Azure's metadata service, if it may be asked for TDX quotes.
+    pub azure_url: Option<&'a str>,
 }
 
-fn detect_under(root: &Path, search_path: &OsStr) -> Detection {
-    let mut found = Detection::default();
-    let reports = root.join("sys/kernel/config/tsm/report");
-    found.probe(Platform::Tdx, &reports, &|path| tsm::open(path, Platform::Tdx));
-    // The device itself only makes reports for the local machine. Its driver provides quotes
-    // through configfs.
-    found.probe(Platform::Tdx, &root.join("dev/tdx_guest"), &|_| {
-        let advice =
-            "quotes need Linux 6.7 or later and write access to /sys/kernel/config/tsm/report";
-        tsm::open(&reports, Platform::Tdx).map_err(|_| io::Error::other(advice))
-    });
-    found.probe(Platform::Snp, &reports, &|path| tsm::open(path, Platform::Snp));
-    #[cfg(target_os = "linux")]
-    {
-        found.probe(Platform::Snp, &root.join("dev/sev-guest"), &devices::open_sev_guest);
-        found.probe(Platform::Nitro, &root.join("dev/nsm"), &devices::open_nsm);
+impl Search<'_> {
+    /// Searches this machine.
+    #[must_use]
+    pub fn run(&self) -> Detection {
+        self.run_under(Path::new("/"), &std::env::var_os("PATH").unwrap_or_default())
     }
-    found.probe(Platform::Sgx, &root.join("dev/attestation"), &gramine::open);
-    found.probe(Platform::Nvidia, &root.join("dev/nvidiactl"), &|_| nvattest::open(search_path));
-    found
+
+    pub(crate) fn run_under(&self, root: &Path, search_path: &OsStr) -> Detection {
+        let mut found = Detection::default();
+        let mut probe = |platform, path: &str, open: &dyn Fn(&Path) -> OpenResult| {
+            if self.platforms.contains(&platform) {
+                let path = root.join(path);
+                let is_absent = matches!(path.try_exists(), Ok(false));
+                let opened =
+                    if is_absent { Err(io::Error::other("not found")) } else { open(&path) };
+                found.add(platform, &path, opened);
+            }
+        };
+        probe(Platform::Tdx, TSM_REPORTS, &|path| tsm::open(path, Platform::Tdx));
+        // The device itself only makes reports for the local machine. Its driver provides quotes
+        // through configfs.
+        probe(Platform::Tdx, "dev/tdx_guest", &|_| {
+            let advice = format!("quotes need Linux 6.7 or later and access to /{TSM_REPORTS}");
+            tsm::open(&root.join(TSM_REPORTS), Platform::Tdx).map_err(|_| io::Error::other(advice))
+        });
+        probe(Platform::Snp, TSM_REPORTS, &|path| tsm::open(path, Platform::Snp));
+        #[cfg(target_os = "linux")]
+        {
+            probe(Platform::Snp, "dev/sev-guest", &devices::open_sev_guest);
+            probe(Platform::Nitro, "dev/nsm", &devices::open_nsm);
+        }
+        probe(Platform::Sgx, "dev/attestation", &gramine::open);
+        probe(Platform::Nvidia, "dev/nvidiactl", &|_| nvattest::open(search_path));
+        for platform in [Platform::Snp, Platform::Tdx] {
+            let is_settled = found.has(Platform::Snp) || found.has(Platform::Tdx);
+            if self.platforms.contains(&platform) && !is_settled {
+                let opened = azure::open(self.tpm, platform, self.azure_url);
+                found.add(platform, self.tpm.location(), opened);
+            }
+        }
+        found
+    }
 }
+
+const TSM_REPORTS: &str = "sys/kernel/config/tsm/report";
 
 type OpenResult = io::Result<Box<dyn Producer>>;
 
 impl Detection {
-    fn probe(&mut self, platform: Platform, path: &Path, open: &dyn Fn(&Path) -> OpenResult) {
-        let is_absent = matches!(path.try_exists(), Ok(false));
-        let opened = if is_absent { Err(io::Error::other("not found")) } else { open(path) };
+    fn has(&self, platform: Platform) -> bool {
+        self.producers.iter().any(|producer| producer.platform() == platform)
+    }
+
+    fn add(&mut self, platform: Platform, path: &Path, opened: OpenResult) {
         let problem = opened.as_ref().err().map(|error| printable(&error.to_string()));
         self.probes.push(Probe { platform, path: path.to_owned(), problem });
-        if self.producers.iter().all(|producer| producer.platform() != platform) {
+        if !self.has(platform) {
             self.producers.extend(opened);
         }
     }

@@ -19,15 +19,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 struct Nvattest(PathBuf);
 
+/// Finds the tool without running it, which can take many seconds.
 pub(super) fn open(search_path: &OsStr) -> OpenResult {
     let mut programs =
         std::env::split_paths(search_path).map(|directory| directory.join("nvattest"));
     let program = programs.find(|program| program.is_absolute() && program.is_file());
-    let tool =
-        Nvattest(program.ok_or_else(|| io::Error::other("install NVIDIA's `nvattest` tool"))?);
-    // Most GPUs do not support attestation, and only a request reveals which do.
-    tool.collect(&[0; 32])?;
-    Ok(Box::new(tool))
+    let program = program.ok_or_else(|| io::Error::other("install NVIDIA's `nvattest` tool"))?;
+    Ok(Box::new(Nvattest(program)))
 }
 
 impl Producer for Nvattest {

@@ -2,7 +2,11 @@
 //!
 //! Creating a directory makes the kernel fill it with attributes. We write `inblob` and read
 //! `outblob`; `generation` counts the writes, which reveals interference by another process.
+//!
+//! The attributes always belong to root, whoever creates the directory. Another account needs an
+//! entry that root has created and handed over.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -10,6 +14,10 @@ use super::{OpenResult, ProduceError, Producer, Request, endorsements, read, rea
 use crate::limits::ENDORSEMENTS_MAX;
 use crate::reader::Reader;
 use crate::{Evidence, Platform};
+
+/// The start of the names of our entries, both temporary and prepared.
+const ENTRY_PREFIX: &str = "homing";
+const NO_ENTRY: &str = "needs root, or an entry named homing whose files belong to this account";
 
 #[derive(Debug)]
 struct Tsm {
@@ -38,19 +46,44 @@ impl Producer for Tsm {
     }
 }
 
+/// Does `work` in a new entry, or in a prepared one if this account cannot use new ones.
 fn with_entry<T>(reports: &Path, work: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     // Attributes cannot be unlinked, so the recursive removal of `TempDir` would fail.
-    let entry = tempfile::Builder::new().prefix("homing-").tempdir_in(reports)?.keep();
-    let result = work(&entry);
-    fs::remove_dir(entry).and(result)
+    let created = tempfile::Builder::new().prefix(ENTRY_PREFIX).tempdir_in(reports);
+    let created = created.map(tempfile::TempDir::keep);
+    let entry = match &created {
+        Ok(entry) if is_writable(entry) => Ok(entry.clone()),
+        Err(error) if error.kind() != io::ErrorKind::PermissionDenied => {
+            prepared_entry(reports).ok_or_else(|| io::Error::other(error.to_string()))
+        }
+        _ => prepared_entry(reports).ok_or_else(|| io::Error::other(NO_ENTRY)),
+    };
+    let result = entry.and_then(|entry| {
+        // Several daemons of one account may share a prepared entry.
+        let directory = File::open(&entry)?;
+        directory.lock()?;
+        work(&entry)
+    });
+    created.map_or(Ok(()), fs::remove_dir).and(result)
 }
 
-pub(super) fn request_report(
-    entry: &Path,
-    platform: Platform,
-    request: &Request,
-) -> io::Result<Evidence> {
+fn prepared_entry(reports: &Path) -> Option<PathBuf> {
+    let entries = fs::read_dir(reports).ok()?.flatten();
+    let ours =
+        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ENTRY_PREFIX));
+    ours.map(|entry| entry.path()).find(|entry| is_writable(entry))
+}
+
+/// Returns whether this account can make a request. Opening alone does not count as a write.
+fn is_writable(entry: &Path) -> bool {
+    File::options().write(true).open(entry.join("inblob")).is_ok()
+}
+
+fn request_report(entry: &Path, platform: Platform, request: &Request) -> io::Result<Evidence> {
     let is_snp = platform == Platform::Snp;
+    let generation =
+        || read_line(&entry.join("generation"))?.parse::<u64>().map_err(io::Error::other);
+    let before = generation()?;
     if is_snp {
         write(&entry.join("privlevel"), &read(&entry.join("privlevel_floor"))?)?;
     }
@@ -62,8 +95,8 @@ pub(super) fn request_report(
         ));
     }
     let table = if is_snp { read(&entry.join("auxblob"))? } else { Vec::new() };
-    let our_writes = 1 + u8::from(is_snp);
-    if read_line(&entry.join("generation"))?.parse() != Ok(our_writes) {
+    let our_writes = 1 + u64::from(is_snp);
+    if generation()?.wrapping_sub(before) != our_writes {
         return Err(io::Error::other("another process changed the request"));
     }
     Ok(Evidence { report, endorsements: endorsements(table_entries(&table)) })

@@ -40,7 +40,7 @@ impl Source<'_> {
             },
             Self::Tpm(tpm) => match tpm.quote(&binding.sha256()) {
                 Ok(quote) => Ok(vec![cbor::encode(&quote)]),
-                Err(error) => Err(format!("{}: {error}", tpm.tcti().trim_start_matches("device:"))),
+                Err(error) => Err(format!("{}: {error}", tpm.location().display())),
             },
             Self::Software(statement) => Ok(vec![statement.to_vec()]),
         }

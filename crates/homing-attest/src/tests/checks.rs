@@ -24,8 +24,14 @@ fn skipped(case: &Case) -> Vec<Check> {
 
 #[test]
 fn healthy_machines_pass_every_check() {
-    let others =
-        [(Snp, Genoa), (Snp, Turin), (Snp, Vlek), (Snp, MaskedChip), (Nvidia, DisabledDecoder)];
+    let others = [
+        (Snp, Genoa),
+        (Snp, Turin),
+        (Snp, Vlek),
+        (Snp, MaskedChip),
+        (Snp, WrappedChip),
+        (Nvidia, DisabledDecoder),
+    ];
     for (platform, variant) in
         Platform::ALL.map(|platform| (platform, Healthy)).into_iter().chain(others)
     {
@@ -167,6 +173,15 @@ fn an_older_rim_for_the_same_version_may_match() {
     case.assert_refused("60 does not match");
     case.collateral.merge(gpu.collateral);
     assert_eq!(skipped(&case), []);
+}
+
+#[test]
+fn only_zeros_may_follow_a_gpu_report() {
+    let mut case = case(Nvidia, Healthy);
+    case.evidence.report.push(0);
+    case.verify().unwrap();
+    case.evidence.report.push(1);
+    case.assert_refused("trailing bytes");
 }
 
 #[test]

@@ -1,9 +1,12 @@
 //! Tests of the hardware verifiers, with the vendors' samples and with simulated machines.
 
+mod azure;
 mod binding;
 mod cache;
 mod checks;
+mod endorsement;
 mod fixtures;
+mod import;
 mod refresh;
 mod samples;
 mod tampering;

@@ -1,24 +1,31 @@
 //! Refreshing the cache from a loopback server that imitates the vendors' routes.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::IntoResponse;
 use data_encoding::{BASE64, HEXLOWER};
 use der::Decode;
 use homing_base::Wall;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use super::vendors::intel::response;
 use super::vendors::{Machine, Variant};
 use super::{Case, DAY, NOW};
 use crate::collateral::{Cache, Kind, RefreshReport, Sources, refresh};
-use crate::limits::ITEM_BYTES_MAX;
+use crate::limits::{ITEM_BYTES_MAX, THROTTLE_RETRIES_MAX};
 use crate::producer::Producer;
 use crate::{Platform, x509};
 
-/// Responses by path and query, or by serial number for OCSP.
 #[derive(Clone, Default)]
-struct Routes(BTreeMap<String, (HeaderMap, Vec<u8>)>);
+struct Routes {
+    /// Responses by path and query, or by serial number for OCSP.
+    responses: BTreeMap<String, (HeaderMap, Vec<u8>)>,
+    /// The status and `Retry-After` with which the next requests are refused, starting at the end.
+    refusals: Arc<Mutex<Vec<(StatusCode, &'static str)>>>,
+}
 
 impl Routes {
     fn of(machine: &Machine) -> Self {
@@ -39,7 +46,7 @@ impl Routes {
     }
 
     fn add(&mut self, path: &str, body: impl Into<Vec<u8>>) {
-        self.0.insert(path.to_owned(), (HeaderMap::new(), body.into()));
+        self.responses.insert(path.to_owned(), (HeaderMap::new(), body.into()));
     }
 
     fn add_amd(&mut self, product: &str, machine: &Machine, crl: &[u8]) {
@@ -56,22 +63,18 @@ impl Routes {
     fn add_intel(&mut self, platform: Platform, json: &[u8]) {
         let set: dcap_qvl::QuoteCollateralV3 = serde_json::from_slice(json).unwrap();
         self.add("/sgx/certification/v4/rootcacrl", HEXLOWER.encode(&set.root_ca_crl));
-        let signed = |name: &str, text: &str, signature: &[u8]| {
-            format!(r#"{{"{name}":{text},"signature":"{}"}}"#, HEXLOWER.encode(signature))
-                .into_bytes()
-        };
         let mut add = |platform: Platform, path: &str, header: &'static str, chain: &str, body| {
             let mut headers = HeaderMap::new();
             headers.insert(
                 header,
                 utf8_percent_encode(chain, NON_ALPHANUMERIC).to_string().parse().unwrap(),
             );
-            self.0.insert(format!("/{platform}/certification/v4/{path}"), (headers, body));
+            self.responses.insert(format!("/{platform}/certification/v4/{path}"), (headers, body));
         };
         let (signer, issuer) = (&set.tcb_info_issuer_chain, &set.pck_crl_issuer_chain);
-        let tcb = signed("tcbInfo", &set.tcb_info, &set.tcb_info_signature);
+        let tcb = response("tcbInfo", &set.tcb_info, &set.tcb_info_signature);
         add(platform, "tcb?fmspc=A1A1A1A1A1A1", "tcb-info-issuer-chain", signer, tcb);
-        let qe = signed("enclaveIdentity", &set.qe_identity, &set.qe_identity_signature);
+        let qe = response("enclaveIdentity", &set.qe_identity, &set.qe_identity_signature);
         add(platform, "qe/identity", "sgx-enclave-identity-issuer-chain", signer, qe);
         add(
             Platform::Sgx,
@@ -90,7 +93,12 @@ impl Routes {
                     request.tbs_request.request_list[0].req_cert.serial_number.as_bytes(),
                 )
             });
-            std::future::ready(self.0.get(&key).cloned().ok_or(StatusCode::NOT_FOUND))
+            std::future::ready(match self.refusals.lock().unwrap().pop() {
+                Some((status, after)) => (status, [("retry-after", after)]).into_response(),
+                None => {
+                    self.responses.get(&key).cloned().ok_or(StatusCode::NOT_FOUND).into_response()
+                }
+            })
         };
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
@@ -155,4 +163,26 @@ async fn a_bad_response_leaves_the_cache_intact_and_a_revocation_takes_effect() 
     }
     crl(machine.chain[2].crl(22, Some(&machine.chain[1]))).refresh(case.now, &cache, &case).await;
     case.with(cache.load().unwrap()).assert_refused("revoked");
+}
+
+#[tokio::test]
+async fn a_busy_service_is_asked_again_within_limits() {
+    let machine = Machine::new(Platform::Snp, Variant::Healthy);
+    let (throttled, down) = (StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE);
+    let past = "Sun, 06 Nov 1994 08:49:37 GMT";
+    for (refusals, unused, failure) in [
+        (vec![(throttled, "0"), (down, "0"), (throttled, past)], 0, None),
+        (vec![(throttled, "0"); THROTTLE_RETRIES_MAX + 3], 2, Some("429")),
+        (vec![(throttled, "3600"); 3], 2, Some("try again in 3600 s")),
+    ] {
+        let (home, routes) = (tempfile::tempdir().unwrap(), Routes::of(&machine));
+        *routes.refusals.lock().unwrap() = refusals;
+        let report =
+            routes.clone().refresh(NOW, &Cache::in_home(home.path()), &machine.case()).await;
+        assert_eq!(routes.refusals.lock().unwrap().len(), unused, "{report:?}");
+        match failure {
+            Some(text) => assert!(report.failures[0].contains(text), "{report:?}"),
+            None => assert_eq!((report.fetched, report.failures), (3, Vec::new())),
+        }
+    }
 }

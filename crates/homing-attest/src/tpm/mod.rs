@@ -57,6 +57,21 @@ pub struct Quote {
     /// The manufacturer's certificate for the EK, in DER.
     #[cbor(n(5), with = "minicbor::bytes")]
     certificate: Option<Vec<u8>>,
+    /// The CA certificates that the TPM stores for its EK, in DER and concatenated.
+    #[cbor(n(6), with = "minicbor::bytes")]
+    intermediates: Option<Vec<u8>>,
+}
+
+/// The parts of a quote that do not describe its key. See [`Quote`] for their formats.
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct SignedPcrs {
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub(crate) message: Vec<u8>,
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub(crate) signature: Vec<u8>,
+    #[cbor(n(3), with = "minicbor::bytes")]
+    pub(crate) pcrs: Vec<u8>,
 }
 
 impl Quote {
@@ -72,40 +87,53 @@ impl Quote {
     ///
     /// # Errors
     /// Returns the first check that fails.
-    pub fn verify(&self, qualifying_data: &[u8; 32]) -> Result<Claims, VerifyError> {
+    pub fn verify(&self, expected_data: &[u8; 32]) -> Result<Claims, VerifyError> {
         let point = [vec![4], integer_pair("TPM attestation key", &self.key, KEY_TEMPLATE)?];
         let signature = integer_pair("TPM signature", &self.signature, SIGNATURE_SCHEME)?;
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point.concat())
             .verify(&self.message, &signature)
             .map_err(|_| VerifyError::Signature { what: "the TPM quote".into() })?;
-        self.check_message(qualifying_data)?;
+        if qualifying_data(&self.message, &self.pcrs)? != expected_data {
+            return Err(VerifyError::rejected(crate::binding::MISMATCH));
+        }
 
         let mut claims = Claims::new(EvidenceKind::Tpm);
         claims.measure(Claims::TPM_KEY, &Sha256::digest(&self.key));
-        claims.measure("boot", &Sha256::digest(&self.pcrs[..32 * BOOT_PCR_COUNT]));
-        for (index, value) in self.pcrs.chunks(32).enumerate() {
-            claims.measure(&format!("pcr{index}"), value);
+        for (name, value) in measurements(&self.pcrs) {
+            claims.measure(&name, &value);
         }
         Ok(claims)
     }
+}
 
-    fn check_message(&self, qualifying_data: &[u8; 32]) -> Result<(), VerifyError> {
-        let ensure =
-            |ok: bool, reason: &str| ok.then_some(()).ok_or_else(|| VerifyError::rejected(reason));
-        let mut message = Reader::new("TPM quote", &self.message);
-        ensure(message.take(QUOTE_HEADER.len())? == QUOTE_HEADER, "the message is not a quote")?;
-        let _signer = sized(&mut message)?;
-        ensure(sized(&mut message)? == qualifying_data, crate::binding::MISMATCH)?;
-        message.take(CLOCK_AND_VERSION_BYTES)?;
-        let complete = message.take(PCR_SELECTION.len())? == PCR_SELECTION;
-        ensure(
-            complete && self.pcrs.len() == 32 * PCR_COUNT,
-            "the quote must cover all 24 SHA-256 PCRs",
-        )?;
-        let matches = sized(&mut message)? == &Sha256::digest(&self.pcrs)[..];
-        ensure(matches, "the PCR values do not match the quoted digest")?;
-        message.finish()
-    }
+/// Checks that `message` is a quote of exactly these PCR values, and returns its qualifying data.
+pub(crate) fn qualifying_data<'m>(message: &'m [u8], pcrs: &[u8]) -> Result<&'m [u8], VerifyError> {
+    let ensure =
+        |ok: bool, reason: &str| ok.then_some(()).ok_or_else(|| VerifyError::rejected(reason));
+    let mut message = Reader::new("TPM quote", message);
+    ensure(message.take(QUOTE_HEADER.len())? == QUOTE_HEADER, "the message is not a quote")?;
+    let (_signer, data) = (sized(&mut message)?, sized(&mut message)?);
+    message.take(CLOCK_AND_VERSION_BYTES)?;
+    let complete = message.take(PCR_SELECTION.len())? == PCR_SELECTION;
+    ensure(complete && pcrs.len() == 32 * PCR_COUNT, "the quote must cover all 24 SHA-256 PCRs")?;
+    let matches = sized(&mut message)? == &Sha256::digest(pcrs)[..];
+    ensure(matches, "the PCR values do not match the quoted digest")?;
+    message.finish().map(|()| data)
+}
+
+/// Names the values of all 24 PCRs, and the digest of those that cover the boot.
+pub(crate) fn measurements(pcrs: &[u8]) -> impl Iterator<Item = (String, Vec<u8>)> {
+    let boot = ("boot".to_owned(), Sha256::digest(&pcrs[..32 * BOOT_PCR_COUNT]).to_vec());
+    let each = pcrs.chunks(32).enumerate().map(|(at, value)| (format!("pcr{at}"), value.to_vec()));
+    each.chain([boot])
+}
+
+/// Splits concatenated DER certificates. Some manufacturers add padding, which is ignored.
+fn certificates(mut stored: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (rest, _) = x509_parser::parse_x509_certificate(stored).ok()?;
+        stored.split_off(..stored.len() - rest.len())
+    })
 }
 
 /// Reads a `TPM2B`: a big-endian 16-bit length and that many bytes.

@@ -21,7 +21,7 @@ fn software_quote(edit: impl Fn(&mut Vec<u8>)) -> Quote {
     edit(&mut message);
     let signature = pair(SIGNATURE_SCHEME, key.sign(&random, &message).unwrap().as_ref());
     let key = pair(KEY_TEMPLATE, &key.public_key().as_ref()[1..]);
-    Quote { key, message, signature, pcrs, certificate: None }
+    Quote { key, message, signature, pcrs, certificate: None, intermediates: None }
 }
 
 #[test]

@@ -10,6 +10,8 @@ use tempfile::TempDir;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// About a minute; a discrete TPM can take half of that to derive an RSA key.
 const POLLS_MAX: u32 = 30_000;
+/// The exit status with which all the programs report a bad option.
+const OPTION_ERROR: i32 = 2;
 
 /// A failure to use a TPM.
 #[derive(Debug, thiserror::Error)]
@@ -18,6 +20,9 @@ pub enum TpmError {
     /// tpm2-tools is not installed.
     #[error("{0} was not found: install the tpm2-tools package")]
     NotInstalled(String),
+    /// A program does not know one of its options.
+    #[error("{0} rejected its options: install tpm2-tools 4.1 or later")]
+    TooOld(String),
     /// A program failed or timed out.
     #[error("{program} failed: {reason}")]
     Failed {
@@ -81,6 +86,9 @@ impl Tools {
         for _ in 0..POLLS_MAX {
             match child.try_wait()? {
                 Some(status) if status.success() => return Ok(()),
+                Some(status) if status.code() == Some(OPTION_ERROR) => {
+                    return Err(TpmError::TooOld(program));
+                }
                 Some(status) => {
                     let log = String::from_utf8_lossy(&self.read("log")?).into_owned();
                     let reason = log.lines().find_map(|line| line.strip_prefix("ERROR: "));

@@ -11,8 +11,7 @@ use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, Schema};
 use homing_attest::binding::{Freshness, Subject};
 use homing_attest::software::{Software, build_digest};
-use homing_attest::statement::{LIFETIME, Source, Statement, kind_of};
-use homing_attest::tpm::Tpm;
+use homing_attest::statement::{LIFETIME, Statement};
 use homing_base::attestation::EvidenceKind;
 use homing_base::{IdentityKey, InstanceId, NodeId};
 use homing_core::audit::Hash;
@@ -23,8 +22,8 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::bundle::{Bundle, witnesses};
+use super::devices::{Devices, expect_evidence};
 use super::file::StateFile;
-use super::settings::AttestSettings;
 use super::verifier::Verifier;
 use crate::attestation_wire::{self as wire, Outcome, Request};
 use crate::handle::{AgentHandle, blocking};
@@ -53,12 +52,14 @@ pub(crate) struct Attester {
     home: Home,
     instance_key: IdentityKey,
     respond: bool,
-    tpm: Tpm,
+    devices: Devices,
     build: OnceLock<Option<[u8; 32]>>,
     /// The published statements, newest first.
     published: Mutex<VecDeque<(Vec<u8>, OwnEvidence)>>,
     /// Serialises device access, so that waiting callers do not each occupy a thread.
-    devices: tokio::sync::Mutex<()>,
+    device_turn: tokio::sync::Mutex<()>,
+    /// The same for requests that include GPUs, which are too slow to make the others wait.
+    gpu_turn: tokio::sync::Mutex<()>,
     /// Keeps a renewal from undoing a withdrawal.
     publishing: tokio::sync::Mutex<()>,
     enabled: Notify,
@@ -72,7 +73,7 @@ impl Attester {
         health: Arc<Health>,
     ) -> Arc<Self> {
         let agent = verifier.dialer.agent.clone();
-        let AttestSettings { respond, tcti, .. } = verifier.settings.clone();
+        let (respond, devices) = (verifier.settings.respond, Devices::new(&verifier.settings));
         Arc::new(Self {
             file: StateFile::load(home.dir(), agent.clone(), &health),
             verifier,
@@ -81,10 +82,11 @@ impl Attester {
             home: home.clone(),
             instance_key,
             respond,
-            tpm: Tpm::new(tcti),
+            devices,
             build: OnceLock::new(),
             published: Mutex::default(),
-            devices: tokio::sync::Mutex::default(),
+            device_turn: tokio::sync::Mutex::default(),
+            gpu_turn: tokio::sync::Mutex::default(),
             publishing: tokio::sync::Mutex::default(),
             enabled: Notify::new(),
         })
@@ -108,8 +110,12 @@ impl Attester {
     }
 
     async fn serve(self: Arc<Self>, mut stream: Stream) -> io::Result<()> {
+        let mut exchange = None;
         for _ in 0..REQUESTS_PER_STREAM_MAX {
             let request = timeout(REQUEST_TIMEOUT, wire::next_request(&mut stream)).await??;
+            if matches!(request, Request::Challenge { .. }) {
+                exchange.get_or_insert_with(|| self.verifier.dialer.exchanges.begin(stream.peer()));
+            }
             let caller = (stream.peer(), stream.endpoint());
             let outcome = self.answer(request, caller, wire::channel_binding(&stream)?).await;
             let outcome = outcome.map_err(io::Error::other)?;
@@ -146,9 +152,8 @@ impl Attester {
                 Ok(statement.sign(&self.instance_key))
             }
             Request::Activate(credential) => {
-                let (_turn, attester) = (self.devices.lock().await, self.clone());
-                blocking(move || attester.tpm.activate(&credential).map_err(|e| e.to_string()))
-                    .await?
+                let (_turn, tpm) = (self.device_turn.lock().await, self.devices.tpm.clone());
+                blocking(move || tpm.activate(&credential).map_err(|e| e.to_string())).await?
             }
         })
     }
@@ -158,7 +163,9 @@ impl Attester {
         freshness: Freshness,
         kinds: Vec<EvidenceKind>,
     ) -> Result<Statement, ApiError> {
-        let (_turn, attester) = (self.devices.lock().await, self.clone());
+        let has_gpu = kinds.contains(&EvidenceKind::Nvidia);
+        let turn = if has_gpu { &self.gpu_turn } else { &self.device_turn };
+        let (_turn, attester) = (turn.lock().await, self.clone());
         let record = self.agent.query(|agent| agent.own_record().cloned()).await?;
         let record = record.ok_or_else(|| {
             ApiError::new(Code::NoRoute, "this agent has no record yet").hint("homing wait online")
@@ -169,25 +176,11 @@ impl Attester {
 
     /// Collects the requested evidence with blocking I/O, and records why any is unavailable.
     fn collect(&self, subject: Subject, kinds: &[EvidenceKind]) -> Statement {
-        let found = homing_attest::producer::detect();
-        let software = match self.file.state().ok().and_then(|state| state.software) {
+        let software = || match self.file.state().ok().and_then(|state| state.software) {
             Some(text) => self.check_software(&text),
             None => Err("no software statement is set".into()),
         };
-        let mut sources: Vec<_> = found.producers.iter().map(|p| Source::Device(&**p)).collect();
-        sources.push(Source::Tpm(&self.tpm));
-        sources.extend(software.as_deref().map(Source::Software));
-        sources.retain(|source| kinds.contains(&source.kind()));
-        let mut statement = Statement::produce(subject, &sources);
-        for kind in kinds.iter().filter(|kind| sources.iter().all(|s| s.kind() != **kind)) {
-            let probes = found.probes.iter().filter(|probe| kind_of(probe.platform) == *kind);
-            let mut reasons: Vec<_> = probes
-                .filter_map(|p| Some(format!("{}: {}", p.path.display(), p.problem.as_ref()?)))
-                .collect();
-            reasons.extend(software.clone().err().filter(|_| *kind == EvidenceKind::Software));
-            statement.unavailable.insert(*kind, reasons.join(", "));
-        }
-        statement
+        self.devices.collect(subject, kinds, kinds.contains(&EvidenceKind::Software).then(software))
     }
 
     /// Decodes a software statement and checks that it describes the running program. Blocks.
@@ -250,13 +243,7 @@ impl Attester {
 
     async fn renew(self: &Arc<Self>, beacon: Freshness) -> Result<Bundle, ApiError> {
         let statement = self.produce(beacon, EvidenceKind::ALL.to_vec()).await?;
-        if statement.parts.is_empty() {
-            let tried: Vec<_> =
-                statement.unavailable.iter().map(|(kind, why)| format!("{kind}: {why}")).collect();
-            return Err(ApiError::new(Code::NotFound, "no attestation hardware was found")
-                .why(tried.join("\n       "))
-                .hint("for a weaker statement without hardware: homing attest --software"));
-        }
+        expect_evidence(&statement)?;
         let bytes = statement.sign(&self.instance_key);
         let (digest, (appraisal, bundle)) =
             (Hash::digest(&bytes), self.verifier.appraise(&statement, &bytes).await?);

@@ -85,6 +85,13 @@ impl Bundle {
         serde_json::to_string_pretty(self).expect("plain data") + "\n"
     }
 
+    /// Returns whether the bundle holds a statement that has expired or is dated after `now`.
+    #[must_use]
+    pub fn is_out_of_date(&self, now: Wall) -> bool {
+        let bytes = BASE64.decode(self.statement.as_bytes()).unwrap_or_default();
+        Statement::parse(&bytes).is_ok_and(|statement| statement.check_lifetime(now).is_err())
+    }
+
     /// Verifies all signatures, the binding and the lifetime at `now`, and applies a requirement.
     /// `collateral` supplements the bundle's own.
     ///

@@ -2,7 +2,8 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `attester` | finds the devices, answers peers and keeps the published evidence fresh |
+//! | `devices` | finds the devices and collects their evidence |
+//! | `attester` | answers peers and keeps the published evidence fresh |
 //! | `verifier` | challenges peers for the core and for users |
 //! | `file` | `attestation.json`: what is published and what services require |
 //! | [`bundle`] | exports evidence and verifies it offline |
@@ -11,10 +12,12 @@
 
 mod attester;
 pub mod bundle;
+mod devices;
 mod file;
 mod settings;
 mod verifier;
 
 pub(crate) use attester::Attester;
+pub use devices::measure;
 pub(crate) use settings::AttestSettings;
 pub(crate) use verifier::Verifier;

@@ -12,6 +12,7 @@ use crate::config::{Setting, Value};
 pub(crate) struct AttestSettings {
     pub(super) respond: bool,
     pub(super) tcti: String,
+    pub(super) azure_url: Option<String>,
     pub(super) tpm_authorities: Vec<PathBuf>,
     /// Where to download collateral; `None` if downloads are disabled.
     pub(super) sources: Option<Sources>,
@@ -26,6 +27,7 @@ impl AttestSettings {
         Self {
             respond: is_on("attest.respond"),
             tcti: tcti.unwrap_or_else(|| Tpm::DEFAULT_TCTI.to_owned()),
+            azure_url: text("attest.azure_url"),
             tpm_authorities: match value("attest.tpm_authorities") {
                 Some(Value::List(files)) => files.iter().map(|file| home.join(file)).collect(),
                 _ => Vec::new(),

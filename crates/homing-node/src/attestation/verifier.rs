@@ -107,6 +107,7 @@ impl Verifier {
         let mut digest = None;
         let exchange = async {
             let (mut stream, nonce) = (stream?, random_seed());
+            let _exchange = self.dialer.exchanges.begin(challenge.peer);
             ensure!(stream.endpoint() == challenge.endpoint, "the attester has just moved");
             let bytes = ask(&mut stream, Request::challenge(nonce, &challenge.kinds)).await?;
             digest = Some(Hash::digest(&bytes));

@@ -73,6 +73,7 @@ keys! {
     "attest.respond" Bool "true" "answer attestation challenges from trusted peers";
     "attest.tcti" Text "" "how to reach the TPM, such as swtpm:port=2321; unset: $TPM2TOOLS_TCTI or device:/dev/tpmrm0";
     "attest.tpm_authorities" List "" "files with the CA certificates of trusted TPM manufacturers";
+    "attest.azure_url" Text "" "Azure's metadata service, which a TDX machine there asks for quotes; unset: never asked";
     "attest.refresh" Bool "false" "let the daemon download collateral from Intel, AMD and NVIDIA";
     "attest.intel_url" Text "" "source of Intel collateral; unset: Intel's service";
     "attest.amd_url" Text "" "source of AMD certificates and CRLs; unset: AMD's service";

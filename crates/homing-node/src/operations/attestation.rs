@@ -8,6 +8,7 @@ use homing_api::attestation::{
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::Service;
+use homing_base::attestation::{EvidenceKind, Requirement};
 use homing_core::audit::entry::EvidenceVerdict;
 use homing_core::io::{AttestationCommand, AttestationView, EvidenceStatus, Report};
 
@@ -84,10 +85,24 @@ impl Node {
         let (peer, now) = (stream.peer(), self.now());
         let known = self.query(move |agent| {
             let granted = agent.grant_requirement(peer).cloned();
-            Some((agent.challenge_for(now, peer)?, agent.peer(now, peer).record?, granted))
+            let views = agent.attestation_views(now).into_iter().filter(|view| view.peer == peer);
+            let in_force: Vec<_> = views.flat_map(|view| view.required).collect();
+            Some((
+                agent.challenge_for(now, peer)?,
+                agent.peer(now, peer).record?,
+                granted,
+                in_force,
+            ))
         });
         let gone = || ApiError::new(Code::PeerOffline, format!("{name} has just disconnected"));
-        let (challenge, record, granted) = known.await?.ok_or_else(gone)?;
+        let (mut challenge, record, granted, in_force) = known.await?.ok_or_else(gone)?;
+        // GPUs take many seconds. The report also serves the requirements that are in force.
+        let needs_gpu = |r: &Requirement| r.kinds().contains(&EvidenceKind::Nvidia);
+        if request.require.as_ref().is_some_and(|r| !needs_gpu(r))
+            && !in_force.iter().any(needs_gpu)
+        {
+            challenge.kinds.remove(&EvidenceKind::Nvidia);
+        }
         let requirement = request.require.clone().or(granted);
         let findings = match request.published {
             true => verifier.published(stream, &record, requirement.as_ref()).await,

@@ -87,6 +87,11 @@ pub(crate) fn collateral(
     serde_json::to_vec(&collateral).unwrap()
 }
 
+/// Formats a TCB info or QE identity as Intel's service returns it.
+pub(crate) fn response(name: &str, text: &str, signature: &[u8]) -> Vec<u8> {
+    format!(r#"{{"{name}":{text},"signature":"{}"}}"#, HEXLOWER.encode(signature)).into_bytes()
+}
+
 pub(super) fn quote(machine: &Machine, request: &Request) -> Vec<u8> {
     let flag = |variant| u8::from(machine.variant == variant);
     let is_tdx = machine.platform == Platform::Tdx;

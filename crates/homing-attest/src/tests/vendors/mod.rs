@@ -30,6 +30,7 @@ pub(crate) enum Variant {
     Vlek,
     VlekUnderAsk,
     MaskedChip,
+    WrappedChip,
     OtherChip,
     OtherProduct,
     RolledBackFirmware,
@@ -101,7 +102,7 @@ impl Producer for Machine {
 type Provisioning = (Vec<Signer>, Vec<Vec<u8>>);
 
 /// Returns `len` zero bytes with the given fields at their offsets.
-fn layout(len: usize, fields: &[(usize, &[u8])]) -> Vec<u8> {
+pub(super) fn layout(len: usize, fields: &[(usize, &[u8])]) -> Vec<u8> {
     let mut bytes = vec![0; len];
     for (offset, value) in fields {
         bytes[*offset..][..value.len()].copy_from_slice(value);

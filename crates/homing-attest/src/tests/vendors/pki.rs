@@ -6,8 +6,8 @@ use der::asn1::{Any, BitString, OctetString};
 use der::{DateTime, Decode, Encode, Tag};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertificateRevocationListParams,
-    CustomExtension, DnType, IsCa, Issuer, KeyIdMethod, KeyPair, RevokedCertParams,
-    SignatureAlgorithm, SigningKey, date_time_ymd,
+    CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair,
+    PublicKeyData, RevokedCertParams, SignatureAlgorithm, SigningKey, date_time_ymd,
 };
 use ring::rand::SystemRandom;
 use ring::signature::{
@@ -49,6 +49,17 @@ impl Signer {
         adjust(&mut params);
         let issuer = Issuer::from_params(&self.params, &self.key);
         Self { certificate: params.signed_by(&key, &issuer).unwrap(), key, params }
+    }
+
+    /// Issues a certificate for a key that is kept elsewhere.
+    pub(crate) fn certify(
+        &self,
+        key: &impl PublicKeyData,
+        usage: ExtendedKeyUsagePurpose,
+    ) -> Vec<u8> {
+        let mut params = params("key");
+        params.extended_key_usages = vec![usage];
+        params.signed_by(key, &Issuer::from_params(&self.params, &self.key)).unwrap().der().to_vec()
     }
 
     pub(crate) fn der(&self) -> Vec<u8> {

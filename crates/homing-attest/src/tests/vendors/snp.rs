@@ -28,6 +28,7 @@ pub(super) fn provision(variant: Variant) -> Provisioning {
     extensions.push(amd("2", encode(Tag::Ia5String, format!("{product}-B0").as_bytes())));
     extensions.push(match variant {
         Variant::Vlek | Variant::VlekUnderAsk => amd("5", encode(Tag::Ia5String, b"example")),
+        Variant::WrappedChip => amd("4", encode(Tag::OctetString, &chip_id(variant))),
         _ => amd("4", chip_id(variant)),
     });
     let root = Signer::root(&format!("ARK-{product}"), &rcgen::PKCS_ECDSA_P384_SHA384);
