@@ -6,6 +6,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use tracing_subscriber::EnvFilter;
@@ -45,7 +46,8 @@ pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
         LogTarget::File(path) => BoxMakeWriter::new(LogFile::open(path)?),
         LogTarget::Stderr => BoxMakeWriter::new(io::stderr),
     };
-    format.with_writer(Printable(writer)).try_init().map_err(io::Error::other)
+    let writer = Printable(writer).with_filter(|event| !is_closing_noise(event));
+    format.with_writer(writer).try_init().map_err(io::Error::other)
 }
 
 /// Parses `log.level`.
@@ -74,6 +76,20 @@ impl<W: Write> Write for Printable<W> {
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()
     }
+}
+
+static ENDPOINTS_CLOSING: AtomicBool = AtomicBool::new(false);
+
+/// Stops logging the errors that iroh reports when its endpoints close. Its tasks race each other,
+/// and we do not wait for peers that are gone.
+pub(crate) fn expect_closing_endpoints() {
+    ENDPOINTS_CLOSING.store(true, Ordering::Relaxed);
+}
+
+fn is_closing_noise(event: &tracing::Metadata<'_>) -> bool {
+    ENDPOINTS_CLOSING.load(Ordering::Relaxed)
+        && *event.level() == tracing::Level::ERROR
+        && ["iroh::socket", "noq::endpoint"].iter().any(|name| event.target().starts_with(name))
 }
 
 /// Applies a bare level to our crates only, so that library output does not bury ours.

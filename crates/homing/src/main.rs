@@ -11,11 +11,13 @@
 
 mod args;
 mod commands;
+mod core_dumps;
 mod help;
 mod hints;
 mod json;
 mod memory;
 mod options;
+mod orphans;
 mod output;
 mod pipes;
 mod render;
@@ -27,11 +29,16 @@ use homing_node::config::outbound;
 use homing_outbound::{Outbound, Variables};
 
 fn main() -> ExitCode {
+    orphans::reap_during(run)
+}
+
+fn run() -> ExitCode {
     abort_on_panic();
     let cli = match help::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(code) => return code,
     };
+    core_dumps::disable_for(&cli.command);
     commands::config::warn_about_typos();
     let serves = cli.command.serves();
     let session = match session::Session::open(&cli.global, serves) {

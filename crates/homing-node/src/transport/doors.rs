@@ -128,6 +128,7 @@ impl Doors {
         let pair = self.open.write().unwrap_or_else(PoisonError::into_inner).take();
         let Some(Pair { front, main }) = pair else { return };
         let bound = main.bound_sockets();
+        crate::logs::expect_closing_endpoints();
         // Spawned, because an endpoint leaks its sockets if closing is cancelled.
         let both = task::spawn(async move {
             tokio::join!(front.close(), main.close());

@@ -12,11 +12,16 @@ use super::lifecycle::STOPPED_EXIT;
 use super::systemctl::{HEADER, HOME_KEY, Scope};
 use super::target::{self, Role};
 use super::usage;
+use crate::core_dumps::LIMIT_BYTES as CORE_BYTES;
 
 const SANDBOX: &str = include_str!("../../../../../packaging/systemd/sandbox.conf");
 pub(super) const TUN: &str = include_str!("../../../../../packaging/systemd/tun.conf");
 /// The directories that `npx` and `uvx` write to when they start an exposed server.
 const CACHES: [&str; 3] = [".cache", ".npm", ".local/share/uv"];
+
+/// Gives the account in `$1` its own entry in configfs-tsm, if the machine has that interface.
+const PREPARE_TSM: &str = "cd /sys/kernel/config/tsm/report 2>/dev/null || exit 0; \
+    mkdir -p \"homing-$$1\" && chown \"$$1\" \"homing-$$1\"/*";
 
 /// The variable parts of a unit. All text is already [escaped](escape).
 #[derive(Debug)]
@@ -67,8 +72,8 @@ WatchdogSec=30
 TimeoutStartSec=10min
 TimeoutStopSec=30
 KillMode=mixed
-# A core dump would contain the key.
-LimitCORE=0
+# A core dump would contain the key. Unlike 0, this limit also applies to crash handlers.
+LimitCORE={CORE_BYTES}
 {sandbox}
 [Install]
 WantedBy={target}
@@ -92,6 +97,11 @@ WantedBy={target}
         // `+` bypasses `User=` as well as the sandbox, so root would own the new directory.
         if self.scope == Scope::User || self.account == "root" {
             text += &format!("ExecStartPre=+/bin/mkdir -p -m 700 {}\n", quote(&self.home));
+        } else if self.role == Role::Agent {
+            let account = quote(&self.account);
+            text +=
+                "# Only root can request TDX and SEV-SNP reports until it hands over an entry.\n";
+            text += &format!("ExecStartPre=-+/bin/sh -c '{PREPARE_TSM}' - {account}\n");
         }
         text
     }
