@@ -34,13 +34,14 @@ use crate::error::{ApiError, Code};
 use crate::events::Event;
 use crate::operations as op;
 use crate::sse::{SseDecoder, SseEvent};
-use crate::{API_MAJOR, BODY_BYTES_MAX, HEADER_API, HEADER_VERSION};
+use crate::{API_MAJOR, BODY_BYTES_MAX, HEADER_API, HEADER_AWAIT_EVIDENCE, HEADER_VERSION};
 
 /// A client of one daemon; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client {
     socket: PathBuf,
     daemon_version: std::sync::Arc<std::sync::OnceLock<String>>,
+    awaits_evidence: bool,
 }
 
 /// A raw response, for `homing api`.
@@ -70,7 +71,18 @@ impl Client {
     /// Creates a client for the daemon at `socket`, without connecting.
     #[must_use]
     pub fn new(socket: impl Into<PathBuf>) -> Self {
-        Self { socket: socket.into(), daemon_version: std::sync::Arc::default() }
+        Self {
+            socket: socket.into(),
+            daemon_version: std::sync::Arc::default(),
+            awaits_evidence: false,
+        }
+    }
+
+    /// Lets a connect or ping take up to four seconds longer than its timeout if attestation is
+    /// what delays it. This suits a short default timeout that the user did not choose.
+    #[must_use]
+    pub fn await_evidence(self, awaits_evidence: bool) -> Self {
+        Self { awaits_evidence, ..self }
     }
 
     /// Returns the path of the daemon's socket.
@@ -148,9 +160,12 @@ impl Client {
 
     async fn exchange(
         &self,
-        request: hyper::http::request::Builder,
+        mut request: hyper::http::request::Builder,
         body: Vec<u8>,
     ) -> Result<Response<Incoming>, ApiError> {
+        if self.awaits_evidence {
+            request = request.header(HEADER_AWAIT_EVIDENCE, "true");
+        }
         let request = request
             .header(HOST, "homing")
             .body(Full::new(Bytes::from(body)))

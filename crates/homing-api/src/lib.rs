@@ -69,6 +69,8 @@ pub const HEADER_PEER: &str = "homing-peer";
 pub const HEADER_PEER_ADDRESS: &str = "homing-peer-address";
 /// Response header of an upgraded stream: the peer's alias or name, if it has one.
 pub const HEADER_PEER_NAME: &str = "homing-peer-name";
+/// The request header that lets a connect or ping outlast its timeout while attestation is running.
+pub const HEADER_AWAIT_EVIDENCE: &str = "homing-await-evidence";
 /// The largest JSON body either side accepts.
 pub const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 

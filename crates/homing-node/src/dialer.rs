@@ -8,6 +8,7 @@ use homing_base::{Name, NodeId, Service};
 use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 
+use crate::attestation_wait::{CallLimit, EXTENSION, Exchanges, is_timeout};
 use crate::attestation_wire::{self, Request};
 use crate::config::keys::nearest;
 use crate::handle::{AgentHandle, peer_ref, unexpected};
@@ -31,6 +32,7 @@ pub(crate) struct Dialer {
     pub(crate) agent: AgentHandle,
     /// The names of this agent's fleets, for parsing host names without a query.
     pub(crate) fleet_names: Arc<RwLock<Vec<Name>>>,
+    pub(crate) exchanges: Exchanges,
     transport: Transport,
     streams: Arc<Streams>,
     health: Arc<Health>,
@@ -43,7 +45,8 @@ impl Dialer {
         streams: Arc<Streams>,
         health: Arc<Health>,
     ) -> Self {
-        Self { agent, fleet_names: Arc::default(), transport, streams, health }
+        let exchanges = Exchanges::new(agent.clone());
+        Self { agent, fleet_names: Arc::default(), exchanges, transport, streams, health }
     }
 
     /// Opens a stream, retrying once in case the peer has moved.
@@ -53,8 +56,26 @@ impl Dialer {
         service: &Service,
         timeout: Duration,
     ) -> Result<Stream, ApiError> {
-        let within = tokio::time::timeout(timeout, self.connect_twice(peer, service, timeout));
-        within.await.unwrap_or_else(|_| match timeout < SILENCE_MIN {
+        self.connect_within(peer, service, CallLimit { timeout, extensible: false }).await
+    }
+
+    async fn connect_within(
+        &self,
+        peer: &str,
+        service: &Service,
+        limit: CallLimit,
+    ) -> Result<Stream, ApiError> {
+        let timeout = limit.timeout;
+        let mut opening = Box::pin(self.connect_twice(peer, service, timeout));
+        let within = tokio::time::timeout(timeout, &mut opening).await;
+        if within.as_ref().map_or(true, is_timeout) && self.exchanges.delay(peer).await {
+            // A stream that the peer is holding must not be opened a second time.
+            if within.is_ok() {
+                opening = Box::pin(self.connect_twice(peer, service, EXTENSION));
+            }
+            return limit.extend(peer, opening).await;
+        }
+        within.unwrap_or_else(|_| match timeout < SILENCE_MIN {
             true => Err(problem::timeout_too_short(peer)),
             false if self.transport.relays().is_empty() => {
                 Err(problem::without_relay(problem::silent(peer, timeout)))
@@ -134,9 +155,9 @@ impl Dialer {
         &self,
         peer: &str,
         service: &Service,
-        timeout: Duration,
+        limit: CallLimit,
     ) -> Result<Stream, ApiError> {
-        let mut error = match self.connect(peer, service, timeout).await {
+        let mut error = match self.connect_within(peer, service, limit).await {
             Err(error) if error.code == Code::NoSuchService => error,
             other => return other,
         };

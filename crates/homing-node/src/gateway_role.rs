@@ -16,6 +16,7 @@ use homing_gateway::{Mesh, MeshStream, Peer, Settings, Target};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
+use crate::attestation_wait::CallLimit;
 use crate::config::GatewayConfig;
 use crate::dialer::Dialer;
 use crate::handle::peer_ref;
@@ -26,7 +27,7 @@ use crate::task;
 /// The default listen address.
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
 /// The timeout for opening a stream: enough to find a peer that has moved, yet under 2 s.
-const OPEN_MAX: Duration = Duration::from_millis(1_800);
+const OPEN_MAX: CallLimit = CallLimit { timeout: Duration::from_millis(1_800), extensible: true };
 
 /// The gateway that this daemon serves.
 #[derive(Clone, Copy, Debug)]

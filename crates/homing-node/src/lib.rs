@@ -6,6 +6,7 @@
 pub mod anchoring;
 mod api;
 pub mod attestation;
+mod attestation_wait;
 mod attestation_wire;
 mod audit;
 pub mod audit_error;

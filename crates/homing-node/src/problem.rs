@@ -494,7 +494,7 @@ pub(crate) fn evidence_refused(peer: &str, reason: &str) -> ApiError {
         format!("{peer} requires attestation, which this agent failed"),
     )
     .why(reason)
-    .hint("see what this machine can present: homing attest")
+    .hint("see what this machine can present: homing attest --dry-run")
 }
 
 pub(crate) fn stopping() -> ApiError {

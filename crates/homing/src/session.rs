@@ -13,7 +13,8 @@ use crate::args::Global;
 use crate::commands::config;
 use crate::output::{self, Output};
 
-/// The default wait for a peer, chosen so that a command fails in under two seconds.
+/// The default wait for a peer, chosen so that a command fails in under two seconds. The daemon
+/// extends it for a call that attestation delays.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_800);
 
 /// The context in which a command runs.
@@ -78,7 +79,7 @@ impl Session {
             return Ok(client);
         }
         let socket = self.home.socket().map_err(api_error)?;
-        Ok(self.client.get_or_init(|| Client::new(socket)))
+        Ok(self.client.get_or_init(|| Client::new(socket).await_evidence(self.timeout.is_none())))
     }
 
     /// Locates the key file from the flag or variable, then the running daemon, then the settings.

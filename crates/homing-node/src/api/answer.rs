@@ -65,3 +65,8 @@ pub(super) fn parameters<T>(query: Result<Query<T>, QueryRejection>) -> Result<T
 pub(super) fn number(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| ApiError::new(Code::Usage, format!("{text:?} is not a whole number")))
 }
+
+/// Returns whether the caller lets attestation extend its timeout.
+pub(super) fn awaits_evidence(headers: &axum::http::HeaderMap) -> bool {
+    headers.get(homing_api::HEADER_AWAIT_EVIDENCE).is_some_and(|value| value == "true")
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{ConnectInfo, DefaultBodyLimit, Path, Query, Request, State};
-use axum::http::header;
+use axum::http::{HeaderMap, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -15,7 +15,9 @@ use homing_api::{
 };
 use serde::Deserialize;
 
-use super::answer::{Answer, ErrorResponse, body, json, parameters, with_versions};
+use super::answer::{
+    Answer, ErrorResponse, awaits_evidence, body, json, parameters, with_versions,
+};
 use super::caller::Caller;
 use super::state::{ApiState, AppState, Body};
 use super::{content, exposures, messages, references, sse, upgrade};
@@ -123,8 +125,8 @@ async fn status(
     json(s.node.status(parameters(query)?.peer.as_deref()).await)
 }
 
-async fn ping(State(s): AppState, bytes: Body) -> Answer<peers::Pong> {
-    json(s.node.ping(body(bytes)?).await)
+async fn ping(State(s): AppState, headers: HeaderMap, bytes: Body) -> Answer<peers::Pong> {
+    json(s.node.ping_within(body(bytes)?, awaits_evidence(&headers)).await)
 }
 
 async fn handshake(State(s): AppState, bytes: Body) -> Answer<trust::TrustChange> {

@@ -27,8 +27,9 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::answer::{Answer, ErrorResponse, number, parameters};
+use super::answer::{Answer, ErrorResponse, awaits_evidence, number, parameters};
 use super::state::ApiState;
+use crate::attestation_wait::CallLimit;
 use crate::local::Local;
 use crate::node::Node;
 use crate::reset::ResetCause;
@@ -64,8 +65,10 @@ pub(super) async fn connect(
             .why(e.to_string())
     })?;
     let limit = Duration::from_millis(wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS));
-    let attempt =
-        |within| state.node.shared.dialer.connect_for_user(&wanted.peer, &service, within);
+    let (dialer, extensible) = (&state.node.shared.dialer, awaits_evidence(request.headers()));
+    let attempt = |timeout| {
+        dialer.connect_for_user(&wanted.peer, &service, CallLimit { timeout, extensible })
+    };
     let stream = in_attempts(limit, ATTEMPT_MAX, attempt).await?;
     carry(switch, stream, &state.node).await
 }

@@ -18,6 +18,7 @@ use homing_core::view::{DhtView, PeerView};
 use homing_core::{Answer, Command};
 
 use super::{explained, millis, status_of};
+use crate::attestation_wait::{CallLimit, EXTENSION, is_timeout};
 use crate::config::peer_hint;
 use crate::events::{summary, summary_of};
 use crate::handle::{peer_ref, unexpected};
@@ -60,9 +61,22 @@ impl Node {
     /// # Errors
     /// `peer_not_trusted`, `trust_expired`, `peer_offline`, `no_route`, `not_found`, `timeout`.
     pub async fn ping(&self, request: PingRequest) -> Result<Pong, ApiError> {
-        let timeout = within(request.timeout_ms)?;
-        let command = Command::Ping { peer: peer_ref(&request.peer)?, timeout };
-        let answer = self.command(&request.peer, command).await;
+        self.ping_within(request, false).await
+    }
+
+    /// Works like [`Node::ping`]. If the timeout is `extensible`, attestation may add to it.
+    pub(crate) async fn ping_within(
+        &self,
+        request: PingRequest,
+        extensible: bool,
+    ) -> Result<Pong, ApiError> {
+        let limit = CallLimit { timeout: within(request.timeout_ms)?, extensible };
+        let (name, peer) = (&request.peer, peer_ref(&request.peer)?);
+        let send = |timeout| self.command(name, Command::Ping { peer: peer.clone(), timeout });
+        let mut answer = send(limit.timeout).await;
+        if is_timeout(&answer) && self.shared.dialer.exchanges.delay(name).await {
+            answer = limit.extend(name, send(EXTENSION)).await;
+        }
         let ping = homing_base::Service::PING.parse().expect("a service name");
         match self.shared.dialer.with_evidence_reason(&request.peer, &ping, answer).await? {
             Answer::Pinged { peer, rtt, link } => {
