@@ -14,6 +14,16 @@ use crate::trust::ApproveRequest;
 /// The value of [`ConditionalApproval::require`] that removes a requirement.
 pub const NO_REQUIREMENT: &str = "none";
 
+/// Returns the measurements to show: in numeric order, and without the registers that are unused.
+#[must_use]
+pub fn used_measurements(claims: &Claims) -> Vec<(&str, &str)> {
+    let is_used = |value: &str| ['0', 'f'].iter().all(|c| !value.trim_matches(*c).is_empty());
+    let all = claims.measurements.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let mut used: Vec<_> = all.filter(|(_, value)| is_used(value)).collect();
+    used.sort_by_key(|(name, _)| (name.trim_end_matches(|c: char| c.is_ascii_digit()), name.len()));
+    used
+}
+
 /// The response to `GET /v1/attestation`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

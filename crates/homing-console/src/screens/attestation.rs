@@ -1,6 +1,8 @@
 //! Attestation verdicts, for the trust screen and for one agent.
 
-use homing_api::attestation::{AttestationStatus, PeerAttestation, VerdictState};
+use homing_api::attestation::{
+    AttestationStatus, PeerAttestation, VerdictState, used_measurements,
+};
 use homing_api::{ApiError, operations as op};
 use homing_base::NodeId;
 use homing_base::attestation::EvidenceKind;
@@ -29,7 +31,7 @@ pub(super) async fn of_peer(visit: &Visit, id: NodeId) -> Result<Markup, ApiErro
     let Some(peer) = verdicts.iter().find(|peer| peer.peer.node_id == id) else {
         return Ok(html! {});
     };
-    let rows = html! { @for claims in &peer.claims { @for (name, value) in &claims.measurements {
+    let rows = html! { @for claims in &peer.claims { @for (name, value) in used_measurements(claims) {
         tr { (cells(&[&claims.kind.as_str(), &untrusted(name), &ui::identifier(value)])) }
     } } };
     Ok(card(
@@ -50,9 +52,14 @@ pub(super) async fn of_peer(visit: &Visit, id: NodeId) -> Result<Markup, ApiErro
 }
 
 fn verdict(peer: &PeerAttestation) -> Markup {
-    let has_hardware = peer.claims.iter().any(|claims| claims.kind != EvidenceKind::Software);
+    let hardware = || peer.claims.iter().filter(|claims| claims.kind != EvidenceKind::Software);
+    // A TPM's key is pinned only by a requirement.
+    let is_proven = hardware().any(|claims| {
+        claims.endorsed || peer.required.iter().any(|r| r.kinds().contains(&claims.kind))
+    });
     let (tone, text) = match peer.state {
-        VerdictState::Verified if has_hardware => (Tone::Good, "Attested"),
+        VerdictState::Verified if is_proven => (Tone::Good, "Attested"),
+        VerdictState::Verified if hardware().next().is_some() => (Tone::Info, "Unknown TPM key"),
         VerdictState::Verified => (Tone::Info, "Self-declared, no hardware"),
         VerdictState::Rejected => (Tone::Bad, "Rejected"),
         VerdictState::Expired => (Tone::Warn, "Expired"),

@@ -1,6 +1,7 @@
 //! `homing attest`: publishes this agent's evidence or checks a peer's.
 
 pub(crate) mod bundle;
+mod caveats;
 mod collateral;
 mod evidence;
 pub(crate) mod require;
@@ -13,17 +14,20 @@ use clap::{Args, Subcommand};
 use homing_api::attestation::{AttestPeerRequest, PublishEvidenceRequest, VerdictState};
 use homing_api::{ApiError, Code};
 use homing_base::Service;
+use homing_node::clock;
+use serde_json::json;
 
 use super::card::save;
-use super::{OK, Outcome};
+use super::{OK, Outcome, config};
 use crate::output;
 use crate::session::Session;
+use caveats::Finding;
 use require::RequireArgs;
 
 /// Publish evidence of this machine's hardware, or check a peer's
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Without a peer, finds the TPM or confidential-computing device, puts the digest\nof its evidence in the agent record and keeps it fresh across restarts.\n\nExamples:\n  homing attest\n  homing attest --to evidence.json     # for homing verify\n  homing attest --software             # no hardware: a signed claim only\n  homing attest worker                 # challenge a trusted peer\n  homing attest worker --require tdx\n  homing attest status"
+    after_help = "Without a peer, finds the TPM or confidential-computing device, puts the digest\nof its evidence in the agent record and keeps it fresh across restarts.\n\nExamples:\n  homing attest --dry-run              # only print the measurements\n  homing attest\n  homing attest --to evidence.json     # for homing verify\n  homing attest --software             # no hardware: a signed claim only\n  homing attest worker                 # challenge a trusted peer\n  homing attest worker --require tdx\n  homing attest status"
 )]
 pub(crate) struct AttestArgs {
     #[command(subcommand)]
@@ -42,6 +46,9 @@ pub(crate) struct AttestArgs {
     /// Withdraw the published evidence and the software statement
     #[arg(long, conflicts_with_all = ["peer", "to", "software"])]
     off: bool,
+    /// Print this machine's measurements without publishing anything
+    #[arg(long, conflicts_with_all = ["peer", "to", "software", "off", "require"])]
+    dry_run: bool,
     #[command(flatten)]
     require: RequireArgs,
 }
@@ -76,7 +83,8 @@ impl AttestArgs {
 pub(crate) async fn run(session: &Session, mut args: AttestArgs) -> Outcome {
     // clap's own check would also reject a global option before the subcommand.
     let has_input = args.peer.is_some() || args.to.is_some() || args.software.is_some();
-    if args.command.is_some() && (has_input || args.off || args.require.is_given()) {
+    if args.command.is_some() && (has_input || args.off || args.dry_run || args.require.is_given())
+    {
         return Err(ApiError::new(Code::Usage, "arguments must come after the subcommand"));
     }
     match args.command.take() {
@@ -91,6 +99,7 @@ pub(crate) async fn run(session: &Session, mut args: AttestArgs) -> Outcome {
             let work = async {
                 match &args.peer {
                     Some(peer) => check(session, peer, &args).await,
+                    None if args.dry_run => measure(session).await,
                     None => publish(session, &args).await,
                 }
             };
@@ -109,6 +118,22 @@ async fn status(session: &Session) -> Outcome {
     let verified = status.peers.iter().filter(|peer| peer.state == VerdictState::Verified);
     let names = || verified.map(|verdict| verdict.peer.node_id.to_string()).collect();
     session.out.result(&status, names, || view::status(&status));
+    Ok(OK)
+}
+
+/// Asks the devices from this process, so that it works without a daemon.
+async fn measure(session: &Session) -> Outcome {
+    let (settings, home) = (config::layers(session)?.settings(), session.home.dir().to_owned());
+    let work = move || homing_node::attestation::measure(clock::wall(), &settings, &home);
+    let found = tokio::task::spawn_blocking(work).await.expect("a panic aborts")?;
+    let result = json!({
+        "schema": "homing.measurements/v1", "claims": found.claims, "invalid": found.invalid,
+    });
+    let kinds = || found.claims.iter().map(|claims| claims.kind.to_string()).collect();
+    session.out.result(&result, kinds, || {
+        let invalid = found.invalid.values().map(|reason| format!("warning: {reason}\n"));
+        view::measurements(&found.claims) + &invalid.collect::<String>()
+    });
     Ok(OK)
 }
 
@@ -132,7 +157,8 @@ async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
         || own.iter().map(|own| own.digest.clone()).collect(),
         || match own {
             Some(own) => {
-                format!("{mark} evidence published; the daemon keeps it fresh\n{}", view::own(own))
+                let until = crate::hints::with_home("until you run: homing attest --off");
+                format!("{mark} evidence published and kept fresh {until}\n{}", view::own(own))
             }
             None => format!("{mark} evidence withdrawn\n"),
         },
@@ -152,12 +178,13 @@ async fn check(session: &Session, peer: &str, args: &AttestArgs) -> Outcome {
     if verdict.state != VerdictState::Verified {
         return Err(ApiError::new(Code::AttestationRejected, format!("{peer} failed attestation"))
             .why(&verdict.reason)
-            .hint("ask its owner to check its devices and measurements: homing attest"));
+            .hint("ask its owner to check its devices and measurements: homing attest --dry-run"));
     }
     let names = || vec![verdict.peer.node_id.to_string()];
     session.out.result(&checked, names, || {
-        let (mark, name) = (session.out.good("✓"), verdict.peer.label());
-        format!("{mark} {name}: {}\n{}", verdict.reason, view::measurements(&verdict.claims))
+        let finding = Finding::new(&verdict.claims, &verdict.required);
+        finding.text(session, &format!("{}: ", verdict.peer.label()))
+            + &view::measurements(&verdict.claims)
     });
     Ok(OK)
 }

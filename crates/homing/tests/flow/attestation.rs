@@ -3,10 +3,10 @@
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
 
+use homing_testing::swtpm::{Swtpm, program};
 use homing_testing::until;
 use serde_json::Value;
 
-use crate::flow::swtpm::{Swtpm, program};
 use crate::support::{self, Home, Running, agent, establish_trust, relay};
 
 /// Starts the agent `b` on a host with this TPM. Programs in the home replace the system's.
@@ -212,13 +212,21 @@ fn published_evidence_is_in_the_record_and_verifies_offline() {
         ok(&auditor, &format!("verify {file} --require tpm --measurement {key} --max-age 1h"));
     assert_eq!((&verified["digest"], &verified["mode"]), (&digest, &"beacon".into()));
     assert_eq!(verified["witnesses"][0]["node_id"], a.node_id());
-    shows(&auditor, &format!("verify {file}"), "may not be in a real TPM");
+    shows(
+        &auditor,
+        &format!("verify {file}"),
+        "! tpm (unknown key, which may not be in a real TPM",
+    );
+    shows(&auditor, &format!("verify {file} --strict --require tpm --measurement {key}"), "✓ tpm");
+    refused(&auditor, &format!("verify {file} --strict"), "neither pinned nor certified");
+    refused(&auditor, &format!("verify {file} --require tdx"), "omit --require");
+    refused(&auditor, &format!("verify {file} --at 2h"), "with --at");
     refused(&auditor, &format!("verify {file} --require tdx"), "no tdx evidence");
     refused(&auditor, &format!("verify {file} --at 2h"), "attestation statement");
     refused(&auditor, &format!("verify {file} --agent {}", a.node_id()), "another agent");
 
     let _daemon = start(&b, &url, Some(&tpm));
-    ok(&a, "attest b --published");
+    shows(&a, "attest b --published", "! b: tpm (unknown key");
     ok(&b, "attest --off");
     a.until_error(&words("attest b --published"), "attestation_rejected");
 }
@@ -246,4 +254,65 @@ fn a_software_statement_names_its_signer_and_is_no_hardware_evidence() {
         a.failure(&["approve", "b", "--require", "tpm", "--measurement", ""])["code"],
         "usage"
     );
+}
+
+#[test]
+fn a_dry_run_lists_the_used_pcrs_in_order_without_a_daemon_or_recent_tools() {
+    let Some(tpm) = Swtpm::start() else { return };
+    let home = Home::new();
+    for pcr in [2, 10] {
+        tpm.run(&format!("tpm2_pcrextend {pcr}:sha256={}", "11".repeat(32)));
+    }
+    for tool in ["tpm2_quote", "tpm2_createprimary"] {
+        replace_tool(&home, tool, r#"case " $* " in *" -"[Ff]" "*) exit 2;; esac; real "$@""#);
+    }
+    let path = format!("{}:{}", home.dir().display(), std::env::var("PATH").unwrap());
+    let mut command = home.command(&words("attest --dry-run"));
+    command.env("HOMING_ATTEST_TCTI", tpm.tcti()).env("PATH", path);
+    let done = support::finished(command.output().unwrap());
+    let names = done.stdout.lines().filter_map(|line| Some(line.trim().split_once('=')?.0));
+    assert_eq!(names.collect::<Vec<_>>(), ["ak", "boot", "pcr2", "pcr10"], "{done:?}");
+    assert!(!home.path("attestation.json").exists());
+}
+
+mod timed {
+    use super::*;
+    use crate::flow::stream_failures::request_to;
+
+    #[test]
+    fn first_calls_wait_for_a_slow_tpm_unless_the_user_chose_the_timeout() {
+        let Some(tpm) = Swtpm::start() else { return };
+        let (_relay, url) = relay();
+        let (a, b) = (agent("a", &url), Home::new());
+        let hold = r#"for _ in $(seq 600); do [ -e "$HOMING_HOME/hold" ] && sleep 0.05; done"#;
+        replace_tool(&b, "tpm2_quote", &format!("{hold}; real \"$@\""));
+        let _daemon = start(&b, &url, Some(&tpm));
+        establish_trust(&b, &a, "a");
+        let key = attestation_key(&b);
+        ok(&b, "attest --off");
+        let runs = a.path("runs").display().to_string();
+        a.json(&["expose", "--name", "hello", "--", "sh", "-c", "echo >>$0; echo hello", &runs]);
+        shows(&a, "expose --name other -- echo hello", "other");
+        shows(&b, "expose --name hello -- echo hello", "hello");
+        std::fs::create_dir(a.path("site")).unwrap();
+        a.json(&["expose", a.path("site").to_str().unwrap()]);
+        std::fs::write(b.path("hold"), "").unwrap();
+        ok(&a, &format!("approve b --require tpm --measurement {key}"));
+
+        let calls = [(&b, "connect a hello"), (&b, "ping a -c 1"), (&a, "connect b hello")]
+            .map(|(home, line)| support::converse_with(&mut home.command(&words(line))));
+        let (impatient, response) = std::thread::scope(|scope| {
+            let response = scope.spawn(|| request_to(&b, "GET", "a", "site"));
+            let impatient = b.run(&words("connect a other --timeout 2s"));
+            std::fs::remove_file(b.path("hold")).unwrap();
+            (impatient, response.join().unwrap())
+        });
+        assert!(impatient.stderr.contains("attestation with a did not finish"), "{impatient:?}");
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        for call in calls {
+            let done = support::finished(call.wait_with_output().unwrap());
+            assert_eq!(done.code, 0, "{done:?}");
+        }
+        assert_eq!(std::fs::read_to_string(runs).unwrap(), "\n");
+    }
 }

@@ -85,6 +85,20 @@ fn nonces_measurements_debug_mode_and_skipped_checks_are_enforced() {
 }
 
 #[test]
+fn a_tick_means_that_nothing_was_skipped_and_a_possible_replay_is_mentioned() {
+    let home = Home::new();
+    let text = |flags: &str| {
+        let line = format!("attest verify snp.bin --root snp.pem --collateral snp.json {flags}");
+        let mut command = home.command(&line.split(' ').collect::<Vec<_>>());
+        finished(command.current_dir(FIXTURES).output().unwrap()).stdout
+    };
+    let complete = text(&format!("--at 2026-11-22 --nonce {}", "01".repeat(64)));
+    assert!(complete.starts_with('✓') && !complete.contains("replay"), "{complete}");
+    let partial = text("--at 2027-01-01");
+    assert!(partial.starts_with("! snp") && partial.contains("may be a replay"), "{partial}");
+}
+
+#[test]
 fn collateral_travels_by_hand_to_another_home() {
     let (online, offline) = (Home::new(), Home::new());
     assert_fails(&attest(&online, "collateral import sgx.json tdx.bin"), 9, "cannot use tdx.bin");

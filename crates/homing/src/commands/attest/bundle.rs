@@ -9,7 +9,9 @@ use homing_attest::{Evidence, Platform};
 use homing_base::{NodeId, Wall};
 use homing_core::audit::NoteKey;
 use homing_node::attestation::bundle::{Bundle, VerifiedBundle};
+use serde::Serialize;
 
+use super::caveats::Finding;
 use super::require::RequireArgs;
 use crate::commands::{OK, Outcome};
 use crate::render::{fields, time};
@@ -24,8 +26,18 @@ pub(crate) struct BundleArgs {
     /// Verify as of this time instead of now: a date, or an age such as 2h
     #[arg(long, value_name = "TIME", value_parser = time::parse_since)]
     at: Option<Wall>,
+    /// Fail on an unknown TPM key, advisories or a mere software statement
+    #[arg(long)]
+    strict: bool,
     #[command(flatten)]
     require: RequireArgs,
+}
+
+#[derive(Serialize)]
+struct WithWarnings<'a> {
+    #[serde(flatten)]
+    verified: &'a VerifiedBundle,
+    warnings: &'a [String],
 }
 
 impl BundleArgs {
@@ -34,20 +46,32 @@ impl BundleArgs {
         let value = serde_json::from_str::<serde_json::Value>(json);
         let is_bundle =
             value.map_or(json.contains(Bundle::SCHEMA), |v| v["schema"] == Bundle::SCHEMA);
-        is_bundle || self.require.is_given() || self.agent.is_some() || self.at.is_some()
+        is_bundle
+            || self.strict
+            || self.require.is_given()
+            || self.agent.is_some()
+            || self.at.is_some()
     }
 
     pub(crate) fn verify(&self, session: &Session, json: &str, witnesses: &[NoteKey]) -> Outcome {
         let rejected = |why: String| {
             ApiError::new(Code::AttestationRejected, "the attestation bundle was rejected")
                 .why(homing_base::attestation::printable(&why))
-                .hint("ask for a new bundle, or check an expired one with --at TIME")
+                .hint("ask for a new bundle")
         };
         let bundle: Bundle = serde_json::from_str(json).map_err(|e| rejected(e.to_string()))?;
         let cached = Cache::in_home(session.home.dir()).load().unwrap_or_default();
         let now = self.at.unwrap_or_else(homing_node::clock::wall);
-        let verified =
-            bundle.verify(now, self.require.requirement()?.as_ref(), cached).map_err(rejected)?;
+        let required = self.require.requirement()?;
+        let verified = bundle.verify(now, required.as_ref(), cached.clone()).map_err(|why| {
+            if bundle.is_out_of_date(now) {
+                rejected(why).hint("ask for a new bundle, or check an expired one with --at TIME")
+            } else if bundle.verify(now, None, cached).is_ok() {
+                rejected(why).hint("omit --require and its options to see what the bundle contains")
+            } else {
+                rejected(why)
+            }
+        })?;
         if self.agent.is_some_and(|agent| agent != verified.node_id) {
             return Err(rejected(format!("it belongs to another agent, {}", verified.node_id)));
         }
@@ -55,10 +79,15 @@ impl BundleArgs {
         if let Some(key) = witnesses.iter().find(|key| !cosigned(key)) {
             return Err(rejected(format!("it has no cosignature by {}", key.name)));
         }
+        let finding = Finding::new(&verified.claims, required.as_slice());
+        if self.strict && !finding.caveats.is_empty() {
+            return Err(rejected(finding.caveats.join("; "))
+                .hint("state what you accept with --require and its options, or omit --strict"));
+        }
         session.out.result(
-            &verified,
+            &WithWarnings { verified: &verified, warnings: &finding.caveats },
             || vec![verified.node_id.to_string()],
-            || format!("{} {}\n{}", session.out.good("✓"), verified.summary, text(&verified)),
+            || finding.text(session, "") + &text(&verified),
         );
         Ok(OK)
     }
@@ -82,7 +111,7 @@ fn text(verified: &VerifiedBundle) -> String {
         Some(w) => {
             format!("not older than {}, according to witness {}", w.time, w.node_id.fmt_short())
         }
-        None => "not proven: dated only by the agent's own clock".to_owned(),
+        None => "not proven, so it may be a replay: no witness has dated it".to_owned(),
     };
     fields(&[
         ("address", verified.address.to_string()),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code};
-use homing_attest::collateral::{Cache, CacheError, Item, Refresh, Sources};
+use homing_attest::collateral::{Cache, CacheError, Import, Item, Refresh, Sources};
 use homing_attest::limits::FILE_BYTES_MAX;
 use homing_attest::{Collateral, Roots, VerifyError};
 use homing_node::clock;
@@ -50,7 +50,7 @@ enum CollateralCommand {
     },
     /// Add files to the cache
     #[command(
-        after_help = "Examples:\n  homing attest collateral import collateral.json\n  homing attest collateral import vcek.der chain.pem milan.crl"
+        after_help = "Examples:\n  homing attest collateral import collateral.json\n  homing attest collateral import vcek.der chain.pem milan.crl\n  homing attest collateral import tcb.json qe.json chains.pem pck.crl root.crl"
     )]
     Import {
         /// Exports, Intel collateral, certificates, CRLs, OCSP responses or RIMs
@@ -97,7 +97,7 @@ pub(super) async fn run(session: &Session, args: CollateralArgs) -> Outcome {
             show(session, &load()?, "cached");
         }
         CollateralCommand::Import { files } => {
-            let collateral = read_collateral(&files)?;
+            let collateral = read_collateral(&files, &load()?)?;
             session.home.ensure().map_err(api_error)?;
             cache.store(&collateral).map_err(cache_error)?;
             show(session, &collateral, "imported");
@@ -129,9 +129,7 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
             output::inform(text);
         }
     };
-    let progress = |item: &str| inform(&format!("fetching {item}"));
-    let refresh =
-        Refresh { sources: &sources, roots: &Roots::vendors(), force, progress: &progress };
+    let refresh = Refresh { sources: &sources, roots: &Roots::vendors(), force, progress: &inform };
     let limit = session.timeout.unwrap_or(std::time::Duration::MAX);
     let report = tokio::time::timeout(limit, refresh.run(clock::wall(), &cache))
         .await
@@ -205,12 +203,20 @@ pub(super) fn cache_error(error: CacheError) -> ApiError {
     }
 }
 
-pub(super) fn read_collateral(files: &[PathBuf]) -> Result<Collateral, ApiError> {
-    let mut collateral = Collateral::default();
+/// Reads collateral files. Parts of Intel's are completed from the other files or from `cached`.
+pub(super) fn read_collateral(
+    files: &[PathBuf],
+    cached: &Collateral,
+) -> Result<Collateral, ApiError> {
+    let mut import = Import::default();
     for file in files {
-        collateral.merge(parse_file(file, Collateral::parse)?);
+        parse_file(file, |contents| import.add(contents))?;
     }
-    Ok(collateral)
+    import.finish(cached).map_err(|error| {
+        ApiError::new(Code::AttestationRejected, "cannot combine Intel's files")
+            .why(error.to_string())
+            .hint("pass the TCB info, QE identity, both CRLs and their issuer chains together")
+    })
 }
 
 /// Reads a file, or standard input for `-`, and names it in any error.

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use clap::Args;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use homing_api::attestation::used_measurements;
 use homing_api::{ApiError, Code, Stamp};
 use homing_attest::{Claims, Evidence, Platform, Roots, VerifyError, x509};
 use homing_base::attestation::{self, EvidenceKind, Requirement};
@@ -12,6 +13,7 @@ use homing_base::time::Timestamp;
 use homing_node::clock;
 use serde::Serialize;
 
+use super::caveats::mark;
 use super::collateral::{cache, cache_error, parse_file, read_collateral};
 use crate::commands::{OK, Outcome};
 use crate::render::{fields, time};
@@ -20,7 +22,7 @@ use crate::session::Session;
 /// Verify a raw TDX, SGX, SEV-SNP, Nitro or NVIDIA report offline
 #[derive(Debug, Args)]
 #[command(
-    after_help = "For a bundle that is bound to an agent, use `homing verify`.\n\nExamples:\n  homing attest verify quote.bin --collateral tdx.json --at 2025-07-01\n  homing attest verify report.bin --collateral vcek.der --collateral chain.pem\n  homing attest verify document.cose --type nitro --nonce 0a1b --strict"
+    after_help = "For a bundle that is bound to an agent, use `homing verify`.\n\nExamples:\n  homing attest verify quote.bin --collateral tdx.json --at 2025-07-01 --strict\n  homing attest verify report.bin --collateral amd.json --strict\n  homing attest verify document.cose --type nitro --nonce 0a1b --strict"
 )]
 pub(crate) struct EvidenceArgs {
     /// The report in binary, hex or Base64, or - for standard input
@@ -63,6 +65,8 @@ struct Verification {
     verdict: &'static str,
     at: Stamp,
     custom_root: bool,
+    /// Whether the evidence was compared with a value that the caller chose.
+    nonce_checked: bool,
     #[serde(flatten)]
     claims: Claims,
     evidence_bytes: usize,
@@ -73,7 +77,7 @@ struct Verification {
 pub(super) fn verify(session: &Session, args: &EvidenceArgs) -> Outcome {
     let (platform, evidence) = read_evidence(&args.file, args.platform)?;
     let mut collateral = cache(session).load().map_err(cache_error)?;
-    let given = read_collateral(&args.collateral)?;
+    let given = read_collateral(&args.collateral, &collateral)?;
     let mut used = collateral.relevant_to(platform, &evidence);
     used.merge(given.clone());
     collateral.merge(given);
@@ -93,6 +97,7 @@ pub(super) fn verify(session: &Session, args: &EvidenceArgs) -> Outcome {
         verdict: if warnings(&claims).is_empty() { "verified" } else { "verified_with_warnings" },
         at: now.into(),
         custom_root: !args.root.is_empty(),
+        nonce_checked: args.nonce.is_some() || args.report_data.is_some(),
         claims,
         evidence_bytes: evidence.report.len(),
         collateral_bytes: used
@@ -103,7 +108,7 @@ pub(super) fn verify(session: &Session, args: &EvidenceArgs) -> Outcome {
         elapsed_ms,
     };
     let names = || vec![platform.to_string()];
-    session.out.result(&verification, names, || verification.text(&session.out.good("✓")));
+    session.out.result(&verification, names, || verification.text(session));
     Ok(OK)
 }
 
@@ -166,9 +171,7 @@ impl EvidenceArgs {
             format!("{platform},{}", self.measurement.join(",")).parse::<Requirement>();
         let requirement =
             requirement.map_err(|error| ApiError::new(Code::Usage, error.to_string()))?;
-        let mut measured = attestation::Claims::new(homing_attest::statement::kind_of(platform));
-        measured.endorsed = true;
-        claims.measurements.iter().for_each(|(name, value)| measured.measure(name, value));
+        let measured = measured(platform, claims);
         let hint = "omit --measurement to list the measured values";
         requirement.check(&[measured]).map_err(|mismatch| refusal(mismatch.to_string()).hint(hint))
     }
@@ -220,17 +223,24 @@ fn refusal(reason: impl Into<String>) -> ApiError {
 }
 
 impl Verification {
-    fn text(&self, mark: &str) -> String {
+    fn text(&self, session: &Session) -> String {
         let Self { platform, claims, evidence_bytes, collateral_bytes, .. } = self;
-        let mut rows: Vec<_> = warnings(claims).into_iter().map(|text| ("warning", text)).collect();
+        let (warnings, measured) = (warnings(claims), measured(*platform, claims));
+        let mark = mark(session, &warnings);
+        let mut rows: Vec<_> = warnings.into_iter().map(|text| ("warning", text)).collect();
+        let freshness = match self.nonce_checked {
+            true => "the evidence contains the expected value",
+            false => "not checked, so this may be a replay; use --nonce or --report-data",
+        };
+        rows.push(("freshness", freshness.to_owned()));
         rows.extend(claims.tcb_status.clone().map(|status| ("tcb_status", status)));
         let chosen = [
             ("report_data", Some(&claims.report_data)),
             ("nonce", claims.nonce.as_ref()),
             ("public_key", claims.public_key.as_ref()),
         ];
-        let measured = claims.measurements.iter().map(|(name, value)| (name.as_str(), Some(value)));
-        for (name, value) in measured.chain(chosen) {
+        rows.extend(used_measurements(&measured).iter().map(|(name, hex)| (*name, (*hex).into())));
+        for (name, value) in chosen {
             rows.extend(
                 value.filter(|value| !is_zero(value)).map(|value| (name, HEXLOWER.encode(value))),
             );
@@ -249,6 +259,14 @@ impl Verification {
             fields(&rows)
         )
     }
+}
+
+/// Returns only the measurements, in the form that the daemon uses.
+fn measured(platform: Platform, claims: &Claims) -> attestation::Claims {
+    let mut measured = attestation::Claims::new(homing_attest::statement::kind_of(platform));
+    measured.endorsed = true;
+    claims.measurements.iter().for_each(|(name, value)| measured.measure(name, value));
+    measured
 }
 
 fn warnings(claims: &Claims) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Formats evidence and verdicts, also for `status`, `info` and `expose`.
 
-use homing_api::attestation::{AttestationStatus, OwnEvidence, PeerAttestation};
+use homing_api::attestation::{AttestationStatus, OwnEvidence, PeerAttestation, used_measurements};
 use homing_base::attestation::{Claims, EvidenceKind};
 use serde::Serialize;
 
@@ -70,8 +70,7 @@ pub(super) fn measurements(evidence: &[Claims]) -> String {
     let mut text = String::new();
     for claims in evidence {
         text += &format!("{} measurements:\n", claims.kind);
-        let is_unused = |value: &str| ['0', 'f'].iter().any(|c| value.trim_matches(*c).is_empty());
-        for (name, value) in claims.measurements.iter().filter(|(_, value)| !is_unused(value)) {
+        for (name, value) in used_measurements(claims) {
             text += &format!("  {name}={value}\n");
         }
         text.extend(
