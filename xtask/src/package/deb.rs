@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::release::Release;
 use super::staging::Staging;
@@ -20,8 +20,10 @@ pub fn build(release: &Release, out: &Path) -> Result<String> {
     let date = tool("date", &["--rfc-email", "--date", &format!("@{}", release.epoch)])?;
     // A tilde sorts a pre-release before its release.
     let version = release.version.replace('-', "~");
+    let maintainer = maintainer(release)?;
     let template = |name| -> Result<String> {
         let text = fs::read_to_string(source.join(name))?.replace("@VERSION@", &version);
+        let text = text.replace("@MAINTAINER@", &maintainer);
         Ok(text.replace("@ARCHITECTURE@", architecture.trim()).replace("@DATE@", date.trim()))
     };
     let (changelog, news) = (format!("{DOC}/changelog"), format!("{DOC}/NEWS"));
@@ -50,6 +52,22 @@ pub fn build(release: &Release, out: &Path) -> Result<String> {
     let compression = if release.fast { "-Znone" } else { "-Zxz" };
     tool("dpkg-deb", &["--root-owner-group", compression, "--build", ".", &format!("../{name}")])?;
     Ok(name)
+}
+
+/// Returns a name and an address that receives mail (Debian Policy §3.3): those in Debian's usual
+/// variables, or else the committer of the packaged commit.
+fn maintainer(release: &Release) -> Result<String> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let Some(address) = variable("DEBEMAIL") else {
+        let committer = release.tool(&release.root, "git", &["log", "-1", "--format=%cn <%ce>"]);
+        let committer = committer.text().context("outside a git checkout, set DEBEMAIL")?;
+        return Ok(committer.trim().to_owned());
+    };
+    if address.contains('<') {
+        return Ok(address);
+    }
+    let name = variable("DEBFULLNAME").context("set DEBFULLNAME as well as DEBEMAIL")?;
+    Ok(format!("{name} <{address}>"))
 }
 
 fn add_contents(release: &Release, staging: &Staging, source: &Path) -> Result<()> {
