@@ -112,7 +112,7 @@ fn snp_evidence_ties_the_request_and_the_pcrs_to_the_hardware() {
     changed(&|e| e.quote.as_mut().unwrap().pcrs[0] ^= 1).assert_refused("PCR values do not match");
     changed(&|e| e.quote.as_mut().unwrap().message[50] ^= 1).assert_refused("the vTPM's quote");
     let tpm = Tpm::new(vm.tpm.tcti());
-    for data in [&[9; 32], &REQUEST.report_data[..1]] {
+    for data in [&[9; 32][..], &REQUEST.report_data[..1]] {
         let other = tpm.quote_with(KEY_HANDLE, data).unwrap();
         changed(&|e| e.quote = Some(other.clone())).assert_refused("answers another request");
     }
@@ -161,7 +161,7 @@ fn a_saved_report_verifies_and_no_damage_changes_its_claims() {
     for at in (0..40).chain(1_210..1_240).chain((40..file.len()).step_by(61)) {
         let mut damaged = file.clone();
         damaged[at] ^= 0x81;
-        for bytes in [&damaged, &file[..at]] {
+        for bytes in [&damaged[..], &file[..at]] {
             assert!(verify(bytes).ok().is_none_or(|found| found == claims), "byte {at}");
         }
     }

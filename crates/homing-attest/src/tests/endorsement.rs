@@ -25,7 +25,7 @@ fn the_tpm_supplies_the_authorities_between_its_key_and_a_trusted_root() {
     swtpm.run("tpm2_createek -G ecc -c ek -u public");
     let public = std::fs::read(swtpm.path("public")).unwrap();
     let xy = public.last_chunk::<66>().unwrap();
-    let key = Point([&[4], &xy[..32], &xy[34..]].concat());
+    let key = Point([&[4][..], &xy[..32], &xy[34..]].concat());
     let root = Signer::root("maker", &PKCS_ECDSA_P256_SHA256);
     let firmware = root.authority("firmware");
     let chip = firmware.authority("chip");

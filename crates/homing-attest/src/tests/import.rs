@@ -48,5 +48,5 @@ fn a_missing_or_edited_file_is_named() {
         assert!(error.contains(name), "{at}: {error}");
     }
     let edited = str::from_utf8(&files[0]).unwrap().replace("UpToDate", "OutOfDate").into_bytes();
-    assert!(refusal(&[&[edited], &files[1..]].concat()).contains("edited"));
+    assert!(refusal(&[&[edited][..], &files[1..]].concat()).contains("edited"));
 }
