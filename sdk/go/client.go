@@ -1,20 +1,13 @@
 package homing
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"syscall"
 	"time"
-
-	"agent.internal/homing/internal/launch"
 )
 
 const (
@@ -36,33 +29,10 @@ type Client struct {
 	cancel   context.CancelFunc
 }
 
-// Option configures [Connect].
-type Option func(*options)
-
-type options struct {
-	home, socket string
-	startArgs    []string
-}
-
-// WithHome selects the agent's directory, overriding $HOMING_HOME and $HOMING_SOCKET.
-func WithHome(dir string) Option { return func(o *options) { o.home = dir } }
-
-// WithSocket selects the daemon's socket.
-func WithSocket(path string) Option { return func(o *options) { o.socket = path } }
-
-// WithStart runs "homing up" with the given flags if no daemon is running. The program is
-// $HOMING_BIN, or else homing in PATH. The daemon keeps running after this process exits.
-func WithStart(flags ...string) Option {
-	return func(o *options) { o.startArgs = append([]string{"up", "--json"}, flags...) }
-}
-
 // Connect returns a client for the daemon of $HOMING_HOME, which defaults to ~/.homing.
 func Connect(ctx context.Context, opts ...Option) (*Client, error) {
-	var o options
-	for _, apply := range opts {
-		apply(&o)
-	}
-	if err := o.locate(); err != nil {
+	o, err := newOptions(opts)
+	if err != nil {
 		return nil, err
 	}
 	c := &Client{socket: o.socket}
@@ -74,19 +44,35 @@ func Connect(ctx context.Context, opts ...Option) (*Client, error) {
 		MaxIdleConnsPerHost: idleConnectionsMax,
 	}
 	c.api = transport
-	info, err := c.Info(ctx)
-	if o.startArgs != nil && errors.Is(err, ErrDaemonNotRunning) {
-		if err = o.start(ctx); err == nil {
-			info, err = c.Info(ctx)
-		}
-	}
+	info, err := c.findOrStart(ctx, o)
 	if err != nil {
+		transport.CloseIdleConnections()
+		if o.isTemporary {
+			// This fails if a daemon has used the directory, and then the daemon deletes it.
+			os.Remove(o.home)
+		}
 		return nil, err
 	}
 	c.self = PeerSummary{Name: info.Name, Address: info.Address, NodeID: info.NodeID}
 	c.lifetime, c.cancel = context.WithCancel(context.Background())
 	context.AfterFunc(c.lifetime, transport.CloseIdleConnections)
 	return c, nil
+}
+
+// findOrStart describes the daemon, after starting it or applying the options to it.
+func (c *Client) findOrStart(ctx context.Context, o *options) (Info, error) {
+	info, err := c.Info(ctx)
+	switch {
+	case err == nil && o.describesAgent():
+		// The socket may belong to another directory than the default one.
+		o.home, o.isTemporary = info.Home, false
+	case !o.starts || !errors.Is(err, ErrDaemonNotRunning):
+		return info, err
+	}
+	if err := o.up(ctx); err != nil {
+		return info, err
+	}
+	return c.Info(ctx)
 }
 
 // Self returns this agent's name, address and node ID at the time of [Connect].
@@ -96,41 +82,6 @@ func (c *Client) Self() PeerSummary { return c.self }
 func (c *Client) Close() error {
 	c.cancel()
 	return nil
-}
-
-// locate fills in the home directory and socket as the command line would.
-func (o *options) locate() (err error) {
-	if o.home == "" {
-		o.home, o.socket = os.Getenv("HOMING_HOME"), cmp.Or(o.socket, os.Getenv("HOMING_SOCKET"))
-	}
-	if user := os.Getenv("HOME"); o.home == "" && user != "" {
-		o.home = filepath.Join(user, ".homing")
-	}
-	if o.home == "" && o.socket == "" {
-		return newError(ErrConfigInvalid, "cannot find the agent's directory",
-			"neither HOMING_HOME nor HOME is set", "set HOMING_HOME")
-	}
-	o.socket, err = filepath.Abs(cmp.Or(o.socket, filepath.Join(o.home, "homing.sock")))
-	return err
-}
-
-func (o *options) start(ctx context.Context) error {
-	var stderr bytes.Buffer
-	up := exec.CommandContext(ctx, launch.Binary(), o.startArgs...)
-	up.Env = append(os.Environ(), "HOMING_HOME="+o.home, "HOMING_SOCKET="+o.socket)
-	up.Stderr = &stderr
-	err := up.Run()
-	if err == nil || ctx.Err() != nil {
-		return ctx.Err()
-	}
-	for line := range bytes.Lines(stderr.Bytes()) {
-		var failure Error
-		if json.Unmarshal(line, &failure) == nil && failure.Code != "" {
-			return &failure
-		}
-	}
-	return newError(ErrDaemonNotRunning, "cannot start the daemon",
-		cmp.Or(stderr.String(), err.Error()), "install homing, or set HOMING_BIN to its path")
 }
 
 // dialDaemon connects to the socket, waiting while its backlog is full.
@@ -151,7 +102,7 @@ func retry[T any](
 		}
 		select {
 		case <-ctx.Done():
-			return result, errors.Join(err, ctx.Err())
+			return result, errors.Join(ctx.Err(), err)
 		case <-time.After(delay):
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net"
 	"slices"
 	"strings"
 	"syscall"
@@ -22,6 +23,10 @@ func TestErrorsHaveACodeAndAHint(t *testing.T) {
 	var pointer *homing.Error
 	equal(t, errors.As(err, &value) && errors.As(err, &pointer), true)
 	equal(t, []any{value.Hint, pointer.Retryable, pointer.Exit}, []any{"homing up", true, 4})
+
+	var timeout net.Error
+	equal(t, errors.As(err, &timeout) && !timeout.Timeout(), true)
+	equal(t, errors.As(&homing.Error{Code: homing.ErrTimeout}, &timeout) && timeout.Timeout(), true)
 
 	deep := homing.WithHome(strings.Repeat("/nonexistent", 10))
 	wantError(t, errorOf(homing.Connect(within(t), deep)), homing.ErrConfigInvalid)

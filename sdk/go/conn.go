@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
+	"strconv"
 	"strings"
 	"time"
 
@@ -43,8 +45,21 @@ type Addr struct {
 // Network returns "homing".
 func (a *Addr) Network() string { return "homing" }
 
-// String returns the agent's address and the service as "[ADDRESS]:SERVICE".
-func (a *Addr) String() string { return net.JoinHostPort(a.Address, a.Service) }
+// String returns [Addr.AddrPort] as "[ADDRESS]:PORT", the form that libraries expect.
+func (a *Addr) String() string { return a.AddrPort().String() }
+
+// AddrPort returns the agent's address and the service's port. The port is 80 for the service
+// "http", and 0 for other services with a name.
+func (a *Addr) AddrPort() netip.AddrPort {
+	address, _ := netip.ParseAddr(a.Address)
+	if a.Service == "http" {
+		return netip.AddrPortFrom(address, 80)
+	}
+	if port, err := strconv.ParseUint(a.Service, 10, 16); err == nil {
+		return netip.AddrPortFrom(address, uint16(port))
+	}
+	return netip.AddrPortFrom(address, 0)
+}
 
 // StreamOption configures [Client.Dial] and [Client.Listen].
 type StreamOption func(*Protocol)
@@ -56,18 +71,29 @@ func Resumable() StreamOption { return func(p *Protocol) { *p = ProtocolSessions
 // AsHTTP makes a listener announce that it speaks HTTP, which "homing mcp connect" relies on.
 func AsHTTP() StreamOption { return func(p *Protocol) { *p = ProtocolHTTP } }
 
-func protocolOf(opts []StreamOption) (protocol Protocol) {
+func protocolOf(opts []StreamOption) (protocol Protocol, err error) {
 	for _, apply := range opts {
-		apply(&protocol)
+		earlier := protocol
+		if apply(&protocol); earlier != "" && earlier != protocol {
+			return "", newError(ErrUsage, "AsHTTP and Resumable cannot be combined",
+				"a service announces one protocol", "omit AsHTTP; a resumable connection can carry HTTP")
+		}
 	}
-	return protocol
+	return protocol, nil
 }
 
 // Dial connects to a service of a trusted peer. The result is a [*Conn].
 func (c *Client) Dial(
 	ctx context.Context, peer, service string, opts ...StreamOption,
 ) (net.Conn, error) {
-	resumable := protocolOf(opts) == ProtocolSessions
+	protocol, err := protocolOf(opts)
+	if err != nil {
+		return nil, err
+	} else if protocol == ProtocolHTTP {
+		return nil, newError(ErrUsage, "AsHTTP applies only to listeners", "",
+			"omit it, or send requests with Client.Transport")
+	}
+	resumable := protocol == ProtocolSessions
 	s, err := c.dialStream(ctx, peer, service, resumable)
 	if err != nil {
 		return nil, err
@@ -150,8 +176,20 @@ func (c *Conn) Write(p []byte) (int, error) {
 func (c *Conn) CloseWrite() error { return sessionError(c.pipe.CloseWrite()) }
 
 // Close ends the connection cleanly. Written data is delivered even if the process then exits.
-// A resumable connection waits up to 30 s for the peer's confirmation, and fails without it.
+//
+// A resumable connection can promise that only for data that the peer has confirmed. Close waits
+// for confirmations until the write deadline, or until none has come for 2 s, and then fails with
+// [ErrTimeout] if data is outstanding. Delivery continues in the background for 30 s.
 func (c *Conn) Close() error { return sessionError(c.pipe.Close()) }
+
+// Shutdown is like Close, but a resumable connection waits for the peer's confirmation until ctx
+// ends, even through an outage. Use it before the process exits.
+func (c *Conn) Shutdown(ctx context.Context) error {
+	if s, ok := c.pipe.(*session.Session); ok {
+		return sessionError(s.Shutdown(ctx))
+	}
+	return c.Close()
+}
 
 // Abort closes the connection so that the peer gets an error rather than the end of the data.
 func (c *Conn) Abort() error { return c.pipe.Abort() }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"strings"
@@ -20,8 +21,13 @@ var kinds = map[string][]homing.StreamOption{"plain": nil, "resumable": {homing.
 
 const uploadBytes = 100_000
 
-// TestMain doubles as a program that uploads to the service $UPLOAD_KIND and exits at once.
+// TestMain doubles as a program that uploads to the service $UPLOAD_KIND and exits at once, and as
+// an ephemeral agent.
 func TestMain(m *testing.M) {
+	if token := os.Getenv("AGENT_TOKEN"); token != "" {
+		runEphemeralAgent(token)
+		return
+	}
 	kind := os.Getenv("UPLOAD_KIND")
 	if kind == "" {
 		os.Exit(m.Run())
@@ -45,6 +51,8 @@ var connTests = map[string]func(t *testing.T, client, server *homing.Conn){
 		equal(t, client.Peer().Name+" "+server.Peer().Name, "worker planner")
 		equal(t, client.RemoteAddr(), server.LocalAddr())
 		equal(t, server.RemoteAddr(), client.LocalAddr())
+		remote := must(netip.ParseAddrPort(server.RemoteAddr().String()))(t)
+		equal(t, remote.Addr().String(), server.Peer().Address)
 	},
 	"a reply follows a half-close": func(t *testing.T, client, server *homing.Conn) {
 		text := randomText(3 << 20)
@@ -52,7 +60,7 @@ var connTests = map[string]func(t *testing.T, client, server *homing.Conn){
 		equal(t, readAll(t, server), text)
 		wantError(t, errorOf(client.Write([]byte("late"))), net.ErrClosed)
 		must(io.WriteString(server, "thanks"))(t)
-		check(t, server.Close())
+		check(t, server.Shutdown(within(t)))
 		equal(t, readAll(t, client), "thanks")
 		check(t, client.Close())
 	},

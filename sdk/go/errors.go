@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"syscall"
 )
 
@@ -37,6 +38,12 @@ func (e Error) As(target any) bool {
 
 // Timeout reports whether the daemon gave up waiting.
 func (e Error) Timeout() bool { return e.Code == ErrTimeout }
+
+// Temporary is the same as Timeout, and makes Error a [net.Error]. Retryable tells whether
+// repeating the operation can help.
+func (e Error) Temporary() bool { return e.Timeout() }
+
+var _ net.Error = Error{}
 
 // newError creates an error that the SDK detected itself.
 func newError(code Code, message, why, hint string) *Error {

@@ -25,13 +25,43 @@ type listener struct {
 // Listen offers a service to trusted peers until the listener is closed. Accept returns [*Conn]
 // values, and keeps waiting while the daemon restarts.
 //
-// Resumable connections can only resume while their listener is open.
+// Closing the listener leaves accepted connections open, so running requests can finish. Resumable
+// connections can only resume while their listener is open.
 func (c *Client) Listen(
 	ctx context.Context, service string, opts ...StreamOption,
 ) (net.Listener, error) {
-	request := ListenRequest{Service: service, Protocol: protocolOf(opts)}
+	return c.listen(ctx, service, "", opts)
+}
+
+// ListenShared is like [Client.Listen], but all listeners that name the same group share the service,
+// in one process or several, and get new connections in turn. They cannot be [Resumable].
+func (c *Client) ListenShared(
+	ctx context.Context, service, group string, opts ...StreamOption,
+) (net.Listener, error) {
+	if group == "" {
+		return nil, emptyGroupError()
+	}
+	return c.listen(ctx, service, group, opts)
+}
+
+func emptyGroupError() error {
+	return newError(ErrUsage, "the group is empty", "", "give all workers one name, such as the program's")
+}
+
+func (c *Client) listen(
+	ctx context.Context, service, group string, opts []StreamOption,
+) (net.Listener, error) {
+	protocol, err := protocolOf(opts)
+	if err != nil {
+		return nil, err
+	} else if protocol == ProtocolSessions && group != "" {
+		return nil, newError(ErrUsage, "a shared listener cannot be resumable",
+			"a connection could resume at a listener that does not know it", "use Listen")
+	}
+	request := ListenRequest{Service: service, Protocol: protocol}
+	path := query{"group": group}.on("/v1/listen")
 	arrivals, err := subscribe(ctx, c, feed[IncomingStream]{
-		method: http.MethodPost, path: "/v1/listen", body: request, event: "stream",
+		method: http.MethodPost, path: path, body: request, event: "stream",
 	})
 	if err != nil {
 		return nil, err

@@ -1,7 +1,9 @@
 package homing
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,7 +14,8 @@ const (
 	inboxMessagesMax  = 8192
 )
 
-// Send sends a string as text, and any other value as JSON. See [Client.SendMessage].
+// Send sends a string as text, and any other value as JSON. Strings must be valid UTF-8.
+// See [Client.SendMessage].
 func (c *Client) Send(ctx context.Context, peer string, body any) (Sent, error) {
 	kind := "json"
 	if _, isText := body.(string); isText {
@@ -56,6 +59,17 @@ func (c *Client) FollowInbox(ctx context.Context, from string) (*Subscription[In
 
 // Ref identifies the message for [Client.Acknowledge].
 func (m InboxMessage) Ref() MessageRef { return MessageRef{From: m.From.NodeID, ID: m.ID} }
+
+// Decode stores the message's JSON in the value that target points to. Unlike [json.Unmarshal], it
+// keeps every digit of a number whose type is not given, as a [json.Number].
+func (m InboxMessage) Decode(target any) error {
+	if m.JSON == nil {
+		return newError(ErrUsage, "the message is not JSON", "", "check its Kind first")
+	}
+	decoder := json.NewDecoder(bytes.NewReader(m.JSON))
+	decoder.UseNumber()
+	return decoder.Decode(target)
+}
 
 // Acknowledge removes messages from the inbox. If the daemon is down, it waits until ctx ends.
 func (c *Client) Acknowledge(ctx context.Context, messages ...MessageRef) (all Done, err error) {

@@ -56,6 +56,16 @@ func TestGRPCWorksFromAnotherModule(t *testing.T) {
 	equal(t, output(t, shell(dir, env, `go run . "$WORKER"`)), "planner\n404\nSERVING\ntrue\n")
 }
 
+func TestConnectionsPassTheSuiteOfTheGoProject(t *testing.T) {
+	t.Parallel()
+	if text, err := shell("testdata/nettest", nil, "go mod download").CombinedOutput(); err != nil {
+		t.Skipf("cannot download golang.org/x/net: %s", text)
+	}
+	if text, err := shell("testdata/nettest", nil, "go test -vet=off -count=1").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, text)
+	}
+}
+
 func TestTheExampleAgentFollowsAServerThatMoves(t *testing.T) {
 	interpreter := python(t, "HOMING_SDK_TOOLS", "mcp")
 	planner, worker := pair(t)

@@ -69,7 +69,7 @@ func (c *Client) open(ctx context.Context, method, path string, body any) (io.Re
 func newRequest(ctx context.Context, method, path string, body any) (*http.Request, error) {
 	var encoded bytes.Buffer
 	if body != nil {
-		if err := json.NewEncoder(&encoded).Encode(body); err != nil {
+		if err := encode(&encoded, body); err != nil {
 			return nil, err
 		}
 	}
@@ -97,13 +97,6 @@ func checkResponse(response *http.Response) error {
 		return newError(ErrInternal, "the daemon returned HTTP "+response.Status, "", "")
 	}
 	return &failure
-}
-
-func decode(data []byte, result any) error {
-	if err := json.Unmarshal(data, result); err != nil {
-		return newError(ErrInternal, "cannot decode the daemon's response", err.Error(), "")
-	}
-	return nil
 }
 
 // query holds URL parameters. Those with a zero value are omitted.

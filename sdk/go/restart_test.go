@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"time"
 
 	"agent.internal/homing"
 	"agent.internal/homing/homingtest"
@@ -57,6 +58,29 @@ func TestAResumableConnectionSurvivesBothDaemons(t *testing.T) {
 	}
 	equal(t, echoed+readAll(t, conn), text)
 	check(t, conn.Close())
+}
+
+func TestClosingDoesNotWaitForAPeerThatIsDown(t *testing.T) {
+	planner, worker := pair(t)
+	listener := listen(t, worker, "upload", homing.Resumable())
+	var clients, servers [3]*homing.Conn
+	for i := range clients {
+		clients[i], servers[i] = dial(t, planner, "upload", homing.Resumable()), accept(t, listener)
+	}
+	worker.Kill()
+	for _, conn := range clients {
+		must(io.WriteString(conn, "late"))(t)
+	}
+	patient := make(chan error)
+	go func() { patient <- clients[0].Shutdown(within(t)) }()
+	wantError(t, clients[1].Close(), homing.ErrTimeout)
+	check(t, clients[2].SetDeadline(time.Now()))
+	wantError(t, clients[2].Close(), homing.ErrTimeout)
+	worker.Start()
+	check(t, <-patient)
+	for _, conn := range servers {
+		equal(t, readAll(t, conn), "late")
+	}
 }
 
 func TestSubscriptionsLoseAndRepeatNothing(t *testing.T) {

@@ -38,6 +38,9 @@ func (s *stream) ResumeWithin(err error) time.Duration {
 
 // sessionError converts the failure of a session, and returns other errors unchanged.
 func sessionError(err error) error {
+	if err == session.ErrUnconfirmed {
+		return newError(ErrTimeout, err.Error(), "", "use Conn.Shutdown to wait longer")
+	}
 	reason, ok := err.(session.Reason)
 	if !ok {
 		return err

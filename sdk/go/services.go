@@ -4,7 +4,11 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"time"
 )
+
+// drainTimeout is how long running requests may outlast a held service.
+const drainTimeout = 30 * time.Second
 
 // Expose shares a local server, directory or command with trusted peers until [Client.Unexpose].
 func (c *Client) Expose(ctx context.Context, request ExposeRequest) (Exposed, error) {
@@ -12,10 +16,25 @@ func (c *Client) Expose(ctx context.Context, request ExposeRequest) (Exposed, er
 }
 
 // ExposeHeld is like [Client.Expose], but lasts only until the result is closed or this process
-// exits. The service returns by itself after a daemon restart.
+// exits. Running requests then have 30 s to finish. The service returns after a daemon restart.
 func (c *Client) ExposeHeld(ctx context.Context, request ExposeRequest) (io.Closer, error) {
+	return c.hold(ctx, request, "")
+}
+
+// ExposeShared is like [Client.ExposeHeld], but shares the service as [Client.ListenShared] does.
+func (c *Client) ExposeShared(
+	ctx context.Context, request ExposeRequest, group string,
+) (io.Closer, error) {
+	if group == "" {
+		return nil, emptyGroupError()
+	}
+	return c.hold(ctx, request, group)
+}
+
+func (c *Client) hold(ctx context.Context, request ExposeRequest, group string) (io.Closer, error) {
+	path := query{"group": group, "drain_ms": drainTimeout.Milliseconds()}.on("/v1/services/held")
 	held, err := subscribe(ctx, c, feed[Exposed]{
-		method: http.MethodPost, path: "/v1/services/held", body: request, event: "exposed",
+		method: http.MethodPost, path: path, body: request, event: "exposed",
 		accept: func(Exposed) bool { return false },
 	})
 	if err != nil {

@@ -7,10 +7,13 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 )
 
 const zone = ".agent.internal"
+
+var streamNetworks = []string{"tcp", "tcp4", "tcp6", "homing", ""}
 
 // Transport returns a new HTTP transport that reaches agents, and no other hosts:
 //
@@ -44,7 +47,7 @@ func (c *Client) DialContext(ctx context.Context, network, address string) (net.
 	if err != nil {
 		return nil, err
 	}
-	if peer == "" || strings.HasPrefix(network, "udp") {
+	if peer == "" || !slices.Contains(streamNetworks, network) {
 		return nil, newError(ErrUsage, fmt.Sprintf("%s %q is not an agent's service", network, address),
 			"", "use tcp with PEER"+zone+":PORT or SERVICE.PEER"+zone)
 	}

@@ -4,6 +4,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -12,11 +13,16 @@ import (
 )
 
 const (
-	// closeTimeout is how long Close waits for the peer to acknowledge the data.
+	// closeTimeout is how long a closed session keeps trying to deliver its data.
 	closeTimeout = 30 * time.Second
+	// closeStallMax is how long Close waits for each acknowledgement.
+	closeStallMax = 2 * time.Second
 	// finalFrameTimeout is how long the frames that end a session may take.
 	finalFrameTimeout = 2 * time.Second
 )
+
+// ErrUnconfirmed means that Close stopped waiting while data was still on its way.
+var ErrUnconfirmed = errors.New("the peer has not confirmed all of the data yet")
 
 // Stream carries a session until it breaks.
 type Stream interface {
@@ -110,30 +116,69 @@ func (s *Session) CloseWrite() error {
 	return s.loss()
 }
 
-// Close waits until the peer has the written data, and fails if some of it may be lost.
+// Close ends the session, and waits for as long as the peer keeps acknowledging the written data
+// and the write deadline allows. It fails if some of the data may be lost.
 func (s *Session) Close() error {
-	defer s.stop()
+	limit := time.Now().Add(closeTimeout)
+	return s.close(func() {
+		for inTime := true; inTime && s.err == nil && !s.out.isComplete(); {
+			acked, writeDeadline := s.out.acked, s.writeDeadline
+			deadline := earliest(time.Now().Add(closeStallMax), limit, writeDeadline)
+			inTime = s.await(&deadline, func() bool {
+				return s.out.acked > acked || !s.writeDeadline.Equal(writeDeadline)
+			})
+		}
+	})
+}
+
+// Shutdown is like Close, but waits for the acknowledgement until ctx ends.
+func (s *Session) Shutdown(ctx context.Context) error {
+	defer context.AfterFunc(ctx, func() {
+		s.mu.Lock()
+		defer s.unlock()
+	})()
+	err := s.close(func() {
+		s.await(new(time.Time), func() bool { return ctx.Err() != nil || s.out.isComplete() })
+	})
+	if err == ErrUnconfirmed {
+		return ctx.Err()
+	}
+	return err
+}
+
+// close ends both directions and calls wait with s.mu held. What remains is done in the background.
+func (s *Session) close(wait func()) error {
 	s.mu.Lock()
-	defer s.unlock()
 	if s.closed {
+		s.mu.Unlock()
 		return net.ErrClosed
 	}
 	s.closed = true
 	s.in.consume(s.in.unread.Len())
 	s.out.end()
 	s.notify()
-	deadline := time.Now().Add(closeTimeout)
-	if !s.await(&deadline, s.out.isComplete) {
-		s.finish(Unreachable, resetFrame(Gone))
-	} else if !s.in.isComplete() {
-		s.finish(Finished, resetFrame(Finished))
+	if wait(); s.err != nil || s.out.isComplete() {
+		s.conclude()
+		err, deadline := s.loss(), s.writeDeadline
+		s.unlock()
+		s.stop(deadline)
+		return err
 	}
-	return s.loss()
+	defer s.unlock()
+	go func() {
+		s.mu.Lock()
+		defer s.unlock()
+		s.conclude()
+	}()
+	if s.out.unacked.Len() > 0 {
+		return ErrUnconfirmed
+	}
+	return nil
 }
 
 // Abort fails the session for both sides.
 func (s *Session) Abort() error {
-	defer s.stop()
+	defer s.stop(time.Time{})
 	s.mu.Lock()
 	defer s.unlock()
 	s.closed = true
@@ -158,14 +203,34 @@ func (s *Session) SetWriteDeadline(t time.Time) error {
 }
 
 // stop gives the last frames time to leave, because the process may be about to exit.
-func (s *Session) stop() {
+func (s *Session) stop(deadline time.Time) {
 	select {
 	case <-s.stopped:
-	case <-time.After(finalFrameTimeout):
+	case <-time.After(time.Until(earliest(time.Now().Add(finalFrameTimeout), deadline))):
 	}
 }
 
+// earliest ignores zero times among the others.
+func earliest(first time.Time, others ...time.Time) time.Time {
+	for _, other := range others {
+		if !other.IsZero() && other.Before(first) {
+			first = other
+		}
+	}
+	return first
+}
+
 // The remaining methods require s.mu.
+
+// conclude ends a closed session once the peer has acknowledged everything, or after closeTimeout.
+func (s *Session) conclude() {
+	deadline := time.Now().Add(closeTimeout)
+	if !s.await(&deadline, s.out.isComplete) {
+		s.finish(Unreachable, resetFrame(Gone))
+	} else if !s.in.isComplete() {
+		s.finish(Finished, resetFrame(Finished))
+	}
+}
 
 // loss returns the session's failure, unless the peer got everything that it wanted.
 func (s *Session) loss() error {
