@@ -1,14 +1,12 @@
 //! Fuzz targets for homing-node.
 
-#[path = "../../crates/homing/src/json/scan.rs"]
-mod scan;
-
 use homing_api::sse::SseDecoder;
 use homing_attest::statement::Statement;
 use homing_attest::tpm::Quote;
 use homing_base::attestation::Requirement;
 use homing_base::cbor;
 use homing_node::fleet::{policy_file, update};
+use homing_node::mcp::scan;
 use homing_node::transport::stream::{StreamHeader, StreamReply};
 use homing_node::{config, identity_file, spelling};
 

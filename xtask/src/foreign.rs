@@ -74,10 +74,32 @@ pub fn install_wheel_tools(root: &Path) -> Option<PathBuf> {
     folder.join("bin/wheel").is_file().then(|| folder.join("bin/python"))
 }
 
-/// An independent implementation of IPNS, for Node.js.
-const IPNS_PACKAGES: [&str; 2] = ["ipns@10.1.6", "@libp2p/crypto@5"];
-/// The environment variable that passes the directory to tests.
-const IPNS_VARIABLE: &str = "HOMING_IPNS_TOOLS";
+/// A directory of npm packages.
+struct NodePackages {
+    name: &'static str,
+    /// The environment variable that passes the directory to tests.
+    variable: &'static str,
+    packages: &'static [&'static str],
+    /// A file whose presence shows that the installation is complete.
+    mark: &'static str,
+}
+
+/// An independent implementation of IPNS.
+const IPNS: NodePackages = NodePackages {
+    name: "ipns-tools",
+    variable: "HOMING_IPNS_TOOLS",
+    packages: &["ipns@10.1.6", "@libp2p/crypto@5"],
+    mark: "node_modules/ipns/package.json",
+};
+
+/// The official MCP conformance suite, and the SDK whose client it drives.
+const MCP: NodePackages = NodePackages {
+    name: "mcp-tools",
+    variable: "HOMING_MCP_TOOLS",
+    packages: &["@modelcontextprotocol/conformance@0.1.16", "@modelcontextprotocol/sdk@1.32.3"],
+    mark: "node_modules/@modelcontextprotocol/conformance/package.json",
+};
+
 /// The environment variable that locates the Solidity compiler and development chain.
 pub const CHAIN_VARIABLE: &str = "HOMING_CHAIN_TOOLS";
 /// A Node version recent enough to read proxy settings from the environment.
@@ -92,7 +114,9 @@ pub fn install(root: &Path) -> Tools {
     for environment in [API, CLIENTS] {
         tools.push((environment.variable, install_python(root, &environment).into()));
     }
-    tools.push((IPNS_VARIABLE, install_ipns(root).into()));
+    for packages in [IPNS, MCP] {
+        tools.push((packages.variable, install_packages(root, &packages).into()));
+    }
     tools.push((CHAIN_VARIABLE, install_chain(root).into()));
     tools.extend(install_node(root).and_then(first_in_path).map(|path| ("PATH", path)));
     tools
@@ -125,10 +149,10 @@ pub fn install_api_tools(root: &Path) -> Tools {
     vec![(API.variable, install_python(root, &API).into())]
 }
 
-fn install_ipns(root: &Path) -> PathBuf {
-    let folder = run::target_dir(root).join("ipns-tools");
-    if !folder.join("node_modules/ipns/package.json").is_file() && run::is_installed("npm") {
-        npm(root, &folder, &IPNS_PACKAGES);
+fn install_packages(root: &Path, wanted: &NodePackages) -> PathBuf {
+    let folder = run::target_dir(root).join(wanted.name);
+    if !folder.join(wanted.mark).is_file() && run::is_installed("npm") {
+        npm(root, &folder, wanted.packages);
     }
     folder
 }

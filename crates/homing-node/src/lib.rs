@@ -41,6 +41,8 @@ pub mod identity_file;
 pub mod key_format;
 mod local;
 pub mod logs;
+#[doc(hidden)]
+pub mod mcp;
 mod member_cache;
 mod message_state;
 mod metrics_endpoint;

@@ -9,8 +9,10 @@ use homing_api::peers::PeerSummary;
 use homing_base::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
+use super::bridge::Bridge;
 use super::file::Entry;
 use super::headers::Identity;
+use super::process::Caller;
 use super::proxy::{Proxy, ShutdownSignal};
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
@@ -21,7 +23,7 @@ use crate::streams::Streams;
 pub(super) enum Content {
     Proxy(Box<Proxy>),
     Directory(PathBuf),
-    Command { argv: Vec<String>, cwd: Option<PathBuf> },
+    Command(Bridge),
 }
 
 impl fmt::Debug for Content {
@@ -29,7 +31,7 @@ impl fmt::Debug for Content {
         f.write_str(match self {
             Content::Proxy(_) => "Proxy",
             Content::Directory(_) => "Directory",
-            Content::Command { .. } => "Command",
+            Content::Command(_) => "Command",
         })
     }
 }
@@ -65,6 +67,10 @@ impl StreamContext {
         if !is_draining {
             std::future::pending().await
         }
+    }
+
+    pub(super) fn caller(&self) -> Caller<'_> {
+        Caller { summary: &self.summary, membership: self.membership.as_ref() }
     }
 
     /// Aborts the stream.

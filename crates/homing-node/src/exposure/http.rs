@@ -1,4 +1,4 @@
-//! Serves HTTP on a peer's stream, from a web server or a directory.
+//! Serves HTTP on a peer's stream, from a web server, a directory or an MCP server on stdio.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -112,6 +112,9 @@ async fn answer(request: Request<Incoming>, context: &Arc<StreamContext>) -> Res
             })
         }
         Content::Directory(root) => directory::answer(root, &request).await.map(Either::Right),
-        Content::Command { .. } => unreachable!("commands are not served over HTTP"),
+        Content::Command(bridge) => {
+            let answer = bridge.answer(request, context.caller()).await;
+            answer.map(|body| Either::Left(Either::Right(body)))
+        }
     }
 }

@@ -7,9 +7,12 @@
 //! Services are restored before the local API starts. Revoking a peer or removing a service resets
 //! the affected streams. [`crate::streams`] does the access checks.
 //!
-//! Reading order: `file`, `serve`, `detect`, `http`, `headers`, `proxy`, `directory`, `process`.
+//! Reading order: `file`, `serve`, `detect`, `http`, `headers`, `proxy`, `directory`,
+//! `command`, `process`, `bridge`.
 
 mod announced;
+mod bridge;
+mod command;
 mod connector;
 mod context;
 mod detect;
@@ -213,6 +216,11 @@ impl Exposures {
             (name == wanted || !hidden) && scope.as_ref().is_some_and(|scope| scope.admits(name))
         });
         serde_json::json!(services).to_string()
+    }
+
+    /// Returns the protocol of any service, exposed or not.
+    pub(crate) fn protocol_of(&self, service: &Service) -> Option<Protocol> {
+        self.streams.protocol_of(service)
     }
 
     /// Returns the services for the agent record: configured, registry and exposed.

@@ -1,28 +1,26 @@
-//! Runs one process per stream, connected through stdin and stdout. Its stderr is logged.
+//! Starts the processes of an exposed command within the node's limits, and logs their stderr.
 //!
 //! The environment identifies the peer, as with `homing listen --exec`.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, LazyLock};
 
 use homing_api::fleets::Membership;
-use homing_base::Service;
+use homing_api::peers::PeerSummary;
+use homing_base::{NodeId, Service};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{ChildStderr, Command};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::{debug, info, warn};
 
-use super::context::StreamContext;
 use super::limits::{
     PROCESS_END_TIMEOUT, PROCESSES_MAX, PROCESSES_PER_PEER_MAX, STDERR_LINE_BYTES_MAX,
     STDERR_LINES_MAX,
 };
 use crate::child::Program;
 use crate::fleet::startup::JOIN_VARIABLE;
-use crate::reset::ResetCause;
-use crate::shares::Shares;
-use crate::streams::{LocalKind, Stream};
+use crate::shares::{Share, Shares};
 use crate::task;
 
 static PROCESSES: Semaphore = Semaphore::const_new(PROCESSES_MAX);
@@ -30,49 +28,93 @@ static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
     LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
 static PER_PEER: LazyLock<Arc<Shares>> = LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
 
-/// Runs the command for one stream, or resets the stream with the reason for the failure.
-pub(super) async fn serve(
-    argv: &[String],
-    cwd: Option<&Path>,
-    stream: Stream,
-    context: &StreamContext,
-) {
-    let (Some(share), Ok(_permit)) = (PER_PEER.take(context.peer), PROCESSES.try_acquire()) else {
-        let message = format!(
-            "too many processes; limit: {PROCESSES_PER_PEER_MAX} per peer, {PROCESSES_MAX} in total"
-        );
-        return stream.refuse(ResetCause::Busy, message);
-    };
-    let service = &context.host.entry.name;
-    let mut command = Command::new(&argv[0]);
-    command.args(&argv[1..]).envs(context.summary.environment(service)).stderr(Stdio::piped());
-    homing_outbound::Outbound::current().variables.export(command.as_std_mut());
-    for name in crate::systemd::VARIABLES {
-        command.env_remove(name);
+/// An exposed command.
+#[derive(Debug)]
+pub(super) struct CommandLine {
+    pub(super) service: Service,
+    pub(super) argv: Vec<String>,
+    pub(super) cwd: Option<PathBuf>,
+}
+
+/// The peer for which a process runs.
+#[derive(Clone, Copy)]
+pub(super) struct Caller<'a> {
+    pub(super) summary: &'a PeerSummary,
+    pub(super) membership: Option<&'a Membership>,
+}
+
+/// Permission to run one process for a peer.
+pub(super) struct Slot {
+    peer: NodeId,
+    share: Share,
+    permit: SemaphorePermit<'static>,
+}
+
+/// The limit that prevents another process.
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+pub(super) enum ProcessLimit {
+    #[error("too many processes; limit: {PROCESSES_PER_PEER_MAX} per peer")]
+    Peer,
+    #[error("too many processes; limit: {PROCESSES_MAX} in total")]
+    Total,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot start {program}: {cause}")]
+pub(super) struct SpawnError {
+    program: String,
+    cause: std::io::Error,
+}
+
+/// A running command.
+pub(super) struct Process {
+    pub(super) program: Program,
+    slot: Slot,
+}
+
+impl Slot {
+    pub(super) fn take(peer: NodeId) -> Result<Self, ProcessLimit> {
+        let share = PER_PEER.take(peer).ok_or(ProcessLimit::Peer)?;
+        let permit = PROCESSES.try_acquire().map_err(|_| ProcessLimit::Total)?;
+        Ok(Self { peer, share, permit })
     }
-    command.envs(Membership::environment(context.membership.as_ref())).env_remove(JOIN_VARIABLE);
-    if let Some(cwd) = cwd {
-        command.current_dir(cwd);
-    }
-    let mut program = match Program::spawn(&mut command) {
-        Ok(program) => program,
-        Err(error) => {
-            let message = format!("cannot start {}: {error}", argv[0]);
-            return stream.refuse(ResetCause::StartFailed, message);
+}
+
+impl CommandLine {
+    pub(super) fn spawn(&self, caller: Caller<'_>, slot: Slot) -> Result<Process, SpawnError> {
+        let mut command = Command::new(&self.argv[0]);
+        command.args(&self.argv[1..]).stderr(Stdio::piped());
+        command.envs(caller.summary.environment(&self.service));
+        homing_outbound::Outbound::current().variables.export(command.as_std_mut());
+        for name in crate::systemd::VARIABLES {
+            command.env_remove(name);
         }
-    };
-    if let Some(stderr) = program.take_stderr() {
-        task::spawn(log_lines(stderr, service.clone()));
+        command.envs(Membership::environment(caller.membership)).env_remove(JOIN_VARIABLE);
+        if let Some(cwd) = &self.cwd {
+            command.current_dir(cwd);
+        }
+        let mut program = Program::spawn(&mut command)
+            .map_err(|cause| SpawnError { program: self.argv[0].clone(), cause })?;
+        if let Some(stderr) = program.take_stderr() {
+            task::spawn(log_lines(stderr, self.service.clone()));
+        }
+        Ok(Process { program, slot })
     }
-    let (stdout, stdin) = tokio::io::split(&mut program);
-    let carried = stream.carry_as(LocalKind::Process, stdout, stdin).await;
-    // A process that is shutting down should not block the peer's next session.
-    let _share = EXITING_PER_PEER.take(context.peer).unwrap_or(share);
-    let status = match carried {
-        Ok(()) => program.finish(PROCESS_END_TIMEOUT).await,
-        Err(_) => program.terminate().await,
-    };
-    debug!(peer = %context.peer.fmt_short(), ?status, "process exited");
+}
+
+impl Process {
+    /// Stops the process. If its input `is_complete`, it first gets time to exit by itself.
+    pub(super) async fn stop(self, is_complete: bool) {
+        let Slot { peer, share, permit: _permit } = self.slot;
+        // A process that is shutting down should not block the peer's next session.
+        let _share = EXITING_PER_PEER.take(peer).unwrap_or(share);
+        let status = if is_complete {
+            self.program.finish(PROCESS_END_TIMEOUT).await
+        } else {
+            self.program.terminate().await
+        };
+        debug!(peer = %peer.fmt_short(), ?status, "process exited");
+    }
 }
 
 async fn log_lines(stderr: ChildStderr, service: Service) {

@@ -26,6 +26,11 @@ impl ReplayStream {
         Self { stream, seen: Vec::new(), again: 0, deadline: None }
     }
 
+    /// Continues a stream whose first bytes have already been read.
+    pub(super) fn after(stream: Stream, seen: Vec<u8>) -> Self {
+        Self { seen, ..Self::new(stream) }
+    }
+
     /// Reads until the protocol is known. Cancel-safe.
     ///
     /// # Errors

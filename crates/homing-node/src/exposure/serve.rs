@@ -13,15 +13,17 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
+use super::bridge::Bridge;
 use super::connector::{TargetAddress, TargetConnection};
 use super::context::{Content, Host, Permits, Phase, StreamContext};
 use super::detect::DetectedProtocol;
 use super::file::Entry;
 use super::headers::Identity;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
+use super::process::CommandLine;
 use super::proxy::Proxy;
 use super::replay::ReplayStream;
-use super::{http, process, protocol};
+use super::{command, http, protocol};
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
 use crate::shares::Shares;
@@ -53,7 +55,12 @@ impl RunningService {
         let content = match (&entry.target, Proxy::new(&entry.target, entry.keep_host)?) {
             (_, Some(proxy)) => Content::Proxy(Box::new(proxy)),
             (Target::Command { argv, cwd }, _) => {
-                Content::Command { argv: argv.clone(), cwd: cwd.clone() }
+                let line = CommandLine {
+                    service: entry.name.clone(),
+                    argv: argv.clone(),
+                    cwd: cwd.clone(),
+                };
+                Content::Command(Bridge::new(line, agent.clone()))
             }
             (Target::Directory { path }, _) => Content::Directory(path.clone()),
             (target, None) => {
@@ -141,9 +148,7 @@ async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
         host: host.clone(),
     });
     match &host.content {
-        Content::Command { argv, cwd } => {
-            process::serve(argv, cwd.as_deref(), stream, &context).await
-        }
+        Content::Command(bridge) => command::serve(bridge, stream, context).await,
         Content::Directory(_) => serve_http(ReplayStream::new(stream), context).await,
         Content::Proxy(_) => match (host.entry.mode, &host.entry.target) {
             (Mode::Http, _) | (_, Target::Url { .. }) => {

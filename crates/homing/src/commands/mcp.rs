@@ -25,13 +25,13 @@ mod settings;
 mod stdio;
 mod streamable;
 mod tools;
-mod wire;
 
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code};
 use homing_base::Service;
+use homing_node::mcp::wire;
 
 use super::Outcome;
 use crate::session::Session;

@@ -91,7 +91,7 @@ pub(crate) fn pair() -> (Home, Home, Home, String) {
     (relay, a, b, url)
 }
 
-fn expose_sample_server(home: &Home) {
+pub(crate) fn expose_sample_server(home: &Home) {
     let (python, server) = (python().unwrap(), script("mcp_server.py"));
     let done = expose(home, &[python.to_str().unwrap(), server.to_str().unwrap()]);
     assert_eq!(done.code, 0, "{done:?}");
@@ -319,10 +319,14 @@ fn an_entry_is_merged_into_a_clients_file_once_and_nothing_else_changes() {
                 .unwrap(),
         )
     };
-    let shown = user(&["mcp", "install", "agent-b/files", "--client", "vscode"]);
+    let shown = user(&["mcp", "install", "agent-b/files", "--client", "vscode", "--timeout", "9s"]);
     let entry: Value = serde_json::from_str(&shown.stdout).unwrap();
     let args = entry["servers"]["agent-b-files"]["args"].as_array().unwrap();
-    assert_eq!(args[..4], ["mcp", "connect", "agent-b/files", "--retry"], "{shown:?}");
+    assert_eq!(
+        args[..6],
+        ["mcp", "connect", "agent-b/files", "--retry", "--timeout", "9000ms"],
+        "{shown:?}"
+    );
     assert!(
         Path::new(entry["servers"]["agent-b-files"]["command"].as_str().unwrap()).is_absolute()
     );

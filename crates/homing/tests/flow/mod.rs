@@ -22,6 +22,7 @@ mod gossip;
 mod homes;
 mod keys;
 mod mcp;
+mod mcp_bridge;
 mod mcp_transports;
 mod messages;
 mod moves;

@@ -4,11 +4,11 @@
 //! interpreted.
 
 use homing_api::{ApiError, Code};
+use homing_node::mcp::scan::replace_lone_surrogates;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::dialect::Binding;
-use crate::json::replace_lone_surrogates;
 
 /// Longer task IDs are ignored, because they have to fit in a URL.
 const ID_BYTES_MAX: usize = 4_096;

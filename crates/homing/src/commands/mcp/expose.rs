@@ -78,6 +78,7 @@ fn report(session: &Session, exposed: &Exposed) {
         let server =
             if name.as_str() == super::SERVICE { String::new() } else { format!("/{name}") };
         output::inform(&format!("trusted peers can run: homing mcp connect THIS-AGENT{server}"));
+        output::inform(&format!("  or, for an HTTP client: homing url THIS-AGENT {name}"));
     }
 }
 

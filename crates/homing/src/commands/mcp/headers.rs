@@ -1,23 +1,16 @@
-//! Derives the request headers of Streamable HTTP from a message.
+//! The `Mcp-Param-*` headers of a stateless call, which mirror arguments marked `x-mcp-header`.
 //!
-//! ```text
-//! sessions (2025-03-26 … 2025-11-25)   Mcp-Session-Id, MCP-Protocol-Version: as negotiated
-//! stateless (2026-07-28)               MCP-Protocol-Version: params._meta, Mcp-Method, Mcp-Name,
-//!                                      Mcp-Param-*: arguments whose schema has `x-mcp-header`
-//! ```
-//! See "Request Metadata" in the Streamable HTTP transport of MCP 2026-07-28. Values that are not
-//! plain ASCII are encoded as `=?base64?…?=`.
+//! See "Request Metadata" in the Streamable HTTP transport of MCP 2026-07-28.
 
 use std::collections::BTreeMap;
 
-use data_encoding::BASE64;
+use homing_node::mcp::headers::{field_value, mirrored};
 use hyper::header::{HeaderName, HeaderValue};
 use serde_json::Value;
 
 use super::wire::Message;
 use crate::output;
 
-const VERSION_KEY: &str = "io.modelcontextprotocol/protocolVersion";
 /// The maximum number of tools whose annotations are cached.
 const TOOLS_MAX: usize = 4_096;
 /// JSON Schema keywords that hold a schema or a list of schemas.
@@ -104,40 +97,17 @@ fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
-/// Returns the protocol version of a stateless message, or `None` for a message in a session.
-pub(super) fn stateless_version(message: &Message) -> Option<&str> {
-    message.params().get("_meta")?.get(VERSION_KEY)?.as_str()
-}
-
 /// Returns the headers that a stateless message needs.
 pub(super) fn of_stateless(
     message: &Message,
-    version: &str,
     tools: &ToolHeaders,
 ) -> Vec<(HeaderName, HeaderValue)> {
-    let params = message.params();
-    let method = message.method().unwrap_or_default();
-    let mut headers = vec![
-        (HeaderName::from_static("mcp-protocol-version"), field_value(version)),
-        (HeaderName::from_static("mcp-method"), field_value(method)),
-    ];
-    if let Some(name) = name_key(method).and_then(|key| params.get(key)?.as_str()) {
-        headers.push((HeaderName::from_static("mcp-name"), field_value(name)));
-    }
-    if method == "tools/call" {
-        headers.extend(tools.of_call(params));
+    let mut headers: Vec<_> =
+        mirrored(message).map(|(name, text)| (name, field_value(text))).collect();
+    if message.method() == Some("tools/call") {
+        headers.extend(tools.of_call(message.params()));
     }
     headers
-}
-
-/// Returns the parameter that `Mcp-Name` mirrors.
-fn name_key(method: &str) -> Option<&'static str> {
-    match method {
-        "tools/call" | "prompts/get" => Some("name"),
-        "resources/read" => Some("uri"),
-        "tasks/get" | "tasks/update" | "tasks/cancel" => Some("taskId"),
-        _ => None,
-    }
 }
 
 fn text_of(value: &Value) -> Option<String> {
@@ -146,18 +116,6 @@ fn text_of(value: &Value) -> Option<String> {
         Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
         _ => None,
     }
-}
-
-fn field_value(text: &str) -> HeaderValue {
-    let plain = text.bytes().all(|b| (b' '..=b'~').contains(&b))
-        && text.trim() == text
-        && !(text.starts_with("=?base64?") && text.ends_with("?="));
-    let text = if plain {
-        text.to_owned()
-    } else {
-        format!("=?base64?{}?=", BASE64.encode(text.as_bytes()))
-    };
-    HeaderValue::from_str(&text).expect("printable ASCII")
 }
 
 #[cfg(test)]
@@ -184,9 +142,8 @@ mod tests {
         ));
         let call = message(&json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {
             "name": "run", "arguments": { "region": "süd", "deep": { "n": 7 }, "plain": "x" },
-            "_meta": { VERSION_KEY: "2026-07-28" } } }));
-        let version = stateless_version(&call).unwrap();
-        let headers = of_stateless(&call, version, &tools);
+            "_meta": { "io.modelcontextprotocol/protocolVersion": "2026-07-28" } } }));
+        let headers = of_stateless(&call, &tools);
         assert_eq!(
             text(&headers),
             [
@@ -214,24 +171,5 @@ mod tests {
         let tools = schemas.map(|s| json!({ "name": "t", "inputSchema": { "properties": s } }));
         let list = ToolHeaders::default().learn(message(&json!({ "result": { "tools": tools } })));
         assert_eq!(list.line, json!({ "result": { "tools": [tools[0]] } }).to_string());
-    }
-
-    #[test]
-    fn a_session_message_carries_no_version() {
-        let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list", "params": {} });
-        assert_eq!(stateless_version(&message(&call)), None);
-    }
-
-    #[test]
-    fn values_that_are_unsafe_in_a_header_are_base64_encoded() {
-        for (text, wrapped) in
-            [("a b", false), (" a", true), ("a\r\nHost: x", true), ("=?base64?eA==?=", true)]
-        {
-            assert_eq!(
-                field_value(text).to_str().unwrap().starts_with("=?base64?"),
-                wrapped,
-                "{text:?}"
-            );
-        }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use homing_api::sse::SseDecoder;
 use homing_api::{ApiError, Code};
+use homing_node::mcp::scan::Outline;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, LOCATION};
@@ -12,13 +13,10 @@ use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use serde_json::Value;
 use url::{Position, Url};
 
-use super::limits::{
-    MESSAGE_BYTES_MAX, REDIRECTS_MAX, RESUME_DELAY, RESUME_DELAY_MAX, RESUME_DELAY_MIN,
-};
+use super::limits::{REDIRECTS_MAX, RESUME_DELAY, RESUME_DELAY_MAX, RESUME_DELAY_MIN};
 use super::remote::Remote;
-use super::wire::{self, Frame};
+use super::wire::{self, Frame, MESSAGE_BYTES_MAX};
 use crate::commands::tunnel::media_type;
-use crate::json::Outline;
 
 /// An HTTP response with either an open event stream or a complete body.
 pub(super) struct Reply {
@@ -124,7 +122,9 @@ impl Reply {
             return false;
         }
         // "Method not found" and "invalid params" come from a live session.
-        if self.rpc_error().is_some_and(|e| e["code"] == -32_601 || e["code"] == -32_602) {
+        if self.rpc_error().is_some_and(|e| {
+            e["code"] == wire::METHOD_NOT_FOUND || e["code"] == wire::INVALID_PARAMS
+        }) {
             return false;
         }
         let text = String::from_utf8_lossy(&self.body).to_lowercase();

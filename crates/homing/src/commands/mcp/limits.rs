@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-/// The largest message, equal to the body limit of the local API. A larger one fails its request.
-pub(super) const MESSAGE_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 /// The maximum number of pending requests; excess requests get an error.
 pub(super) const IN_FLIGHT_MAX: usize = 256;
 /// The queue length in each direction; a full queue blocks its sender.

@@ -9,7 +9,7 @@ use homing_api::{ApiError, Code};
 use serde_json::{Value, json};
 
 use super::limits::IN_FLIGHT_MAX;
-use super::wire::{CANCELLED, Frame, INVALID_REQUEST, Message, PARSE_ERROR};
+use super::wire::{CANCELLED, Frame, INVALID_REQUEST, LISTEN, Message, PARSE_ERROR};
 
 #[derive(Debug, Default)]
 pub(super) struct Requests {
@@ -66,7 +66,7 @@ impl Requests {
 
     fn track(&mut self, message: &Message) {
         if let Some(id) = message.request_id() {
-            let is_subscription = message.method() == Some("subscriptions/listen");
+            let is_subscription = message.method() == Some(LISTEN);
             let pending =
                 Pending { id: id.clone(), frame: self.frames, sent: false, is_subscription };
             self.pending.insert(id.to_string(), pending);

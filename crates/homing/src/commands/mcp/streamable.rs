@@ -13,6 +13,7 @@
 use std::sync::{Arc, OnceLock};
 
 use homing_api::{ApiError, Code};
+use homing_node::mcp::headers::{SESSION_ID, VERSION, stateless_version};
 use hyper::header::HeaderName;
 use hyper::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
@@ -28,13 +29,9 @@ use super::limits::{
     TOOL_PAGES_MAX,
 };
 use super::remote::{Remote, is_fatal};
-use super::wire::{CANCELLED, Frame, INITIALIZE, INITIALIZED, Message};
+use super::wire::{CANCELLED, Frame, HEADER_MISMATCH, INITIALIZE, INITIALIZED, Message};
 
-const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
-const VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// The error code for missing or wrong `Mcp-*` headers (MCP 2026-07-28).
-const HEADER_MISMATCH: i64 = -32_020;
 /// The paths tried without `--path`: the exposed URL itself, then the defaults of the SDKs.
 const DEFAULT_PATHS: [&str; 3] = ["/", "/mcp", "/sse"];
 
@@ -176,7 +173,7 @@ impl Streamable {
         let response = self.call(request).await?;
         let mismatch = response.value["error"]["code"] == HEADER_MISMATCH
             && request.method() == Some("tools/call")
-            && headers::stateless_version(request).is_some();
+            && stateless_version(request).is_some();
         if !mismatch {
             return Ok(response);
         }
@@ -199,7 +196,7 @@ impl Streamable {
     async fn call(&self, request: &Message) -> Result<Message, ApiError> {
         let (reply, session) = self.post_in_session(request).await?;
         let response = self.read_response(request, reply, &session).await?;
-        if request.method() == Some("tools/list") && headers::stateless_version(request).is_some() {
+        if request.method() == Some("tools/list") && stateless_version(request).is_some() {
             return Ok(self.tools.lock().await.learn(response));
         }
         Ok(response)
@@ -208,9 +205,9 @@ impl Streamable {
     /// Posts a message in the current session, or in a new one if the server has lost it.
     async fn post_in_session(&self, message: &Message) -> Result<(Reply, McpSession), ApiError> {
         let mut session = self.session();
-        if let Some(version) = headers::stateless_version(message) {
+        if stateless_version(message).is_some() {
             let tools = self.tools.lock().await;
-            session.headers = headers::of_stateless(message, version, &tools).into_iter().collect();
+            session.headers = headers::of_stateless(message, &tools).into_iter().collect();
         }
         let reply = self.post(message, &session).await?;
         if !session.headers.contains_key(SESSION_ID) || !reply.is_session_lost() {

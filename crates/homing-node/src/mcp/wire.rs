@@ -9,38 +9,45 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::limits::MESSAGE_BYTES_MAX;
-use crate::json::{Outline, replace_lone_surrogates};
+use super::scan::{Outline, replace_lone_surrogates};
+
+/// The largest message, equal to the body limit of the local API. A larger one fails its request.
+pub const MESSAGE_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
 // JSON-RPC 2.0 §5.1.
-pub(super) const PARSE_ERROR: i64 = -32_700;
-pub(super) const INVALID_REQUEST: i64 = -32_600;
+pub const PARSE_ERROR: i64 = -32_700;
+pub const INVALID_REQUEST: i64 = -32_600;
+pub const METHOD_NOT_FOUND: i64 = -32_601;
+pub const INVALID_PARAMS: i64 = -32_602;
+/// The error code for missing or wrong `Mcp-*` headers (MCP 2026-07-28).
+pub const HEADER_MISMATCH: i64 = -32_020;
 /// The first implementation-defined code; MCP's SDKs use it for a closed connection.
 const CONNECTION_CLOSED: i64 = -32_000;
 
-pub(super) const INITIALIZE: &str = "initialize";
-pub(super) const INITIALIZED: &str = "notifications/initialized";
-pub(super) const CANCELLED: &str = "notifications/cancelled";
+pub const INITIALIZE: &str = "initialize";
+pub const INITIALIZED: &str = "notifications/initialized";
+pub const CANCELLED: &str = "notifications/cancelled";
+pub const LISTEN: &str = "subscriptions/listen";
 
 /// A request, response or notification.
 #[derive(Clone, Debug)]
-pub(super) struct Message {
+pub struct Message {
     /// The original text, on one line.
-    pub(super) line: String,
-    pub(super) value: Value,
+    pub line: String,
+    pub value: Value,
 }
 
 impl Message {
-    pub(super) fn new(value: Value) -> Self {
+    pub fn new(value: Value) -> Self {
         Self { line: value.to_string(), value }
     }
 
-    pub(super) fn error_response(id: &Value, error: &Value) -> Self {
+    pub fn error_response(id: &Value, error: &Value) -> Self {
         Self::new(json!({ "jsonrpc": "2.0", "id": id, "error": error }))
     }
 
     /// Builds the response to a request that failed in transit; `data` holds Homing's own error.
-    pub(super) fn failure(id: &Value, error: &ApiError) -> Self {
+    pub fn failure(id: &Value, error: &ApiError) -> Self {
         let why = error.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         let message = format!("{}{why}", error.message);
         let code =
@@ -54,21 +61,37 @@ impl Message {
         Self { value: lenient_value(&replace_lone_surrogates(&line), 2), line }
     }
 
-    pub(super) fn method(&self) -> Option<&str> {
+    pub fn method(&self) -> Option<&str> {
         self.value["method"].as_str()
     }
 
-    pub(super) fn request_id(&self) -> Option<&Value> {
+    pub fn request_id(&self) -> Option<&Value> {
         self.method().and(self.value.get("id"))
     }
 
-    pub(super) fn response_id(&self) -> Option<&Value> {
+    pub fn response_id(&self) -> Option<&Value> {
         self.value.get("id").filter(|_| self.method().is_none())
     }
 
-    pub(super) fn params(&self) -> &Value {
+    pub fn params(&self) -> &Value {
         &self.value["params"]
     }
+
+    /// Replaces the member at `path`, if it exists. All other values keep their text.
+    pub(crate) fn replace(&mut self, path: &[&str], new: &Value) {
+        let member = path.iter().try_fold(&mut self.value, |value, key| value.get_mut(key));
+        if let (Some(member), Some(line)) = (member, replaced(&self.line, path, new)) {
+            (*member, self.line) = (new.clone(), line);
+        }
+    }
+}
+
+fn replaced(json: &str, path: &[&str], new: &Value) -> Option<String> {
+    let Some((key, rest)) = path.split_first() else { return Some(new.to_string()) };
+    let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
+    let inner = RawValue::from_string(replaced(members.get(*key)?.get(), rest, new)?).ok()?;
+    members.insert((*key).to_owned(), &inner);
+    serde_json::to_string(&members).ok()
 }
 
 /// Parses valid JSON, with `null` for members that are nested too deeply or hold too large a number.
@@ -86,15 +109,15 @@ fn lenient_value(json: &str, levels: usize) -> Value {
 
 /// The content of one line, event or HTTP body.
 #[derive(Debug)]
-pub(super) struct Frame {
-    pub(super) messages: Vec<Message>,
-    pub(super) is_batch: bool,
+pub struct Frame {
+    pub messages: Vec<Message>,
+    pub is_batch: bool,
     /// Why the frame cannot be forwarded. `messages` then holds only the envelopes that were recovered.
-    pub(super) defect: Option<ApiError>,
+    pub defect: Option<ApiError>,
 }
 
 impl Frame {
-    pub(super) fn parse(bytes: &[u8]) -> Self {
+    pub fn parse(bytes: &[u8]) -> Self {
         let text = String::from_utf8_lossy(bytes);
         let text = text.trim_start_matches('\u{feff}').trim();
         Self::from_json(text).unwrap_or_else(|error| {
@@ -106,7 +129,7 @@ impl Frame {
         })
     }
 
-    pub(super) fn oversized(outline: Outline) -> Self {
+    pub fn oversized(outline: Outline) -> Self {
         Self::defective(outline, too_large())
     }
 
@@ -125,13 +148,13 @@ impl Frame {
     }
 }
 
-pub(super) fn too_large() -> ApiError {
+pub fn too_large() -> ApiError {
     let message = format!("the message exceeds the limit of {} MiB", MESSAGE_BYTES_MAX >> 20);
     ApiError::new(Code::LimitReached, message).hint("transfer the data in smaller parts")
 }
 
 /// Reads the next non-blank line, or `None` at the end of input. An oversized line is consumed whole.
-pub(super) async fn read_frame(
+pub async fn read_frame(
     reader: &mut (impl AsyncBufRead + Unpin),
 ) -> Result<Option<Frame>, ApiError> {
     let mut oversized: Option<Outline> = None;
@@ -152,7 +175,7 @@ pub(super) async fn read_frame(
     }
 }
 
-pub(super) async fn write_line(
+pub async fn write_line(
     writer: &mut (impl AsyncWrite + Unpin),
     mut line: String,
 ) -> Result<(), ApiError> {
@@ -188,6 +211,18 @@ mod tests {
             assert_eq!((&message.line, message.request_id()), (&line, Some(&json!(7))));
             assert_eq!(message.params()["name"], "n");
         }
+    }
+
+    #[test]
+    fn replacing_a_member_keeps_the_text_of_the_others() {
+        let line = r#"{"id":1,"params":{"n":18446744073709551617,"token":"a","x":1.50}}"#;
+        let mut message = Frame::parse(line.as_bytes()).messages.remove(0);
+        message.replace(&["params", "token"], &json!(7));
+        message.replace(&["params", "absent"], &json!(8));
+        assert_eq!(
+            (message.line, &message.value["params"]["token"]),
+            (line.replace(r#""a""#, "7"), &json!(7))
+        );
     }
 
     #[tokio::test]

@@ -1,9 +1,7 @@
 //! Byte-level scans of JSON that `serde_json` rejects or that is too large to hold.
-//!
-//! The fuzz target `json_scan` includes this file by path, so it uses only the standard library.
 
 /// The largest outline; enough for the envelopes of a full JSON-RPC batch.
-pub(crate) const OUTLINE_BYTES_MAX: usize = 64 * 1_024;
+pub const OUTLINE_BYTES_MAX: usize = 64 * 1_024;
 /// Longer strings are emptied in an outline.
 const STRING_BYTES_MAX: usize = 1_024;
 
@@ -11,7 +9,7 @@ const STRING_BYTES_MAX: usize = 1_024;
 ///
 /// Nested values are emptied: `{"result":{"a":[1]},"id":7}` becomes `{"result":{},"id":7}`.
 #[derive(Debug, Default)]
-pub(crate) struct Outline {
+pub struct Outline {
     kept: Vec<u8>,
     depth: usize,
     /// The start of the string being read, without its opening quote.
@@ -20,7 +18,7 @@ pub(crate) struct Outline {
 }
 
 impl Outline {
-    pub(crate) fn push(&mut self, bytes: &[u8]) {
+    pub fn push(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             match (&mut self.string, byte) {
                 (Some(_), b'"') if !self.escaped => {
@@ -50,7 +48,7 @@ impl Outline {
         }
     }
 
-    pub(crate) fn finish(self) -> Vec<u8> {
+    pub fn finish(self) -> Vec<u8> {
         self.kept
     }
 
@@ -65,7 +63,7 @@ impl Outline {
 /// Replaces each escaped lone surrogate with `\ufffd`.
 ///
 /// RFC 8259 §8.2 allows them, and JavaScript writes one when a string is cut inside an emoji.
-pub(crate) fn replace_lone_surrogates(json: &str) -> String {
+pub fn replace_lone_surrogates(json: &str) -> String {
     let unit = |at: usize| u16::from_str_radix(json.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
     let (mut repaired, mut next) = (json.to_owned(), 0);
     for (at, _) in json.match_indices('\\') {
@@ -80,4 +78,41 @@ pub(crate) fn replace_lone_surrogates(json: &str) -> String {
         }
     }
     repaired
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn any_sequence_of_escapes_decodes_like_lossy_utf_16() {
+        let pieces: [(&str, &[u16]); 5] = [
+            (r"\ud83d", &[0xd83d]),
+            (r"\uDE00", &[0xde00]),
+            (r"\\", &[0x5c]),
+            ("ud83d", &[0x75, 0x64, 0x38, 0x33, 0x64]),
+            ("é", &[0xe9]),
+        ];
+        for case in 0..625 {
+            let chosen = [1, 5, 25, 125].map(|digit| pieces[case / digit % 5]);
+            let text = format!("\"{}\"", chosen.map(|piece| piece.0).concat());
+            let read: String = serde_json::from_str(&replace_lone_surrogates(&text)).unwrap();
+            assert_eq!(read, String::from_utf16_lossy(&chosen.map(|piece| piece.1).concat()));
+        }
+    }
+
+    #[test]
+    fn an_outline_keeps_top_level_members_however_the_input_is_split() {
+        let one =
+            json!({ "result": { "id": 1, "a": ["}\"\\"] }, "b": "\"".repeat(600), "id": "a b" });
+        let short = json!({ "result": {}, "b": "", "id": "a b" });
+        for (value, expected) in [(json!([one, one]), json!([short, short])), (one, short)] {
+            for size in 1..20 {
+                let mut outline = Outline::default();
+                format!("{value:#}").as_bytes().chunks(size).for_each(|c| outline.push(c));
+                assert_eq!(outline.finish(), expected.to_string().as_bytes());
+            }
+        }
+    }
 }

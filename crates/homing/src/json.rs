@@ -1,15 +1,12 @@
 //! Parses JSON leniently, accepting other encodings, comments and trailing commas.
 
-mod scan;
-
 use homing_api::exact_json::ExactJson;
 use homing_api::{ApiError, Code};
+use homing_node::mcp::scan::replace_lone_surrogates;
 use homing_node::text_file::SAVE_AS_UTF_8;
 use jsonc_parser::tokens::Token;
 use jsonc_parser::{CollectOptions, ParseOptions};
 use serde_json::Value;
-
-pub(crate) use scan::{Outline, replace_lone_surrogates};
 
 /// JSON with comments and trailing commas, as editors use it for their settings.
 pub(crate) const JSONC: ParseOptions = ParseOptions {
@@ -84,37 +81,6 @@ mod tests {
         assert_eq!(strip_comments(plain).unwrap(), plain);
         for invalid in ["", "{'a': 1}", "{a: 1}", "[1 2]", "{“a”: 1}", "{} {}"] {
             assert_eq!(parse("x", invalid.as_bytes()).unwrap_err().code, Code::Usage, "{invalid}");
-        }
-    }
-
-    #[test]
-    fn any_sequence_of_escapes_decodes_like_lossy_utf_16() {
-        let pieces: [(&str, &[u16]); 5] = [
-            (r"\ud83d", &[0xd83d]),
-            (r"\uDE00", &[0xde00]),
-            (r"\\", &[0x5c]),
-            ("ud83d", &[0x75, 0x64, 0x38, 0x33, 0x64]),
-            ("é", &[0xe9]),
-        ];
-        for case in 0..625 {
-            let chosen = [1, 5, 25, 125].map(|digit| pieces[case / digit % 5]);
-            let text = format!("\"{}\"", chosen.map(|piece| piece.0).concat());
-            let read: String = serde_json::from_str(&replace_lone_surrogates(&text)).unwrap();
-            assert_eq!(read, String::from_utf16_lossy(&chosen.map(|piece| piece.1).concat()));
-        }
-    }
-
-    #[test]
-    fn an_outline_keeps_top_level_members_however_the_input_is_split() {
-        let one =
-            json!({ "result": { "id": 1, "a": ["}\"\\"] }, "b": "\"".repeat(600), "id": "a b" });
-        let short = json!({ "result": {}, "b": "", "id": "a b" });
-        for (value, expected) in [(json!([one, one]), json!([short, short])), (one, short)] {
-            for size in 1..20 {
-                let mut outline = Outline::default();
-                format!("{value:#}").as_bytes().chunks(size).for_each(|c| outline.push(c));
-                assert_eq!(outline.finish(), expected.to_string().as_bytes());
-            }
         }
     }
 }

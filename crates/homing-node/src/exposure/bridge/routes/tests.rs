@@ -1,0 +1,83 @@
+use tokio::sync::mpsc::channel;
+
+use super::*;
+
+const START: Mono = Mono(0);
+
+fn route(number: u64) -> Route {
+    Route { number, output: channel(1).0, has_events: true }
+}
+
+/// Posts a request with ID 1 and progress token "t", and returns what the server receives.
+fn post(routes: &mut Routes, number: u64, method: &str) -> Result<Value, ApiError> {
+    let params = json!({ "_meta": { PROGRESS_TOKEN: "t" } });
+    let mut request = Message::new(json!({ "id": 1, "method": method, "params": params }));
+    routes.on_input(&route(number), &mut request)?;
+    Ok(serde_json::from_str(&request.line).unwrap())
+}
+
+/// Returns the number of the response that gets a server's message, and the message as sent.
+fn output(routes: &mut Routes, value: Value) -> Option<(u64, Value)> {
+    match routes.on_output(Message::new(value))? {
+        Delivery::Client(to, message) => {
+            Some((to.number, serde_json::from_str(&message.line).unwrap()))
+        }
+        Delivery::Server(reply) => panic!("{reply:?}"),
+    }
+}
+
+#[test]
+fn stateless_clients_that_use_the_same_id_and_token_get_their_own_messages() {
+    let mut routes = Routes::new(START, true);
+    let sent = [(1, "tools/call"), (2, "tools/call"), (3, LISTEN)];
+    let sent = sent.map(|(number, method)| post(&mut routes, number, method).unwrap());
+    let progress = |token: &Value| json!({ "method": "notifications/progress", "params": { PROGRESS_TOKEN: token } });
+    let event =
+        |id: &Value| json!({ "method": "n", "params": { "_meta": { SUBSCRIPTION_ID: id } } });
+    let response = |id: &Value| json!({ "id": id, "result": {} });
+
+    let token = &sent[1]["params"]["_meta"][PROGRESS_TOKEN];
+    assert_eq!(output(&mut routes, progress(token)), Some((2, progress(&json!("t")))));
+    assert_eq!(output(&mut routes, event(&sent[2]["id"])), Some((3, event(&json!(1)))));
+    assert_eq!(output(&mut routes, response(&sent[1]["id"])), Some((2, response(&json!(1)))));
+    assert_eq!(routes.release(START, 1)[0].params()["requestId"], sent[0]["id"]);
+    assert!(routes.release(START, 2).is_empty(), "an answered request is not cancelled");
+    let request = Message::new(json!({ "id": 1, "method": "roots/list" }));
+    assert!(matches!(routes.on_output(request), Some(Delivery::Server(_))));
+}
+
+#[test]
+fn a_session_keeps_the_latest_notifications_until_a_stream_opens() {
+    let mut routes = Routes::new(START, false);
+    for n in 0..=BACKLOG_MAX {
+        assert_eq!(output(&mut routes, json!({ "method": "changed", "params": n })), None);
+    }
+    let (sender, mut events) = channel(BACKLOG_MAX);
+    routes.listen(Route { output: sender, ..route(1) }).unwrap();
+    assert_eq!((events.len(), events.try_recv().unwrap().params()), (BACKLOG_MAX, &json!(1)));
+
+    post(&mut routes, 2, "tools/call").unwrap();
+    assert_eq!(post(&mut routes, 3, "ping").unwrap_err().code, Code::Usage);
+    assert_eq!(output(&mut routes, json!({ "method": "changed" })).unwrap().0, 1);
+    assert_eq!(output(&mut routes, json!({ "id": 1, "method": "roots/list" })).unwrap().0, 2);
+    assert!(routes.release(START, 2).is_empty(), "a disconnection is not a cancellation");
+}
+
+#[test]
+fn a_session_expires_only_after_its_last_response_has_ended() {
+    let mut routes = Routes::new(START, false);
+    routes.listen(route(1)).unwrap();
+    let later = START.after(2 * SESSION_IDLE_MAX);
+    assert!(!routes.is_expired(later));
+    routes.release(later, 1);
+    assert!(!routes.is_expired(later.after(SESSION_IDLE_MAX / 2)));
+    assert!(routes.is_expired(later.after(SESSION_IDLE_MAX)));
+}
+
+#[test]
+fn pending_requests_are_limited() {
+    let mut routes = Routes::new(START, true);
+    let accepted = (0..2 * PENDING_MAX).filter(|_| post(&mut routes, 1, "ping").is_ok()).count();
+    assert_eq!(accepted, PENDING_MAX);
+    assert_eq!(routes.listen(route(2)).unwrap_err().code, Code::LimitReached);
+}
