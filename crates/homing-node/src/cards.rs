@@ -206,7 +206,9 @@ async fn serve(cards: Cards, stream: Stream) {
         let cards = cards.clone();
         async move {
             if let Some(wanted) = crate::service_list::requested(request.uri().path()) {
-                return Ok(Response::new(cards.exposures.service_list(peer, &wanted).await.into()));
+                let list = cards.exposures.service_list(peer, &wanted).await;
+                let protocol = cards.exposures.protocol_of(&wanted);
+                return Ok(crate::service_list::response(list, &wanted, protocol));
             }
             Ok::<_, Infallible>(answer(&cards, &request).await)
         }

@@ -5,12 +5,18 @@
 
 use std::time::Duration;
 
+use homing_api::streams::Protocol;
 use homing_base::Service;
+use http_body_util::Full;
+use hyper::Response;
+use hyper::body::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 /// The request path, followed by the name of the service that the caller is looking for.
 const PATH: &str = "/.well-known/homing/services/";
+/// The response header with the protocol of that service.
+const PROTOCOL: &str = "homing-protocol";
 /// Enough for 256 services with the longest names.
 const RESPONSE_BYTES_MAX: u64 = 32 * 1_024;
 /// The number of names that an error message shows.
@@ -23,12 +29,33 @@ pub(crate) fn requested(path: &str) -> Option<Service> {
     path.strip_prefix(PATH)?.parse().ok()
 }
 
+/// Builds the response. The protocol is disclosed only if `list`, a JSON array, has the service.
+pub(crate) fn response(
+    list: String,
+    wanted: &Service,
+    protocol: Option<Protocol>,
+) -> Response<Full<Bytes>> {
+    let mut response = Response::builder();
+    if let Some(protocol) = protocol.filter(|_| list.contains(&format!("\"{wanted}\""))) {
+        response = response.header(PROTOCOL, protocol.as_str());
+    }
+    response.body(list.into()).expect("the header is valid")
+}
+
 /// Fetches the list over a stream to the peer's `card` service. An unlisted service is included
 /// only if it is `wanted`. Returns `None` if the peer is too slow or too old to provide a list.
 pub async fn fetch(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     wanted: &Service,
 ) -> Option<Vec<Service>> {
+    Some(fetch_with_protocol(stream, wanted).await?.0)
+}
+
+/// Like [`fetch`], but also returns the protocol of `wanted`, or `Bytes` if the peer does not say.
+pub async fn fetch_with_protocol(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    wanted: &Service,
+) -> Option<(Vec<Service>, Protocol)> {
     let mut response = String::new();
     let exchange = async {
         stream.write_all(format!("GET {PATH}{wanted} HTTP/1.0\r\n\r\n").as_bytes()).await?;
@@ -36,7 +63,11 @@ pub async fn fetch(
         stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response).await
     };
     timeout(TIMEOUT, exchange).await.ok()?.ok()?;
-    serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    let mut fields = head.lines().filter_map(|line| line.split_once(':'));
+    let protocol = fields.find(|(name, _)| name.eq_ignore_ascii_case(PROTOCOL));
+    let protocol = protocol.map(|(_, value)| Protocol::named(value.trim()));
+    Some((serde_json::from_str(body).ok()?, protocol.unwrap_or_default()))
 }
 
 /// Formats the list for an error message.

@@ -289,6 +289,11 @@ impl Streams {
         }
     }
 
+    /// Returns the protocol that a service's listener announces.
+    pub(crate) fn protocol_of(&self, service: &Service) -> Option<Protocol> {
+        self.listener(service).ok().map(|(protocol, _)| protocol)
+    }
+
     fn listener(
         &self,
         service: &Service,

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use homing_api::client::RawStream;
-use homing_api::streams::StreamState;
+use homing_api::streams::{Protocol, StreamState};
 use homing_api::{ApiError, Client, Code};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -29,7 +29,9 @@ pub(crate) struct Tunnel {
 impl Tunnel {
     /// Opens a stream to the service.
     pub(crate) async fn open(&self) -> Result<RawStream, ApiError> {
-        self.client.connect(&self.peer, &self.service, self.timeout).await
+        let stream = self.client.connect(&self.peer, &self.service, self.timeout).await?;
+        check_protocol(&self.peer, &self.service, stream.protocol)?;
+        Ok(stream)
     }
 
     /// Sends a request on an open stream and waits for the response headers.
@@ -84,6 +86,21 @@ impl Tunnel {
         let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
         body.map(http_body_util::Collected::to_bytes).map_err(|e| self.broken(&e))
     }
+}
+
+/// Fails if a service has a protocol that no HTTP or MCP client speaks.
+pub(crate) fn check_protocol(
+    peer: &str,
+    service: &str,
+    protocol: Protocol,
+) -> Result<(), ApiError> {
+    let hint = match protocol {
+        Protocol::Bytes | Protocol::Http => return Ok(()),
+        Protocol::Sessions => format!("homing forward PORT {peer}:{service} --resume"),
+        Protocol::Datagrams => format!("homing forward udp:PORT {peer}:{service}"),
+    };
+    let message = format!("service {service} on {peer} only accepts {}", protocol.as_str());
+    Err(ApiError::new(Code::Usage, message).hint(hint))
 }
 
 /// Returns the media type without its parameters, in lower case.

@@ -2,12 +2,14 @@
 
 use clap::Args;
 use homing_api::agent::ServedGateway;
+use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_gateway::{Peer, Target};
 use homing_node::service_list;
 use serde::Serialize;
 
+use super::tunnel::check_protocol;
 use super::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
@@ -45,10 +47,19 @@ struct Urls {
 pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
     let peer: Peer = homing_node::spelling::peer(&args.peer).parse()?;
     let target = Target { peer, service: args.service.clone() };
+    if args.service.is_reserved() && args.service.as_str() != Service::CARD {
+        let message = format!("{} is a built-in service that does not use HTTP", args.service);
+        return Err(ApiError::new(Code::Usage, message)
+            .hint("pass the name or port of a web server that the peer has exposed"));
+    }
     let gateway = gateway(session).await?;
     super::warn_if_unknown(session, &args.peer).await;
+    let offer = services(session, args).await;
+    if let Some((_, protocol)) = offer {
+        check_protocol(&args.peer, args.service.as_str(), protocol)?;
+    }
     // Not an error: scripts ask for a URL before the service has started.
-    if let Some(services) = services(session, args).await
+    if let Some((services, _)) = offer
         && !services.contains(&args.service)
     {
         let UrlArgs { peer, service } = args;
@@ -68,9 +79,9 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
 }
 
 /// Asks the peer which services this agent may use. Returns `None` if it cannot be reached.
-async fn services(session: &Session, args: &UrlArgs) -> Option<Vec<Service>> {
+async fn services(session: &Session, args: &UrlArgs) -> Option<(Vec<Service>, Protocol)> {
     let stream = session.client().ok()?.connect(&args.peer, Service::CARD, service_list::TIMEOUT);
-    service_list::fetch(stream.await.ok()?.io, &args.service).await
+    service_list::fetch_with_protocol(stream.await.ok()?.io, &args.service).await
 }
 
 /// Returns the running daemon's gateway.

@@ -69,6 +69,8 @@ fn check_calls(home: &Home, binding: &str, protocol: &str) {
     assert_eq!(home.run(&["a2a", "call", "agent-b", "hello", "--stream"]).stdout, both);
     let task = answer["task_id"].as_str().unwrap();
     assert_eq!(home.run(&["a2a", "call", "agent-b", "--task", task]).stdout, both);
+    let followed = home.json(&["a2a", "call", "agent-b", "--task", task, "--stream"]);
+    assert_eq!(followed["schema"], "homing.a2a_event/v1", "{followed}");
     let unknown = home.failure(&["a2a", "call", "agent-b", "--task", "t-404"]);
     assert!(unknown["message"].as_str().unwrap().contains("task t-404"), "{unknown}");
     let cut = home.run(&["a2a", "call", "agent-b", "cut", "--stream"]);
@@ -122,4 +124,5 @@ fn exposing_a_card_with_a_local_url_proposes_one_that_peers_can_reach() {
         b.run(&["a2a", "expose", &format!("http://127.0.0.1:{}", server.port), "--name", "echo"]);
     assert!(done.stderr.contains("http://echo.agent-b.agent.internal/agent/"), "{done:?}");
     assert_eq!(a.json(&["a2a", "call", "agent-b", "--service", "echo", "now"])["text"], "at once");
+    assert!(done.stderr.contains("homing expose 9999"), "another port is not exposed: {done:?}");
 }

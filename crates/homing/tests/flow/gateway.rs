@@ -221,7 +221,7 @@ fn until_ok(client: impl Fn() -> Finished) -> Finished {
 }
 
 #[test]
-fn python_websockets() {
+fn websockets_from_python_and_node() {
     let Some(python) = python("websockets") else { return };
     let Some(mut world) = World::new("websockets") else { return };
     let python = python.to_str().unwrap();
@@ -249,6 +249,39 @@ asyncio.run(main())";
     let twice = "hello again\nhello again\n";
     is_answer(&until_ok(|| world.plain(python, &["-c", client, &ws("url")])), twice);
     is_answer(&world.run(&[python, "-c", client, &ws("proxied_url")]), twice);
+
+    let aiohttp = include_str!("../clients/aiohttp_websocket.py");
+    let mut clients = vec![[python, "-c", aiohttp]];
+    if node().is_some_and(|major| major >= 24) {
+        clients.push(["node", "-e", include_str!("../clients/websocket.js")]);
+    } else {
+        skip("Node.js WebSocket", "there is no Node.js from version 24 on");
+    }
+    for [program, flag, source] in clients {
+        is_answer(&world.plain(program, &[flag, source, &ws("url")]), twice);
+        is_answer(&world.run(&[program, flag, source, &ws("proxied_url")]), twice);
+    }
+}
+
+#[test]
+fn url_and_the_http_commands_refuse_a_service_that_cannot_be_http() {
+    let (_relay, a, b, _) = crate::flow::mcp::pair();
+    let _listener = listening(&b, &["shell", "--resume", "--exec", "cat"]);
+    // `url` does not wait long for the peer's answer.
+    let error = until("url learns the protocol", || {
+        let done = a.run(&["url", "agent-b", "shell", "--json"]);
+        (done.code != 0).then(|| done.error())
+    });
+    assert!(error["hint"].as_str().unwrap().contains("--resume"), "{error}");
+    for args in [
+        &["url", "agent-b", "files"][..],
+        &["mcp", "connect", "agent-b/shell"],
+        &["a2a", "call", "agent-b", "hello", "--service", "shell"],
+        &["a2a", "call", "agent-b", "--task", "1", "--context", "2"],
+        &["mcp", "install", "agent-b", "--as", ""],
+    ] {
+        a.until_error(args, "usage");
+    }
 }
 
 #[test]

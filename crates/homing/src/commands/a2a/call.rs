@@ -49,7 +49,7 @@ pub(super) struct CallArgs {
     #[arg(long)]
     stream: bool,
     /// Continue the conversation with this context ID
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", requires = "text")]
     context: Option<String>,
     /// Continue this task; without TEXT, wait for it and print its result
     #[arg(long, value_name = "ID")]
@@ -105,14 +105,15 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
     });
     let card = find_card(session, &tunnel).await?;
     let streams = card.fields().get("capabilities").is_some_and(|c| c["streaming"] == true);
-    if args.stream && !streams {
+    if args.stream && !streams && question.is_some() {
         output::inform("note: the agent does not support streaming; waiting for the full reply");
     }
     let interface = Interface::choose(&card)?;
     let mut call = Call { session, tunnel, interface, task: args.task.clone() };
     let mut transcript = Transcript::default();
+    let stream = args.stream && (streams || question.is_none());
     let outcome = tokio::select! {
-        outcome = call.run(question, args.stream && streams, &mut transcript) => outcome,
+        outcome = call.run(question, stream, &mut transcript) => outcome,
         () = sleep(session.timeout.unwrap_or(ANSWER_TIMEOUT)) => {
             let message = format!("{} did not finish in time", args.peer);
             Err(ApiError::new(Code::Timeout, message).hint("add --timeout 30m to wait longer"))
@@ -172,10 +173,22 @@ impl Call<'_> {
         if media_type(&response) != "text/event-stream" {
             let mut reply = self.read(response).await?;
             self.task = reply.task_id().map(str::to_owned);
+            // Without a message there is no stream, so each change of the task is an event.
+            let follows = stream && question.is_none();
+            let mut printed = None;
+            let mut on_update = |reply: &Reply| {
+                if follows && printed.as_ref() != Some(&reply.body) {
+                    self.print_event(reply, transcript);
+                    printed = Some(reply.body.clone());
+                }
+            };
+            on_update(&reply);
             if let Some(task) = self.task.as_ref().filter(|_| is_running(&reply)) {
-                reply = self.poll(task).await?;
+                reply = self.poll(task, on_update).await?;
             }
-            self.print(&reply);
+            if !follows {
+                self.print(&reply);
+            }
             return Ok(exit(reply.state().as_deref()));
         }
         let mut seen = false;
@@ -186,7 +199,7 @@ impl Call<'_> {
                     "note: the stream ended early; polling task {}",
                     task.escape_debug()
                 ));
-                let reply = self.poll(task).await?;
+                let reply = self.poll(task, |_| {}).await?;
                 self.print_event(&reply, transcript);
                 Ok(exit(reply.state().as_deref()))
             }
@@ -195,14 +208,14 @@ impl Call<'_> {
     }
 
     /// Polls a task until it settles, tolerating brief outages.
-    async fn poll(&self, task: &str) -> Result<Reply, ApiError> {
+    async fn poll(&self, task: &str, mut on_update: impl FnMut(&Reply)) -> Result<Reply, ApiError> {
         let mut last_reply = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;
             let response = self.tunnel.send(self.interface.task_request(task)).await;
             let unavailable =
                 response.as_ref().is_ok_and(|r| matches!(r.status().as_u16(), 429 | 502..=504));
-            match async { self.read(response?).await }.await {
+            match async { self.read(response?).await }.await.inspect(&mut on_update) {
                 Ok(reply) if is_running(&reply) => last_reply = Instant::now(),
                 Err(error)
                     if (unavailable || error.retryable) && last_reply.elapsed() < OUTAGE_MAX => {}

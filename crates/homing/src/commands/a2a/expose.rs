@@ -58,9 +58,25 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
         published = Some(client.publish_card(&request).await?.changed);
         warn_about_local_urls(session, card, args.name.as_str()).await;
         warn_about_unserved(client, card, args.name.as_str()).await;
+        warn_about_other_ports(card, &origin);
     }
     report(session, exposed, published, card.as_ref());
     Ok(OK)
+}
+
+/// Warns about interfaces on another local port, such as gRPC, which the service does not reach.
+fn warn_about_other_ports(card: &Card, origin: &Url) {
+    for interface in card.interfaces().iter().filter(|interface| interface.is_local()) {
+        let port = Url::parse(interface.url).ok().and_then(|url| url.port_or_known_default());
+        if let Some(port) = port.filter(|port| Some(*port) != origin.port_or_known_default()) {
+            output::inform(&format!(
+                "warning: the card advertises port {port}, but only {origin} is exposed"
+            ));
+            output::inform(&format!(
+                "  if that is another server, it needs a service of its own: homing expose {port}"
+            ));
+        }
+    }
 }
 
 fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Option<&Card>) {

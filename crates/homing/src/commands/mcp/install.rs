@@ -9,6 +9,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use homing_api::{ApiError, Code};
 use serde::Serialize;
 use serde_json::Value;
@@ -41,7 +42,7 @@ pub(super) struct InstallArgs {
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// The server's name in the configuration [default: derived from peer and service]
-    #[arg(long = "as", value_name = "NAME")]
+    #[arg(long = "as", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     name: Option<String>,
     #[command(flatten)]
     transport: TransportArgs,
@@ -151,6 +152,9 @@ fn arguments(session: &Session, args: &InstallArgs) -> Vec<String> {
     arguments.extend(args.transport.http.then(|| "--http".to_owned()));
     if let Some(path) = &args.transport.path {
         arguments.extend(["--path".to_owned(), path.clone()]);
+    }
+    if let Some(timeout) = session.timeout {
+        arguments.extend(["--timeout".to_owned(), format!("{}ms", timeout.as_millis())]);
     }
     if session.home_given || std::env::var_os("HOMING_HOME").is_some() {
         let home = std::path::absolute(session.home.dir());

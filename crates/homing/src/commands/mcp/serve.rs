@@ -4,6 +4,8 @@
 //! is a tool error with `homing.error/v1` as structured content, so that a model can read the code
 //! and hint. `--read-only` hides and refuses the tools that change state.
 
+use std::time::Duration;
+
 use clap::Args;
 use homing_api::{ApiError, Client, Code};
 use rmcp::handler::server::router::tool::ToolRouter;
@@ -30,7 +32,7 @@ pub(super) struct ServeArgs {
 }
 
 pub(super) async fn run(session: &Session, args: &ServeArgs) -> Outcome {
-    let agent = Agent::new(session.client()?.clone(), args.read_only);
+    let agent = Agent::new(session.client()?.clone(), session.timeout, args.read_only);
     // `LocalClient` adds batches and the size limit, as it does for `mcp connect`.
     let client = LocalClient::start();
     let (ours, theirs) = tokio::io::duplex(64 * 1_024);
@@ -63,14 +65,16 @@ pub(super) async fn run(session: &Session, args: &ServeArgs) -> Outcome {
 #[derive(Clone, Debug)]
 pub(super) struct Agent {
     pub(super) client: Client,
+    /// `--timeout`, which limits each tool that contacts a peer.
+    pub(super) timeout: Option<Duration>,
     read_only: bool,
     reading: ToolRouter<Self>,
     writing: ToolRouter<Self>,
 }
 
 impl Agent {
-    fn new(client: Client, read_only: bool) -> Self {
-        Self { client, read_only, reading: Self::reading(), writing: Self::writing() }
+    fn new(client: Client, timeout: Option<Duration>, read_only: bool) -> Self {
+        Self { client, timeout, read_only, reading: Self::reading(), writing: Self::writing() }
     }
 
     fn tools(&self) -> Vec<Tool> {

@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::serve::{Agent, answer};
 
-/// The timeout of operations that contact a peer.
+/// The default timeout of operations that contact a peer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -120,7 +120,7 @@ impl Agent {
         annotations(title = "Resolve a peer", read_only_hint = true, open_world_hint = true)
     )]
     async fn resolve(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
-        answer(self.client.resolve(&of.peer, TIMEOUT).await)
+        answer(self.client.resolve(&of.peer, self.timeout.unwrap_or(TIMEOUT)).await)
     }
 
     #[tool(
@@ -134,7 +134,7 @@ impl Agent {
             skills: what.skills,
             protocols: what.protocols,
             limit: what.limit,
-            timeout_ms: None,
+            timeout_ms: self.timeout.map(|timeout| timeout.as_millis() as u64),
         };
         answer(self.client.find(&request).await)
     }
@@ -144,7 +144,7 @@ impl Agent {
         annotations(title = "Ping a peer", read_only_hint = true, open_world_hint = true)
     )]
     async fn ping(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
-        answer(self.client.ping(&of.peer, TIMEOUT).await)
+        answer(self.client.ping(&of.peer, self.timeout.unwrap_or(TIMEOUT)).await)
     }
 
     #[tool(
