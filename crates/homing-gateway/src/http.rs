@@ -81,8 +81,14 @@ async fn proxy(
     mut request: Request<Incoming>,
     authority: &Authority,
 ) -> Result<Response<Body>, ApiError> {
+    if request.uri().scheme_str() == Some("ws") {
+        // aiohttp sends a WebSocket handshake with this scheme instead of using CONNECT.
+        let mut uri = request.uri().clone().into_parts();
+        uri.scheme = Some(Scheme::HTTP);
+        *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
+    }
     if request.uri().scheme() != Some(&Scheme::HTTP) {
-        return Err(ApiError::new(Code::Usage, "the proxy only accepts http:// URLs")
+        return Err(ApiError::new(Code::Usage, "the proxy only accepts http:// and ws:// URLs")
             .hint("use CONNECT for HTTPS and other protocols"));
     }
     let port = authority.port_u16().unwrap_or(80);

@@ -19,7 +19,7 @@ use crate::session::Session;
 /// The hosts that always bypass the proxy.
 const DIRECT: &str = "localhost,127.0.0.1,::1";
 /// Variables that name a proxy; programs read them in lower or in upper case.
-const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
+const PROXIES: [&str; 5] = ["http_proxy", "https_proxy", "ws_proxy", "wss_proxy", "all_proxy"];
 
 /// Run a program that reaches agents by name, as NAME.agent.internal
 #[derive(Debug, Args)]

@@ -121,7 +121,7 @@ impl World {
     /// Runs a program without proxy variables.
     fn plain(&self, program: &str, args: &[&str]) -> Finished {
         let mut command = Command::new(program);
-        for name in ["http_proxy", "https_proxy", "all_proxy", "no_proxy"] {
+        for name in ["http_proxy", "https_proxy", "ws_proxy", "all_proxy", "no_proxy"] {
             command.env_remove(name).env_remove(name.to_uppercase());
         }
         support::finished(command.args(args).output().unwrap())
