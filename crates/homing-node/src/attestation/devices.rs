@@ -68,7 +68,7 @@ pub(super) fn expect_evidence(statement: &Statement) -> Result<(), ApiError> {
     let tried: Vec<_> =
         statement.unavailable.iter().map(|(kind, why)| format!("{kind}: {why}")).collect();
     Err(ApiError::new(Code::NotFound, "no attestation hardware was found")
-        .why(tried.join("\n       "))
+        .why(tried.join("\n"))
         .hint("for a weaker statement without hardware: homing attest --software"))
 }
 

@@ -291,7 +291,8 @@ mod timed {
         let key = attestation_key(&b);
         ok(&b, "attest --off");
         let runs = a.path("runs").display().to_string();
-        a.json(&["expose", "--name", "hello", "--", "sh", "-c", "echo >>$0; echo hello", &runs]);
+        let script = format!("echo >>{runs}; echo hello");
+        assert_eq!(a.run(&["expose", "--name", "hello", "--", "sh", "-c", &script]).code, 0);
         shows(&a, "expose --name other -- echo hello", "other");
         shows(&b, "expose --name hello -- echo hello", "hello");
         std::fs::create_dir(a.path("site")).unwrap();

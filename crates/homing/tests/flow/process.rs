@@ -49,7 +49,7 @@ fn as_process_1_it_reaps_orphans_and_still_stops_on_sigterm() {
     establish_trust(&caller, &home, "one");
 
     let script = "(setsid sleep 600 </dev/null >/dev/null 2>&1 &); echo started; cat";
-    home.json(&["expose", "--name", "job", "--", "sh", "-c", script]);
+    assert_eq!(home.run(&["expose", "--name", "job", "--", "sh", "-c", script]).code, 0);
     let mut call = caller.command(&["connect", "one", "job", "--timeout", "30s"]);
     let _call = Running(crate::support::converse_with(&mut call));
     let orphan = until("the daemon adopts the orphan", || children(&daemon).pop());

@@ -9,6 +9,7 @@ use homing_api::attestation::used_measurements;
 use homing_api::{ApiError, Code, Stamp};
 use homing_attest::{Claims, Evidence, Platform, Roots, VerifyError, x509};
 use homing_base::attestation::{self, EvidenceKind, Requirement};
+use homing_base::text;
 use homing_base::time::Timestamp;
 use homing_node::clock;
 use serde::Serialize;
@@ -117,16 +118,19 @@ pub(super) fn read_evidence(
     file: &Path,
     platform: Option<Platform>,
 ) -> Result<(Platform, Evidence), ApiError> {
+    let mut is_json = false;
     let parse = |contents: &[u8]| {
+        is_json = text::decode(contents).is_ok_and(|text| text.trim_start().starts_with('{'));
         let evidence = Evidence::from_file(contents)?;
         let unknown =
             || VerifyError::rejected("it is not a TDX, SGX, SEV-SNP, Nitro or NVIDIA report");
         Ok((platform.or(Platform::of_report(&evidence.report)).ok_or_else(unknown)?, evidence))
     };
     parse_file(file, parse).map_err(|error| match error.code {
-        Code::AttestationRejected => {
+        Code::AttestationRejected if is_json => {
             error.hint(format!("if this is an agent's bundle: homing verify {}", file.display()))
         }
+        Code::AttestationRejected => error.hint("pass a signed report in binary, hex or Base64"),
         _ => error,
     })
 }
