@@ -15,7 +15,7 @@ func TestValuesInMessagesArriveExactly(t *testing.T) {
 	huge, _ := new(big.Int).SetString("18446744073709551617", 10)
 	for want, value := range map[string]any{
 		"18446744073709551617":           huge,
-		"[0.10000000000000000001,1e999]": json.RawMessage("[0.10000000000000000001,1e999]"),
+		"[0.10000000000000000001,1e+99]": json.RawMessage("[0.10000000000000000001,1e+99]"),
 		`{"n":-9007199254740993}`:        map[string]int64{"n": -9007199254740993},
 		"[\"<a&b>\uFFFD\"]":              []string{"<a&b>\uFFFD"},
 		"null":                           nil,

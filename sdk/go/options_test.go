@@ -54,11 +54,12 @@ func TestStartingAgents(t *testing.T) {
 			wantError(t, connect(different), homing.ErrAlreadyExists)
 		}
 		for _, invalid := range []homing.Option{
-			homing.WithToken("garbage"), homing.WithToken(""), homing.WithPeer("not a peer"),
+			homing.WithToken("garbage"), homing.WithToken(""),
 			homing.WithStart("--home", admin.Home),
 		} {
 			wantError(t, connect(invalid), homing.ErrUsage)
 		}
+		wantError(t, connect(homing.WithPeer("not-a-peer")), homing.ErrConfigInvalid)
 		ticket := must(admin.Client.Info(ctx))(t).Ticket
 		check(t, connect(homing.WithName("other"), homing.WithToken(token), homing.WithPeer(ticket)))
 		equal(t, must(other.Client.Fleets(ctx))(t).Fleets[0].Name, "lab")

@@ -26,7 +26,8 @@ async def use(client: Client) -> None:
 
 
 async def main(url: str, agent_url: str) -> None:
-    await use(Client(url, mode="auto"))
+    # Automatic negotiation comes last, because it falls back if the server is slow to start.
+    await use(Client(url, mode="2026-07-28"))
     await use(Client(url, mode="legacy"))
     async with homing.connect() as me, homing.mcp.http_client(me) as http:
         await use(Client(streamable_http_client(agent_url, http_client=http)))
