@@ -9,6 +9,7 @@ use homing_core::io::{FleetCause, TrustState};
 use homing_core::message::Refusal;
 
 use crate::config::{ConfigError, Origin};
+use crate::fleet::problem::is_untimely;
 use crate::home::HomeError;
 use crate::identity_file::IdentityFileError;
 use crate::key_format::KeyFormatError;
@@ -110,15 +111,18 @@ fn not_found(what: &str, asked: usize) -> ApiError {
 
 /// Adds clock skew as a possible cause of a failure, since it makes records, grants and memberships
 /// invalid.
-pub(crate) fn with_wrong_clock(error: ApiError, failure: &Failure, skew: &str) -> ApiError {
-    let is_untimely = match failure {
-        Failure::Fleet(failure) => {
-            matches!(failure.cause, FleetCause::Own(_) | FleetCause::Peer { .. })
-        }
-        _ => error.code == Code::TrustExpired,
-    };
-    if !is_unreachable(failure) && !is_untimely {
-        return error;
+pub(crate) fn with_wrong_clock(mut error: ApiError, failure: &Failure, skew: &str) -> ApiError {
+    match failure {
+        Failure::Fleet(fleet) => match &fleet.cause {
+            FleetCause::Own(cause) | FleetCause::Peer { error: cause, .. }
+                if is_untimely(cause) =>
+            {
+                error.message = format!("cannot verify a membership of fleet {}", fleet.fleet);
+            }
+            _ => return error,
+        },
+        _ if is_unreachable(failure) || error.code == Code::TrustExpired => {}
+        _ => return error,
     }
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     error

@@ -66,6 +66,9 @@ impl Monitor {
         };
         report("fleet_membership_ended", &|fleet| match fleet.validity.as_ref()? {
             Ok(()) | Err(FleetError::Uncounted | FleetError::Left) => None,
+            Err(error) if super::problem::is_untimely(error) && self.health.holds("clock_skew") => {
+                None
+            }
             Err(error) => Some(error.to_string()),
         });
         report("fleet_admission_pending", &|fleet| match fleet.validity.as_ref()? {

@@ -65,7 +65,19 @@ pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
         ),
         _ => (Code::NotAMember, format!("this agent is not a member of fleet {fleet}"), new_token),
     };
-    ApiError::new(code, message).why(error.to_string()).hint(hint)
+    let why = match error {
+        E::InvitationExpired { .. } => {
+            format!("{error}, and this machine's clock says {}", crate::clock::wall())
+        }
+        _ => error.to_string(),
+    };
+    ApiError::new(code, message).why(why).hint(hint)
+}
+
+/// Returns whether a wrong clock can cause the error.
+pub(crate) fn is_untimely(error: &FleetError) -> bool {
+    use FleetError::{Expired, FromTheFuture, InvitationExpired};
+    matches!(error, Expired { .. } | InvitationExpired { .. } | FromTheFuture { .. })
 }
 
 pub(super) fn of_signing(fleet: &Name, error: &FleetError) -> ApiError {

@@ -36,6 +36,9 @@ use crate::task;
 pub(crate) use feed::{Updates, known};
 pub(crate) use network::NodeNetwork;
 
+/// A larger database is checked after the start, which it would delay by seconds.
+const CHECKED_BYTES_MAX: u64 = 32 << 20;
+
 /// A registry whose database and port are open but which is not serving yet.
 pub(crate) struct BoundRegistry {
     listener: TcpListener,
@@ -144,11 +147,15 @@ impl BoundRegistry {
 pub(crate) fn check_file(home: &Home) -> Result<(), RegistryStartError> {
     let path = home.registry();
     let known = homing_registry::storage::sqlite::SCHEMA_VERSION;
-    match path.exists().then(|| store::verify_registry(&path)).transpose() {
-        Ok(Some(found)) if found > known => Err(StorageError::Newer { found, known }.into()),
-        Ok(_) => Ok(()),
-        Err(error) => Err(RegistryStartError::File(error)),
+    let Ok(file) = path.metadata() else { return Ok(()) };
+    let found = store::verify_registry(&path).map_err(RegistryStartError::File)?;
+    if found > known {
+        return Err(StorageError::Newer { found, known }.into());
     }
+    if file.len() <= CHECKED_BYTES_MAX {
+        store::verify_pages(&path).map_err(RegistryStartError::File)?;
+    }
+    Ok(())
 }
 
 /// An embedded database that fails for no passing reason is damaged.
