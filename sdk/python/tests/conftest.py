@@ -1,5 +1,6 @@
 """One mesh is shared by the tests that leave its daemons and trust alone."""
 
+import gc
 import itertools
 from collections.abc import AsyncIterator, Iterator
 
@@ -47,3 +48,11 @@ async def worker(mesh: Mesh) -> AsyncIterator[homing.Client]:
 def service() -> str:
     """Returns a service name that no other test uses."""
     return f"test-{next(SERVICE_NUMBERS)}"
+
+
+@pytest.fixture
+def small_heap() -> Iterator[None]:
+    """Makes `gc.collect()` fast, by hiding the imported libraries from it."""
+    gc.freeze()
+    yield
+    gc.unfreeze()

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -15,6 +16,7 @@ T = TypeVar("T")
 PACKAGE = Path(__file__).resolve().parent.parent
 ROOT = PACKAGE.parent.parent
 WAIT = 60
+LOOPBACK_ONLY = {"HOMING_LISTEN": "127.0.0.1:0", "HOMING_GATEWAY_LISTEN": "127.0.0.1:0"}
 
 
 async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -30,6 +32,35 @@ class Accepted(asyncio.Queue):
         self.put_nowait((reader, writer))
 
 
+class Gate:
+    """Holds a request until its server has been withdrawn."""
+
+    def __init__(self) -> None:
+        self.entered, self.opened = asyncio.Event(), asyncio.Event()
+
+    async def hold(self) -> str:
+        self.entered.set()
+        await self.opened.wait()
+        return "done"
+
+    async def open_once_withdrawn(self, caller: homing.Client, service: str) -> None:
+        await withdrawn(caller, service)
+        await asyncio.sleep(0.3)  # A server that did not wait would have stopped by now.
+        self.opened.set()
+
+
+async def withdrawn(caller: homing.Client, service: str) -> None:
+    """Waits until `worker` refuses new callers of a service."""
+    while True:
+        try:
+            (await caller.open("worker", service))[1].abort()
+        except homing.NoSuchService:
+            return
+        except homing.StreamBroken:
+            pass
+        await asyncio.sleep(0.05)
+
+
 async def eventually(check: Callable[[], Awaitable[T]], *also: type[Exception]) -> T:
     """Repeats `check` until it stops failing."""
     deadline = time.monotonic() + WAIT
@@ -41,11 +72,14 @@ async def eventually(check: Callable[[], Awaitable[T]], *also: type[Exception]) 
 
 
 @contextlib.asynccontextmanager
-async def running(agent: Agent, *command: object) -> AsyncIterator[asyncio.subprocess.Process]:
-    """Runs a program as an agent, and kills it afterwards."""
+async def running(
+    agent: Agent | None, *command: object
+) -> AsyncIterator[asyncio.subprocess.Process]:
+    """Runs a program as an agent or as none, and kills it afterwards."""
+    env = agent.env if agent else {**os.environ, **LOOPBACK_ONLY, "HOMING_HOME": ""}
     process = await asyncio.create_subprocess_exec(
         *map(str, command),
-        env={**agent.env, "PYTHONPATH": str(PACKAGE / "src")},
+        env={**env, "PYTHONPATH": str(PACKAGE / "src")},
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
     )
@@ -54,10 +88,11 @@ async def running(agent: Agent, *command: object) -> AsyncIterator[asyncio.subpr
     finally:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
+        process.stdin.close()  # The process's children end when their input does.
         await process.communicate()
 
 
-async def python_output(agent: Agent, *arguments: object) -> str:
+async def python_output(agent: Agent | None, *arguments: object) -> str:
     """Runs a Python program that must succeed."""
     async with running(agent, sys.executable, *arguments) as process:
         process.stdin.close()

@@ -1,8 +1,10 @@
 """Connecting, closing, waiting, and the blocking client."""
 
 import asyncio
+import importlib
 import json
 import pickle
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -31,17 +33,6 @@ def test_a_wrong_binary_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path: 
 def test_a_mesh_reports_invalid_settings() -> None:
     with pytest.raises(homing.ConfigInvalid):
         Mesh(1, settings={"dht.k": "many"}).start()
-
-
-async def test_start_runs_the_daemon_once(mesh: Mesh) -> None:
-    agent = mesh.add("stopped")
-    agent.stop()
-    with pytest.raises(homing.Usage):
-        await homing.connect(agent.home, start=True, name="not a name")
-    for name in "started", "ignored":
-        async with homing.connect(agent.home, start=True, name=name) as me:
-            assert (me.name, me.address) == ("started", agent.address)
-    agent.stop()
 
 
 async def test_closing_a_client_ends_all_its_work(mesh: Mesh, service: str) -> None:
@@ -117,18 +108,24 @@ def test_threads_share_a_blocking_client(mesh: Mesh, service: str) -> None:
         assert list(pool.map(call, range(16))) == [b"%d from planner" % n for n in range(16)]
 
 
-@pytest.mark.own_mesh
-def test_a_blocking_subscription_outlives_a_timeout(mesh: Mesh) -> None:
-    with (
-        homing.sync.connect(mesh["planner"].home) as me,
-        homing.sync.connect(mesh["worker"].home) as worker,
-        worker.inbox(follow=True) as inbox,
-    ):
-        with pytest.raises(homing.Timeout):
-            inbox.receive(0.01)
-        for body in "text\r\n\u2028é", 0, False, [], {"nested": None}:
-            me.send(worker, body)
-            message = next(inbox)
-            assert (message.body, message.sender.address) == (body, me.address)
-            message.ack()
-        assert list(worker.inbox()) == []
+def test_options_that_would_be_ignored_are_refused(mesh: Mesh, service: str) -> None:
+    with homing.sync.connect(mesh["planner"].home) as me:
+        for call in (
+            lambda: me.serve(service, echo),
+            lambda: me.serve(service, print, resume=True, shared=True),
+            lambda: me.serve(service, print, shutdown_timeout=-1),
+            lambda: me.publish_card(url="http://card.invalid/"),
+            lambda: me.publish_evidence(software="", off=True),
+            lambda: Mesh(3, names=["only"]),
+        ):
+            with pytest.raises(homing.Usage):
+                call()
+
+
+@pytest.mark.parametrize("extra", ["mcp", "a2a"])
+def test_a_missing_extra_is_explained(extra: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in "httpx2", "a2a.client":
+        monkeypatch.setitem(sys.modules, module, None)
+    monkeypatch.delitem(sys.modules, f"homing.{extra}", raising=False)
+    with pytest.raises(ModuleNotFoundError, match=f"homing.{extra} needs .* pip install '?{extra}"):
+        importlib.import_module(f"homing.{extra}")

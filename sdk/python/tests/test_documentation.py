@@ -2,12 +2,17 @@
 
 import ast
 import asyncio
+import contextlib
+import inspect
 import re
 import sys
+from collections.abc import AsyncIterator
 from pathlib import Path
 
+import grpc
 import mcp
 import pytest
+from model import Model
 from support import PACKAGE, ROOT, WAIT, eventually, python_output, running
 
 import homing.mcp
@@ -33,15 +38,48 @@ async def test_readme(
     worker: Client,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOMING_HOME", str(mesh["planner"].home))
+    names = {"homing": homing, "me": me, "worker": worker}
+    code = compile(snippet, "README.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
     await worker.expose("echo", homing.models.Target(kind="command", argv=["cat"]))
-    if "asyncio.run" in snippet or "homing.sync" in snippet:
-        output = await python_output(mesh["planner"], "-c", snippet)
-        assert output == (f"{me.address} planner\nb'hello\\n'\n" if snippet is SNIPPETS[0] else "")
-    else:
-        names = {"asyncio": asyncio, "homing": homing, "Path": Path, "me": me, "worker": worker}
-        await eval(compile(snippet, "README.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), names)
+    async with contextlib.AsyncExitStack() as stack:
+        if "llm" in snippet:
+            await worker.serve_asgi("llm", Model().app)
+        if "grpc" in snippet:
+            await worker.expose_held("grpc", await stack.enter_async_context(grpc_server()))
+        if "TOKEN" in snippet:
+            await me.create_fleet("lab")
+            invitation = f"TOKEN = {(await me.invite()).token!r}\n"
+            output = await python_output(None, "-c", invitation + snippet)
+            assert output == "critic is a member of lab\n"
+        elif "asyncio.run" in snippet:
+            output = await python_output(mesh["planner"], "-c", snippet)
+            is_first = snippet is SNIPPETS[0]
+            assert output == (f"{me.address} planner\nb'hello\\n'\n" if is_first else "")
+        elif code.co_flags & inspect.CO_COROUTINE:
+            await eval(code, names)
+        else:
+            await asyncio.to_thread(exec, code, names)
+    if "llm" in snippet or "grpc" in snippet:
+        assert "Hello" in capsys.readouterr().out
+
+
+@contextlib.asynccontextmanager
+async def grpc_server() -> AsyncIterator[str]:
+    async def say(request: bytes, _: object) -> bytes:
+        return request.replace(b"Hi", b"Hello")
+
+    methods = {"Say": grpc.unary_unary_rpc_method_handler(say)}
+    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("Echo", methods)])
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    try:
+        yield f"http://127.0.0.1:{port}"
+    finally:
+        await server.stop(None)
 
 
 def test_examples_are_short() -> None:

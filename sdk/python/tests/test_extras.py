@@ -1,18 +1,23 @@
 """The official MCP and A2A SDKs, with each other and with the command line."""
 
 import asyncio
+import itertools
 import sys
+from types import ModuleType
 
 import httpx
+import httpx2
 import mcp
 import pytest
 from a2a.client import Client as A2AClient
 from a2a.client import ClientConfig, create_client
 from a2a.helpers import get_stream_response_text, new_text_message
+from a2a.server.agent_execution import RequestContext
+from a2a.server.events import EventQueue
 from a2a.types import AgentCard, Role, SendMessageRequest
 from mcp.client.streamable_http import streamable_http_client
 from mcp.server.mcpserver import Context, MCPServer
-from support import ROOT
+from support import ROOT, Gate
 from warehouse import CARD, Warehouse
 
 import homing.a2a
@@ -26,7 +31,7 @@ def new_server() -> MCPServer:
 
     @server.tool()
     def caller(context: Context) -> str:
-        return context.request_context.request.scope["peer"].node_id
+        return homing.mcp.caller(context).node_id
 
     return server
 
@@ -101,3 +106,89 @@ async def test_the_host_in_a_card_is_ignored(
         homing.a2a.connect(me, f"agent://worker/{service}") as client,
     ):
         assert await ask(client) == ["420 bolts"]
+
+
+class Receptionist(Warehouse):
+    """Answers with the caller's identity and one of its headers."""
+
+    async def execute(self, context: RequestContext, event_queue: EventQueue) -> None:
+        call = context.call_context
+        assert call.user.is_authenticated
+        facts = homing.a2a.caller(context).name, call.user.user_name, call.state["headers"]["badge"]
+        await event_queue.enqueue_event(new_text_message(" ".join(facts)))
+
+
+async def test_every_advertised_interface_is_served_and_knows_its_caller(
+    me: Client, worker: Client, service: str
+) -> None:
+    card = AgentCard(name="Reception", capabilities={"streaming": True})
+    for binding, version, path in (
+        ("HTTP+JSON", "1.0", "/"),
+        ("HTTP+JSON", "0.3", "/old/rest"),
+        ("JSONRPC", "1.0", "/rpc"),
+        ("JSONRPC", "0.3.0", "/"),
+    ):
+        url = f"agent://worker/{service}{path}"
+        card.supported_interfaces.add(url=url, protocol_binding=binding, protocol_version=version)
+    await homing.a2a.serve(worker, Receptionist(), card, service=service)
+    async with httpx.AsyncClient(transport=me.transport(), headers={"badge": "7"}) as http:
+        for interface, streaming in itertools.product(card.supported_interfaces, [False, True]):
+            only = AgentCard(supported_interfaces=[interface], capabilities=card.capabilities)
+            bindings = [interface.protocol_binding]
+            config = ClientConfig(
+                streaming, httpx_client=http, supported_protocol_bindings=bindings
+            )
+            assert await ask(await create_client(only, config)) == [f"planner {me.node_id} 7"]
+
+
+@pytest.mark.parametrize("library", [httpx, httpx2])
+async def test_an_a2a_client_keeps_the_settings_of_its_config(
+    me: Client, worker: Client, service: str, library: ModuleType
+) -> None:
+    await homing.a2a.serve(worker, Receptionist(), CARD, service=service)
+    template = library.AsyncClient(transport=me.transport(), headers={"badge": "8"})
+    url = f"agent://worker/{service}"
+    async with homing.a2a.connect(me, url, ClientConfig(httpx_client=template)) as client:
+        assert await ask(client) == [f"planner {me.node_id} 8"]
+    with pytest.raises(homing.Usage, match="gRPC"):
+        homing.a2a.connect(me, url, ClientConfig(supported_protocol_bindings=["GRPC"]))
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"supported_interfaces": [{"protocol_binding": "GRPC", "protocol_version": "1.0"}]},
+        {"supported_interfaces": [{"protocol_binding": "JSONRPC", "protocol_version": "2.0"}]},
+        {"capabilities": {"push_notifications": True}},
+        {"capabilities": {"extended_agent_card": True}},
+        {"signatures": [{"signature": "over the card without interfaces"}]},
+    ],
+)
+async def test_a_card_that_promises_more_is_refused(worker: Client, fields: dict) -> None:
+    with pytest.raises(homing.Usage):
+        await homing.a2a.serve(worker, Warehouse(), AgentCard(**fields))
+
+
+async def test_a_card_is_published_only_once_it_is_served(worker: Client) -> None:
+    with pytest.raises(homing.Usage, match="reserved"):
+        await homing.a2a.serve(worker, Warehouse(), CARD, service="card", publish=True)
+    with pytest.raises(homing.NotFound):
+        await worker.card()
+
+
+@pytest.mark.parametrize("mode", ["auto", "legacy"])
+async def test_closing_an_mcp_server_waits_for_tools_but_not_for_subscribers(
+    me: Client, worker: Client, service: str, mode: str
+) -> None:
+    tools, gate = new_server(), Gate()
+    tools.tool(name="work")(gate.hold)
+    server = await homing.mcp.serve(worker, tools, service=service, shutdown_timeout=600)
+    transport = homing.mcp.transport(me, f"agent://worker/{service}")
+    async with mcp.Client(transport, mode=mode) as client:
+        await client.list_tools()
+        call = asyncio.create_task(client.call_tool("work"))
+        await gate.entered.wait()
+        server.close()
+        await gate.open_once_withdrawn(me, service)
+        assert (await call).content[0].text == "done"
+        await server.wait_closed()

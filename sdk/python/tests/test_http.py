@@ -2,15 +2,20 @@
 
 import asyncio
 import contextlib
+import gc
+import os
 from collections.abc import AsyncIterator
+from pathlib import Path
+from types import ModuleType
 
 import httpx
+import httpx2
 import pytest
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route
-from support import Accepted
+from support import Accepted, eventually
 
 import homing
 from homing import Client
@@ -86,10 +91,14 @@ async def test_responses_stream_until_the_client_leaves(
     await app.state.disconnected.wait()
 
 
-async def test_failures_are_httpx_errors_with_a_cause(http: httpx.AsyncClient) -> None:
+@pytest.mark.parametrize("library", [httpx, httpx2])
+async def test_failures_are_the_librarys_errors_with_a_cause(
+    me: Client, library: ModuleType
+) -> None:
+    assert isinstance(me.transport(), httpx.AsyncBaseTransport)
     for url, cause in ("agent://worker/none", homing.NoSuchService), ("agent://a_b/", homing.Usage):
-        with pytest.raises(httpx.ConnectError) as raised:
-            await http.get(url)
+        with pytest.raises(library.ConnectError) as raised:
+            await library.AsyncClient(transport=me.transport()).get(url)
         assert isinstance(raised.value.__cause__, cause)
 
 
@@ -130,3 +139,78 @@ async def test_the_blocking_client_streams_uploads(mesh: Mesh, service: str) -> 
             return http.post(f"agent://worker/{service}/who", content=iter([b"a", b"b"])).json()
 
     assert await asyncio.to_thread(post) == [mesh["planner"].node_id, "", "ab"]
+
+
+@pytest.mark.usefixtures("app")
+async def test_limits_apply_to_agents(me: Client, service: str) -> None:
+    limits, timeout = httpx.Limits(max_connections=1), httpx.Timeout(60, pool=0.05)
+    async with (
+        me.httpx(limits=limits, timeout=timeout) as http,
+        http.stream("GET", f"agent://worker/{service}/endless"),
+    ):
+        with pytest.raises(httpx.PoolTimeout):
+            await http.get(f"agent://worker/{service}/who")
+
+
+@pytest.mark.usefixtures("small_heap")
+async def test_a_dropped_response_frees_its_connection(
+    app: Starlette, http: httpx.AsyncClient, service: str
+) -> None:
+    await http.send(http.build_request("GET", f"agent://worker/{service}/endless"), stream=True)
+    gc.collect()
+    await app.state.disconnected.wait()
+
+
+@pytest.mark.usefixtures("small_heap")
+async def test_dropped_clients_free_their_descriptors(
+    mesh: Mesh, me: Client, worker: Client, service: str, tmp_path: Path
+) -> None:
+    def descriptors() -> int:
+        gc.collect()
+        return len(os.listdir("/dev/fd"))
+
+    async def freed() -> None:
+        assert descriptors() <= before
+
+    await worker.expose_held(service, homing.models.Target(kind="directory", path=str(tmp_path)))
+    url, blocking = f"agent://worker/{service}/", homing.sync.connect(mesh["planner"].home)
+    before = descriptors()
+    assert blocking.httpx2(verify=False).get(url).is_success
+    assert (await me.httpx(verify=False).get(url)).is_success
+    await eventually(freed)
+
+
+async def test_links_lead_back_if_the_host_is_kept(
+    worker: Client, http: httpx.AsyncClient, service: str
+) -> None:
+    link = Route("/link", lambda request: Response(str(request.url_for("describe"))))
+    app = Starlette(routes=[link, Route("/who", describe)])
+    await worker.serve_asgi(service, app, keep_host=True)
+    assert (await http.get((await http.get(f"agent://worker/{service}/link")).text)).is_success
+
+
+async def test_only_asgi_applications_are_served(worker: Client, service: str) -> None:
+    for app in lambda environ, start_response: [], "main:app":
+        with pytest.raises(homing.Usage, match="WsgiToAsgi"):
+            await worker.serve_asgi(service, app)
+
+
+async def test_a_blocking_client_can_take_over_an_upgraded_connection(
+    mesh: Mesh, worker: Client, service: str
+) -> None:
+    async def switch(reader: asyncio.StreamReader, writer: homing.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 101 OK\r\nconnection: upgrade\r\nupgrade: shout\r\n\r\n")
+        writer.write((await reader.read(1)).upper())
+
+    def shout() -> bytes:
+        url, headers = f"agent://worker/{service}", {"connection": "upgrade", "upgrade": "shout"}
+        with (
+            homing.sync.connect(mesh["planner"].home) as me,
+            httpx2.Client(transport=me.transport()).stream("GET", url, headers=headers) as response,
+        ):
+            response.extensions["network_stream"].write(b"a")
+            return response.extensions["network_stream"].read(1)
+
+    await worker.serve(service, switch)
+    assert await asyncio.to_thread(shout) == b"A"

@@ -44,13 +44,29 @@ def public_names() -> Iterator[str]:
             yield from describe(f"{module.__name__}.{name}", getattr(module, name))
 
 
+def extends(current: str, promised: str) -> bool:
+    """Returns whether a signature only adds optional keyword parameters to a promised one."""
+    before, after = (each[:-1].replace("(", ", ", 1).split(", ") for each in (promised, current))
+    if [each for each in after if each in before] != before:
+        return False
+    keywords = after[after.index("*") :] if "*" in after else []
+    return all(each in before or (each in keywords and "=" in each) for each in after)
+
+
 def test_public_names_are_kept_and_listed() -> None:
     current, promised = set(public_names()), set(FILE.read_text().splitlines())
-    assert not promised - current, "these were removed or changed, which breaks programs"
+    broken = [old for old in promised - current if not any(extends(new, old) for new in current)]
+    assert not broken, "these were removed or changed, which breaks programs"
     if os.environ.get("HOMING_UPDATE_GOLDEN"):
-        FILE.write_text("".join(f"{name}\n" for name in sorted(current)))
+        FILE.write_text("".join(f"{name}\n" for name in sorted(current | promised)))
     else:
         assert not current - promised, "list the new names with HOMING_UPDATE_GOLDEN=1"
+
+
+def test_only_optional_keywords_may_be_added() -> None:
+    assert extends("f(a, *, b=(), c=1, **options)", "f(a, *, b=(), **options)")
+    for changed in "f(a, *, b=2)", "f(a, *, b=1, c)", "f(a, c=1, *, b=1)", "g(a, *, b=1)":
+        assert not extends(changed, "f(a, *, b=1)")
 
 
 def test_the_version_matches_the_package_and_the_daemon() -> None:

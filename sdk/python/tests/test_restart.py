@@ -25,16 +25,16 @@ async def bounce(agent: Agent, how: str) -> None:
 async def test_streams_break_sessions_resume_and_servers_return(
     mesh: Mesh, me: Client, worker: Client, who: str, how: str
 ) -> None:
-    async def call() -> asyncio.StreamReader:
+    async def call() -> tuple[asyncio.StreamReader, homing.StreamWriter]:
         reader, writer = await me.open("worker", "plain")
         writer.write(b"hello\n")
         assert await reader.readline() == b"hello\n"
-        return reader
+        return reader, writer
 
     data = random.Random(3).randbytes(4_000_000)
     await worker.serve("plain", echo)
     await worker.serve("session", echo, resume=True)
-    plain = await call()
+    plain, _ = await call()
     reader, writer = await me.open("worker", "session", resume=True)
     writer.write(data)
     writer.write_eof()
@@ -45,7 +45,7 @@ async def test_streams_break_sessions_resume_and_servers_return(
     with pytest.raises(homing.StreamBroken):
         await plain.read()
     assert start + await reader.read() == data
-    await eventually(call)
+    (await eventually(call))[1].close()
 
 
 async def test_an_asgi_application_returns(mesh: Mesh, me: Client, worker: Client) -> None:
@@ -99,5 +99,7 @@ async def test_calls_wait_for_the_daemon(mesh: Mesh, me: Client) -> None:
         waiting = asyncio.create_task(me.info())
         with pytest.raises(homing.DaemonNotRunning):
             await impatient.info()
+        with pytest.raises(httpx.ConnectTimeout):
+            await httpx.AsyncClient(transport=me.transport(), timeout=0).get("agent://worker/none")
     await asyncio.to_thread(mesh["planner"].start)
     assert (await waiting).address == me.address

@@ -13,6 +13,7 @@ import time
 from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -59,6 +60,21 @@ def _present(fields: Mapping[str, object]) -> dict[str, object]:
     return {name.rstrip("_"): value for name, value in fields.items() if value is not None}
 
 
+def _serialize(body: object) -> bytes:
+    try:
+        return json.dumps(body, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
+    except (TypeError, ValueError) as error:
+        raise errors.Usage("cannot convert the arguments to JSON", why=str(error)) from None
+
+
+def _parse(text: bytes) -> Any:
+    try:
+        return json.loads(text)
+    except ValueError:
+        # `int` refuses more than 4,300 digits, and one message must not make the inbox unreadable.
+        return json.loads(text, parse_int=lambda digits: int(Decimal(digits)))
+
+
 class Connection:
     """One request and its response."""
 
@@ -72,7 +88,7 @@ class Connection:
 
     async def send(self, request: Request, upgrade: str | None = None) -> None:
         """Sends the request and reads the response headers, or raises the daemon's error."""
-        body = b"" if request.body is None else json.dumps(request.body, allow_nan=False).encode()
+        body = b"" if request.body is None else _serialize(request.body)
         headers = [("host", "homing"), ("content-length", str(len(body)))]
         if body:
             headers += [("content-type", "application/json")]
@@ -117,7 +133,7 @@ class Connection:
         name, data = self._events.popleft()
         if name == "error":
             raise _error_of(500, data)
-        return name, json.loads(data)
+        return name, _parse(data)
 
     @property
     def leftover(self) -> bytes:
@@ -156,7 +172,7 @@ class Api:
         """Connects to the daemon, by default waiting for it to come back from a restart."""
         start, delays = time.monotonic(), backoff()
         while not self.is_closed:
-            sock = _descriptors.allocate(lambda: socket.socket(socket.AF_UNIX))
+            sock = _descriptors.new_socket()
             sock.setblocking(False)
             try:
                 sock.connect(str(self.path))
@@ -183,7 +199,7 @@ class Api:
             if media_type.startswith("text/event-stream"):
                 raise errors.Usage(f"{request.target} responds with an event stream")
             body = await connection.body()
-        return json.loads(body) if "json" in media_type else body.decode()
+        return _parse(body) if "json" in media_type else body.decode()
 
     def _patience(self, error: OSError, wait: bool) -> float:
         if isinstance(error, BlockingIOError):

@@ -7,22 +7,25 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from pathlib import Path
 from typing import Any
 
-from . import errors
-from ._descriptors import private_directory
+from . import _descriptors, _private_socket, errors
+from ._extras import requiring
+from ._tasks import cancel
 from .models import PeerSummary
 
-try:
+with requiring("serving an ASGI application", "uvicorn websockets"):
     import uvicorn
-except ImportError as error:
-    raise ImportError("serving an ASGI application needs uvicorn: pip install uvicorn") from error
 
 App = Callable[[Any, Any, Any], Awaitable[None]]
-SHUTDOWN_SECONDS = 5
 KEEP_ALIVE_SECONDS = 60
 """Longer than the daemon keeps idle connections, so that it never reuses a closing one."""
+LIFESPAN_SECONDS = 30
+"""How long the application's own shutdown may take once its requests have ended."""
 HOST = b"localhost:80"
 """The MCP SDK's check against DNS rebinding accepts `localhost` only with a port."""
 
@@ -33,27 +36,58 @@ class _Uvicorn(uvicorn.Server):
         """Leaves signals to the program."""
         yield
 
-    async def serve_without_exiting(self) -> None:
-        with contextlib.suppress(SystemExit):
-            await self.serve()
+    async def serve_on(self, listener: socket.socket) -> None:
+        _descriptors.withhold_from_children(self, _Uvicorn._connected_descriptors)
+        try:
+            with contextlib.suppress(SystemExit):
+                await self.serve([listener])
+        finally:
+            for server in self.servers if self.started else []:
+                server.close()
+
+    def cut_requests(self) -> None:
+        for request in self.server_state.tasks:
+            request.cancel()
+        for connection in list(self.server_state.connections):
+            connection.transport.abort()
+
+    def _connected_descriptors(self) -> list[int]:
+        connections = self.server_state.connections
+        sockets = [each.transport.get_extra_info("socket") for each in connections]
+        return [sock.fileno() for sock in sockets if sock]
+
+
+def check(app: App) -> None:
+    """Raises `Usage` unless the application can be called as ASGI 3 specifies."""
+    try:
+        inspect.signature(app).bind("scope", "receive", "send")
+    except ValueError:
+        pass  # Native code need not have a signature.
+    except TypeError:
+        raise errors.Usage(
+            f"{app!r} is not an ASGI application",
+            why="it cannot be called as app(scope, receive, send)",
+            hint="pass the application object; wrap a WSGI one in asgiref.wsgi.WsgiToAsgi",
+        ) from None
 
 
 @contextlib.asynccontextmanager
-async def running(app: App) -> AsyncIterator[str]:
-    """Runs the application, including its lifespan, and yields the path of its socket."""
-    with private_directory() as directory:
-        path = f"{directory}/asgi.sock"
-        config = uvicorn.Config(
-            _with_peer(app),
-            uds=path,
-            interface="asgi3",
-            log_config=None,
-            proxy_headers=False,
-            timeout_keep_alive=KEEP_ALIVE_SECONDS,
-            timeout_graceful_shutdown=SHUTDOWN_SECONDS,
-        )
-        server = _Uvicorn(config)
-        task = asyncio.create_task(server.serve_without_exiting())
+async def running(app: App, directory: Path, shutdown_timeout: float) -> AsyncIterator[str]:
+    """Runs the application, including its lifespan, and yields the path of its socket.
+
+    Running requests get `shutdown_timeout` to finish, unless the task is cancelled.
+    """
+    closing = asyncio.get_running_loop().create_future()
+    config = uvicorn.Config(
+        _with_peer(_ending_subscriptions(app, closing)),
+        interface="asgi3",
+        log_config=None,
+        proxy_headers=False,
+        timeout_keep_alive=KEEP_ALIVE_SECONDS,
+    )
+    server = _Uvicorn(config)
+    with _private_socket.listening(directory) as (listener, path):
+        task = asyncio.create_task(server.serve_on(listener))
         try:
             while not server.started:
                 if task.done():
@@ -61,12 +95,45 @@ async def running(app: App) -> AsyncIterator[str]:
                         "the ASGI application failed to start", hint="see its log"
                     )
                 await asyncio.wait([task], timeout=0.01)
-            yield path
+            yield str(path)
+            server.should_exit = True
+            closing.set_result(None)
+            await asyncio.wait([task], timeout=shutdown_timeout)
         finally:
             server.should_exit = True
+            server.cut_requests()
             if not server.started:
                 task.cancel()
-            await task
+            await asyncio.wait([task], timeout=LIFESPAN_SECONDS)
+            await cancel([task])
+            if not task.cancelled():
+                task.result()
+
+
+def _ending_subscriptions(app: App, closing: asyncio.Future[None]) -> App:
+    """Ends MCP's notification streams on shutdown, since they never finish by themselves."""
+
+    async def wrapped(scope: Any, receive: Any, send: Any) -> None:
+        if scope["type"] != "http" or not _is_subscription(scope):
+            return await app(scope, receive, send)
+        response = asyncio.ensure_future(app(scope, receive, send))
+        try:
+            await asyncio.wait([response, closing], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            await cancel([response])
+        if not response.cancelled():
+            return response.result()
+        with contextlib.suppress(RuntimeError):  # The response has not started.
+            await send({"type": "http.response.body"})
+
+    return wrapped
+
+
+def _is_subscription(scope: Any) -> bool:
+    headers = dict(scope["headers"])
+    if scope["method"] == "GET":
+        return b"mcp-session-id" in headers and b"last-event-id" not in headers
+    return bool(headers.get(b"mcp-method") == b"subscriptions/listen")
 
 
 def _with_peer(app: App) -> App:

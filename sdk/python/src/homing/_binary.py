@@ -36,13 +36,13 @@ def _candidates() -> Iterator[str]:
     yield "homing"
 
 
-def run(arguments: Sequence[str], env: Mapping[str, str]) -> str:
+def run(arguments: Sequence[str], env: Mapping[str, str], stdin: str = "") -> str:
     """Runs a command with `--json` and returns its output, or raises its error."""
     try:
         result = subprocess.run(
             [find_binary(), "--json", *arguments],
             env=env,
-            stdin=subprocess.DEVNULL,
+            input=stdin,
             capture_output=True,
             encoding="utf-8",
             errors="replace",

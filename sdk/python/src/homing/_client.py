@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 from collections.abc import Iterable
-from pathlib import Path
+from typing import Any
 
-from . import _binary, errors, models
+from . import errors, models
 from ._api import Api, get
+from ._launch import Launch
 from ._operations.agent import AgentOperations
 from ._operations.attestation import AttestationOperations
 from ._operations.base import FilePath, absolute, strings
@@ -61,7 +61,8 @@ class Client(
 ):
     """An agent, controlled through its daemon. Create one with `connect`.
 
-    Durations are in seconds. A client belongs to one event loop.
+    Durations are in seconds. A client belongs to one event loop in each process: a forked child
+    may use it, but has no part in the parent's streams, servers and subscriptions.
     """
 
     def __init__(self, api: Api, info: models.Info) -> None:
@@ -69,18 +70,30 @@ class Client(
         self._info = info
 
     async def close(self) -> None:
-        """Ends servers and subscriptions, and flushes and closes streams. The daemon stays up."""
+        """Closes servers gracefully, then subscriptions and streams. The daemon stays up."""
         await self.__aexit__(None)
 
     async def __aenter__(self) -> Client:
         return self
 
     async def __aexit__(self, failed: object, *_: object) -> None:
+        is_orderly = False
         try:
-            await cancel(self._tasks)
-            await self._tunnel.close(bool(failed))
+            await self._servers.close()
+            is_orderly = not failed
         finally:
-            self._api.is_closed = True
+            try:
+                await cancel(self._tasks)
+                await self._tunnel.close(failed=not is_orderly)
+            finally:
+                self._api.is_closed = True
+
+
+def expect_async(me: Client) -> Client:
+    """Refuses the blocking client where a library needs asyncio."""
+    if not isinstance(me, Client):
+        raise errors.Usage("this needs the asyncio client", hint="use homing.connect()")
+    return me
 
 
 def connect(
@@ -90,40 +103,62 @@ def connect(
     start: bool = False,
     name: str | None = None,
     relays: Iterable[str] = (),
-    join: str | None = None,
+    join: FilePath | None = None,
     restart_timeout: float = 30,
+    identity: FilePath | None = None,
+    peers: Iterable[str] = (),
+    listen: str | None = None,
+    ephemeral: bool = False,
 ) -> Opening[Client]:
     """Connects to an agent's daemon. Await the result, or use it with `async with`.
+
+    The arguments that describe the agent need `start`. A running daemon applies `join` and `peers`,
+    and raises `AlreadyExists` if it differs in any of the others.
 
     Args:
         home: The agent's directory; by default `$HOMING_HOME` or `~/.homing`.
         socket: The daemon's socket. Without `home`, the default is `$HOMING_SOCKET`.
-        start: Whether to run `homing up` if the daemon is not running. It outlives the client.
-        name: The agent's name, if this call starts it.
-        relays: Its relay URLs, if this call starts it.
-        join: A fleet's invitation token, if this call starts it.
+        start: Whether to run `homing up`. The daemon outlives the program, unless it is ephemeral.
+        name: The agent's name.
+        relays: Its relay URLs.
+        join: A fleet's invitation token, or a file that contains it.
         restart_timeout: How long later calls wait for a daemon that is down.
+        identity: The agent's key file, which must exist.
+        peers: Tickets or addresses to join the network through.
+        listen: The UDP address, as `IP:PORT`.
+        ephemeral: Whether the daemon stops when this process ends, and then disappears from its
+            fleet. A temporary home takes the place of `~/.homing`; repeating the call finds it.
     """
-    directory = absolute(home or os.environ.get("HOMING_HOME") or "~/.homing")
     socket = socket or (None if home else os.environ.get("HOMING_SOCKET"))
-    api = Api(Path(absolute(socket or f"{directory}/homing.sock")), restart_timeout)
-    flags = [f"--hostname={name}"] if name else []
-    flags += [f"--relay={relay}" for relay in strings(relays) or []]
-    if (flags or join) and not start:
-        raise errors.Usage("name, relays and join need start=True")
+    home = home or os.environ.get("HOMING_HOME")
+    launch = Launch(
+        home=absolute(home) if home else None,
+        socket=absolute(socket) if socket else None,
+        name=name,
+        relays=strings(relays) or [],
+        peers=strings(peers) or [],
+        join=None if join is None else os.path.expanduser(join),
+        identity=None if identity is None else absolute(identity),
+        listen=listen,
+        ephemeral=ephemeral,
+    )
+    if launch.has_options and not start:
+        raise errors.Usage(
+            "name, relays, join, identity, peers, listen and ephemeral need start=True"
+        )
+    api = Api(launch.socket_path, restart_timeout)
+
+    async def find_or_start() -> Any:
+        if not launch.has_options:
+            try:
+                return await api.call(get("/v1/info"), wait=False)
+            except errors.DaemonNotRunning:
+                if not start:
+                    raise
+        await asyncio.to_thread(launch.run)
+        return await api.call(get("/v1/info"))
 
     async def open_client() -> Client:
-        try:
-            info = await api.call(get("/v1/info"), wait=False)
-        except errors.DaemonNotRunning:
-            if not start:
-                raise
-            # Other users can read a command line, so the token goes into the environment.
-            env = {**os.environ, "HOMING_HOME": directory, "HOMING_SOCKET": str(api.path)}
-            env |= {"HOMING_JOIN": join} if join else {}
-            with contextlib.suppress(errors.AlreadyExists):  # Another program was faster.
-                await asyncio.to_thread(_binary.run, ["up", *flags], env)
-            info = await api.call(get("/v1/info"))
-        return Client(api, models.Info.from_json(info))
+        return Client(api, models.Info.from_json(await find_or_start()))
 
     return Opening(open_client(), Client.__aexit__)

@@ -1,12 +1,15 @@
-"""Keeps sockets within the limits on open files and on path lengths."""
+"""Keeps sockets within the limits on open files and path lengths, and out of forked children."""
 
 import contextlib
 import errno
+import os
 import resource
 import socket
 import tempfile
-from collections.abc import Callable
-from typing import TypeVar
+import threading
+import weakref
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
 
 from .errors import LimitReached
 
@@ -17,8 +20,49 @@ TEMP_PATH_MAX = 56
 RESERVE = 2_048
 """Within this distance of the hard limit, a stream uses one descriptor instead of two."""
 
+_OWNERS: weakref.WeakKeyDictionary[Any, Callable[[Any], Iterable[int]]] = (
+    weakref.WeakKeyDictionary()
+)
+_FORK_LOCK = threading.RLock()
 
-def allocate(create: Callable[[], T]) -> T:
+
+def new_socket() -> socket.socket:
+    """Creates a Unix socket."""
+    return _allocate(lambda: (socket.socket(socket.AF_UNIX),))[0]
+
+
+def new_pair() -> tuple[socket.socket, ...]:
+    """Creates two connected Unix sockets."""
+    return _allocate(socket.socketpair)
+
+
+def withhold_from_children(owner: T, descriptors: Callable[[T], Iterable[int]]) -> None:
+    """Disconnects a forked child from the owner's descriptors, for as long as the owner exists.
+
+    Otherwise the daemon would not notice when this process closes them or dies.
+    """
+    _OWNERS[owner] = descriptors
+
+
+def are_plentiful(newest: socket.socket) -> bool:
+    """Estimates the headroom from a new socket, which has the lowest free number."""
+    return newest.fileno() < _ceiling() - RESERVE
+
+
+def temporary_directory() -> str:
+    """Returns a directory for temporary files that leaves room for a socket's path (104 bytes)."""
+    return tempfile.gettempdir() if len(tempfile.gettempdirb()) <= TEMP_PATH_MAX else "/tmp"
+
+
+def _allocate(create: Callable[[], tuple[socket.socket, ...]]) -> tuple[socket.socket, ...]:
+    with _FORK_LOCK:
+        sockets = _raising_the_limit(create)
+        for each in sockets:
+            withhold_from_children(each, lambda sock: [sock.fileno()])
+    return sockets
+
+
+def _raising_the_limit(create: Callable[[], T]) -> T:
     """Creates sockets. If the soft limit is in the way, it is raised to the hard limit."""
     with contextlib.suppress(OSError):
         return create()
@@ -36,17 +80,22 @@ def allocate(create: Callable[[], T]) -> T:
         ) from error
 
 
-def are_plentiful(newest: socket.socket) -> bool:
-    """Estimates the headroom from a new socket, which has the lowest free number."""
-    return newest.fileno() < _ceiling() - RESERVE
-
-
 def _ceiling() -> int:
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     return OPEN_FILES_MAX if hard == resource.RLIM_INFINITY else min(hard, OPEN_FILES_MAX)
 
 
-def private_directory() -> tempfile.TemporaryDirectory[str]:
-    """Creates a directory whose path is short enough for Unix sockets (104 bytes)."""
-    parent = None if len(tempfile.gettempdirb()) <= TEMP_PATH_MAX else "/tmp"
-    return tempfile.TemporaryDirectory(prefix="homing-", dir=parent)
+def _disconnect_child() -> None:
+    _FORK_LOCK.release()
+    inherited = [each for owner, listed in list(_OWNERS.items()) for each in listed(owner)]
+    _OWNERS.clear()
+    # The numbers stay in use, because the inherited objects will still close them.
+    with _raising_the_limit(lambda: socket.socket(socket.AF_UNIX)) as unconnected:
+        for descriptor in inherited:
+            if descriptor >= 0:
+                os.dup2(unconnected.fileno(), descriptor, inheritable=False)
+
+
+os.register_at_fork(
+    before=_FORK_LOCK.acquire, after_in_parent=_FORK_LOCK.release, after_in_child=_disconnect_child
+)

@@ -2,26 +2,87 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
-from collections.abc import AsyncIterator, Callable, Iterator
-from typing import Any
+import functools
+import importlib
+import weakref
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import httpcore
 import httpx
 
 from . import errors
 from ._api import get
+from ._extras import requiring
+from ._operations.base import Operations
 from ._tasks import within
 from ._tunnel import SocketStream, Tunnel
 from ._urls import PATTERNS, Route, route
 
-CONNECTIONS_MAX = 1_024
-IDLE_CONNECTIONS_MAX = 32
-IDLE_SECONDS = 5
-TIMEOUT_SECONDS = 30
+if TYPE_CHECKING:
+    import httpx2
+
+    class EitherTransport(httpx.AsyncBaseTransport, httpx2.AsyncBaseTransport):  # type: ignore[misc]
+        """The type that clients of both libraries accept."""
+
+
+T = TypeVar("T")
+LIMITS = httpx.Limits(max_connections=1_024, max_keepalive_connections=32, keepalive_expiry=5)
+CONNECT_SECONDS = 30
 """Longer than httpx's default, because connecting may include a lookup and NAT traversal."""
+RESPONSE_SECONDS = 600
+"""What openai and anthropic allow a model. They adopt the timeout of the client that they get."""
+TIMEOUT = CONNECT_SECONDS, RESPONSE_SECONDS, RESPONSE_SECONDS, RESPONSE_SECONDS
+"""The connect, read, write and pool timeouts, in a form that both libraries accept."""
+VERDICT_SECONDS = 1
+"""How much longer than the connect timeout we wait for the daemon, whose error names the cause."""
 _CORE_ERRORS = httpcore.TimeoutException, httpcore.NetworkError, httpcore.ProtocolError
+
+
+def import_library(name: str) -> Any:
+    """Returns the module `httpx` or `httpx2`."""
+    with requiring(f"{name}()", name):
+        return importlib.import_module(name)
+
+
+def library_of(request: object) -> Any:
+    """Returns the module whose client made the request, and whose types it expects back."""
+    return httpx if isinstance(request, httpx.Request) else import_library("httpx2")
+
+
+@functools.cache
+def combine(implementation: type, interface: type) -> Any:
+    """Returns a class that passes a library's `isinstance` check for one of its interfaces."""
+    return type(implementation.__name__, (implementation, interface), {})
+
+
+def client_options(transport: object, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the arguments for a client that sends agent URLs to `transport`."""
+    mounts = dict.fromkeys(PATTERNS, transport) | dict(options.get("mounts") or {})
+    return {"timeout": TIMEOUT, **options, "mounts": mounts}
+
+
+def _when_dropped(owner: object, cleanup: Callable[[], object]) -> Callable[[], object]:
+    """Runs `cleanup` on this loop once the owner is collected. Calling the result cancels that."""
+    loop = asyncio.get_running_loop()
+
+    def schedule() -> None:
+        with contextlib.suppress(RuntimeError):  # The loop is closed.
+            loop.call_soon_threadsafe(cleanup)
+
+    finalizer = weakref.finalize(owner, schedule)
+    finalizer.atexit = False
+    return finalizer.detach
+
+
+async def _connecting(work: Coroutine[Any, Any, T], timeout: float | None) -> T:
+    """Applies the connect timeout, also while the daemon is down."""
+    with _raising(httpcore.ConnectError, httpcore.ConnectTimeout):
+        patience = None if timeout is None else timeout + VERDICT_SECONDS
+        return await within(patience, work, "this agent's daemon")
 
 
 @contextlib.contextmanager
@@ -46,6 +107,8 @@ async def disambiguate(tunnel: Tunnel, where: Route) -> Route:
 class _NetworkStream(httpcore.AsyncNetworkStream):
     def __init__(self, stream: SocketStream) -> None:
         self._stream = stream
+        # The tunnel owns the stream, so it would outlive an HTTP client that nobody closes.
+        self._cancel_cleanup = _when_dropped(self, stream.abort)
 
     async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
         with _raising(httpcore.ReadError, httpcore.ReadTimeout):
@@ -60,6 +123,7 @@ class _NetworkStream(httpcore.AsyncNetworkStream):
     async def aclose(self) -> None:
         # HTTP has its own framing, and a reset makes the server cancel an unfinished request.
         self._stream.abort()
+        self._cancel_cleanup()
 
     def get_extra_info(self, info: str) -> Any:
         if info == "is_readable":
@@ -75,57 +139,77 @@ class _Backend(httpcore.AsyncNetworkBackend):
         self, host: str, port: int, timeout: float | None = None, *_: Any, **__: Any
     ) -> _NetworkStream:
         service, _slash, peer = host.partition("/")
-        with _raising(httpcore.ConnectError, httpcore.ConnectTimeout):
+
+        async def connect() -> _NetworkStream:
             return _NetworkStream(await self._tunnel.connect(peer, service, timeout))
 
+        return await _connecting(connect(), timeout)
 
-class Body:
-    """A response body. Subclasses add the library's `AsyncByteStream`."""
 
-    def __init__(self, response: httpcore.Response, httpx_module: Any) -> None:
-        self._response, self._httpx_module = response, httpx_module
+class _Body:
+    """A response body. Like httpx's own, a second iteration continues where the first stopped."""
+
+    def __init__(self, response: httpcore.Response, library: Any, tunnel: Tunnel) -> None:
+        self._response, self._library = response, library
+        # The pool would keep the connection of a response that nobody reads or closes.
+        self._cancel_cleanup = _when_dropped(self, lambda: tunnel.tasks.spawn(response.aclose()))
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        with _translated(self._httpx_module):
-            async for chunk in self._response.aiter_stream():
+        assert isinstance(self._response.stream, AsyncIterable), "the pool is asynchronous"
+        with _translated(self._library):
+            async for chunk in self._response.stream:
                 yield chunk
 
     async def aclose(self) -> None:
         await self._response.aclose()
+        self._cancel_cleanup()
 
 
-class BaseTransport:
-    """Sends requests to agents. Subclasses add the library's `AsyncBaseTransport`."""
+class Transport:
+    """Sends the requests of either library to agents."""
 
-    httpx_module: Any
-    body: type[Body]
-
-    def __init__(self, tunnel: Tunnel, router: Callable[[str], Route] = route) -> None:
-        self._tunnel, self._router = tunnel, router
-        self._pool = httpcore.AsyncConnectionPool(
-            network_backend=_Backend(tunnel),
-            max_connections=CONNECTIONS_MAX,
-            max_keepalive_connections=IDLE_CONNECTIONS_MAX,
-            keepalive_expiry=IDLE_SECONDS,
+    def __init__(
+        self, client: Operations, options: Mapping[str, Any], router: Callable[[str], Route] = route
+    ) -> None:
+        """`options` are those of an httpx client; the ones about connections apply."""
+        self._client, self._router = client, router
+        limits = options.get("limits", LIMITS)
+        self._new_pool = functools.partial(
+            httpcore.AsyncConnectionPool,
+            max_connections=limits.max_connections,
+            max_keepalive_connections=limits.max_keepalive_connections,
+            keepalive_expiry=limits.keepalive_expiry,
+            http1=options.get("http1", True),
+            http2=options.get("http2", False),
         )
+        self._pools: dict[Tunnel, httpcore.AsyncConnectionPool] = {}
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        """Passes `isinstance`. A subclass would not do: anthropic refuses those of httpx."""
+        return httpx.AsyncBaseTransport
 
     async def handle_async_request(self, request: Any) -> Any:
-        with _translated(self.httpx_module):
-            with _raising(httpcore.ConnectError, httpcore.ConnectTimeout):
-                where = await disambiguate(self._tunnel, self._router(str(request.url)))
+        return await self.send(request, request.stream)
+
+    async def send(self, request: Any, content: AsyncIterable[bytes]) -> Any:
+        library, tunnel = library_of(request), self._client._tunnel
+        with _translated(library):
+            timeout = request.extensions.get("timeout", {}).get("connect")
+            where = await _connecting(self._route(request), timeout)
             try:
-                response = await self._send(request, where)
+                response = await self._send(request, content, where)
             except (httpcore.ReadError, httpcore.RemoteProtocolError):
                 # A pooled stream may predate a restart (RFC 9112, section 9.3.1).
                 has_body = {"content-length", "transfer-encoding"} & request.headers.keys()
                 if has_body or request.method not in ("GET", "HEAD", "OPTIONS"):
                     raise
-                response = await self._send(request, where)
+                response = await self._send(request, content, where)
         peer = response.extensions["network_stream"].get_extra_info("peer")
-        result = self.httpx_module.Response(
+        result = library.Response(
             response.status,
             headers=response.headers,
-            stream=self.body(response, self.httpx_module),
+            stream=combine(_Body, library.AsyncByteStream)(response, library, tunnel),
             extensions={**response.extensions, "peer": peer},
         )
         if request.url.scheme == "agent" and (location := result.headers.get("location")):
@@ -135,7 +219,25 @@ class BaseTransport:
     async def aclose(self) -> None:
         await self._pool.aclose()
 
-    async def _send(self, request: Any, where: Route) -> httpcore.Response:
+    async def __aenter__(self) -> Transport:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    @property
+    def _pool(self) -> httpcore.AsyncConnectionPool:
+        """The pool of this process. In a forked child, the client has a new tunnel."""
+        if (tunnel := self._client._tunnel) not in self._pools:
+            self._pools[tunnel] = self._new_pool(network_backend=_Backend(tunnel))
+        return self._pools[tunnel]
+
+    async def _route(self, request: Any) -> Route:
+        return await disambiguate(self._client._tunnel, self._router(str(request.url)))
+
+    async def _send(
+        self, request: Any, content: AsyncIterable[bytes], where: Route
+    ) -> httpcore.Response:
         headers = request.headers.copy()
         if request.url.scheme == "agent":
             headers["host"] = where.host
@@ -145,32 +247,17 @@ class BaseTransport:
                 request.method,
                 url,
                 headers=headers.raw,
-                content=request.stream,
+                content=content,
                 extensions=request.extensions,
             )
         )
 
 
 @contextlib.contextmanager
-def _translated(httpx_module: Any) -> Iterator[None]:
+def _translated(library: Any) -> Iterator[None]:
     """Raises the library's exception of the same name, caused by the `homing.Error` if any."""
     try:
         yield
     except _CORE_ERRORS as error:
         cause = next((each for each in error.args if isinstance(each, errors.Error)), error)
-        raise getattr(httpx_module, type(error).__name__)(str(error)) from cause
-
-
-class _HttpxBody(Body, httpx.AsyncByteStream):
-    pass
-
-
-class Transport(BaseTransport, httpx.AsyncBaseTransport):
-    httpx_module = httpx
-    body = _HttpxBody
-
-
-def client_options(transport: object, options: dict[str, Any]) -> dict[str, Any]:
-    """Returns the arguments for a client that sends agent URLs to `transport`."""
-    mounts = dict.fromkeys(PATTERNS, transport) | dict(options.get("mounts") or {})
-    return {"timeout": TIMEOUT_SECONDS, **options, "mounts": mounts}
+        raise getattr(library, type(error).__name__)(str(error)) from cause

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -17,8 +18,16 @@ LIMIT_BYTES = 64 * 1024
 class Reader(asyncio.StreamReader):
     """Delivers the data that arrived, then raises instead of ending if the stream broke."""
 
+    task: asyncio.Task[Any] | None = None
+    """The task that is waiting for input."""
+    quiet_since = 0.0
+    """When that task began to wait, or the latest input arrived."""
     _failure: errors.Error | None = None
     _has_ended = False
+
+    def feed_data(self, data: Any) -> None:
+        self.quiet_since = time.monotonic()
+        super().feed_data(data)
 
     def end(self, failure: errors.Error | None = None) -> None:
         """Ends the input. Only the first call has an effect."""
@@ -33,27 +42,31 @@ class Reader(asyncio.StreamReader):
         return self._failure is None and super().at_eof()
 
     async def read(self, n: int = -1) -> bytes:
-        data = await super().read(n)
+        with self._reading():
+            data = await super().read(n)
         if self._failure and (n < 0 or (n > 0 and not data)):
             raise self._failure
         return data
 
     async def readexactly(self, n: int) -> bytes:
-        with self._reporting_failure():
+        with self._reading():
             return await super().readexactly(n)
 
     async def readuntil(self, separator: Any = b"\n") -> bytes:
-        with self._reporting_failure():
+        with self._reading():
             return await super().readuntil(separator)
 
     @contextlib.contextmanager
-    def _reporting_failure(self) -> Iterator[None]:
+    def _reading(self) -> Iterator[None]:
+        self.task, self.quiet_since = asyncio.current_task(), time.monotonic()
         try:
             yield
         except asyncio.IncompleteReadError:
             if self._failure:
                 raise self._failure from None
             raise
+        finally:
+            self.task = None
 
 
 class Stream(asyncio.Transport):
@@ -68,7 +81,7 @@ class Stream(asyncio.Transport):
         self.loop = asyncio.get_running_loop()
         self.finished: asyncio.Future[None] = self.loop.create_future()
         self._output = bytearray()
-        self._high_water = LIMIT_BYTES
+        self._low_water = self._high_water = LIMIT_BYTES
         self._output_changed = asyncio.Event()
         self._has_eof = False
         self._is_closing = False
@@ -113,16 +126,21 @@ class Stream(asyncio.Transport):
         return len(self._output)
 
     def get_write_buffer_limits(self) -> tuple[int, int]:
-        return self._high_water, self._high_water
+        return self._low_water, self._high_water
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        self._high_water = LIMIT_BYTES if high is None else high
+        high = max(LIMIT_BYTES, low or 0) if high is None else high
+        low = high if low is None else low
+        if not 0 <= low <= high:
+            raise ValueError(f"high ({high}) must be >= low ({low}) must be >= 0")
+        self._low_water, self._high_water = low, high
         self._output_changed.set()
 
     async def drain(self) -> None:
-        while self._is_blocked() and not self.finished.done():
-            self._output_changed.clear()
-            await self._output_changed.wait()
+        if self._is_blocked(self._high_water):
+            while self._is_blocked(self._low_water) and not self.finished.done():
+                self._output_changed.clear()
+                await self._output_changed.wait()
         if self.failure:
             raise self.failure
         if self._is_closing:
@@ -133,8 +151,8 @@ class Stream(asyncio.Transport):
         if self.failure:
             raise self.failure
 
-    def _is_blocked(self) -> bool:
-        return self.get_write_buffer_size() > self._high_water
+    def _is_blocked(self, limit: int) -> bool:
+        return self.get_write_buffer_size() > limit
 
     def _flush(self) -> None:
         """Sends as much as possible of the buffered output and its end."""

@@ -54,7 +54,8 @@ async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
     others = [task for task in tasks if task is not asyncio.current_task()]
     for task in others:
         task.cancel()
-    await asyncio.gather(*others, return_exceptions=True)
+    if others:
+        await asyncio.gather(*others, return_exceptions=True)
 
 
 async def within(seconds: float | None, work: Coroutine[Any, Any, T], what: str) -> T:

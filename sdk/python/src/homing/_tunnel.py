@@ -122,7 +122,7 @@ class Tunnel:
 async def _hand_over(connection: Connection) -> socket.socket:
     if (connection.leftover or await receive(connection.socket, 1)) != SIGNAL:
         raise disconnected()
-    ours, theirs = _descriptors.allocate(socket.socketpair)
+    ours, theirs = _descriptors.new_pair()
     with theirs:
         try:
             socket.send_fds(connection.socket, [SIGNAL], [theirs.fileno(), ours.fileno()])
@@ -222,8 +222,8 @@ class SocketStream(Stream):
                     self._control.send(SIGNAL)
             self._end_output()
 
-    def _is_blocked(self) -> bool:
-        return self._has_lost_output or super()._is_blocked()
+    def _is_blocked(self, limit: int) -> bool:
+        return self._has_lost_output or super()._is_blocked(limit)
 
     def _watch_writable(self, is_pending: bool) -> None:
         if is_pending and not self._is_write_pending:

@@ -6,42 +6,45 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Any
 
-import anyio
-import httpx2
-from mcp.client.streamable_http import streamable_http_client
-from mcp.server.lowlevel import Server as LowLevelServer
-from mcp.server.mcpserver import MCPServer
-from mcp.shared.message import SessionMessage
-from mcp_types import jsonrpc_message_adapter
-
 from . import _http, errors
-from ._client import Client
+from ._client import Client, expect_async
+from ._extras import requiring
 from ._feed import logger
-from ._server import Server
+from ._server import SHUTDOWN_SECONDS, Server
 from ._streams import Stream
 from ._tasks import Opening
 from ._urls import route
+from .models import PeerSummary
 
-__all__ = ["http_client", "serve", "transport"]
+with requiring("homing.mcp", "mcp uvicorn"):
+    import anyio
+    import httpx2
+    from mcp.client.streamable_http import streamable_http_client
+    from mcp.server.context import ServerRequestContext
+    from mcp.server.lowlevel import Server as LowLevelServer
+    from mcp.server.mcpserver import Context, MCPServer
+    from mcp.shared.message import SessionMessage
+    from mcp_types import jsonrpc_message_adapter
+
+__all__ = ["caller", "http_client", "serve", "transport"]
 
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024
-TIMEOUT = httpx2.Timeout(30, read=300)
-"""The MCP SDK's own defaults."""
 
 
-class _Body(_http.Body, httpx2.AsyncByteStream):
-    pass
-
-
-class _Transport(_http.BaseTransport, httpx2.AsyncBaseTransport):
-    httpx_module = httpx2
-    body = _Body
+def caller(context: Context[Any, Any] | ServerRequestContext[Any, Any]) -> PeerSummary:
+    """Returns the authenticated agent whose request a tool or handler is answering."""
+    request = (context.request_context if isinstance(context, Context) else context).request
+    if not isinstance(peer := getattr(request, "scope", {}).get("peer"), PeerSummary):
+        raise errors.PermissionDenied(
+            "the caller is not an authenticated agent",
+            why="the request did not arrive through homing.mcp.serve() or serve_asgi()",
+        )
+    return peer
 
 
 def http_client(me: Client, **options: Any) -> httpx2.AsyncClient:
-    """Works like `Client.httpx` for `httpx2`, which `streamable_http_client` expects."""
-    options.setdefault("timeout", TIMEOUT)
-    return httpx2.AsyncClient(**_http.client_options(_Transport(me._tunnel), options))
+    """Returns `me.httpx2(**options)`, which `streamable_http_client` expects."""
+    return expect_async(me).httpx2(**options)
 
 
 @contextlib.asynccontextmanager
@@ -51,7 +54,7 @@ async def transport(me: Client, url: str) -> AsyncIterator[Any]:
     The default service is `mcp`, and it may be a Streamable HTTP or a stdio server. A server that
     was exposed by its port number needs the path.
     """
-    where = await _http.disambiguate(me._tunnel, route(url, "mcp"))
+    where = await _http.disambiguate(expect_async(me)._tunnel, route(url, "mcp"))
     stream = await me._tunnel.connect(where.peer, where.service, limit=MESSAGE_BYTES_MAX)
     if stream.extra["protocol"] != "http" and where.target == "/":
         async with _stdio(stream) as streams:
@@ -59,7 +62,7 @@ async def transport(me: Client, url: str) -> AsyncIterator[Any]:
         return
     stream.abort()
     async with (
-        httpx2.AsyncClient(transport=_Transport(me._tunnel), timeout=TIMEOUT) as client,
+        httpx2.AsyncClient(transport=me.transport(), timeout=_http.TIMEOUT) as client,
         streamable_http_client(where.url, http_client=client) as streams,
     ):
         yield streams
@@ -70,9 +73,20 @@ def serve(
     server: MCPServer[Any] | LowLevelServer[Any],
     *,
     service: str = "mcp",
+    shared: bool = False,
+    shutdown_timeout: float = SHUTDOWN_SECONDS,
     **options: Any,
 ) -> Opening[Server]:
-    """Serves `server.streamable_http_app(**options)` at `agent://NAME/SERVICE`."""
+    """Serves `server.streamable_http_app(**options)` at `agent://NAME/SERVICE`.
+
+    See `Client.serve` for `shared` and `shutdown_timeout`. Sessions are kept in memory, so several
+    processes need `stateless_http=True`.
+    """
+    if shared and not options.get("stateless_http"):
+        raise errors.Usage(
+            "shared needs stateless_http=True",
+            why="a session's requests would reach processes that do not know it",
+        )
     app = server.streamable_http_app(**options)
     path = options.get("streamable_http_path", "/mcp")
 
@@ -81,7 +95,7 @@ def serve(
             scope = {**scope, "path": path, "raw_path": path.encode()}
         await app(scope, receive, send)
 
-    return me.serve_asgi(service, also_at_root)
+    return me.serve_asgi(service, also_at_root, shared=shared, shutdown_timeout=shutdown_timeout)
 
 
 @contextlib.asynccontextmanager

@@ -12,6 +12,7 @@ import contextlib
 import itertools
 import json
 import os
+import shutil
 import subprocess
 import tempfile
 import time
@@ -20,12 +21,14 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from . import _binary, _client, errors, models, sync
-from ._descriptors import private_directory
+from ._descriptors import temporary_directory
+from ._operations.base import strings
 from ._tasks import Opening, backoff
 
 __all__ = ["Agent", "Mesh"]
 
 T = TypeVar("T")
+AGENTS = 2
 WAIT_SECONDS = 60
 AGENT_SETTINGS = {"listen": "127.0.0.1:0", "gateway.listen": "127.0.0.1:0"}
 RELAY_SETTINGS = {
@@ -140,13 +143,16 @@ class Mesh:
 
     def __init__(
         self,
-        n: int = 2,
+        n: int = AGENTS,
         *,
         names: Sequence[str] = (),
         trust: bool = True,
         settings: Mapping[str, object] | None = None,
     ) -> None:
-        self._names = names or [f"agent-{index}" for index in range(n)]
+        self._names = strings(names) or [f"agent-{index}" for index in range(n)]
+        if n not in (AGENTS, len(self._names)):
+            raise errors.Usage(f"n is {n}, but there are {len(self._names)} names")
+        self._pid = os.getpid()
         self._is_trusting, self._settings = trust, settings or {}
         self._agents: dict[str, Agent] = {}
         self._cleanup = contextlib.ExitStack()
@@ -155,7 +161,8 @@ class Mesh:
         """Starts the daemons and waits until they are ready."""
         atexit.register(self.close)
         try:
-            self._directory = self._cleanup.enter_context(private_directory())
+            self._directory = tempfile.mkdtemp(prefix="homing-", dir=temporary_directory())
+            self._cleanup.callback(shutil.rmtree, self._directory, ignore_errors=True)
             served = self._launch("the relay", RELAY_SETTINGS)._info.serving_relay
             assert served, "the relay role is enabled"
             self.relay = served.relay
@@ -185,7 +192,9 @@ class Mesh:
             _wait(lambda: one.ping(second.name) and other.ping(first.name), what)
 
     def close(self) -> None:
-        """Kills the daemons and deletes their files."""
+        """Kills the daemons and deletes their files. In a forked child, it does nothing."""
+        if self._pid != os.getpid():
+            return
         atexit.unregister(self.close)
         self._agents.clear()
         self._cleanup.close()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .. import models
+from .. import errors, models
 from .._api import get, post
 from .base import (
     Operations,
@@ -23,6 +23,8 @@ class AttestationOperations(Operations):
 
         `software` is a statement from `homing attest sign`, in base64.
         """
+        if off and software is not None:
+            raise errors.Usage("software cannot be combined with off", hint="pass one of them")
         request = post("/v1/attestation", software=software, off=off)
         return await self._call(models.PublishedEvidence, request)
 

@@ -1,8 +1,10 @@
 """The state and conversions that all operations share."""
 
 import asyncio
+import copy
 import math
 import os
+import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -10,6 +12,7 @@ from typing import Any, Protocol, TypeVar
 from .. import errors
 from .._api import Api, Request
 from .._model import M
+from .._server import Servers
 from .._tasks import Tasks, backoff, within
 from .._tunnel import Tunnel
 
@@ -28,9 +31,21 @@ FilePath = str | os.PathLike[str]
 
 class Operations:
     def __init__(self, api: Api) -> None:
+        self._attach(api)
+        _CLIENTS.add(self)
+
+    def _attach(self, api: Api) -> None:
         self._api = api
         self._tunnel = Tunnel(api)
         self._tasks = Tasks()
+        self._servers = Servers(api, self._tasks)
+
+    def _leave_parent(self) -> None:
+        """Starts afresh in a forked child, without the parent's streams and servers."""
+        _INHERITED.append(dict(vars(self)))
+        api = copy.copy(self._api)
+        self._api.is_closed = True
+        self._attach(api)
 
     async def _call(self, result: type[M], request: Request) -> M:
         return result.from_json(await self._json(request, repeatable=request.method == "GET"))
@@ -46,6 +61,19 @@ class Operations:
                 if not repeatable or clock() >= deadline:
                     raise
             await asyncio.sleep(next(delays))
+
+
+_CLIENTS: weakref.WeakSet[Operations] = weakref.WeakSet()
+_INHERITED: list[object] = []
+"""The parent's tasks, whose cleanup would run if they were collected."""
+
+
+def _after_fork() -> None:
+    for client in _CLIENTS:
+        client._leave_parent()
+
+
+os.register_at_fork(after_in_child=_after_fork)
 
 
 async def poll(check: Callable[[], Awaitable[T | None]], timeout: float | None, what: str) -> T:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 from collections.abc import Callable, Iterable
 
 from .. import models
@@ -111,4 +112,6 @@ class ContentOperations(Operations):
                 if name == "done":
                     return models.Fetched.from_json(data)
                 if name == "progress" and progress:
-                    progress(models.FetchProgress.from_json(data))
+                    result = progress(models.FetchProgress.from_json(data))
+                    if inspect.isawaitable(result):
+                        await result

@@ -70,6 +70,10 @@ class DiscoveryOperations(Operations):
 
     async def publish_card(self, text: str | None = None, *, url: str | None = None) -> models.Done:
         """Publishes an A2A card, which `find` searches. Without a text, withdraws it."""
+        if text is None and url is not None:
+            raise errors.Usage(
+                "url needs the card's text", hint="pass both, or neither to withdraw"
+            )
         return await self._call(models.Done, post("/v1/card", text=text, url=url))
 
     async def dht_peers(self) -> models.DhtPeers:

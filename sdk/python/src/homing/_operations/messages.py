@@ -11,7 +11,7 @@ from typing import Any
 from .. import errors, models
 from .._api import Request, get, post
 from .._feed import Sink, Subscription, follow
-from .._model import encode
+from .._values import check_body
 from .base import (
     FilePath,
     Operations,
@@ -91,12 +91,12 @@ class MessageOperations(Operations):
     async def send(self, peer: Peer, body: Any, *, lifetime: float | None = None) -> models.Sent:
         """Queues a text or JSON value of up to 32 KiB, and returns once it is on disk.
 
+        A value that would not arrive unchanged, such as a tuple or NaN, raises `Usage`.
         The daemon retries for `lifetime` seconds, by default 7 days.
         """
-        content = {"text" if isinstance(body, str) else "json": encode(body)}
-        request = post(
-            "/v1/messages", peer=identify(peer), lifetime_ms=milliseconds(lifetime), **content
-        )
+        check_body(body)
+        request = post("/v1/messages", peer=identify(peer), lifetime_ms=milliseconds(lifetime))
+        request.body["text" if isinstance(body, str) else "json"] = body  # Even `None`.
         return await self._call(models.Sent, request)
 
     async def wait_delivered(self, id: str, *, timeout: float | None = None) -> None:

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any
+import contextlib
+import functools
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from typing import TYPE_CHECKING, Any, cast
 
 from .. import errors, models
+from .._acceptor import Acceptor, Handler
 from .._api import Request, get, post
+from .._api import target as api_path
 from .._feed import follow
 from .._resume import Opener
-from .._server import Acceptor, Handler, Server
+from .._server import SHUTDOWN_SECONDS, Offer, Running, Server
 from .._streams import LIMIT_BYTES, Stream, StreamWriter, abort_on_cancel
 from .._tasks import Opening, cancel
-from .base import Operations, Peer, identify
+from .base import Operations, Peer, identify, milliseconds
 
 if TYPE_CHECKING:
     import httpx
+    import httpx2
 
     from .._asgi import App
+    from .._http import EitherTransport, Transport
 
 StreamPair = tuple[asyncio.StreamReader, StreamWriter]
 Target = int | str | models.Target
@@ -55,69 +61,94 @@ class ServiceOperations(Operations):
         *,
         resume: bool = False,
         limit: int = LIMIT_BYTES,
+        shared: bool = False,
+        shutdown_timeout: float = SHUTDOWN_SECONDS,
     ) -> Opening[Server]:
         """Calls `handler(reader, writer)` for each incoming stream, like `asyncio.start_server`.
 
         The stream is closed when an `async` handler returns, and aborted when a handler raises.
+        The workers of one program share the service; with `shared`, so do other programs that set
+        it. Closing waits up to `shutdown_timeout` for handlers that are not idle.
         """
+        offer = Offer(str(service), _name_of(handler, handler), shared, shutdown_timeout)
+        if shared and resume:
+            raise errors.Usage(
+                "shared cannot be combined with resume",
+                why="a session has to resume in the process where it began",
+                hint="give each process its own service name",
+            )
+        request = post(
+            api_path("/v1/listen", group=None if resume else offer.group),
+            service=offer.service,
+            protocol="sessions" if resume else "bytes",
+        )
+
+        @contextlib.asynccontextmanager
+        async def running(acceptor: Acceptor) -> AsyncIterator[asyncio.Task[None]]:
+            async with self._holding(request, acceptor.on_event) as holder:
+                yield holder
+            await acceptor.drain(shutdown_timeout)
 
         async def start() -> Server:
             acceptor = Acceptor(self._tunnel, self._tasks, handler, limit, resume=resume)
-            protocol = "sessions" if resume else "bytes"
-            request = post("/v1/listen", service=str(service), protocol=protocol)
-            task = await follow(self._api, self._tasks, request, acceptor.on_event)
-            return Server(str(service), task, acceptor.handlers)
+            return await self._servers.start(offer, running(acceptor), acceptor.handlers)
 
         return serving(start())
 
     def serve_asgi(
-        self, service: str | int, app: App, *, keep_host: bool = False, unlisted: bool = False
+        self,
+        service: str | int,
+        app: App,
+        *,
+        keep_host: bool = False,
+        unlisted: bool = False,
+        shared: bool = False,
+        shutdown_timeout: float = SHUTDOWN_SECONDS,
     ) -> Opening[Server]:
         """Serves an ASGI application, with the authenticated caller in `scope["peer"]`.
 
-        `Host` is rewritten to `localhost` unless `keep_host` is set. This needs the `asgi` extra.
+        `Host` is rewritten to `localhost` unless `keep_host` is set, which an application needs to
+        build links to itself. See `serve` for the last two options. This needs the `asgi` extra.
         """
-        from .._asgi import running
+        from .. import _asgi
 
-        async def run(ready: asyncio.Future[None]) -> None:
-            async with running(app) as path:
-                target = models.Target(kind="unix", path=path)
-                server = await self.expose_held(
-                    service, target, mode="http", keep_host=keep_host, unlisted=unlisted
-                )
-                ready.set_result(None)
-                await server.serve_forever()
+        _asgi.check(app)
+        name = _name_of(app, type(app).__qualname__)
+        offer = Offer(str(service), name, shared, shutdown_timeout)
+        options = {"mode": "http", "keep_host": keep_host, "unlisted": unlisted}
 
-        async def start() -> Server:
-            ready = asyncio.get_running_loop().create_future()
-            task = self._tasks.spawn(run(ready))
-            try:
-                await asyncio.wait([ready, task], return_when=asyncio.FIRST_COMPLETED)
-            except BaseException:
-                await cancel([task])
-                raise
-            if task.done():
-                task.result()
-            return Server(str(service), task)
+        @contextlib.asynccontextmanager
+        async def running() -> AsyncIterator[asyncio.Task[None]]:
+            async with (
+                _asgi.running(app, self._api.path.parent, shutdown_timeout) as path,
+                self._exposing(offer, models.Target(kind="unix", path=path), options) as holder,
+            ):
+                yield holder
 
-        return serving(start())
+        return serving(self._servers.start(offer, running()))
 
-    def transport(self) -> httpx.AsyncBaseTransport:
-        """Returns an httpx transport that reaches agents and refuses all other hosts."""
-        from .._http import Transport
-
-        return Transport(self._tunnel)
+    def transport(self) -> EitherTransport:
+        """Returns a transport for httpx and httpx2 that reaches agents and refuses other hosts."""
+        return cast("EitherTransport", self._transport())
 
     def httpx(self, **options: Any) -> httpx.AsyncClient:
         """Returns `httpx.AsyncClient(**options)`, extended to reach agents.
 
         Their URLs are `agent://PEER/SERVICE/path` and `http[s]://SERVICE.PEER.agent.internal/path`.
+        The default timeout is 30 s for connecting and 600 s otherwise. Options for TLS, proxies
+        and `transport` concern only other hosts.
         """
-        from httpx import AsyncClient
+        from .._http import client_options, import_library
 
-        from .._http import client_options
+        client: type[httpx.AsyncClient] = import_library("httpx").AsyncClient
+        return client(**client_options(self._transport(**options), options))
 
-        return AsyncClient(**client_options(self.transport(), options))
+    def httpx2(self, **options: Any) -> httpx2.AsyncClient:
+        """Works like `httpx`, for the `httpx2` package that openai, anthropic and mcp use."""
+        from .._http import client_options, import_library
+
+        client: type[httpx2.AsyncClient] = import_library("httpx2").AsyncClient
+        return client(**client_options(self._transport(**options), options))
 
     async def stream_outcome(self, id: int) -> models.StreamOutcome:
         """Returns the state and byte counts of the stream `writer.get_extra_info("stream_id")`."""
@@ -146,17 +177,16 @@ class ServiceOperations(Operations):
         mode: models.Mode = "auto",
         keep_host: bool = False,
         unlisted: bool = False,
+        shared: bool = False,
+        shutdown_timeout: float = SHUTDOWN_SECONDS,
     ) -> Opening[Server]:
-        """Works like `expose`, but only until the server is closed or this program exits."""
-        request = _exposure(
-            "/v1/services/held", name, target, mode=mode, keep_host=keep_host, unlisted=unlisted
-        )
+        """Works like `expose`, but only until the server is closed or this program exits.
 
-        async def start() -> Server:
-            task = await follow(self._api, self._tasks, request, lambda *_: asyncio.sleep(0))
-            return Server(str(name), task)
-
-        return serving(start())
+        Running streams then have `shutdown_timeout` to finish. See `serve` for `shared`.
+        """
+        offer = Offer(str(name), None, shared, shutdown_timeout)
+        options = {"mode": mode, "keep_host": keep_host, "unlisted": unlisted}
+        return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
     async def unexpose(self, name: str | int) -> models.Done:
         """Removes an exposed service and resets its streams."""
@@ -165,6 +195,27 @@ class ServiceOperations(Operations):
     async def services(self) -> models.Services:
         """Lists the exposed services."""
         return await self._call(models.Services, get("/v1/services"))
+
+    def _transport(self, **options: Any) -> Transport:
+        from .._http import Transport
+
+        return Transport(self, options)
+
+    def _exposing(self, offer: Offer, target: Target, options: dict[str, Any]) -> Running:
+        drain_ms = milliseconds(offer.shutdown_timeout) or None
+        path = api_path("/v1/services/held", group=offer.group, drain_ms=drain_ms)
+        request = _exposure(path, offer.service, target, **options)
+        return self._holding(request, lambda *_: asyncio.sleep(0))
+
+    @contextlib.asynccontextmanager
+    async def _holding(
+        self, request: Request, on_event: Callable[[str, Any], Awaitable[None]]
+    ) -> AsyncIterator[asyncio.Task[None]]:
+        holder = await follow(self._api, self._tasks, request, on_event)
+        try:
+            yield holder
+        finally:
+            await cancel([holder])
 
     async def _open_session(self, peer: str, service: str, timeout: float, limit: int) -> Stream:
         carrier = await self._tunnel.dial(peer, service, timeout)
@@ -188,6 +239,12 @@ async def release_stream(pair: StreamPair, failed: bool) -> None:
     else:
         writer.close()
         await writer.wait_closed()
+
+
+def _name_of(handler: object, default: object) -> object:
+    while isinstance(handler, functools.partial):
+        handler = handler.func
+    return getattr(handler, "__qualname__", default)
 
 
 def _exposure(path: str, name: str | int, target: Target, **options: object) -> Request:

@@ -3,32 +3,36 @@
 from __future__ import annotations
 
 import functools
-import os
+import inspect
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
-from .. import _client
+from .. import _client, errors
+from .._acceptor import CALL
 from .._client import Client as Async
+from .._server import SHUTDOWN_SECONDS
 from .._streams import LIMIT_BYTES
 from ._handles import Server, StreamReader, StreamWriter, wrap_events, wrap_messages, wrap_stream
-from ._portal import P, Portal, Wrapper, blocking, in_thread, portal_of, wrapping
+from ._portal import P, Portal, blocking, current_portal, in_thread, wrapping
 
 if TYPE_CHECKING:
     import httpx
+    import httpx2
+
+    from ._http import EitherTransport, Transport
 
 
-class Client(Wrapper[Async], _client.Identity):
+class Client(_client.Identity):
     """An agent, controlled through its daemon. Create one with `connect`."""
 
-    def __init__(self, portal: Portal, inner: Async) -> None:
-        super().__init__(portal, inner)
-        self._info = inner._info
+    def __init__(self, inner: Async) -> None:
+        self._inner, self._info = inner, inner._info
 
     def __enter__(self) -> Client:
         return self
 
     def __exit__(self, failed: object, *_: object) -> None:
-        self._portal.run(lambda: self._inner.__aexit__(failed))
+        self._portal.release(lambda: self._inner.__aexit__(failed))
 
     def serve(
         self,
@@ -37,31 +41,61 @@ class Client(Wrapper[Async], _client.Identity):
         *,
         resume: bool = False,
         limit: int = LIMIT_BYTES,
+        shared: bool = False,
+        shutdown_timeout: float = SHUTDOWN_SECONDS,
     ) -> Server:
         """Calls `handler(reader, writer)` on a new thread for each incoming stream.
 
-        The stream is closed when the handler returns, and aborted when it raises.
+        The stream is closed when the handler returns, and aborted when it raises. The options are
+        those of `homing.Client.serve`.
         """
+        if inspect.iscoroutinefunction(handler):
+            raise errors.Usage(
+                "the blocking client cannot run an async handler",
+                hint="define it with `def`, or use homing.connect()",
+            )
 
         async def handle(reader: Any, writer: Any) -> None:
+            CALL.get().is_threaded = True
             await in_thread(lambda: handler(*wrap_stream(self._portal, (reader, writer))))
 
-        serve = functools.partial(self._inner.serve, service, handle, resume=resume, limit=limit)
+        serve = functools.partial(
+            self._inner.serve,
+            service,
+            functools.wraps(handler, ["__qualname__"], [])(handle),
+            resume=resume,
+            limit=limit,
+            shared=shared,
+            shutdown_timeout=shutdown_timeout,
+        )
         return Server(self._portal, self._portal.run(serve))
 
-    def transport(self) -> httpx.BaseTransport:
-        """Returns an httpx transport that reaches agents and refuses all other hosts."""
-        from ._http import Transport
-
-        return Transport(self._portal, self._inner.transport())
+    def transport(self) -> EitherTransport:
+        """Returns a transport for httpx and httpx2 that reaches agents and refuses other hosts."""
+        return cast("EitherTransport", self._transport())
 
     def httpx(self, **options: Any) -> httpx.Client:
-        """Returns `httpx.Client(**options)`, extended to reach agents."""
-        from httpx import Client
+        """Returns `httpx.Client(**options)`, extended to reach agents like the async one."""
+        from .._http import client_options, import_library
 
-        from .._http import client_options
+        client: type[httpx.Client] = import_library("httpx").Client
+        return client(**client_options(self._transport(**options), options))
 
-        return Client(**client_options(self.transport(), options))
+    def httpx2(self, **options: Any) -> httpx2.Client:
+        """Works like `httpx`, for the `httpx2` package that openai and anthropic use."""
+        from .._http import client_options, import_library
+
+        client: type[httpx2.Client] = import_library("httpx2").Client
+        return client(**client_options(self._transport(**options), options))
+
+    @property
+    def _portal(self) -> Portal:
+        return current_portal()
+
+    def _transport(self, **options: Any) -> Transport:
+        from ._http import Transport
+
+        return Transport(self._inner._transport(**options))
 
     open = wrapping(Async.open, wrap_stream)
     serve_asgi = wrapping(Async.serve_asgi, Server)
@@ -173,8 +207,7 @@ def _connecting(open_client: Callable[P, Awaitable[Async]]) -> Callable[P, Clien
     @functools.wraps(open_client, assigned=())
     def connect(*args: P.args, **kwargs: P.kwargs) -> Client:
         """Connects to an agent's daemon. The arguments are those of `homing.connect`."""
-        portal = portal_of(os.getpid())
-        return Client(portal, portal.run(lambda: open_client(*args, **kwargs)))
+        return Client(current_portal().run(lambda: open_client(*args, **kwargs)))
 
     return connect
 

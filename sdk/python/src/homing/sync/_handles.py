@@ -108,7 +108,7 @@ class Stream(NamedTuple):
 
     def __exit__(self, failed: object, *_: object) -> None:
         pair = self.reader._inner, self.writer._inner
-        self.writer._portal.run(lambda: release_stream(pair, bool(failed)))
+        self.writer._portal.release(lambda: release_stream(pair, bool(failed)))
 
 
 def wrap_stream(portal: Portal, pair: StreamPair) -> Stream:
@@ -118,7 +118,6 @@ def wrap_stream(portal: Portal, pair: StreamPair) -> Stream:
 class Server(Wrapper[_server.Server]):
     """A service that runs in the background until it is closed."""
 
-    serve_forever = blocking(_server.Server.serve_forever)
     wait_closed = blocking(_server.Server.wait_closed)
 
     @property
@@ -131,14 +130,19 @@ class Server(Wrapper[_server.Server]):
         return self._inner.is_serving()
 
     def close(self) -> None:
-        """Withdraws the service."""
+        """Withdraws the service, and waits up to `shutdown_timeout` for running requests."""
         self.__exit__(None)
+
+    def serve_forever(self) -> None:
+        """Serves until the server is closed. Ctrl-C closes it gracefully."""
+        with self:
+            self.wait_closed()
 
     def __enter__(self) -> Server:
         return self
 
     def __exit__(self, failed: object, *_: object) -> None:
-        self._portal.run(lambda: self._inner.__aexit__(failed))
+        self._portal.release(lambda: self._inner.__aexit__(failed))
 
 
 class Subscription(Wrapper[_feed.Subscription[Any]], Iterator[T]):
@@ -163,7 +167,7 @@ class Subscription(Wrapper[_feed.Subscription[Any]], Iterator[T]):
 
     def close(self) -> None:
         """Unsubscribes, and ends any loop over the subscription."""
-        self._portal.run(self._inner.close)
+        self._portal.release(self._inner.close)
 
     def __enter__(self) -> Subscription[T]:
         return self

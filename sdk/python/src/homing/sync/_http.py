@@ -1,34 +1,57 @@
-"""A blocking httpx transport on top of the asyncio one."""
+"""A blocking transport for httpx and httpx2, on top of the asyncio one."""
+
+from __future__ import annotations
 
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Iterator
-from typing import cast
+from typing import TYPE_CHECKING, Any
 
+import httpcore
 import httpx
 
-from ._portal import Wrapper
+from .. import _http
+from ._portal import Wrapper, current_portal
+
+if TYPE_CHECKING:
+    import httpx2
+
+    class EitherTransport(httpx.BaseTransport, httpx2.BaseTransport):  # type: ignore[misc]
+        """The type that clients of both libraries accept."""
 
 
-class Transport(Wrapper[httpx.AsyncBaseTransport], httpx.BaseTransport):
-    def handle_request(self, request: httpx.Request) -> httpx.Response:
-        if not isinstance(request.stream, httpx.ByteStream):
-            request = httpx.Request(
-                request.method,
-                request.url,
-                headers=request.headers,
-                stream=_Upload(cast(httpx.SyncByteStream, request.stream)),
-                extensions=request.extensions,
-            )
-        response = self._portal.run(lambda: self._inner.handle_async_request(request))
-        response.stream = _Download(self._portal, cast(httpx.AsyncByteStream, response.stream))
+class Transport:
+    """Sends the requests of either library to agents."""
+
+    def __init__(self, inner: _http.Transport) -> None:
+        self._inner = inner
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        """Passes `isinstance`, as the asyncio transport does."""
+        return httpx.BaseTransport
+
+    def handle_request(self, request: Any) -> Any:
+        library, portal, content = _http.library_of(request), current_portal(), request.stream
+        if not isinstance(content, library.ByteStream):
+            content = _Upload(content)
+        response = portal.run(lambda: self._inner.send(request, content))
+        response.stream = _http.combine(_Download, library.SyncByteStream)(portal, response.stream)
+        stream = response.extensions["network_stream"]
+        response.extensions["network_stream"] = _NetworkStream(portal, stream)
         return response
 
     def close(self) -> None:
-        self._portal.run(self._inner.aclose)
+        current_portal().release(self._inner.aclose)
+
+    def __enter__(self) -> Transport:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
 
-class _Upload(httpx.AsyncByteStream):
+class _Upload:
     def __init__(self, chunks: Iterable[bytes]) -> None:
         self._chunks = chunks
 
@@ -38,7 +61,7 @@ class _Upload(httpx.AsyncByteStream):
             yield chunk
 
 
-class _Download(Wrapper[httpx.AsyncByteStream], httpx.SyncByteStream):
+class _Download(Wrapper[httpx.AsyncByteStream]):
     def __iter__(self) -> Iterator[bytes]:
         chunks = aiter(self._inner)
         with contextlib.suppress(StopAsyncIteration):
@@ -46,4 +69,20 @@ class _Download(Wrapper[httpx.AsyncByteStream], httpx.SyncByteStream):
                 yield self._portal.run(chunks.__anext__)
 
     def close(self) -> None:
-        self._portal.run(self._inner.aclose)
+        self._portal.release(self._inner.aclose)
+
+
+class _NetworkStream(Wrapper[httpcore.AsyncNetworkStream]):
+    """The connection itself, which a WebSocket takes over."""
+
+    def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
+        return self._portal.run(lambda: self._inner.read(max_bytes, timeout))
+
+    def write(self, buffer: bytes, timeout: float | None = None) -> None:
+        self._portal.run(lambda: self._inner.write(buffer, timeout))
+
+    def close(self) -> None:
+        self._portal.release(self._inner.aclose)
+
+    def get_extra_info(self, info: str) -> Any:
+        return self._inner.get_extra_info(info)

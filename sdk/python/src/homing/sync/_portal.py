@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextvars
 import functools
 import os
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
@@ -37,7 +39,12 @@ class Portal:
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
         """Runs `work` on the loop. Ctrl-C cancels it."""
         if self._pid != os.getpid():
-            raise errors.Usage("the client belongs to the parent process", hint="connect again")
+            raise errors.Usage(
+                "this stream, server or subscription belongs to the parent process",
+                hint="open a new one after the fork",
+            )
+        if sys.is_finalizing():
+            raise errors.Usage("a blocking call cannot be made while Python is exiting")
         if threading.current_thread() is self._thread:
             raise errors.Usage("a blocking call cannot be made from a callback on the event loop")
         future = self.submit(work)
@@ -50,11 +57,22 @@ class Portal:
         """Runs a plain function on the loop."""
         return self.run(lambda: asyncio.sleep(0, function()))
 
+    def release(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Runs cleanup, which may come from a forked child, or from garbage collection anywhere."""
+        if self._pid != os.getpid() or sys.is_finalizing():
+            return
+        if threading.current_thread() is self._thread:
+            self.submit(work)
+        else:
+            self.run(work)
 
-@functools.cache
-def portal_of(_pid: int) -> Portal:
-    """Returns the portal that a process shares. Threads do not survive a fork."""
-    return Portal()
+
+_PORTALS: dict[int, Portal] = {}
+
+
+def current_portal() -> Portal:
+    """Returns the portal that this process shares. Threads do not survive a fork."""
+    return _PORTALS.get(os.getpid()) or _PORTALS.setdefault(os.getpid(), Portal())
 
 
 class Wrapper(Generic[T]):
@@ -98,5 +116,5 @@ async def in_thread(function: Callable[[], T]) -> T:
             except BaseException as error:  # noqa: BLE001 (raised again in the caller)
                 future.set_exception(error)
 
-    threading.Thread(target=run, daemon=True).start()
+    threading.Thread(target=contextvars.copy_context().run, args=[run], daemon=True).start()
     return await asyncio.wrap_future(future)

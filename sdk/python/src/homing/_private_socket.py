@@ -1,0 +1,48 @@
+"""A listening Unix socket that only this user's processes, and so the daemon, can connect to."""
+
+import contextlib
+import os
+import secrets
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+from . import _descriptors
+
+PREFIX = ".asgi-"
+SUFFIX_LENGTH = 5
+"""The whole name is as long as `homing.sock`, so its path fits wherever the daemon's does."""
+
+
+@contextlib.contextmanager
+def listening(directory: Path) -> Iterator[tuple[socket.socket, Path]]:
+    """Listens in `directory` or, if that is read-only, among the temporary files."""
+    pid = os.getpid()
+    with _descriptors.new_socket() as sock:
+        if not os.access(directory, os.W_OK):
+            directory = Path(_descriptors.temporary_directory())
+        _remove_abandoned(directory)
+        suffix = secrets.token_urlsafe(SUFFIX_LENGTH)[:SUFFIX_LENGTH]
+        # It gets its final name once it listens, so that nobody takes it for an abandoned one.
+        draft = directory / f".bind-{suffix}"
+        sock.bind(str(draft))
+        draft.chmod(0o600)
+        sock.listen()
+        path = draft.rename(directory / f"{PREFIX}{suffix}")
+        try:
+            yield sock, path
+        finally:
+            if os.getpid() == pid:
+                path.unlink(missing_ok=True)
+
+
+def _remove_abandoned(directory: Path) -> None:
+    """Removes the sockets of programs that were killed."""
+    for path in directory.glob(PREFIX + "?" * SUFFIX_LENGTH):
+        with contextlib.suppress(OSError), _descriptors.new_socket() as probe:
+            probe.setblocking(False)
+            try:
+                probe.connect(str(path))
+            except ConnectionRefusedError:
+                if path.is_socket():
+                    path.unlink()

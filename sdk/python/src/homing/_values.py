@@ -1,0 +1,49 @@
+"""Decides which values can be the body of a message: those that JSON carries unchanged."""
+
+import dataclasses
+import math
+
+from .errors import Usage
+
+DEPTH_MAX = 128
+"""The limit of the daemon's JSON parser. It also catches a value that contains itself."""
+
+
+def check_body(value: object, path: str = "body", depth: int = 0) -> None:
+    """Raises `Usage` unless the recipient would get a value that equals this one."""
+    if depth > DEPTH_MAX:
+        raise Usage(
+            f"cannot send a value that is nested more than {DEPTH_MAX} levels deep",
+            hint="flatten it, and check that it does not contain itself",
+        )
+    if isinstance(value, dict):
+        for key, item in value.items():
+            if not isinstance(key, str):
+                raise _refusal(path, f"has the key {key!r}", "use strings as keys")
+            check_body(item, f"{path}[{key!r}]", depth + 1)
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            check_body(item, f"{path}[{index}]", depth + 1)
+    elif isinstance(value, float):
+        if not math.isfinite(value):
+            raise _refusal(path, f"is {value}", "send None or a string instead")
+    elif value is not None and not isinstance(value, str | int):
+        raise _refusal(path, f"is of type {type(value).__name__}", _conversion(value))
+
+
+def _refusal(path: str, problem: str, hint: str) -> Usage:
+    why = f"{path} {problem}, which JSON cannot carry unchanged"
+    return Usage("cannot send this value", why=why, hint=hint)
+
+
+def _conversion(value: object) -> str:
+    if isinstance(value, bytes | bytearray | memoryview):
+        return "encode it with base64, or use send_file()"
+    if isinstance(value, tuple | set | frozenset):
+        return "convert it with list()"
+    for method in "model_dump(mode='json')", "to_json()", "isoformat()", "tolist()":
+        if hasattr(value, method.partition("(")[0]):
+            return f"convert it with .{method}"
+    if dataclasses.is_dataclass(value):
+        return "convert it with dataclasses.asdict()"
+    return "use only dict, list, str, int, float, bool and None"
