@@ -13,7 +13,6 @@ import time
 from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from decimal import Decimal
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -65,14 +64,6 @@ def _serialize(body: object) -> bytes:
         return json.dumps(body, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
     except (TypeError, ValueError) as error:
         raise errors.Usage("cannot convert the arguments to JSON", why=str(error)) from None
-
-
-def _parse(text: bytes) -> Any:
-    try:
-        return json.loads(text)
-    except ValueError:
-        # `int` refuses more than 4,300 digits, and one message must not make the inbox unreadable.
-        return json.loads(text, parse_int=lambda digits: int(Decimal(digits)))
 
 
 class Connection:
@@ -133,7 +124,7 @@ class Connection:
         name, data = self._events.popleft()
         if name == "error":
             raise _error_of(500, data)
-        return name, _parse(data)
+        return name, json.loads(data)
 
     @property
     def leftover(self) -> bytes:
@@ -199,7 +190,7 @@ class Api:
             if media_type.startswith("text/event-stream"):
                 raise errors.Usage(f"{request.target} responds with an event stream")
             body = await connection.body()
-        return _parse(body) if "json" in media_type else body.decode()
+        return json.loads(body) if "json" in media_type else body.decode()
 
     def _patience(self, error: OSError, wait: bool) -> float:
         if isinstance(error, BlockingIOError):
