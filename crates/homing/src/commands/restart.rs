@@ -67,7 +67,7 @@ struct OldDaemon {
 }
 
 impl OldDaemon {
-    /// Checks the next start. A setting that this daemon could not apply either is no obstacle.
+    /// Checks the next start. It may fail to apply what this daemon could not apply either.
     async fn check(&self, session: &Session, next: &NextStart<'_>) -> Result<(), ApiError> {
         let changed = self.last.differences(&next.layers);
         let is_new = |defect: &&ConfigError| match defect {
