@@ -214,3 +214,16 @@ async def test_a_blocking_client_can_take_over_an_upgraded_connection(
 
     await worker.serve(service, switch)
     assert await asyncio.to_thread(shout) == b"A"
+
+
+async def test_pooled_connections_follow_a_name_to_its_new_holder() -> None:
+    async with Mesh(names=["planner", "old", "new"]) as mesh, contextlib.AsyncExitStack() as stack:
+        me = await stack.enter_async_context(mesh["planner"].connect())
+        http = await stack.enter_async_context(me.httpx())
+        for name in "old", "new":
+            holder = await stack.enter_async_context(mesh[name].connect())
+            await holder.serve_asgi("api", Starlette(routes=[Route("/", Response(name))]))
+            await me.set_alias("current", holder)
+            # Asking again and again keeps the pooled connection from expiring.
+            while (await http.get("agent://current/api/")).text != name:
+                await asyncio.sleep(0.02)

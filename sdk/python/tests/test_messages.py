@@ -56,7 +56,7 @@ def test_values_arrive_exactly_as_sent(mesh: Mesh) -> None:
         ({"scores": [0.5, float("nan")]}, r"body\['scores'\]\[1\] is nan"),
         (float("inf"), "is inf"),
         ({1: "one"}, "has the key 1"),
-        ([(1, 2)], r"list\(\)"),
+        ([{1, 2}], r"list\(\)"),
         (b"bytes", "base64"),
         (Job(), "asdict"),
         (Order(), "model_dump"),

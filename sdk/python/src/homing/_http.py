@@ -17,6 +17,7 @@ import httpx
 from . import errors
 from ._api import get
 from ._extras import requiring
+from ._holders import Holders
 from ._operations.base import Operations
 from ._tasks import within
 from ._tunnel import SocketStream, Tunnel
@@ -138,7 +139,7 @@ class _Backend(httpcore.AsyncNetworkBackend):
     async def connect_tcp(
         self, host: str, port: int, timeout: float | None = None, *_: Any, **__: Any
     ) -> _NetworkStream:
-        service, _slash, peer = host.partition("/")
+        service, _slash, peer = host.rpartition("/")[0].partition("/")
 
         async def connect() -> _NetworkStream:
             return _NetworkStream(await self._tunnel.connect(peer, service, timeout))
@@ -183,6 +184,7 @@ class Transport:
             http2=options.get("http2", False),
         )
         self._pools: dict[Tunnel, httpcore.AsyncConnectionPool] = {}
+        self._holders = Holders()
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:
@@ -197,15 +199,19 @@ class Transport:
         with _translated(library):
             timeout = request.extensions.get("timeout", {}).get("connect")
             where = await _connecting(self._route(request), timeout)
+            generation = await _connecting(
+                self._holders.generation(tunnel.api, where.peer), timeout
+            )
             try:
-                response = await self._send(request, content, where)
+                response = await self._send(request, content, where, generation)
             except (httpcore.ReadError, httpcore.RemoteProtocolError):
                 # A pooled stream may predate a restart (RFC 9112, section 9.3.1).
                 has_body = {"content-length", "transfer-encoding"} & request.headers.keys()
                 if has_body or request.method not in ("GET", "HEAD", "OPTIONS"):
                     raise
-                response = await self._send(request, content, where)
+                response = await self._send(request, content, where, generation)
         peer = response.extensions["network_stream"].get_extra_info("peer")
+        self._holders.note(where.peer, peer.node_id)
         result = library.Response(
             response.status,
             headers=response.headers,
@@ -236,12 +242,14 @@ class Transport:
         return await disambiguate(self._client._tunnel, self._router(str(request.url)))
 
     async def _send(
-        self, request: Any, content: AsyncIterable[bytes], where: Route
+        self, request: Any, content: AsyncIterable[bytes], where: Route, generation: int
     ) -> httpcore.Response:
         headers = request.headers.copy()
         if request.url.scheme == "agent":
             headers["host"] = where.host
-        url = httpcore.URL(scheme="http", host=f"{where.service}/{where.peer}", target=where.target)
+        # The pool keeps connections by host, so a name's new holder gets new ones.
+        host = f"{where.service}/{where.peer}/{generation}"
+        url = httpcore.URL(scheme="http", host=host, target=where.target)
         return await self._pool.handle_async_request(
             httpcore.Request(
                 request.method,

@@ -10,7 +10,10 @@ DEPTH_MAX = 128
 
 
 def check_body(value: object, path: str = "body", depth: int = 0) -> None:
-    """Raises `Usage` unless the recipient would get a value that equals this one."""
+    """Raises `Usage` unless the recipient would get a value that equals this one.
+
+    A tuple is a JSON array, like a list.
+    """
     if depth > DEPTH_MAX:
         raise Usage(
             f"cannot send a value that is nested more than {DEPTH_MAX} levels deep",
@@ -21,7 +24,7 @@ def check_body(value: object, path: str = "body", depth: int = 0) -> None:
             if not isinstance(key, str):
                 raise _refusal(path, f"has the key {key!r}", "use strings as keys")
             check_body(item, f"{path}[{key!r}]", depth + 1)
-    elif isinstance(value, list):
+    elif isinstance(value, list | tuple):
         for index, item in enumerate(value):
             check_body(item, f"{path}[{index}]", depth + 1)
     elif isinstance(value, float):
@@ -39,7 +42,7 @@ def _refusal(path: str, problem: str, hint: str) -> Usage:
 def _conversion(value: object) -> str:
     if isinstance(value, bytes | bytearray | memoryview):
         return "encode it with base64, or use send_file()"
-    if isinstance(value, tuple | set | frozenset):
+    if isinstance(value, set | frozenset):
         return "convert it with list()"
     for method in "model_dump(mode='json')", "to_json()", "isoformat()", "tolist()":
         if hasattr(value, method.partition("(")[0]):

@@ -91,7 +91,7 @@ class MessageOperations(Operations):
     async def send(self, peer: Peer, body: Any, *, lifetime: float | None = None) -> models.Sent:
         """Queues a text or JSON value of up to 32 KiB, and returns once it is on disk.
 
-        A value that would not arrive unchanged, such as a tuple or NaN, raises `Usage`.
+        A value that would not arrive unchanged, such as bytes or NaN, raises `Usage`.
         The daemon retries for `lifetime` seconds, by default 7 days.
         """
         check_body(body)
