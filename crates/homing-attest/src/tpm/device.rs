@@ -173,7 +173,9 @@ impl Keys {
         tools.run_with_keys("createprimary", &format!("{KEY_OPTIONS} -c ak"))?;
         tools.run_with_keys("readpublic", "-c ak -o public")?;
         let read = |index: &str| {
-            tools.run("nvread", &format!("{index} -o certificate")).ok()?;
+            // Reading with the index's own authorisation can fail in tpm2-tools 5.0.
+            let run = |who| tools.run("nvread", &format!("{index}{who} -o certificate"));
+            run("").or_else(|_| run(" -C o")).ok()?;
             tools.read("certificate").ok()
         };
         let certificate = CERTIFICATE_INDICES.iter().find_map(|(algorithm, index)| {
