@@ -162,7 +162,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     let was_mutual = trust.is_some_and(|t| t.state == TrustState::Mutual && !t.is_by_fleet());
     if was_mutual && args.expires.is_some() {
         output::inform(&format!(
-            "warning: --expires was not applied, because {name} is already trusted; to apply it: homing approve {name} --expires DURATION"
+            "warning: --expires was not applied to existing trust; use: homing approve {name} --expires DURATION"
         ));
     } else if was_mutual && !change.changed && !needs_more && !args.allow.is_empty() {
         output::inform(&format!(
