@@ -34,7 +34,8 @@ impl Swtpm {
                 "statedir = {ca}\nsigningkey = {ca}/key.pem\nissuercert = {ca}/issuer.pem\ncertserial = {ca}/serial\n"
             );
             let setup = format!(
-                "create_certs_tool = {}\ncreate_certs_tool_config = {ca}/ca.conf\ncreate_certs_tool_options = /dev/null\n",
+                "create_certs_tool = {}\ncreate_certs_tool_config = {ca}/ca.conf\n\
+                    create_certs_tool_options = /dev/null\n",
                 tool.display()
             );
             std::fs::write(authority.join("ca.conf"), files).unwrap();

@@ -3,7 +3,7 @@
 //! Creating a directory makes the kernel fill it with attributes. We write `inblob` and read
 //! `outblob`; `generation` counts the writes, which reveals interference by another process.
 //!
-//! The attributes always belong to root, whoever creates the directory. Another account needs an
+//! The attributes always belong to root, even in another account's directory. That account needs an
 //! entry that root has created and handed over.
 
 use std::fs::File;

@@ -96,7 +96,7 @@ impl Tpm {
         tools.read("data")
     }
 
-    /// Writes an NV index as the TPM's owner, and defines it anew if it is missing or too small.
+    /// Writes an NV index as the TPM's owner, and first defines it if it is missing or too small.
     pub(crate) fn write_index(&self, index: &str, data: &[u8]) -> Result<(), TpmError> {
         let (_turn, tools) = self.open()?;
         tools.write("data", data)?;

@@ -27,7 +27,13 @@ use require::RequireArgs;
 /// Publish evidence of this machine's hardware, or check a peer's
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Without a peer, finds the TPM or confidential-computing device, puts the digest\nof its evidence in the agent record and keeps it fresh across restarts.\n\nExamples:\n  homing attest --dry-run              # only print the measurements\n  homing attest\n  homing attest --to evidence.json     # for homing verify\n  homing attest --software             # no hardware: a signed claim only\n  homing attest worker                 # challenge a trusted peer\n  homing attest worker --require tdx\n  homing attest status"
+    after_help = "Without a peer, finds the TPM or confidential-computing device, puts the digest\n\
+        of its evidence in the agent record and keeps it fresh across restarts.\n\nExamples:\n  \
+        homing attest --dry-run              # only print the measurements\n  homing attest\n  \
+        homing attest --to evidence.json     # for homing verify\n  \
+        homing attest --software             # no hardware: a signed claim only\n  \
+        homing attest worker                 # challenge a trusted peer\n  \
+        homing attest worker --require tdx\n  homing attest status"
 )]
 pub(crate) struct AttestArgs {
     #[command(subcommand)]

@@ -104,7 +104,8 @@ pub(crate) async fn report_verdict(session: &Session, peer: &PeerSummary) {
             }
             Some(v) if v.state == VerdictState::Rejected => {
                 return output::inform(&format!(
-                    "warning: {} has no access until it passes attestation\n  why: {}\n  try: run homing attest --dry-run there, and pass the values you expect to --measurement",
+                    "warning: {} has no access until it passes attestation\n  why: {}\n  \
+                        try: run homing attest --dry-run there, and pass the values you expect to --measurement",
                     peer.label(),
                     v.reason
                 ));
