@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicU64;
 
 use futures_util::future::BoxFuture;
 use homing_api::ApiError;
-use homing_base::{Address, IdentityKey, Service};
+use homing_base::{IdentityKey, Service};
 use homing_core::Agent;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
 use homing_outbound::Outbound;
@@ -24,7 +24,7 @@ use crate::attestation::{AttestSettings, Attester, Verifier};
 use crate::audit::AuditLog;
 use crate::cards::Cards;
 use crate::clock::Clock;
-use crate::config::{Config, ConfigError, Layers, Setting, TunConfig};
+use crate::config::{Config, ConfigError, Layers, Setting};
 use crate::content::Content;
 use crate::database_watch::DatabaseWatch;
 use crate::dht_watch::DhtWatch;
@@ -202,7 +202,7 @@ impl Builder {
             false => None,
         };
         let tun = match config.tun.enabled {
-            true => Some(open_interface(&config.tun, &key)?),
+            true => Some(preflight::open_interface(&config.tun, &key)?),
             false => None,
         };
         let resources = Resources {
@@ -264,12 +264,6 @@ fn load_or_create(home: &Home) -> Result<IdentityKey, StartError> {
     identity_file::create(&home.identity(), &key)?;
     info!(me = %key.node_id().fmt_short(), "new identity");
     Ok(key)
-}
-
-/// Opens the configured network interface; a failure aborts the start.
-fn open_interface(wanted: &TunConfig, key: &IdentityKey) -> Result<Arc<Interface>, StartError> {
-    Interface::open(wanted, Address::of(&key.node_id()))
-        .map_err(|source| StartError::Tun { name: wanted.name.clone(), source })
 }
 
 /// The resources that are acquired before any task runs.
@@ -474,7 +468,7 @@ impl Resources {
     }
 
     async fn remember_port(&self, transport: &Transport) {
-        let port = udp_port(&transport.bound());
+        let port = transport.udp_port();
         if let Some(port) = port.filter(|port| Some(*port) != self.contents.last_port)
             && let Err(error) = self.store.remember_port(port).await
         {
@@ -578,11 +572,6 @@ fn start_services(shared: &Shared) {
     if let Some(delay) = config.dht.decide_after {
         agent.spawn(crate::dht_choice::run(agent.clone(), delay));
     }
-}
-
-/// Returns the main UDP port, preferring the IPv4 socket's.
-pub(crate) fn udp_port(bound: &[SocketAddr]) -> Option<u16> {
-    bound.iter().find(|a| a.is_ipv4()).or(bound.first()).map(SocketAddr::port)
 }
 
 /// Runs the driver to completion, then shuts down in order: API, relay, lock.

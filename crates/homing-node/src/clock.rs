@@ -62,6 +62,18 @@ pub(crate) fn awake_since_boot() -> Mono {
     Mono::default().after(time.expect("Linux has a monotonic clock"))
 }
 
+/// Formats a duration, such as `41 s` or `3 hours`.
+pub(crate) fn span(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let (number, unit) = match seconds {
+        0..=99 => return format!("{seconds} s"),
+        100..=5_999 => (seconds / 60, "minute"),
+        6_000..=172_799 => (seconds / 3_600, "hour"),
+        _ => (seconds / 86_400, "day"),
+    };
+    format!("{number} {unit}{}", if number == 1 { "" } else { "s" })
+}
+
 fn boot_time() -> Duration {
     clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from).expect("Linux has a boot-time clock")
 }

@@ -202,19 +202,19 @@ impl Driver {
                     self.report_path(link);
                 }
                 if reachability {
-                    self.health.on_transport(&self.transport);
+                    self.health.on_network(&self.transport.network_state());
                     self.introduce();
                 }
             }
             TransportEvent::Stream(stream) => self.streams.on_incoming(stream),
             TransportEvent::RelayDown { relay, error } => {
                 warn!(relay = %relay.authority(), %error, "relay is not responding");
-                self.health.on_transport(&self.transport);
+                self.health.on_network(&self.transport.network_state());
                 self.events.relay(&relay, Some(&error));
             }
             TransportEvent::RelayUp { relay } => {
                 info!(relay = %relay.authority(), "relay is reachable");
-                self.health.on_transport(&self.transport);
+                self.health.on_network(&self.transport.network_state());
                 self.events.relay(&relay, None);
             }
             TransportEvent::PathChanged { link } => self.on_path(link),

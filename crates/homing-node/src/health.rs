@@ -17,8 +17,7 @@ use homing_core::view::DhtView;
 use crate::clock;
 use crate::disk::Disk;
 use crate::home::Home;
-use crate::transport::Transport;
-use crate::transport::relay_status::RelayHealth;
+use crate::transport::relay_status::{NetworkState, RelayHealth};
 
 /// The definition of a health condition.
 #[derive(Clone, Copy, Debug)]
@@ -280,11 +279,11 @@ impl Health {
     }
 
     /// Updates the conditions that describe the network.
-    pub(crate) fn on_transport(&self, transport: &Transport) {
-        let (facts, mtu) = (transport.facts(), transport.insufficient_mtu());
+    pub(crate) fn on_network(&self, state: &NetworkState) {
+        let (facts, mtu) = (&state.facts, state.insufficient_mtu);
         self.set("udp_blocked", facts.network.is_udp_blocked(), String::new);
         self.set("mtu_too_small", mtu.is_some(), || format!("it is {}", mtu.unwrap_or_default()));
-        self.on_relays(&transport.relays(), facts.online);
+        self.on_relays(&state.relays, facts.online);
     }
 
     /// Clears the conditions that an event raised, once their cause is gone.
@@ -357,7 +356,7 @@ impl Health {
 /// Describes the offset from a peer's signature, which may be hours old.
 fn skew_text(offset_ms: Option<i64>) -> String {
     let Some(ms) = offset_ms else { return "this clock is ahead of a peer's".to_owned() };
-    let offset = crate::problem::span(Duration::from_millis(ms.unsigned_abs()));
+    let offset = clock::span(Duration::from_millis(ms.unsigned_abs()));
     if ms > 0 {
         format!("this clock is up to {offset} ahead of a peer's")
     } else {

@@ -6,6 +6,7 @@
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_base::fleet::{FleetError, Membership, Terms, Token};
@@ -15,7 +16,7 @@ use homing_registry::storage::PostgresStorage;
 use nix::unistd::{AccessFlags, access};
 
 use crate::clock::{self, Clock};
-use crate::config::{Config, ConfigError, Layers, RegistryDatabase, Value};
+use crate::config::{Config, ConfigError, Layers, RegistryDatabase, TunConfig, Value};
 use crate::fleet::startup;
 use crate::home::{Home, HomeError};
 use crate::identity_file::{self, IdentityFileError};
@@ -160,12 +161,19 @@ fn check_interface(
     if !config.tun.enabled || old.has_interface {
         return Ok(());
     }
-    match Interface::open(&config.tun, Address::of(&key.node_id())) {
-        Err(source) if !old.excuses(&source) => {
-            Err(StartError::Tun { name: config.tun.name.clone(), source })
-        }
-        _ => Ok(()),
+    match open_interface(&config.tun, key) {
+        Err(StartError::Tun { source, .. }) if old.excuses(&source) => Ok(()),
+        opened => opened.map(drop),
     }
+}
+
+/// Opens the configured network interface.
+pub(crate) fn open_interface(
+    wanted: &TunConfig,
+    key: &IdentityKey,
+) -> Result<Arc<Interface>, StartError> {
+    Interface::open(wanted, Address::of(&key.node_id()))
+        .map_err(|source| StartError::Tun { name: wanted.name.clone(), source })
 }
 
 /// Judges a token by the notices that it carries; a later revocation shows only at the start.

@@ -8,6 +8,7 @@ use homing_core::Failure;
 use homing_core::io::{FleetCause, TrustState};
 use homing_core::message::Refusal;
 
+use crate::clock::span;
 use crate::config::{ConfigError, Origin};
 use crate::fleet::problem::is_untimely;
 use crate::home::HomeError;
@@ -246,18 +247,6 @@ fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> 
     ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
         .why(why)
         .hint(format!("homing wait online {what} --timeout 10m"))
-}
-
-/// Formats a duration, such as `41 s` or `3 hours`.
-pub(crate) fn span(duration: std::time::Duration) -> String {
-    let seconds = duration.as_secs();
-    let (number, unit) = match seconds {
-        0..=99 => return format!("{seconds} s"),
-        100..=5_999 => (seconds / 60, "minute"),
-        6_000..=172_799 => (seconds / 3_600, "hour"),
-        _ => (seconds / 86_400, "day"),
-    };
-    format!("{number} {unit}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Reports a stream timeout that was too short to conclude that the peer is offline.

@@ -70,7 +70,7 @@ impl Node {
             uptime_s: now.wall.since(shared.started).as_secs(),
             home: shared.home.dir().display().to_string(),
             identity_file: shared.home.identity().display().to_string(),
-            udp_port: crate::builder::udp_port(&shared.transport.bound()),
+            udp_port: shared.transport.udp_port(),
         })
     }
 
@@ -144,7 +144,7 @@ impl Node {
         self.shared.health.check_disk(self.shared.home.dir());
         crate::descriptors::check(&self.shared.health);
         self.shared.health.check_backup(&self.shared.home);
-        self.shared.health.on_transport(&self.shared.transport);
+        self.shared.health.on_network(&self.shared.transport.network_state());
         self.shared.databases.check_files();
         self.shared.health.visible()
     }

@@ -64,7 +64,7 @@ use links::Links;
 use pool::Streams;
 use ports::Ports;
 use relay_book::RelayBook;
-use relay_status::Health;
+use relay_status::{Health, NetworkState};
 use shared::Shared;
 use tasks::Tasks;
 pub use types::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportEvent};
@@ -247,6 +247,17 @@ impl Transport {
     #[must_use]
     pub fn relay_latencies(&self) -> Vec<(RelayRef, std::time::Duration)> {
         facts::relay_latencies(&self.shared)
+    }
+
+    pub(crate) fn network_state(&self) -> NetworkState {
+        let insufficient_mtu = self.insufficient_mtu();
+        NetworkState { facts: self.facts(), relays: self.relays(), insufficient_mtu }
+    }
+
+    /// Returns the main UDP port, preferring the IPv4 socket's.
+    pub(crate) fn udp_port(&self) -> Option<u16> {
+        let bound = self.bound();
+        bound.iter().find(|a| a.is_ipv4()).or(bound.first()).map(SocketAddr::port)
     }
 
     /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.

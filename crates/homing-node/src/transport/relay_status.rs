@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use homing_base::RelayRef;
+use homing_core::io::EndpointFacts;
 use iroh::RelayUrl;
 use tokio::sync::watch;
 
@@ -21,6 +22,14 @@ impl RelayHealth {
     pub(crate) fn why_down(&self) -> &str {
         self.error.as_deref().unwrap_or("no connection has been established")
     }
+}
+
+/// What the health conditions of the network are derived from.
+pub(crate) struct NetworkState {
+    pub(crate) facts: EndpointFacts,
+    pub(crate) relays: Vec<RelayHealth>,
+    /// The MTU, if it is too small for QUIC.
+    pub(crate) insufficient_mtu: Option<u32>,
 }
 
 /// The health of all configured relays.
