@@ -44,7 +44,7 @@ pub(super) struct Caller<'a> {
 }
 
 /// Permission to run one process for a peer.
-pub(super) struct Slot {
+pub(crate) struct Slot {
     peer: NodeId,
     share: Share,
     permit: SemaphorePermit<'static>,
@@ -52,7 +52,7 @@ pub(super) struct Slot {
 
 /// The limit that prevents another process.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
-pub(super) enum ProcessLimit {
+pub(crate) enum ProcessLimit {
     #[error("too many processes; limit: {PROCESSES_PER_PEER_MAX} per peer")]
     Peer,
     #[error("too many processes; limit: {PROCESSES_MAX} in total")]

@@ -22,7 +22,7 @@ pub(super) const EVENT_STREAM: &str = "text/event-stream";
 const MISSING_CAPABILITY: i64 = -32_021;
 const UNSUPPORTED_VERSION: i64 = -32_022;
 
-pub(in crate::exposure) type Response = hyper::Response<BoxBody<Bytes, hyper::Error>>;
+pub(super) type Response = hyper::Response<BoxBody<Bytes, hyper::Error>>;
 
 /// A request that does not reach the server. It is answered with a JSON-RPC error.
 #[derive(Debug)]

@@ -56,7 +56,7 @@ pub(super) struct Outlet {
 }
 
 /// Takes a slot for a process. At a limit, it first ends the session that has been idle the longest.
-pub(in crate::exposure) async fn reserve_slot(peer: NodeId) -> Result<Slot, ProcessLimit> {
+pub(crate) async fn reserve_slot(peer: NodeId) -> Result<Slot, ProcessLimit> {
     let limit = match Slot::take(peer) {
         Ok(slot) => return Ok(slot),
         Err(limit) => limit,
