@@ -10,7 +10,7 @@ use std::time::Duration;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, NodeId};
 
-use crate::handle::{AgentHandle, peer_ref};
+use crate::handle::AgentHandle;
 
 /// How much longer a call may take. A verifier holds a call for as long.
 pub(crate) const EXTENSION: Duration = Duration::from_secs(4);
@@ -21,7 +21,7 @@ const ANSWER_DELAY_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallLimit {
     pub(crate) timeout: Duration,
-    /// Whether attestation may add [`EXTENSION`], because the user did not choose the timeout.
+    /// Whether attestation or a busy peer may add [`EXTENSION`], as the user chose no timeout.
     pub(crate) extensible: bool,
 }
 
@@ -65,12 +65,9 @@ impl Exchanges {
 
     /// Returns whether an exchange explains why a call to `peer` has not been answered yet.
     pub(crate) async fn delay(&self, peer: &str) -> bool {
-        let now = self.agent.now();
-        let is_idle = !self.peers().values().any(|activity| activity.may_hold_calls(now.mono));
-        let Some(reference) = peer_ref(peer).ok().filter(|_| !is_idle) else { return false };
-        let id = self.agent.query(move |agent| agent.resolve_locally(now, &reference).ok()).await;
-        let Ok(Some(id)) = id else { return false };
-        self.peers().get(&id).is_some_and(|activity| activity.may_hold_calls(now.mono))
+        let now = self.agent.now().mono;
+        let Some(id) = self.agent.holder(peer).await else { return false };
+        self.peers().get(&id).is_some_and(|activity| activity.may_hold_calls(now))
     }
 }
 

@@ -65,7 +65,7 @@ impl Dialer {
         service: &Service,
         limit: CallLimit,
     ) -> Result<Stream, ApiError> {
-        let timeout = limit.timeout;
+        let (timeout, first_id) = (limit.timeout, self.streams.next_id());
         let mut opening = Box::pin(self.connect_twice(peer, service, timeout));
         let within = tokio::time::timeout(timeout, &mut opening).await;
         if within.as_ref().map_or(true, is_timeout) && self.exchanges.delay(peer).await {
@@ -74,6 +74,17 @@ impl Dialer {
                 opening = Box::pin(self.connect_twice(peer, service, EXTENSION));
             }
             return limit.extend(peer, opening).await;
+        }
+        // A peer that has accepted other streams in the meantime is busy, not gone.
+        if within.is_err()
+            && limit.extensible
+            && self.agent.holder(peer).await.is_some_and(|id| self.streams.has_opened(id, first_id))
+        {
+            let rest = tokio::time::timeout(EXTENSION, opening).await;
+            return rest.unwrap_or_else(|_| {
+                Err(ApiError::new(Code::Timeout, format!("{peer} is too busy to accept a stream"))
+                    .hint("try again, with fewer connections at once"))
+            });
         }
         within.unwrap_or_else(|_| match timeout < SILENCE_MIN {
             true => Err(problem::timeout_too_short(peer)),

@@ -19,7 +19,6 @@ use tokio::net::TcpListener;
 use crate::attestation_wait::CallLimit;
 use crate::config::GatewayConfig;
 use crate::dialer::Dialer;
-use crate::handle::peer_ref;
 use crate::health::Health;
 use crate::streams::Stream;
 use crate::task;
@@ -95,8 +94,7 @@ impl Mesh for Dialer {
     }
 
     async fn holder(&self, peer: &Peer) -> Option<homing_base::NodeId> {
-        let (now, reference) = (self.agent.now(), peer_ref(&peer.to_string()).ok()?);
-        self.agent.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
+        self.agent.holder(&peer.to_string()).await
     }
 
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {

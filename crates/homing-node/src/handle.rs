@@ -77,6 +77,12 @@ impl AgentHandle {
             .await
     }
 
+    /// Returns the agent that a name or address means now, without asking the network.
+    pub(crate) async fn holder(&self, peer: &str) -> Option<NodeId> {
+        let (now, reference) = (self.now(), peer_ref(peer).ok()?);
+        self.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
+    }
+
     /// Looks up a peer's name and address.
     pub(crate) async fn summary(&self, peer: NodeId) -> Result<PeerSummary, ApiError> {
         let now = self.now();

@@ -4,7 +4,6 @@
 use std::io::Cursor;
 use std::pin::pin;
 use std::sync::PoisonError;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Json;
@@ -131,20 +130,19 @@ pub(super) async fn outcome(
     Path(id): Path<String>,
 ) -> Answer<StreamOutcome> {
     let id = number(&id)?;
-    let entry = state.node.shared.streams.find(id).ok_or_else(|| {
+    let outcome = state.node.shared.streams.find(id).ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("unknown stream {id}"))
             .why("the daemon remembers only the last 8,192 streams since it started")
     })?;
-    let (stream_state, error) = entry.state();
     Ok(Json(StreamOutcome {
         schema: Schema::new(),
         id,
-        peer: state.node.summary(entry.peer).await?,
-        service: entry.service.clone(),
-        state: stream_state,
-        error,
-        received_bytes: entry.received.load(Ordering::Relaxed),
-        sent_bytes: entry.sent.load(Ordering::Relaxed),
+        peer: state.node.summary(outcome.facts.peer).await?,
+        service: outcome.facts.service.clone(),
+        state: outcome.facts.state,
+        error: outcome.facts.error.clone(),
+        received_bytes: outcome.received,
+        sent_bytes: outcome.sent,
     }))
 }
 

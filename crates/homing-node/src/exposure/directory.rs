@@ -20,8 +20,9 @@ use hyper::header::{
 };
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
+use tokio::sync::Semaphore;
 
-use super::limits::FILE_CHUNK_BYTES_MAX;
+use super::limits::{DISK_THREADS_MAX, FILE_CHUNK_BYTES_MAX};
 use super::listing;
 use super::problem::problem;
 
@@ -52,7 +53,7 @@ pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response
     }
     let Some(relative) = relative(request.uri().path()) else { return missing() };
     let (root, slash) = (root.to_owned(), request.uri().path().ends_with('/'));
-    let found = tokio::task::spawn_blocking(move || find(&root, &relative, slash)).await;
+    let found = on_disk(move || find(&root, &relative, slash)).await;
     match found.ok().and_then(Result::ok) {
         Some(PathMatch::File { file, facts, path }) => of_file(request, file, &facts, &path),
         Some(PathMatch::Listing(html)) => text(StatusCode::OK, html),
@@ -66,6 +67,15 @@ pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response
         }
         Some(PathMatch::Nothing) | None => missing(),
     }
+}
+
+/// Runs a disk operation on one of a few threads, however many requests are waiting.
+async fn on_disk<T: Send + 'static>(
+    operation: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, tokio::task::JoinError> {
+    static THREADS: Semaphore = Semaphore::const_new(DISK_THREADS_MAX);
+    let _thread = THREADS.acquire().await;
+    tokio::task::spawn_blocking(operation).await
 }
 
 fn missing() -> Response<FileBody> {
@@ -248,7 +258,7 @@ fn chunks(file: File, begin: u64, length: u64) -> Chunks {
     let state = Some((file, Some(begin), length));
     Box::pin(stream::unfold(state, |state| async move {
         let (file, seek, left) = state.filter(|(_, _, left)| *left > 0)?;
-        let read = tokio::task::spawn_blocking(move || read(file, seek, left)).await;
+        let read = on_disk(move || read(file, seek, left)).await;
         match read.map_err(io::Error::other).and_then(|read| read) {
             Ok((file, chunk)) => {
                 let left = left - chunk.len() as u64;

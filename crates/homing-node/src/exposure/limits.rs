@@ -49,6 +49,8 @@ pub(super) const HTTP2_PING: Duration = Duration::from_secs(20);
 pub(super) const HTTP2_PROBE_TTL: Duration = Duration::from_secs(60);
 /// The most entries shown in a directory listing.
 pub(super) const LISTING_ENTRIES_MAX: usize = 10_000;
+/// Concurrent disk operations for all exposed directories. Further ones wait.
+pub(super) const DISK_THREADS_MAX: usize = 16;
 /// The read buffer size for files.
 pub(super) const FILE_CHUNK_BYTES_MAX: usize = 64 * 1_024;
 

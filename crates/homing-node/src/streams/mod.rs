@@ -14,8 +14,9 @@ mod carry;
 mod console;
 mod evidence;
 mod listener;
+mod outcomes;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -33,6 +34,8 @@ use tracing::{debug, info};
 pub(crate) use carry::LocalKind;
 pub(crate) use listener::Group;
 pub use listener::Listener;
+pub use outcomes::OUTCOMES_MAX;
+use outcomes::{Facts, Outcome, Outcomes};
 
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
@@ -40,8 +43,6 @@ use crate::shares::Shares;
 use crate::task;
 use crate::transport::{IncomingStream, OpenedStream};
 
-/// The number of closed streams whose outcome is kept.
-pub const OUTCOMES_MAX: usize = 8_192;
 /// The accept queue per listener, sized for a burst of 1,000 streams. Further ones are refused.
 pub const BACKLOG_MAX: usize = 1_024;
 /// The queue slots that one peer may hold while its accept replies are blocked.
@@ -169,6 +170,16 @@ impl Entry {
         }
     }
 
+    fn outcome(&self) -> Outcome {
+        let (state, error) = self.state();
+        Outcome {
+            id: self.id,
+            received: self.received.load(Ordering::Relaxed),
+            sent: self.sent.load(Ordering::Relaxed),
+            facts: Arc::new(Facts { peer: self.peer, service: self.service.clone(), state, error }),
+        }
+    }
+
     async fn idle_for(&self, idle: Duration) {
         let transferred = || {
             let received = self.received.load(Ordering::Relaxed);
@@ -213,9 +224,7 @@ struct Tables {
     listeners: BTreeMap<Service, listener::Queues>,
     console: Option<mpsc::Sender<Stream>>,
     open: BTreeMap<u64, Arc<Entry>>,
-    ended: BTreeMap<u64, Arc<Entry>>,
-    /// The IDs of closed streams, oldest first.
-    order: VecDeque<u64>,
+    ended: Outcomes,
     /// The current scopes of peers whose grant has changed.
     scopes: BTreeMap<NodeId, Scope>,
     /// Whether attestation has been enforced in this run.
@@ -401,9 +410,22 @@ impl Streams {
     }
 
     /// Looks up an open or recently closed stream.
-    pub(crate) fn find(&self, id: u64) -> Option<Arc<Entry>> {
+    pub(crate) fn find(&self, id: u64) -> Option<Outcome> {
         let tables = self.tables();
-        tables.open.get(&id).or_else(|| tables.ended.get(&id)).cloned()
+        let ended = || tables.ended.latest().find(|outcome| outcome.id == id).cloned();
+        tables.open.get(&id).map(|entry| entry.outcome()).or_else(ended)
+    }
+
+    /// Returns the ID that the next stream will get.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next_id.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a stream with `peer` has opened since [`Self::next_id`] was `first`.
+    pub(crate) fn has_opened(&self, peer: NodeId, first: u64) -> bool {
+        let tables = self.tables();
+        tables.open.range(first..).any(|(_, entry)| entry.peer == peer)
+            || tables.ended.latest().any(|ended| ended.id >= first && ended.facts.peer == peer)
     }
 
     /// Counts open streams with `peer`, and bytes received from and sent to it in this run.
@@ -440,13 +462,7 @@ impl Streams {
         let total = tables.totals.entry(entry.peer).or_default();
         total.0 += entry.received.load(Ordering::Relaxed);
         total.1 += entry.sent.load(Ordering::Relaxed);
-        tables.ended.insert(entry.id, entry.clone());
-        tables.order.push_back(entry.id);
-        if tables.order.len() > OUTCOMES_MAX
-            && let Some(oldest) = tables.order.pop_front()
-        {
-            tables.ended.remove(&oldest);
-        }
+        tables.ended.push(entry.outcome());
     }
 
     fn tables(&self) -> std::sync::MutexGuard<'_, Tables> {

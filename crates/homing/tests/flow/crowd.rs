@@ -36,6 +36,8 @@ fn agent(name: &str, url: &str) -> Home {
 /// Starts an echo server with one small thread per connection.
 fn echo_server() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    // The default queue of 128 would overflow, and the kernel would reset connections.
+    rustix::net::listen(&listener, STREAMS as i32).unwrap();
     let place = listener.local_addr().unwrap();
     thread::spawn(move || {
         for stream in listener.incoming() {

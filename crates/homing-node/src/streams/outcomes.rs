@@ -1,0 +1,56 @@
+//! Remembers how the latest streams ended.
+//!
+//! An allocation that is made during a burst and outlives it keeps a whole page of memory in use.
+//! So an outcome is a few numbers, and streams that ended alike share the rest.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use homing_api::ApiError;
+use homing_api::streams::StreamState;
+use homing_base::{NodeId, Service};
+
+/// The number of closed streams whose outcome is kept.
+pub const OUTCOMES_MAX: usize = 8_192;
+/// How many of the latest outcomes are searched for one to share with.
+const SHARING_WINDOW: usize = 32;
+
+/// A stream's state at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct Outcome {
+    pub(crate) id: u64,
+    pub(crate) received: u64,
+    pub(crate) sent: u64,
+    pub(crate) facts: Arc<Facts>,
+}
+
+/// What many streams have in common.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Facts {
+    pub(crate) peer: NodeId,
+    pub(crate) service: Service,
+    pub(crate) state: StreamState,
+    pub(crate) error: Option<ApiError>,
+}
+
+/// The outcomes of closed streams, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Outcomes(VecDeque<Outcome>);
+
+impl Outcomes {
+    pub(super) fn push(&mut self, mut outcome: Outcome) {
+        let alike = self.latest().take(SHARING_WINDOW).find(|other| other.facts == outcome.facts);
+        if let Some(other) = alike {
+            outcome.facts = other.facts.clone();
+        }
+        if self.0.len() == OUTCOMES_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(outcome);
+    }
+
+    /// Returns the outcomes, newest first.
+    pub(super) fn latest(&self) -> impl Iterator<Item = &Outcome> {
+        self.0.iter().rev()
+    }
+}
