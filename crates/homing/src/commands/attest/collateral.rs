@@ -49,11 +49,9 @@ enum CollateralCommand {
         force: bool,
     },
     /// Add files to the cache
-    #[command(
-        after_help = "Examples:\n  homing attest collateral import collateral.json\n  \
+    #[command(after_help = "Examples:\n  homing attest collateral import collateral.json\n  \
             homing attest collateral import vcek.der chain.pem milan.crl\n  \
-            homing attest collateral import tcb.json qe.json chains.pem pck.crl root.crl"
-    )]
+            homing attest collateral import tcb.json qe.json chains.pem pck.crl root.crl")]
     Import {
         /// Exports, Intel collateral, certificates, CRLs, OCSP responses or RIMs
         #[arg(required = true, value_name = "FILE")]
