@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"agent.internal/homing/internal/session"
@@ -21,6 +22,7 @@ import (
 type Conn struct {
 	pipe          pipe
 	local, remote *Addr
+	closed        atomic.Bool
 }
 
 // pipe is a stream or a session.
@@ -180,7 +182,10 @@ func (c *Conn) CloseWrite() error { return sessionError(c.pipe.CloseWrite()) }
 // A resumable connection can promise that only for data that the peer has confirmed. Close waits
 // for confirmations until the write deadline, or until none has come for 2 s, and then fails with
 // [ErrTimeout] if data is outstanding. Delivery continues in the background for 30 s.
-func (c *Conn) Close() error { return sessionError(c.pipe.Close()) }
+func (c *Conn) Close() error {
+	c.closed.Store(true)
+	return sessionError(c.pipe.Close())
+}
 
 // Shutdown is like Close, but a resumable connection waits for the peer's confirmation until ctx
 // ends, even through an outage. Use it before the process exits.

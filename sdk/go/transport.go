@@ -25,12 +25,28 @@ var streamNetworks = []string{"tcp", "tcp4", "tcp6", "homing", ""}
 //
 // PEER can be NAME.FLEET, which takes precedence over SERVICE.PEER.
 // The scheme https means the same as http, because the tunnel is encrypted and authenticated.
+// When a name passes to another agent, pooled connections follow it.
 func (c *Client) Transport() *http.Transport {
+	known := &holders{client: c, hosts: map[string]*holder{}}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		peer, conn, err := c.dialHost(ctx, network, address)
+		if err == nil {
+			known.add((&url.URL{Host: address}).Hostname(), peer, conn.(*Conn))
+		}
+		return conn, err
+	}
 	transport := &http.Transport{
-		DialContext:         c.DialContext,
-		DialTLSContext:      c.DialContext,
+		DialContext:         dial,
+		DialTLSContext:      dial,
 		IdleConnTimeout:     idleTimeout,
 		MaxIdleConnsPerHost: idleConnectionsMax,
+	}
+	// This is the only hook that runs before a request takes a connection from the pool.
+	transport.Proxy = func(request *http.Request) (*url.URL, error) {
+		if known.hasStale(request.Context(), request.URL.Hostname()) {
+			transport.CloseIdleConnections()
+		}
+		return nil, nil
 	}
 	transport.RegisterProtocol("agent", agentScheme{transport})
 	return transport
@@ -39,19 +55,26 @@ func (c *Client) Transport() *http.Transport {
 // DialContext is [Client.Dial] with the signature of [net.Dialer.DialContext], for database drivers
 // and other libraries. The address is a host and port as in the URLs of [Client.Transport].
 func (c *Client) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	_, conn, err := c.dialHost(ctx, network, address)
+	return conn, err
+}
+
+// dialHost also returns the peer that the address names.
+func (c *Client) dialHost(ctx context.Context, network, address string) (string, net.Conn, error) {
 	var err error
 	peer, service := parseHost(address, func(name string) (isFleet bool) {
 		isFleet, err = c.isFleet(ctx, name)
 		return isFleet
 	})
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
 	if peer == "" || !slices.Contains(streamNetworks, network) {
-		return nil, newError(ErrUsage, fmt.Sprintf("%s %q is not an agent's service", network, address),
-			"", "use tcp with PEER"+zone+":PORT or SERVICE.PEER"+zone)
+		message := fmt.Sprintf("%s %q is not an agent's service", network, address)
+		return "", nil, newError(ErrUsage, message, "", "use tcp with PEER"+zone+":PORT or SERVICE.PEER"+zone)
 	}
-	return c.Dial(ctx, peer, service)
+	conn, err := c.Dial(ctx, peer, service)
+	return peer, conn, err
 }
 
 // parseHost follows docs/gateway.md. The peer is empty if the host is not an agent.

@@ -1,6 +1,7 @@
 package homing_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -50,6 +51,24 @@ func TestTransport(t *testing.T) {
 
 	conn := must(planner.Client.ContextDialer("app")(within(t), "worker.agent.internal:443"))(t)
 	equal(t, adopt(t, conn).Peer(), self)
+}
+
+func TestPooledConnectionsFollowANameToItsNewHolder(t *testing.T) {
+	t.Parallel()
+	mesh := homingtest.New(t, "planner", "old", "new")
+	me := mesh.Agent("planner").Client
+	client := &http.Client{Transport: me.Transport()}
+	for _, name := range []string{"old", "new"} {
+		answer := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, name) }
+		go http.Serve(listen(t, mesh.Agent(name), "http"), http.HandlerFunc(answer))
+		must(me.SetAlias(within(t), "current", mesh.Agent(name).Client.Self().NodeID))(t)
+		homingtest.Eventually(t, func(context.Context) error {
+			if got := readAll(t, must(client.Get("agent://current/"))(t).Body); got != name {
+				return fmt.Errorf("%s answered", got)
+			}
+			return nil
+		})
+	}
 }
 
 func TestFleetMembersAreReachedByNameAndShowTheirTags(t *testing.T) {
