@@ -25,7 +25,7 @@ pub const IDLE_MAX: Duration = Duration::from_secs(30);
 pub const FRESH_IDLE_MAX: Duration = Duration::from_millis(50);
 /// How long requests may go on reaching the previous holder of a name over pooled streams.
 pub const HOLDER_CACHE: Duration = Duration::from_millis(50);
-/// Names and addresses that have pools. At the limit, all pools are dropped and filled anew.
+/// Names and addresses that have pools. At the limit, all pools are dropped and filled again.
 pub const POOLED_PEERS_MAX: usize = 1_024;
 /// The copy buffer size for each direction of a tunnel.
 pub const CHUNK_BYTES_MAX: usize = 64 * 1_024;

@@ -38,7 +38,7 @@ pub(crate) struct Upstream {
     direct: Client<HttpConnector, Incoming>,
 }
 
-/// The streams to whoever holds one name or address.
+/// The streams to the holder of one name or address.
 struct PeerPools {
     holder: Option<NodeId>,
     /// When `holder` was last looked up.

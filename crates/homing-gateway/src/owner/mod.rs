@@ -9,7 +9,8 @@
 mod query;
 #[cfg(target_os = "linux")]
 mod table;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 
 use std::net::SocketAddr;

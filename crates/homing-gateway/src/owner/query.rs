@@ -44,7 +44,7 @@ impl Query {
 
     /// Returns the user that owns the client's socket.
     pub(super) fn user(&self, client: SocketAddr, server: SocketAddr) -> Option<u32> {
-        // Without such a connection, the kernel describes whoever listens on the client's port.
+        // Without such a connection, the kernel describes a listener on the client's port.
         let reply = self.ask(client, server).filter(|reply| reply.state != TCP_LISTEN)?;
         (reply.inode != 0).then_some(reply.user)
     }
