@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use homing_api::ApiError;
 use homing_api::agent::ServedGateway;
+use homing_api::{ApiError, Code};
 use homing_gateway::{Mesh, MeshStream, Peer, Settings, Target};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
@@ -27,6 +27,8 @@ use crate::task;
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
 /// The timeout for opening a stream: enough to find a peer that has moved, yet under 2 s.
 const OPEN_MAX: CallLimit = CallLimit { timeout: Duration::from_millis(1_800), extensible: true };
+/// The pauses before asking again a peer whose queue of new streams is full, as it is in a burst.
+const BUSY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
 
 /// The gateway that this daemon serves.
 #[derive(Clone, Copy, Debug)]
@@ -98,8 +100,15 @@ impl Mesh for Dialer {
     }
 
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
-        let stream =
-            self.connect_for_user(&target.peer.to_string(), &target.service, OPEN_MAX).await?;
+        let (peer, mut pauses) = (target.peer.to_string(), BUSY_PAUSES_MS.into_iter());
+        let stream = loop {
+            match (self.connect_for_user(&peer, &target.service, OPEN_MAX).await, pauses.next()) {
+                (Err(error), Some(pause)) if error.code == Code::RateLimited => {
+                    tokio::time::sleep(Duration::from_millis(pause)).await;
+                }
+                (opened, _) => break opened?,
+            }
+        };
         Ok(Box::new(TrustedStream { severed: Some(Box::pin(stream.severed())), stream }))
     }
 }
