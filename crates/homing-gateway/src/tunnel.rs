@@ -1,9 +1,7 @@
 //! Raw TCP tunnels to peers and other hosts.
 
-use std::time::Duration;
-
 use homing_api::{ApiError, Code};
-use homing_outbound::{Connection, Outbound};
+use homing_outbound::{Connection, Outbound, Scheme};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
@@ -23,7 +21,7 @@ pub(crate) async fn open(
     match destination {
         Destination::Mesh(target) => gateway.mesh.open(target).await,
         Destination::External { host, .. } if mesh_only => Err(blocked_host(host)),
-        Destination::External { host, port } => dial(host, *port, CONNECT_MAX).await,
+        Destination::External { host, port } => dial(gateway, host, *port).await,
     }
 }
 
@@ -36,11 +34,16 @@ pub(crate) fn blocked_host(host: &str) -> ApiError {
     .hint("omit --mesh-only, or: homing config set gateway.mesh_only false")
 }
 
-async fn dial(host: &str, port: u16, within: Duration) -> Result<Box<dyn MeshStream>, ApiError> {
+async fn dial(gateway: &Gateway, host: &str, port: u16) -> Result<Box<dyn MeshStream>, ApiError> {
     let silent = |why: String| {
         ApiError::new(Code::NoRoute, format!("{host} port {port} cannot be reached")).why(why)
     };
-    match tokio::time::timeout(within, Outbound::current().connect(host, port)).await {
+    let outbound = Outbound::current();
+    let proxy = outbound.route(Scheme::Https, host, port).map_err(|e| silent(e.to_string()))?;
+    // A shell that sends its programs through this gateway may also have started the daemon.
+    let proxy = proxy.filter(|proxy| !gateway.names.contain(&proxy.to_string()));
+    let connecting = homing_outbound::connect(proxy, &outbound.authorities, host, port);
+    match tokio::time::timeout(CONNECT_MAX, connecting).await {
         Ok(Ok(Connection::Direct(stream))) => Ok(Box::new(stream)),
         Ok(Ok(Connection::Tunnel(stream))) => Ok(Box::new(stream)),
         Ok(Err(error)) => Err(silent(error.to_string())),

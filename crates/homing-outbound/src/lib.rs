@@ -63,14 +63,6 @@ impl Outbound {
         *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = self;
     }
 
-    /// Connects to a host, through the proxy for HTTPS if that applies.
-    ///
-    /// # Errors
-    /// See [`ConnectError`]. The caller sets the timeout.
-    pub async fn connect(&self, host: &str, port: u16) -> Result<Connection, ConnectError> {
-        connect(self.route(Scheme::Https, host, port)?, &self.authorities, host, port).await
-    }
-
     /// Returns the proxy for a host. No proxy could reach this machine's loopback addresses.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, Mutex};
 
-use homing_testing::until;
+use homing_testing::{ReservedPort, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
 use crate::support::{Finished, Home, finished, relay};
@@ -145,4 +145,19 @@ fn an_unusable_proxy_stops_only_a_daemon_whose_relay_needs_it() {
     assert!(refused.code == 10 && !refused.stderr.contains("hunter2"), "{refused:?}");
     succeed(&home, &[socks, ("no_proxy", "example.test, 127.0.0.0/8")], &up);
     home.until_ok(&["wait", "online", "--timeout", "1s"]);
+}
+
+#[test]
+fn a_gateway_that_is_named_as_the_proxy_does_not_call_itself() {
+    let (home, port) = (Home::new(), ReservedPort::any());
+    let gateway = port.address().to_string();
+    let flags = ["up", "--listen", "127.0.0.1:0", "--set", &format!("gateway.listen={gateway}")];
+    succeed(&home, &[("HTTPS_PROXY", &gateway)], &flags);
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    // This address leads to this machine, but unlike loopback it is not exempt from the proxy.
+    let target = format!("0.0.0.0:{}", server.local_addr().unwrap().port());
+    let mut client = TcpStream::connect(gateway).unwrap();
+    write!(client, "CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n\r\n").unwrap();
+    let status = BufReader::new(&client).lines().next().unwrap().unwrap();
+    assert!(status.contains("200"), "{status}");
 }
