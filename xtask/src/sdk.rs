@@ -74,8 +74,9 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
     let ruff = |from: &Path, args: &[&str], folders: &[&str]| {
         run::program(from, &program.to_string_lossy(), &[args, &["--no-cache"], folders].concat())
     };
-    // The SDK's settings also apply to the examples and its benchmark.
-    let (sdk, folders) = (root.join(PYTHON_DIR), ["..", "../../examples", "../../bench/sdk"]);
+    // The SDK's settings also apply to the examples and two benchmarks.
+    let sdk = root.join(PYTHON_DIR);
+    let folders = ["..", "../../examples", "../../bench/sdk", "../../bench/burst"];
     report.part("ruff", || {
         each([
             ruff(&sdk, &["format", "--check"], &folders),
