@@ -141,7 +141,9 @@ pub(crate) fn without_relay(error: ApiError) -> ApiError {
 }
 
 /// The next step for two agents without a relay, which cannot find each other if both have moved.
-pub(crate) const REINTRODUCE: &str = "if it is running, use the ticket that it prints now: homing up --peer TICKET; a relay lets agents find each other after both have moved: homing restart --relay URL";
+pub(crate) const REINTRODUCE: &str = "if it is running, use the ticket that it prints now: \
+    homing up --peer TICKET; a relay lets agents find each other after both have moved: \
+    homing restart --relay URL";
 
 /// Returns whether a peer could not be found or reached.
 fn is_unreachable(failure: &Failure) -> bool {
@@ -450,7 +452,8 @@ impl From<&TransportError> for homing_api::ApiError {
             TransportError::Roots { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint("set SSL_CERT_FILE to a file with PEM certificates, or to an empty value to stop using it"),
             TransportError::Proxy { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("set HTTPS_PROXY to http://HOST:PORT, or list the relay in NO_PROXY; an empty value switches a variable off"),
+                .hint("set HTTPS_PROXY to http://HOST:PORT, or list the relay in NO_PROXY; \
+                    an empty value switches a variable off"),
             TransportError::Relay { .. } => {
                 ApiError::new(Code::ConfigInvalid, error.to_string()).hint("homing config list")
             }

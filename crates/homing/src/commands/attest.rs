@@ -196,9 +196,12 @@ async fn check(session: &Session, peer: &str, args: &AttestArgs) -> Outcome {
 }
 
 fn export(args: &AttestArgs, bundle: Option<String>) -> Result<(), ApiError> {
-    if let Some((file, bundle)) = args.to.as_ref().zip(bundle) {
-        save(file, bundle.as_bytes())?;
-        output::inform(&format!("saved; to check it anywhere: homing verify {}", file.display()));
-    }
+    let Some(file) = &args.to else { return Ok(()) };
+    let Some(bundle) = bundle else {
+        output::inform(&format!("warning: there is no evidence to save in {}", file.display()));
+        return Ok(());
+    };
+    save(file, bundle.as_bytes())?;
+    output::inform(&format!("saved; to check it anywhere: homing verify {}", file.display()));
     Ok(())
 }

@@ -211,9 +211,11 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
         }));
     }
     let text = String::from_utf8_lossy(&answer.body);
-    output::print(
-        &text.parse::<ExactJson>().map_or(text.to_string(), |json| format!("{json:#}\n")),
-    );
+    match text.parse::<ExactJson>() {
+        Ok(json) if session.out.format == output::Format::Jsonl => session.out.line(&json),
+        Ok(json) => output::print(&format!("{json:#}\n")),
+        Err(_) => output::print(&text),
+    }
     Ok(OK)
 }
 

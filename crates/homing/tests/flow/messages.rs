@@ -294,6 +294,7 @@ fn a_json_body_arrives_digit_for_digit() {
     assert_eq!(a.failure(&["send", "agent-b", "--json-body", "1e999"])["code"], "usage");
 
     assert!(b.run(&["api", "/v1/inbox"]).stdout.contains("18446744073709551617,\n"));
+    assert_eq!(b.run(&["api", "/v1/inbox", "-o", "jsonl"]).stdout.lines().count(), 1);
     assert_eq!(b.run(&["recv", "--peek"]).stdout.matches(body).count(), 2);
     let followed = b.run(&["recv", "-f", "--json", "--count", "4"]).stdout;
     let exact = format!(r#""json":{body}}}"#);

@@ -56,7 +56,8 @@ pub(crate) struct PlanArgs {
     #[command(flatten)]
     run: RunFlags,
     /// Resume the interrupted run in this directory
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["agents", "lifetime", "model", "audit", "content", "self_contained", "weights", "budget", "run"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["agents", "lifetime", "model", "audit"])]
+    #[arg(conflicts_with_all = ["content", "self_contained", "weights", "budget", "run"])]
     resume: Option<PathBuf>,
 }
 
