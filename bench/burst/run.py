@@ -134,7 +134,9 @@ def main(binary: str, folder: Path) -> None:
         address = json.loads(caller.run("info", "--json"))["gateway"]["listen"]
         gateway = Route("gateway", address, "/@server/web", [caller.pid])
         command = caller.command("forward", "0", "server:web", "-o", "name")
-        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        with subprocess.Popen(
+            command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
+        ) as process:
             try:
                 assert process.stdout
                 address = process.stdout.readline().strip()

@@ -240,7 +240,7 @@ fn base(
         .net_report_config(probes)
         .transport_config(
             QuicTransportConfig::builder()
-                .max_concurrent_bidi_streams(limits::STREAMS_PER_CONNECTION_MAX.into())
+                .max_concurrent_bidi_streams(limits::STREAM_CREDIT.into())
                 .max_concurrent_uni_streams(0_u32.into())
                 .receive_window(limits::LINK_WINDOW_BYTES.into())
                 .initial_rtt(limits::RTT_FIRST_GUESS)

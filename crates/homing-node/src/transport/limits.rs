@@ -44,6 +44,10 @@ pub const STREAM_CONNECTIONS_MAX: usize = 8;
 pub const STREAM_PLACE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Concurrent streams per connection, enough for two programs with 1,000 each. Further ones wait.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 2_048;
+/// The streams that a peer is allowed. noq hands back closed ones only once they exceed an eighth
+/// of this, so after earlier use only the rest is certain.
+pub(super) const STREAM_CREDIT: u32 = STREAMS_PER_CONNECTION_MAX + STREAMS_PER_CONNECTION_MAX / 7;
+const _: () = assert!(STREAM_CREDIT - STREAM_CREDIT / 8 >= STREAMS_PER_CONNECTION_MAX);
 /// The unread bytes that any connection may buffer, including one from an untrusted node. A link
 /// uses one stream, whose window is 1.25 MB.
 pub const LINK_WINDOW_BYTES: u32 = 2 << 20;
