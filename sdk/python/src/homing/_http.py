@@ -49,7 +49,7 @@ def import_library(name: str) -> Any:
         return importlib.import_module(name)
 
 
-def library_of(request: object) -> Any:
+def module_of(request: object) -> Any:
     """Returns the module whose client made the request, and whose types it expects back."""
     return httpx if isinstance(request, httpx.Request) else import_library("httpx2")
 
@@ -195,7 +195,7 @@ class Transport:
         return await self.send(request, request.stream)
 
     async def send(self, request: Any, content: AsyncIterable[bytes]) -> Any:
-        library, tunnel = library_of(request), self._client._tunnel
+        library, tunnel = module_of(request), self._client._tunnel
         with _translated(library):
             timeout = request.extensions.get("timeout", {}).get("connect")
             where = await _connecting(self._route(request), timeout)

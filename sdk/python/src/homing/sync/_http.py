@@ -32,7 +32,7 @@ class Transport:
         return httpx.BaseTransport
 
     def handle_request(self, request: Any) -> Any:
-        library, portal, content = _http.library_of(request), current_portal(), request.stream
+        library, portal, content = _http.module_of(request), current_portal(), request.stream
         if not isinstance(content, library.ByteStream):
             content = _Upload(content)
         response = portal.run(lambda: self._inner.send(request, content))
