@@ -10,7 +10,7 @@
 // The benchmark prints its results.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
-#[path = "../../../crates/homing-node/src/transport/congestion/mod.rs"]
+#[path = "../../../crates/homing-node/src/resources/transport/congestion/mod.rs"]
 mod congestion;
 #[path = "../../../crates/homing-node/tests/congestion/ends.rs"]
 mod ends;

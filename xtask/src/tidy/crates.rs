@@ -145,6 +145,6 @@ pub fn one_shell(tree: &Tree) -> Vec<String> {
 pub fn one_clock(tree: &Tree) -> Vec<String> {
     let folders = ["crates/homing-base/src/", "crates/homing-core/src/", "crates/homing-node/src/"];
     let product = folders.iter().flat_map(|folder| tree.rust(folder)).filter(|f| !f.is_test());
-    let others = product.filter(|f| f.path != "crates/homing-node/src/clock.rs");
+    let others = product.filter(|f| f.path != "crates/homing-node/src/primitives/clock.rs");
     others.flat_map(|f| f.mentions(&["Instant::now", "SystemTime::now"])).collect()
 }

@@ -15,10 +15,9 @@ const CONTRACT: [&str; 6] = ["audit", "ids", "io", "ip", "limits", "message"];
 const WITNESS: &str = "audit::witness";
 /// The largest group of files that may import each other.
 const CYCLE_FILES_MAX: usize = 3;
-/// The modules that assemble a node from its roles.
-const COMPOSERS: [&str; 2] = ["node", "builder"];
-/// The modules above the composers, which offer the whole node to programs.
-const FRONT_ENDS: [&str; 3] = ["api", "daemon", "operations"];
+/// The folders of `homing-node`, from the bottom up.
+const LAYERS: [&str; 6] =
+    ["primitives", "resources", "handles", "roles", "composers", "front_ends"];
 
 /// The modules that each module imports, by path from the crate root.
 type Graph = BTreeMap<String, BTreeSet<String>>;
@@ -34,19 +33,35 @@ pub fn cycles(tree: &Tree) -> Vec<String> {
     large.map(|files| format!("{NODE}: these import each other: {}", files.join(", "))).collect()
 }
 
-pub fn composers(tree: &Tree) -> Vec<String> {
+pub fn layers(tree: &Tree) -> Vec<String> {
+    let layer = |module: &str| LAYERS.iter().position(|l| module.split("::").next() == Some(l));
     let mut findings = Vec::new();
     for (module, imports) in graph(tree, NODE) {
-        let top = module.split("::").next().unwrap_or_default();
-        if !COMPOSERS.contains(&top) && !FRONT_ENDS.contains(&top) {
-            let above = imports.iter().filter(|import| {
-                let top = import.split("::").next().unwrap_or_default();
-                COMPOSERS.contains(&top) || FRONT_ENDS.contains(&top)
-            });
-            findings.extend(above.map(|import| format!("{NODE}: {module} imports {import}")));
+        if layer(&module).is_none() {
+            findings.push(format!("{NODE}: {module} is in no layer"));
+            continue;
+        }
+        let above = imports.iter().filter(|import| layer(import) > layer(&module));
+        findings.extend(above.map(|import| format!("{NODE}: {module} imports {import}")));
+    }
+    let re_exports = re_exports(tree);
+    for file in tree.rust(NODE).filter(|file| !file.is_test()) {
+        let code: Vec<&str> = file.code().map(|(_, line)| line).collect();
+        for path in paths(&code.join("\n")) {
+            let first = path.strip_prefix("crate::").and_then(|rest| rest.split("::").next());
+            if first.is_some_and(|name| re_exports.contains(name)) {
+                findings.push(format!("{}: {path} hides its layer", file.path));
+            }
         }
     }
     findings
+}
+
+/// Returns the names that the root of `homing-node` re-exports from its layers.
+fn re_exports(tree: &Tree) -> BTreeSet<String> {
+    let roots = tree.rust(NODE).filter(|file| file.path.ends_with("/lib.rs"));
+    let paths = roots.flat_map(|file| paths(&file.text));
+    paths.filter_map(|path| path.rsplit("::").next().map(str::to_owned)).collect()
 }
 
 pub fn contract(tree: &Tree) -> Vec<String> {
@@ -103,8 +118,6 @@ fn resolve(from: &str, path: &str, files: &BTreeMap<String, &File>) -> Option<St
             "crate" => module.clear(),
             "super" => drop(module.pop()),
             "self" => {}
-            // The crate root re-exports these.
-            "Node" | "Builder" if module.is_empty() => return Some(segment.to_lowercase()),
             child if files.contains_key(&[&module[..], &[child]].concat().join("::")) => {
                 module.push(child);
             }
@@ -154,15 +167,22 @@ mod tests {
     }
 
     #[test]
-    fn a_role_may_not_import_the_node() {
+    fn a_layer_imports_only_from_below_and_names_the_layer() {
         let files = [
-            ("node.rs", ""),
-            ("api/mod.rs", "use crate::node::Node;"),
-            ("dns.rs", "use crate::node::Node;"),
-            ("tun.rs", "use crate::Node;"),
+            ("lib.rs", "pub use composers::node::Node;"),
+            ("composers/mod.rs", ""),
+            ("composers/node.rs", ""),
+            ("front_ends/api.rs", "use crate::composers::node::Node;"),
+            ("roles/dns.rs", "use crate::composers::node::Node;"),
+            ("roles/tun.rs", "use crate::Node;"),
+            ("stray.rs", ""),
         ];
-        let expected = ["dns", "tun"].map(|role| format!("{NODE}: {role} imports node"));
-        assert_eq!(composers(&tree(NODE, &files)), expected);
+        let expected = [
+            ": roles::dns imports composers::node",
+            ": stray is in no layer",
+            "roles/tun.rs: crate::Node hides its layer",
+        ];
+        assert_eq!(layers(&tree(NODE, &files)), expected.map(|end| format!("{NODE}{end}")));
     }
 
     #[test]

@@ -35,9 +35,9 @@ const RULES: &[Rule] = &[
         check: imports::cycles,
     },
     Rule {
-        name: "composers",
-        reason: "a role takes a handle and its own settings, never the whole node",
-        check: imports::composers,
+        name: "layers",
+        reason: "each folder of homing-node imports only from the layers below it",
+        check: imports::layers,
     },
     Rule {
         name: "contract",

@@ -53,7 +53,7 @@ fn a_second_shell_and_a_second_clock_are_found() {
     let shell = ("crates/homing-node/src/shell.rs", "Output::Persist(batch) => {}\n");
     let other =
         ("crates/homing-node/src/other.rs", "Output::Persist(batch) => {}\nInstant::now();\n");
-    let clock = ("crates/homing-node/src/clock.rs", "Instant::now();\n");
+    let clock = ("crates/homing-node/src/primitives/clock.rs", "Instant::now();\n");
     assert!(crates::one_shell(&tree(&[shell, clock])).is_empty());
     assert_eq!(crates::one_shell(&tree(&[shell, other])).len(), 2);
     assert!(crates::one_clock(&tree(&[shell, clock])).is_empty());
@@ -135,11 +135,13 @@ fn a_release_says_what_to_do() {
 
 #[test]
 fn a_code_that_the_reference_lacks_is_found() {
-    let health =
-        ("crates/homing-node/src/health.rs", "    \"udp_blocked\" Warning after 5, None,\n");
+    let health = (
+        "crates/homing-node/src/resources/health.rs",
+        "    \"udp_blocked\" Warning after 5, None,\n",
+    );
     let errors =
         ("crates/homing-api/src/error.rs", "    Usage \"usage\" 2 400 false \"No sense.\";\n");
-    let events = ("crates/homing-node/src/events.rs", "(\"peer_moved\", peer)\n");
+    let events = ("crates/homing-node/src/resources/events/mod.rs", "(\"peer_moved\", peer)\n");
     let page = |text| ("docs/events.md", text);
     let good = page("## x\n## Events\n| `peer_moved` | x |\n## Other\n`udp_blocked` `usage`\n");
     let bad = page("## x\n## Events\n| `peer_gone` | x |\n## Other\n`usage`\n");

@@ -1,0 +1,604 @@
+//! Starts a node and wires its roles together.
+//!
+//! The order is configuration, home and lock, identity, store, relay role, sockets, agent, local
+//! API. Nothing waits for a relay or a peer, and a failure leaves nothing bound or half-written.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use futures_util::future::BoxFuture;
+use homing_api::ApiError;
+use homing_base::{IdentityKey, Service};
+use homing_core::Agent;
+use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
+use homing_outbound::Outbound;
+use tokio::sync::{mpsc, watch};
+use tracing::{info, warn};
+
+use crate::VERSION;
+use crate::composers::driver::{Driver, GOSSIPED_MAX};
+use crate::composers::node::{Node, Shared};
+use crate::composers::preflight;
+pub use crate::composers::start_error::StartError;
+use crate::front_ends::api::{self, ApiSocket};
+use crate::handles::agent::{AgentHandle, ExitStatus, Request};
+use crate::handles::dialer::Dialer;
+use crate::handles::streams::Streams;
+use crate::primitives::clock::Clock;
+use crate::primitives::task;
+use crate::resources::config::{Config, ConfigError, Layers, Setting};
+use crate::resources::events::Events;
+use crate::resources::health::Health;
+use crate::resources::home::{Home, HomeLock};
+use crate::resources::identity_file;
+use crate::resources::store::{Contents, DeferredWrite, Store};
+use crate::resources::transport::{
+    Proxy, Transport, TransportConfig, TransportError, TransportEvent,
+};
+use crate::roles::attestation::{AttestSettings, Attester, Verifier};
+use crate::roles::audit::AuditLog;
+use crate::roles::cards::Cards;
+use crate::roles::content::Content;
+use crate::roles::database_watch::DatabaseWatch;
+use crate::roles::dht::watch::DhtWatch;
+use crate::roles::dns::DnsRole;
+use crate::roles::exposure::Exposures;
+use crate::roles::files::Files;
+use crate::roles::fleet::startup::Startup;
+use crate::roles::gateway::GatewayRole;
+use crate::roles::message_state::MessageState;
+use crate::roles::reference_watch::ReferenceWatch;
+use crate::roles::registry::{self, RegistryRole, Updates};
+use crate::roles::relay::role::RelayRole;
+use crate::roles::tun::Interface;
+
+/// Configures and starts a node.
+///
+/// ```no_run
+/// # async fn start() -> Result<(), homing_node::StartError> {
+/// let node = homing_node::Node::builder()
+///     .home("/var/lib/planner")
+///     .name("planner")
+///     .relay("https://relay.example:3340/")
+///     .start()
+///     .await?;
+/// println!("{} is at {}", node.node_id(), node.address());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct Builder {
+    home: Option<Home>,
+    flags: Vec<(String, String)>,
+    relays: Vec<String>,
+    peers: Vec<String>,
+    program: Option<PathBuf>,
+    environment: bool,
+    takeover: bool,
+    no_api: bool,
+}
+
+impl Node {
+    /// Returns a builder for starting a node.
+    #[must_use]
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
+}
+
+impl Builder {
+    /// Sets the home directory; the default comes from [`Home::locate`].
+    #[must_use]
+    pub fn home(self, dir: impl Into<PathBuf>) -> Self {
+        self.home_at(Home::at(dir))
+    }
+
+    /// Sets a home whose identity file or socket may be elsewhere.
+    #[must_use]
+    pub fn home_at(self, home: Home) -> Self {
+        Self { home: Some(home), ..self }
+    }
+
+    /// Sets the name to claim.
+    #[must_use]
+    pub fn name(self, name: impl Into<String>) -> Self {
+        self.set("name", name)
+    }
+
+    /// Adds a relay, in the form that `homing relay serve` prints.
+    #[must_use]
+    pub fn relay(mut self, relay: impl Into<String>) -> Self {
+        self.relays.push(relay.into());
+        self
+    }
+
+    /// Adds a peer to join through: a ticket or `ADDRESS@HOST:PORT`.
+    #[must_use]
+    pub fn peer(mut self, peer: impl Into<String>) -> Self {
+        self.peers.push(peer.into());
+        self
+    }
+
+    /// Sets the UDP address to listen on.
+    #[must_use]
+    pub fn listen(self, addr: SocketAddr) -> Self {
+        self.set("listen", addr.to_string())
+    }
+
+    /// Sets any configuration key, overriding the environment and the file.
+    #[must_use]
+    pub fn set(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.flags.push((key.into(), value.into()));
+        self
+    }
+
+    /// Sets the path of the `homing` binary, which runs the simulations of [`Node::start_plan`].
+    #[must_use]
+    pub fn program(self, program: Option<PathBuf>) -> Self {
+        Self { program, ..self }
+    }
+
+    /// Sets whether `HOMING_*` and proxy variables are read; by default they are not. The proxy
+    /// then applies to the whole process.
+    #[must_use]
+    pub fn environment(self, environment: bool) -> Self {
+        Self { environment, ..self }
+    }
+
+    /// Takes over from an instance running elsewhere, publishing only when this one is reachable.
+    #[must_use]
+    pub fn takeover(self, takeover: bool) -> Self {
+        Self { takeover, ..self }
+    }
+
+    /// Disables the local API, for programs that call the node directly.
+    #[must_use]
+    pub fn without_api(self) -> Self {
+        Self { no_api: true, ..self }
+    }
+
+    /// Starts the node and returns once it is listening; relays and peers connect in the
+    /// background.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start(self) -> Result<Node, StartError> {
+        self.start_boxed().await
+    }
+
+    /// Keeps the node's tasks in this crate. An unboxed future is compiled in the crate that awaits
+    /// it, at that crate's optimisation level.
+    #[inline(never)]
+    fn start_boxed(self) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(self.assemble())
+    }
+
+    async fn assemble(self) -> Result<Node, StartError> {
+        let clock = Clock::start();
+        let home = match &self.home {
+            Some(home) => home.clone(),
+            None => Home::locate(None)?,
+        };
+        let layers = self.layers(&home)?;
+        let mut config = crate::resources::config::ticket_relays::adopt(layers.resolve()?);
+        let ignored = layers.ignored(&config);
+        let home = preflight::with_configured_identity(home, &layers)?;
+        let socket = if self.no_api { None } else { Some(home.socket()?) };
+        home.ensure()?;
+        let lock = home.lock()?;
+        let fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
+        let proxy = self.install_outbound(&home, &config)?;
+        let key = load_or_create(&home)?;
+        let losses = preflight::losses(&home, &config);
+        layers.check_owner(&config.dht, key.node_id())?;
+        let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
+        let relay = match config.relay.enabled {
+            true => Some(RelayRole::start(&config.relay, &home, key.node_id()).await?),
+            false => None,
+        };
+        let registry = match config.registry.enabled {
+            true => Some(RegistryRole::prepare(&config.registry, &home).await?),
+            false => None,
+        };
+        let tun = match config.tun.enabled {
+            true => Some(preflight::open_interface(&config.tun, &key)?),
+            false => None,
+        };
+        let resources = Resources {
+            fleets,
+            tun,
+            clock,
+            home,
+            config,
+            settings: layers.settings(),
+            console: layers.console_listen()?,
+            program: self.program.clone(),
+            key,
+            store,
+            contents,
+            relay,
+            registry,
+            proxy,
+            losses,
+            ignored,
+            takeover: self.takeover,
+        };
+        let metrics = layers.metrics_listen()?;
+        resources.run(lock, socket).await.inspect(|node| node.serve_metrics(metrics))
+    }
+
+    /// Applies the proxy and certificate variables, and returns the proxy for relays.
+    fn install_outbound(&self, home: &Home, config: &Config) -> Result<Option<Proxy>, StartError> {
+        if !self.environment {
+            return Ok(None);
+        }
+        let outbound = Outbound::new(&crate::resources::config::outbound::effective(home)?);
+        let proxy = Proxy::for_relays(&outbound.proxies, &config.relays)?;
+        outbound.install();
+        Ok(proxy)
+    }
+
+    fn layers(&self, home: &Home) -> Result<Layers, ConfigError> {
+        let all = std::env::vars_os().filter(|_| self.environment);
+        let text = all.filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
+        let mut layers = Layers::read(&home.config(), text)?;
+        for (key, value) in &self.flags {
+            layers.flag(key, value)?;
+        }
+        for (key, list) in [("relays", &self.relays), ("peers", &self.peers)] {
+            if !list.is_empty() {
+                layers.flag_list(key, list.clone())?;
+            }
+        }
+        Ok(layers)
+    }
+}
+
+/// Loads the home's identity, or generates one if the home has never had any.
+fn load_or_create(home: &Home) -> Result<IdentityKey, StartError> {
+    if let Some(key) = preflight::existing_identity(home)? {
+        return Ok(key);
+    }
+    let key = identity_file::generate();
+    identity_file::create(&home.identity(), &key)?;
+    info!(me = %key.node_id().fmt_short(), "new identity");
+    Ok(key)
+}
+
+/// The resources that are acquired before any task runs.
+struct Resources {
+    fleets: Startup,
+    tun: Option<Arc<Interface>>,
+    clock: Clock,
+    home: Home,
+    config: Config,
+    settings: Vec<Setting>,
+    console: Option<SocketAddr>,
+    program: Option<PathBuf>,
+    key: IdentityKey,
+    store: Store,
+    contents: Contents,
+    relay: Option<RelayRole>,
+    registry: Option<(RegistryRole, registry::BoundRegistry)>,
+    proxy: Option<Proxy>,
+    /// What the databases lost before this start.
+    losses: Vec<String>,
+    ignored: Vec<ConfigError>,
+    takeover: bool,
+}
+
+impl Resources {
+    async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
+        let (transport, wire) = self.bind().await?;
+        self.remember_port(&transport).await;
+        let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
+        let health = Arc::new(Health::default());
+        self.initial_health(&health);
+        // An embedded node must not open a port unasked.
+        let gateway = match api {
+            Some(_) => GatewayRole::prepare(&self.config.gateway, &health).await,
+            None => None,
+        };
+        let (gateway, port) = gateway.unzip();
+        let (dns, dns_sockets) = DnsRole::prepare(&self.config.dns, &health).await.unzip();
+        let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), self.clock);
+        let streams = Streams::new(agent.clone());
+        let dialer = Dialer::new(agent.clone(), transport.clone(), streams.clone(), health.clone());
+        let console =
+            crate::roles::console::start(socket, self.console, &agent, &streams, &health).await;
+        let events = Arc::new(Events::default());
+        let message_state = Arc::new(MessageState::new(agent.clone()));
+        let audit = AuditLog::open(
+            self.home.audit(),
+            &self.config.audit,
+            &self.key,
+            self.clock.now().wall,
+            health.clone(),
+        );
+        self.audit_roles(&audit).await;
+        let relay = self.relay.take().map(Arc::new);
+        relay.iter().for_each(|role| role.admit_fleets(&self.fleets.relay_fleets, &agent));
+        let (registry, prepared) = self.registry.take().unzip();
+        let services = self.services();
+        let (down_sender, down) = watch::channel(false);
+        let gossiped = tokio::sync::broadcast::Sender::new(GOSSIPED_MAX);
+        let attester = self.attester(&dialer, &transport, &health);
+        let mut driver = Driver {
+            agent: self.agent(&transport, relay.as_deref()),
+            clock: self.clock,
+            transport: transport.clone(),
+            streams: streams.clone(),
+            events: events.clone(),
+            health: health.clone(),
+            message_state: message_state.clone(),
+            verifier: attester.verifier.clone(),
+            audit,
+            relay: relay.clone(),
+            replies: BTreeMap::new(),
+            next_request: 0,
+            stopping: false,
+            deferred: DeferredWrite::default(),
+            outage: None,
+            dht: DhtWatch::default(),
+            references: ReferenceWatch::default(),
+            gossiped: gossiped.clone(),
+            store_counts: self.store.counts(),
+            store: self.store,
+        };
+        driver.agent.set_service_requirements(attester.file.requirements());
+        let exposures = Arc::new(Exposures::load(
+            &self.home,
+            services,
+            agent.clone(),
+            streams.clone(),
+            health.clone(),
+        ));
+        let cards = Cards {
+            agent: agent.clone(),
+            path: self.home.card(),
+            exposures: exposures.clone(),
+            changing: Arc::default(),
+        };
+        let max_bytes = self.config.content.max_bytes;
+        let content = Content::open(self.home.dir(), max_bytes, dialer.clone(), health.clone());
+        let anchored = crate::roles::anchoring::spawn(
+            &self.config,
+            &self.home,
+            self.clock,
+            &health,
+            agent.ended(),
+        );
+        crate::roles::audit::witnesses::spawn(&driver.audit, &self.settings);
+        let files = preflight::databases(&self.home, &self.config);
+        let shared = Shared {
+            databases: DatabaseWatch::new(files, health.clone()),
+            public_key: self.key.public(),
+            home: self.home,
+            config: self.config,
+            settings: self.settings,
+            clock: self.clock,
+            started: self.clock.now().wall,
+            agent,
+            dialer,
+            attester,
+            cards,
+            transport,
+            streams,
+            events,
+            gossiped,
+            health,
+            message_state,
+            anchored,
+            store_counts: driver.store_counts.clone(),
+            relay,
+            registry,
+            gateway,
+            console,
+            members: crate::roles::fleet::member_cache::MemberCache::new(),
+            planner: crate::roles::planner::Planner::new(self.program),
+            dns,
+            tun: self.tun,
+            exposures,
+            content,
+            dht_lookups: AtomicU64::default(),
+            down,
+        };
+        let node = Node { shared: Arc::new(shared) };
+        let Shared { agent, dialer, streams, health, events, gossiped, .. } = &*node.shared;
+        start_services(&node.shared);
+        task::spawn(node.clone().keep_configured());
+        let gossip_restored =
+            task::spawn(crate::roles::gossip_restore::run(node.home().database(), agent.clone()));
+        if let (Some(role), Some(prepared)) = (&node.shared.registry, prepared) {
+            let updates = Updates { gossiped: gossiped.subscribe(), events: events.subscribe() };
+            drop(prepared.serve(dialer, streams, health.clone(), updates, role, gossip_restored));
+        }
+        if let (Some(role), Some(port)) = (node.shared.gateway, port) {
+            role.serve(dialer, port);
+        }
+        if let (Some(role), Some(sockets)) = (node.shared.dns, dns_sockets) {
+            role.serve(agent, sockets);
+        }
+        node.shared.exposures.restore();
+        let serving = api.map(|socket| api::serve(node.clone(), socket));
+        let join_fleet = self.fleets.run(driver.agent.fleets(agent.now()), node.fleet_monitor());
+        let run = supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender);
+        let start_driver = async { drop(task::spawn(run)) };
+        // The first poll of `join_fleet` queues its command. `biased` puts that poll before the
+        // driver's start, so the agent's first record already carries the membership.
+        let (joined, ()) = tokio::join!(biased; join_fleet, start_driver);
+        if let Err(error) = joined {
+            let _ = node.stop().await;
+            return Err(error.into());
+        }
+        Ok(node)
+    }
+
+    /// Binds the transport to the configured port, the previous run's port or any free one.
+    async fn bind(&self) -> Result<(Transport, mpsc::Receiver<TransportEvent>), TransportError> {
+        let config = |listen| TransportConfig {
+            listen,
+            relays: self.relays(),
+            publish_addresses: self.config.publish_addresses,
+            public: self.config.relay.enabled,
+            identity: Some(self.key.clone()),
+            congestion: self.config.congestion,
+            proxy: self.proxy.clone(),
+        };
+        let passes = self.fleets.relay_passes(&self.key, &self.config);
+        let bind = |listen| Transport::bind_with(config(listen), passes.clone());
+        if let Some(addr) = self.config.listen {
+            return bind(vec![addr]).await;
+        }
+        let wildcards = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
+        if let Some(port) = self.contents.last_port {
+            let both = wildcards.map(|ip| SocketAddr::new(ip, port));
+            // The second attempt is for hosts without IPv6.
+            for listen in [&both[..], &both[..1]] {
+                if let Ok(bound) = bind(listen.to_vec()).await {
+                    return Ok(bound);
+                }
+            }
+        }
+        bind(Vec::new()).await
+    }
+
+    /// Returns the configured relays, or this node's own if it is a relay.
+    fn relays(&self) -> Vec<homing_base::RelayRef> {
+        match &self.relay {
+            Some(role) if self.config.relays.is_empty() => vec![role.reference().clone()],
+            _ => self.config.relays.clone(),
+        }
+    }
+
+    async fn remember_port(&self, transport: &Transport) {
+        let port = transport.udp_port();
+        if let Some(port) = port.filter(|port| Some(*port) != self.contents.last_port)
+            && let Err(error) = self.store.remember_port(port).await
+        {
+            warn!(%error, "the UDP port could not be saved");
+        }
+    }
+
+    fn agent(&mut self, transport: &Transport, relay: Option<&RelayRole>) -> Agent {
+        let settings = Settings {
+            name: self.config.name.clone(),
+            instance: transport.instance(),
+            main: transport.main(),
+            relays: self.config.relays.clone(),
+            peers: self.config.peers.clone(),
+            public: relay.is_some() || self.config.registry.enabled,
+            services: self.services(),
+            software: format!("homing {VERSION}"),
+            record_lifetime: self.config.record_lifetime,
+            takeover: self.takeover,
+            dht: self.config.dht.settings(),
+            gossip: self.config.gossip.enabled.then(GossipSettings::default),
+            references: ReferenceSettings {
+                keep_for_trusted: self.config.references.keep_for_trusted,
+                lifetime: self.config.references.lifetime,
+                ..ReferenceSettings::default()
+            },
+            port_prediction: self.config.port_prediction,
+        };
+        let stored = std::mem::take(&mut self.contents.stored);
+        let seed = identity_file::random_seed();
+        Agent::new(settings, self.key.clone(), stored, seed, self.clock.now())
+    }
+
+    fn attester(
+        &self,
+        dialer: &Dialer,
+        transport: &Transport,
+        health: &Arc<Health>,
+    ) -> Arc<Attester> {
+        let settings = AttestSettings::new(&self.settings, self.home.dir());
+        let verifier = Verifier::start(dialer.clone(), settings, self.home.dir());
+        let instance_key = transport.instance_key().expect("the transport has just been bound");
+        Attester::new(verifier, &self.home, instance_key, health.clone())
+    }
+
+    /// Logs the roles that were enabled or disabled since the last run.
+    async fn audit_roles(&self, audit: &AuditLog) {
+        let roles =
+            [("relay", self.config.relay.enabled), ("registry", self.config.registry.enabled)];
+        let on = roles.into_iter().filter(|(_, on)| *on).map(|(role, _)| role).collect();
+        audit.record_roles(self.clock.now().wall, &on).await;
+    }
+
+    /// Lists the configured services, including the registry's.
+    fn services(&self) -> Vec<Service> {
+        let mut services = self.config.services.clone();
+        if self.config.registry.enabled && !services.contains(&registry::service()) {
+            services.push(registry::service());
+        }
+        services
+    }
+
+    /// Raises the health conditions that are known at startup.
+    fn initial_health(&self, health: &Health) {
+        health.set("no_relay", self.relays().is_empty(), String::new);
+        let damaged = self.contents.damaged_rows;
+        let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
+        let losses: Vec<_> = self.losses.iter().cloned().chain(rows).collect();
+        health.set("store_damaged", !losses.is_empty(), || losses.join("; "));
+        let ignored: Vec<_> = self.ignored.iter().map(ToString::to_string).collect();
+        health.set("setting_ignored", !ignored.is_empty(), || ignored.join("; "));
+    }
+}
+
+/// Starts the built-in services and the tasks that manage the DHT mode.
+fn start_services(shared: &Shared) {
+    let Shared { agent, dialer, streams, health, config, .. } = shared;
+    shared.attester.start(streams);
+    agent.spawn(crate::roles::descriptors::watch(health.clone()));
+    agent.spawn(shared.databases.clone().run());
+    task::spawn(shared.cards.clone().serve(streams.clone()));
+    let files = Files {
+        dialer: dialer.clone(),
+        message_state: shared.message_state.clone(),
+        health: health.clone(),
+        home: shared.home.dir().to_owned(),
+        config: config.messages,
+    };
+    task::spawn(files.clone().serve(streams.clone()));
+    task::spawn(files.download());
+    if config.content.serve {
+        task::spawn(shared.content.clone().serve(streams.clone()));
+    }
+    if let Some(interface) = &shared.tun {
+        let ports = shared.transport.bound().iter().map(SocketAddr::port).collect();
+        interface.serve(dialer, streams, health.clone(), ports);
+    }
+    if let Some(owner) = config.dht.network_key {
+        agent.spawn(crate::roles::dht::setting::run(agent.clone(), owner));
+    }
+    if let Some(delay) = config.dht.decide_after {
+        agent.spawn(crate::roles::dht::choice::run(agent.clone(), delay));
+    }
+}
+
+/// Runs the driver to completion, then shuts down in order: API, relay, lock.
+async fn supervise(
+    driver: Driver,
+    queue: mpsc::Receiver<Request>,
+    wire: mpsc::Receiver<TransportEvent>,
+    serving: Option<api::ApiServer>,
+    (lock, down): (HomeLock, watch::Sender<bool>),
+    ended: watch::Sender<ExitStatus>,
+) {
+    let relay = driver.relay.clone();
+    let how = driver.run(queue, wire).await;
+    if let Some(relay) = relay {
+        relay.stop().await;
+    }
+    ended.send_replace(Some(how.map_err(|error| ApiError::from(&error))));
+    if let Some(serving) = serving {
+        serving.finish().await;
+    }
+    drop(lock);
+    down.send_replace(true);
+}

@@ -1,0 +1,298 @@
+//! Predicts whether a daemon can start, for `homing restart` and `homing config validate`.
+//!
+//! [`check`] follows the steps of a start with the same code, but writes nothing, keeps no port and
+//! tolerates a daemon that is running in the same home.
+
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use homing_api::ApiError;
+use homing_base::fleet::{FleetError, Membership, Terms, Token};
+use homing_base::{Address, IdentityKey, with_causes};
+use homing_outbound::{Outbound, Variables};
+use homing_registry::storage::PostgresStorage;
+use nix::unistd::{AccessFlags, access};
+
+use crate::composers::start_error::StartError;
+use crate::primitives::clock::{self, Clock};
+use crate::resources::config::{Config, ConfigError, Layers, RegistryDatabase, TunConfig, Value};
+use crate::resources::home::{Home, HomeError};
+use crate::resources::identity_file::{self, IdentityFileError};
+use crate::resources::store::{self, Store};
+use crate::resources::transport::relay_book::RelayBook;
+use crate::resources::transport::{Proxy, TransportError};
+use crate::roles::anchoring;
+use crate::roles::fleet::startup;
+use crate::roles::registry::{self, RegistryStartError};
+use crate::roles::relay;
+use crate::roles::tun::Interface;
+
+/// Everything that a start depends on.
+#[derive(Debug)]
+pub struct Start<'a> {
+    /// The home directory.
+    pub home: &'a Home,
+    /// The settings from all sources.
+    pub layers: &'a Layers,
+    /// The proxy and certificate variables.
+    pub variables: &'a Variables,
+    /// The invitation that must be accepted, if any.
+    pub token: Option<&'a Token>,
+    /// The daemon that stops before this start, if any.
+    pub predecessor: Predecessor,
+}
+
+/// The resources that a running daemon will release.
+#[derive(Debug, Default)]
+pub struct Predecessor {
+    /// Its TCP ports.
+    pub tcp_ports: Vec<u16>,
+    /// Its UDP ports.
+    pub udp_ports: Vec<u16>,
+    /// Whether it has a network interface.
+    pub has_interface: bool,
+    /// Whether its successor may have privileges that this process lacks.
+    pub may_be_privileged: bool,
+}
+
+/// Checks that a daemon could start, and returns the settings that it would fail to apply.
+///
+/// # Errors
+/// Returns the error with which the start would fail.
+pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
+    let mut config = crate::resources::config::ticket_relays::adopt(start.layers.resolve()?);
+    let mut defects = start.layers.ignored(&config);
+    let home = with_configured_identity(start.home.clone(), start.layers)?;
+    check_home(&home)?;
+    startup::apply_routes(&home, start.token, &mut config);
+    let outbound = Outbound::new(start.variables);
+    Proxy::for_relays(&outbound.proxies, &config.relays)?;
+    RelayBook::trusting(&config.relays, outbound.authorities)?;
+    let key = existing_identity(&home)?.unwrap_or_else(identity_file::generate);
+    start.layers.check_owner(&config.dht, key.node_id())?;
+    if home.database().exists() {
+        store::verify(&home.database(), Some(key.node_id()), Clock::start().now())?;
+    }
+    check_roles(&home, &config).await?;
+    let ports = Ports::new(&start.predecessor).bind_required(&config)?;
+    check_interface(&config, &key, &start.predecessor)?;
+    start.token.map_or(Ok(()), |token| check_token(token, &key, &config))?;
+    defects.extend(optional_ports(start.layers, &config, ports)?);
+    defects.extend(optional_files(start.layers, &home, &config));
+    Ok(defects)
+}
+
+/// Applies the configured key file, which must exist; only the default one is ever generated.
+pub(crate) fn with_configured_identity(home: Home, layers: &Layers) -> Result<Home, StartError> {
+    let Some(file) = layers.identity().filter(|_| !home.names_identity()) else {
+        return Ok(home);
+    };
+    let path = home.dir().join(file);
+    match path.try_exists() {
+        Ok(false) => Err(IdentityFileError::Missing { path }.into()),
+        _ => Ok(home.with_identity(path)),
+    }
+}
+
+/// Loads the home's identity, or returns `None` if the home has never had any.
+pub(crate) fn existing_identity(home: &Home) -> Result<Option<IdentityKey>, StartError> {
+    let path = home.identity();
+    match identity_file::load(&path) {
+        Err(IdentityFileError::Missing { .. }) => match Store::owner(&home.database())? {
+            Some(owner) => Err(StartError::IdentityLost { path, owner }),
+            None => Ok(None),
+        },
+        loaded => Ok(Some(loaded?)),
+    }
+}
+
+/// Lists the database files that a node opens.
+pub(crate) fn databases(home: &Home, config: &Config) -> impl Iterator<Item = PathBuf> + use<> {
+    let is_embedded =
+        config.registry.enabled && config.registry.database == RegistryDatabase::Embedded;
+    std::iter::once(home.database()).chain(is_embedded.then(|| home.registry()))
+}
+
+/// Describes what the databases have lost since they were last open.
+pub(crate) fn losses(home: &Home, config: &Config) -> Vec<String> {
+    databases(home, config).filter_map(|path| store::losses(&path, home.audit().exists())).collect()
+}
+
+fn check_home(home: &Home) -> Result<(), StartError> {
+    let writable = |path: &Path| access(path, AccessFlags::W_OK).map_err(io::Error::from);
+    let failed = |path: &Path, source| HomeError::Directory { path: path.to_owned(), source };
+    let existing = home.dir().ancestors().find(|dir| dir.exists()).unwrap_or(home.dir());
+    if !existing.is_dir() {
+        return Err(failed(existing, ErrorKind::NotADirectory.into()).into());
+    }
+    writable(existing).map_err(|source| failed(existing, source))?;
+    for file in [home.log(), home.pid()].iter().filter(|file| file.exists()) {
+        std::fs::OpenOptions::new().append(true).open(file).map_err(|e| failed(file, e))?;
+    }
+    let path = home.socket()?;
+    match path.parent().filter(|dir| *dir != home.dir() && dir.is_absolute()).map(writable) {
+        Some(Err(source)) => Err(StartError::Socket { path, source }),
+        _ => Ok(()),
+    }
+}
+
+async fn check_roles(home: &Home, config: &Config) -> Result<(), StartError> {
+    let (relay, registry) = (&config.relay, &config.registry);
+    if relay.enabled {
+        relay::certificate::check(&relay::role::tls(relay, home))?;
+    }
+    if registry.enabled {
+        match &registry.database {
+            RegistryDatabase::Embedded => registry::check_file(home)?,
+            RegistryDatabase::Postgres(url) => {
+                PostgresStorage::probe(url).await.map_err(RegistryStartError::from)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check_interface(
+    config: &Config,
+    key: &IdentityKey,
+    old: &Predecessor,
+) -> Result<(), StartError> {
+    if !config.tun.enabled || old.has_interface {
+        return Ok(());
+    }
+    match open_interface(&config.tun, key) {
+        Err(StartError::Tun { source, .. }) if old.excuses(&source) => Ok(()),
+        opened => opened.map(drop),
+    }
+}
+
+/// Opens the configured network interface.
+pub(crate) fn open_interface(
+    wanted: &TunConfig,
+    key: &IdentityKey,
+) -> Result<Arc<Interface>, StartError> {
+    Interface::open(wanted, Address::of(&key.node_id()))
+        .map_err(|source| StartError::Tun { name: wanted.name.clone(), source })
+}
+
+/// Judges a token by the notices that it carries; a later revocation shows only at the start.
+fn check_token(token: &Token, key: &IdentityKey, config: &Config) -> Result<(), ApiError> {
+    let (now, ledger) = (clock::wall(), token.ledger());
+    let mut terms = Terms::new(now, key.public(), token.invitation());
+    terms.name = config.name.clone().or(terms.name);
+    let membership = Membership::issue(now, key, token.notice(), token.secret(), terms);
+    match membership.and_then(|membership| ledger.check(now, &membership)) {
+        Ok(()) | Err(FleetError::Uncounted) => Ok(()),
+        Err(error) => Err(crate::handles::problem::fleet::of_membership(ledger.name(), &error)),
+    }
+}
+
+/// Finds the ports that a daemon would start without.
+fn optional_ports(
+    layers: &Layers,
+    config: &Config,
+    mut ports: Ports<'_>,
+) -> Result<Vec<ConfigError>, ConfigError> {
+    let wanted = [
+        ("gateway.listen", config.gateway.listen.filter(|_| config.gateway.enabled), false),
+        ("dns.listen", config.dns.listen, true),
+        ("console.listen", layers.console_listen()?, false),
+        ("metrics.listen", layers.metrics_listen()?, false),
+    ];
+    let defect = |(key, addr, with_udp): (&'static str, Option<SocketAddr>, bool)| {
+        let addr = addr?;
+        let bound = ports.tcp(addr).and_then(|()| if with_udp { ports.udp(addr) } else { Ok(()) });
+        Some(layers.refuse(key, format!("cannot listen there: {}", bound.err()?)))
+    };
+    Ok(wanted.into_iter().filter_map(defect).collect())
+}
+
+/// Finds the files that a daemon would start without.
+fn optional_files(layers: &Layers, home: &Home, config: &Config) -> Vec<ConfigError> {
+    const AUTHORITIES: &str = "attest.tpm_authorities";
+    let mut defects = Vec::new();
+    if let Some(Err(error)) =
+        config.anchor.as_ref().map(|anchor| anchoring::open_anchor(anchor, "check"))
+    {
+        defects.push(layers.refuse("audit.anchor.kind", with_causes(&error)));
+    }
+    let setting = layers.settings().into_iter().find(|setting| setting.key == AUTHORITIES);
+    let Some(Value::List(files)) = setting.and_then(|setting| setting.value) else {
+        return defects;
+    };
+    for file in files {
+        let read = || {
+            anyhow::Ok(homing_attest::x509::certificates(&std::fs::read(home.dir().join(&file))?)?)
+        };
+        defects.extend(read().err().map(|e| layers.refuse(AUTHORITIES, format!("{file}: {e}"))));
+    }
+    defects
+}
+
+impl Predecessor {
+    fn excuses(&self, error: &io::Error) -> bool {
+        self.may_be_privileged && error.kind() == ErrorKind::PermissionDenied
+    }
+}
+
+/// Ports that stay bound during the check, so that two settings cannot claim the same one.
+struct Ports<'a> {
+    old: &'a Predecessor,
+    tcp: Vec<(SocketAddr, Option<TcpListener>)>,
+    udp: Vec<(SocketAddr, Option<UdpSocket>)>,
+}
+
+impl<'a> Ports<'a> {
+    fn new(old: &'a Predecessor) -> Self {
+        Self { old, tcp: Vec::new(), udp: Vec::new() }
+    }
+
+    /// Binds the ports without which a daemon does not start.
+    fn bind_required(mut self, config: &Config) -> Result<Self, StartError> {
+        if config.relay.enabled {
+            let addr = config.relay.listen;
+            self.tcp(addr).map_err(|error| relay::bind_error(addr, &error))?;
+            let addr = SocketAddr::new(addr.ip(), config.relay.quic_port);
+            self.udp(addr).map_err(|error| relay::bind_error(addr, &error))?;
+        }
+        if config.registry.enabled {
+            let addr = config.registry.listen;
+            self.tcp(addr).map_err(|source| RegistryStartError::Listen { addr, source })?;
+        }
+        if let Some(addr) = config.listen {
+            self.udp(addr).map_err(|source| TransportError::of_bind(addr, source))?;
+        }
+        Ok(self)
+    }
+
+    fn tcp(&mut self, addr: SocketAddr) -> io::Result<()> {
+        claim(&mut self.tcp, self.old, &self.old.tcp_ports, addr, TcpListener::bind(addr))
+    }
+
+    fn udp(&mut self, addr: SocketAddr) -> io::Result<()> {
+        claim(&mut self.udp, self.old, &self.old.udp_ports, addr, UdpSocket::bind(addr))
+    }
+}
+
+/// Records the result of a bind. Each of the predecessor's ports, `released`, can be claimed once.
+fn claim<S>(
+    claimed: &mut Vec<(SocketAddr, Option<S>)>,
+    old: &Predecessor,
+    released: &[u16],
+    addr: SocketAddr,
+    bound: io::Result<S>,
+) -> io::Result<()> {
+    let is_released = |error: &io::Error| {
+        matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied)
+            && released.contains(&addr.port())
+            && claimed.iter().all(|(other, _)| *other != addr)
+    };
+    let socket = match bound {
+        Err(error) if is_released(&error) || old.excuses(&error) => None,
+        bound => Some(bound?),
+    };
+    claimed.push((addr, socket));
+    Ok(())
+}

@@ -1,0 +1,188 @@
+//! The reasons a node fails to start, and their user-facing errors.
+
+use std::path::PathBuf;
+
+use homing_api::{ApiError, Code};
+use homing_base::NodeId;
+use homing_registry::storage::StorageError;
+
+use crate::handles::problem::write_problem;
+use crate::resources::config::ConfigError;
+use crate::resources::home::HomeError;
+use crate::resources::identity_file::IdentityFileError;
+use crate::resources::store::StoreError;
+use crate::resources::transport::TransportError;
+use crate::roles::registry::RegistryStartError;
+use crate::roles::relay::RelayError;
+
+/// The reason a node failed to start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The home cannot be used, or another daemon uses it.
+    #[error(transparent)]
+    Home(#[from] HomeError),
+    /// The configuration is wrong.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The identity cannot be read or created.
+    #[error(transparent)]
+    Identity(#[from] IdentityFileError),
+    /// The home belongs to an identity whose key file is missing.
+    #[error("{path} is missing, but this home belongs to {owner}")]
+    IdentityLost {
+        /// Where the file should be.
+        path: PathBuf,
+        /// The identity that owns the home.
+        owner: NodeId,
+    },
+    /// The store cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The UDP sockets cannot be bound.
+    #[error(transparent)]
+    Transport(#[from] TransportError),
+    /// The relay cannot be started.
+    #[error(transparent)]
+    Relay(#[from] RelayError),
+    /// The registry cannot be started.
+    #[error(transparent)]
+    Registry(#[from] RegistryStartError),
+    /// The agent cannot join the fleet of its invitation token.
+    #[error(transparent)]
+    Join(#[from] ApiError),
+    /// The network interface cannot be created.
+    #[error("cannot create the network interface {name}")]
+    Tun {
+        /// Its name.
+        name: String,
+        /// The underlying error.
+        #[source]
+        source: std::io::Error,
+    },
+    /// The socket of the local API cannot be bound.
+    #[error("cannot listen on {path}")]
+    Socket {
+        /// The socket.
+        path: PathBuf,
+        /// The underlying error.
+        #[source]
+        source: std::io::Error,
+    },
+}
+
+impl From<&StartError> for homing_api::ApiError {
+    fn from(error: &StartError) -> Self {
+        match error {
+            StartError::Home(error) => error.into(),
+            StartError::Config(error) => error.into(),
+            StartError::Identity(error) => error.into(),
+            StartError::Store(error) => error.into(),
+            StartError::Transport(error) => error.into(),
+            StartError::Relay(error) => error.into(),
+            StartError::Registry(error) => error.into(),
+            StartError::Join(error) => error.clone(),
+            StartError::IdentityLost { path, .. } => ApiError::new(
+                Code::IdentityInvalid,
+                error.to_string(),
+            )
+            .why("a new key would give the agent a different address, which no peer trusts")
+            .hint(format!(
+                "restore {} from your backup, or pass its location with --identity; to give up the address, move homing.db away",
+                path.display()
+            )),
+            StartError::Socket { source, .. } => write_problem(error, source),
+            StartError::Tun { name, source } => no_interface(error, name, source),
+        }
+    }
+}
+
+impl From<&RelayError> for homing_api::ApiError {
+    fn from(error: &RelayError) -> Self {
+        match error {
+            RelayError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string()).hint(
+                "choose other ports with --listen IP:PORT and --quic-port PORT (which also uses PORT+1), or set relay.listen and relay.quic_port",
+            ),
+            RelayError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("use an address of this machine: homing config set relay.listen IP:PORT"),
+            _ => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("check relay.cert and relay.key: homing config list"),
+        }
+    }
+}
+
+impl From<&RegistryStartError> for homing_api::ApiError {
+    fn from(error: &RegistryStartError) -> Self {
+        match error {
+            RegistryStartError::Listen { source, .. } => {
+                let busy = source.kind() == std::io::ErrorKind::AddrInUse;
+                let code = if busy { Code::PortInUse } else { Code::ConfigInvalid };
+                ApiError::new(code, error.to_string())
+                    .why(source.to_string())
+                    .hint("choose another: --listen IP:PORT, or homing config set registry.listen IP:PORT")
+            }
+            RegistryStartError::Storage(source @ StorageError::Full) => {
+                ApiError::new(Code::DiskFull, source.to_string()).hint("free some disk space")
+            }
+            RegistryStartError::Storage(source @ StorageError::Newer { .. }) => {
+                ApiError::new(Code::VersionIncompatible, source.to_string())
+                    .why("a newer version of Homing has upgraded it")
+                    .hint("install that version, or restore the database from a backup")
+            }
+            RegistryStartError::File(error) => error.into(),
+            RegistryStartError::Storage(source) => {
+                ApiError::new(Code::ConfigInvalid, error.to_string()).why(source.to_string()).hint(
+                    "check registry.database and that the server is running: homing config list",
+                )
+            }
+        }
+    }
+}
+
+/// Explains which prerequisite for a network interface is missing.
+fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiError {
+    use std::io::ErrorKind::{AlreadyExists, NotFound, PermissionDenied, ResourceBusy};
+    // EPERM: the capability is missing. EACCES: the device is not writable, or IPv6 is off.
+    let not_capable = source.raw_os_error() != Some(nix::libc::EACCES);
+    let (code, hint) = match source.kind() {
+        PermissionDenied if not_capable && crate::resources::systemd::is_service() => (
+            Code::PermissionDenied,
+            "give the service CAP_NET_ADMIN: sudo homing service install --tun".to_owned(),
+        ),
+        PermissionDenied if not_capable => (
+            Code::PermissionDenied,
+            "it needs CAP_NET_ADMIN: sudo setcap cap_net_admin+ep \"$(command -v homing)\", or --cap-add NET_ADMIN in a container; without it: homing up --set tun.enabled=false, then use the gateway".to_owned(),
+        ),
+        NotFound => (
+            Code::ConfigInvalid,
+            "this system has no /dev/net/tun: sudo modprobe tun, or --device /dev/net/tun in a container".to_owned(),
+        ),
+        ResourceBusy | AlreadyExists => (
+            Code::AlreadyExists,
+            format!("the interface name {name} is taken: homing up --tun --set tun.name=homing1"),
+        ),
+        _ => (
+            Code::ConfigInvalid,
+            "check that this user can write to /dev/net/tun (usually mode 0666) and that IPv6 is enabled: sysctl net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6".to_owned(),
+        ),
+    };
+    ApiError::new(code, error.to_string()).why(source.to_string()).hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interface_errors_name_the_missing_prerequisite() {
+        let hint = |number: i32| {
+            let source = std::io::Error::from_raw_os_error(number);
+            let error = StartError::Tun { name: "homing0".into(), source };
+            ApiError::from(&error).hint.unwrap()
+        };
+        assert!(hint(nix::libc::EPERM).contains("CAP_NET_ADMIN"));
+        assert!(hint(nix::libc::EACCES).contains("disable_ipv6"));
+        assert!(hint(nix::libc::EACCES).contains("write to /dev/net/tun"));
+        assert!(hint(nix::libc::ENOENT).contains("modprobe tun"));
+    }
+}

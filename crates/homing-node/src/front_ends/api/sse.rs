@@ -1,0 +1,109 @@
+//! Server-Sent Events: `events` and `listen`. Both end when the node stops.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::extract::{Query, State};
+use axum::response::sse::{Event as SseEvent, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream::{self, Stream as Events};
+use homing_api::fleets::StreamArrival;
+use homing_api::streams::{IncomingStream, ListenReady, ListenRequest};
+use homing_api::{ApiError, Schema, events};
+use serde::{Deserialize, Serialize};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
+
+use super::answer::{ErrorResponse, body, parameters};
+use super::state::ApiState;
+use crate::handles::streams::{Group, Listener};
+use crate::primitives::task;
+use crate::resources::events::lagged;
+
+/// An incoming stream is refused if no caller accepts it within this time.
+const TAKE_MAX: Duration = Duration::from_secs(10);
+/// The interval of keep-alive comments, which let both ends detect a dead connection.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// Builds an event stream response with keep-alive comments.
+pub(super) fn respond(stream: impl Events<Item = SseEvent> + Send + 'static) -> Response {
+    use futures_util::StreamExt;
+    let events = stream.map(Ok::<_, Infallible>);
+    Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
+}
+
+/// Builds an event with JSON data.
+pub(super) fn event(kind: &str, data: &impl Serialize) -> SseEvent {
+    let text = serde_json::to_string(data).expect("API types serialise");
+    SseEvent::default().event(kind).data(text)
+}
+
+/// Handles `GET /v1/events`.
+pub(super) async fn events(State(state): State<ApiState>) -> Response {
+    let feed = (state.node.events(), state);
+    respond(stream::unfold(feed, |(mut feed, state)| async move {
+        let next = tokio::select! {
+            next = next_event(&mut feed) => next?,
+            () = state.node.shared.agent.ended() => return None,
+        };
+        Some((event(&next.kind, &next), (feed, state)))
+    }))
+}
+
+async fn next_event(feed: &mut Receiver<events::Event>) -> Option<events::Event> {
+    match feed.recv().await {
+        Ok(event) => Some(event),
+        Err(RecvError::Lagged(missed)) => Some(lagged(missed)),
+        Err(RecvError::Closed) => None,
+    }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListenQuery {
+    group: Option<Group>,
+}
+
+/// Exposes a service until the caller disconnects or the node stops.
+pub(super) async fn listen(
+    State(state): State<ApiState>,
+    query: Result<Query<ListenQuery>, QueryRejection>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<Response, ErrorResponse> {
+    let request: ListenRequest = body(bytes)?;
+    let (streams, group) = (&state.node.shared.streams, parameters(query)?.group);
+    let listener = streams.listen(request.service.clone(), request.protocol, group)?;
+    let ready = ListenReady { schema: Schema::new(), service: request.service };
+    let exposure = (Some(event("ready", &ready)), listener, state);
+    Ok(respond(stream::unfold(exposure, |(first, mut listener, state)| async move {
+        let next = match first {
+            Some(ready) => ready,
+            None => arrival(&mut listener, &state).await.ok()?,
+        };
+        Some((next, (None, listener, state)))
+    })))
+}
+
+/// Waits for an incoming stream and holds it until a caller accepts it.
+async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, ApiError> {
+    let Some(stream) = listener.accept().await else {
+        return Err(crate::handles::problem::stopping());
+    };
+    let (id, peer, service) = (stream.id(), stream.peer(), stream.service().clone());
+    // Stored before the next await: if that is cancelled, dropping the stream would end it cleanly.
+    state.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(id, stream);
+    let waiting = state.waiting.clone();
+    task::spawn(async move {
+        tokio::time::sleep(TAKE_MAX).await;
+        let unclaimed =
+            waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(&id);
+        if let Some(stream) = unclaimed {
+            stream.abort();
+        }
+    });
+    let (peer, fleets) = state.node.shared.agent.caller(peer).await?;
+    let incoming = IncomingStream { schema: Schema::new(), id, service, peer };
+    Ok(event("stream", &StreamArrival { stream: incoming, fleets }))
+}

@@ -1,0 +1,23 @@
+//! The state and extractors that all handlers share.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::extract::rejection::BytesRejection;
+
+use crate::composers::node::Node;
+use crate::handles::streams::Stream;
+
+/// The state shared by all handlers.
+#[derive(Clone, Debug)]
+pub(super) struct ApiState {
+    pub(super) node: Node,
+    /// Incoming streams that no caller has accepted yet.
+    pub(super) waiting: Arc<Mutex<BTreeMap<u64, Stream>>>,
+}
+
+pub(super) type Body = Result<Bytes, BytesRejection>;
+
+pub(super) type AppState = State<ApiState>;

@@ -1,0 +1,96 @@
+//! Runs a node until a signal or `homing down` stops it.
+
+use homing_api::agent::Info;
+use homing_api::{ApiError, Code};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tracing::info;
+
+use crate::composers::builder::Builder;
+use crate::composers::node::Node;
+use crate::resources::systemd;
+
+/// The highest open-file limit that the process requests.
+const OPEN_FILES_MAX: u64 = 65_536;
+
+/// The reason the daemon stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StopCause {
+    /// SIGTERM or SIGINT.
+    Signal,
+    /// A request such as `homing down`.
+    Request,
+}
+
+/// Starts the node, calls `ready`, and runs until SIGTERM, SIGINT or `stop`. Peers are notified
+/// before this returns.
+///
+/// # Errors
+/// Fails if the node cannot start or has to stop.
+pub async fn run(builder: Builder, ready: impl FnOnce(&Node)) -> Result<(), ApiError> {
+    run_until_stopped(builder, ready).await.map(drop)
+}
+
+/// Works like [`run`], and returns what stopped the node. Both report readiness and liveness to a
+/// service manager, if there is one.
+///
+/// # Errors
+/// Fails if the node cannot start or has to stop.
+pub async fn run_until_stopped(
+    builder: Builder,
+    ready: impl FnOnce(&Node),
+) -> Result<StopCause, ApiError> {
+    raise_open_files();
+    let mut terminate = listen(SignalKind::terminate())?;
+    let node = builder.start().await.map_err(|error| ApiError::from(&error))?;
+    // Until here, Ctrl-C has its default effect and ends a slow start at once.
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    info!(me = %node.node_id().fmt_short(), "running");
+    ready(&node);
+    if let Some(interval) = systemd::heartbeat_interval() {
+        node.shared.agent.spawn(send_heartbeats(node.clone(), interval));
+    }
+    tokio::select! {
+        ended = node.stopped() => return ended.map(|()| StopCause::Request),
+        _ = terminate.recv() => info!("stopping: SIGTERM"),
+        _ = interrupt.recv() => info!("stopping: SIGINT"),
+    }
+    systemd::notify("STOPPING=1", "notifying peers");
+    node.stop().await.map(|()| StopCause::Signal)
+}
+
+/// Sends heartbeats only while the driver responds, so the watchdog fires if it hangs.
+async fn send_heartbeats(node: Node, interval: std::time::Duration) {
+    let mut state = "READY=1";
+    while let Ok(info) = node.info().await {
+        systemd::notify(state, &status_line(&info));
+        state = "WATCHDOG=1";
+        tokio::time::sleep(interval).await;
+    }
+}
+
+fn status_line(info: &Info) -> String {
+    let name = info.name.as_ref().map(|name| format!("{name} ")).unwrap_or_default();
+    let mut parts = vec![format!("running as {name}{}", info.address)];
+    parts.extend(info.serving_relay.iter().map(|served| format!("relay {}", served.relay)));
+    parts.extend(info.serving_registry.iter().map(|served| format!("registry {}", served.url)));
+    parts.extend(info.health.iter().map(|item| item.title.clone()));
+    parts.join("; ")
+}
+
+/// Tries to raise the open-file limit, up to [`OPEN_FILES_MAX`]. Each stream to a local program
+/// uses two descriptors, and the usual soft limit is only 1,024.
+pub fn raise_open_files() {
+    if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
+        && soft < hard
+    {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard.min(OPEN_FILES_MAX).max(soft), hard);
+    }
+}
+
+fn listen(kind: SignalKind) -> Result<Signal, ApiError> {
+    signal(kind).map_err(|e| {
+        ApiError::new(Code::Internal, "cannot install a signal handler").why(e.to_string())
+    })
+}

@@ -1,0 +1,48 @@
+//! Operations for the web console and its lab plans.
+
+use homing_api::agent::Done;
+use homing_api::console::{ConsoleLink, OpenConsole};
+use homing_api::lab::{PlanRequest, PlanRun};
+use homing_api::{ApiError, Code, Schema};
+use homing_console::Console;
+
+use crate::composers::node::Node;
+
+impl Node {
+    /// Creates a one-time link to the console of this agent or of a peer.
+    ///
+    /// # Errors
+    /// `usage` without the local API; for a peer, those of [`Node::connect`].
+    pub async fn open_console(&self, request: OpenConsole) -> Result<ConsoleLink, ApiError> {
+        self.console()?.open(request).await
+    }
+
+    /// Signs every browser out and closes the console's ports, except `console.listen`.
+    ///
+    /// # Errors
+    /// `usage` without the local API.
+    pub async fn stop_console(&self) -> Result<Done, ApiError> {
+        Ok(Done { schema: Schema::new(), changed: self.console()?.sign_out().await })
+    }
+
+    /// Starts a lab plan in the background and cancels the previous one.
+    ///
+    /// # Errors
+    /// `usage` for a value out of range; `not_found` without [`crate::Builder::program`].
+    pub fn start_plan(&self, request: PlanRequest) -> Result<PlanRun, ApiError> {
+        self.shared.planner.start(&self.shared.agent, request)
+    }
+
+    /// Returns the latest lab plan.
+    ///
+    /// # Errors
+    /// `not_found` if none has been started.
+    pub fn plan(&self) -> Result<PlanRun, ApiError> {
+        self.shared.planner.latest()
+    }
+
+    fn console(&self) -> Result<&Console, ApiError> {
+        let missing = || ApiError::new(Code::Usage, "the console requires the local API");
+        self.shared.console.as_deref().ok_or_else(missing)
+    }
+}

@@ -1,0 +1,217 @@
+//! Joins, leaves and lists fleets. Operations that sign are on [`Node::fleet_admin`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use homing_api::agent::{Done, Info};
+use homing_api::fleets::{
+    ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember, FleetMembers, JoinFleet,
+    LeaveFleet,
+};
+use homing_api::peers::Path;
+use homing_api::{ApiError, Schema, Stamp};
+use homing_base::Address;
+use homing_base::fleet::{FleetError, FleetId};
+use homing_core::io::{FleetCommand, FleetView, RosterEntry};
+use homing_core::{Answer, Command};
+
+use crate::composers::node::Node;
+use crate::handles::agent::unexpected;
+use crate::handles::problem::fleet as problem;
+use crate::resources::config::{Value, peer_hint};
+use crate::resources::transport::paths;
+use crate::roles::fleet::monitor::Monitor;
+use crate::roles::fleet::routes::Route;
+use crate::roles::fleet::{
+    Admin, Daemon, Keyring, implement_daemon, select, startup, update, view,
+};
+
+/// How long to wait for another node to confirm a join or a change.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for the agent that counts an invitation's uses.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The most members listed, which keeps a response below the API's size limit.
+const MEMBERS_MAX: usize = 16_384;
+
+implement_daemon!(Node);
+
+impl Node {
+    /// Returns the operations that sign with the fleet keys in this node's home.
+    #[must_use]
+    pub fn fleet_admin(&self) -> Admin<'_> {
+        Admin::new(Keyring::of(self.home()), Some(self))
+    }
+
+    /// Lists the fleets that this agent has joined or administers.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn fleets(&self) -> Result<FleetList, ApiError> {
+        let mut fleets = Vec::new();
+        for fleet in self.fleet_monitor().refresh().await? {
+            let members = self.roster(&fleet).await.map_or(0, |roster| roster.len());
+            fleets.push(view::fleet(&fleet, &Keyring::of(self.home()), members));
+        }
+        Ok(FleetList { schema: Schema::new(), fleets })
+    }
+
+    /// Joins a fleet, and waits briefly for its latest policy and revocations.
+    ///
+    /// # Errors
+    /// `usage`, `invitation_invalid`, `not_a_member`, `name_taken`, or `timeout` if the agent that
+    /// counts the invitation's uses does not answer.
+    pub async fn join_fleet(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
+        let token = startup::parse_token(&request.token)?;
+        let (id, route) = (token.ledger().id(), Route::of(&token));
+        let has_route = !(token.relays.is_empty() && token.peers.is_empty());
+        let mut settings = self.shared.settings.iter();
+        let ephemeral = request.ephemeral
+            || settings.any(|s| s.key == "ephemeral" && s.value == Some(Value::Bool(true)));
+        startup::join(&self.shared.agent, self.home(), token, ephemeral).await?;
+        for hint in route.peers.iter().filter_map(|ticket| peer_hint(ticket).ok()) {
+            // This fails for the agent's own ticket.
+            let _ = self.shared.agent.raw_command(Command::AddPeer(hint)).await?;
+        }
+        let is_counted = |f: &FleetView| !matches!(f.validity, Some(Err(FleetError::Uncounted)));
+        self.wait_for_fleet(id, COUNT_TIMEOUT, &is_counted).await?;
+        let is_settled = |f: &FleetView| {
+            let is_alone = f.peers == 0 && (f.administered || !has_route);
+            f.synced > 0 || is_alone || !matches!(f.validity, Some(Ok(())))
+        };
+        let fleet = self.wait_for_fleet(id, SYNC_TIMEOUT, &is_settled).await?;
+        if let Some(Err(error)) = &fleet.validity {
+            return Err(problem::of_membership(fleet.ledger.name(), error));
+        }
+        // Fetching the roster at every join would cost a large fleet quadratic traffic.
+        Ok(view::fleet(&fleet, &Keyring::of(self.home()), 1))
+    }
+
+    /// Leaves a fleet and closes the streams that depend on it.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet.
+    pub async fn leave_fleet(&self, request: &LeaveFleet) -> Result<Done, ApiError> {
+        let ledger = self.fleet(request.fleet.as_deref()).await?.ledger;
+        let leave = Command::Fleet(FleetCommand::Leave(ledger.id()));
+        let done = self.done(ledger.name().as_str(), leave).await?;
+        startup::mark_left(self.home(), ledger.id())?;
+        self.fleet_monitor().refresh().await?;
+        Ok(done)
+    }
+
+    /// Lists the members that this agent and its neighbours know.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet.
+    pub async fn fleet_members(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
+        let fleet = self.fleet(fleet).await?;
+        let roster = self.roster(&fleet).await?;
+        let mut paths = BTreeMap::new();
+        for peer in self.views().await? {
+            let best = paths::best(&peer, &self.shared.transport);
+            paths.extend(best.link.map(|_| (peer.node_id, best.path)));
+        }
+        let describe = |e: &RosterEntry| self.member(e, paths.remove(&e.membership.node_id()));
+        let mut members: Vec<_> = roster.iter().map(describe).collect();
+        members.sort_by(|a, b| a.membership.name.cmp(&b.membership.name));
+        Ok(FleetMembers { schema: Schema::new(), fleet: fleet.ledger.name().clone(), members })
+    }
+
+    /// Exports everything that this agent's fleets have signed.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn export_fleets(&self) -> Result<FleetLedgers, ApiError> {
+        let fleets = self.fleet_monitor().refresh().await?;
+        let uses = fleets.iter().flat_map(|fleet| &fleet.uses);
+        Ok(FleetLedgers {
+            schema: Schema::new(),
+            updates: fleets.iter().map(|fleet| update::encode(fleet.ledger.notices())).collect(),
+            uses: uses.map(|(invitation, count)| (invitation.to_string(), *count)).collect(),
+        })
+    }
+
+    /// Publishes signed changes, and waits briefly for another node to confirm them.
+    ///
+    /// # Errors
+    /// `usage` or `signature_invalid` for a damaged update.
+    pub async fn apply_fleet_update(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
+        let ledger = update::ledger(&request.update)?;
+        let publish = Command::Fleet(FleetCommand::Publish(ledger.notices().cloned().collect()));
+        let changed = self.done(ledger.name().as_str(), publish).await?.changed;
+        let is_settled = |fleet: &FleetView| fleet.synced > 0 || fleet.peers == 0;
+        let fleet = self.wait_for_fleet(ledger.id(), SYNC_TIMEOUT, &is_settled).await?;
+        let confirmed_by = fleet.synced as u64;
+        Ok(FleetChange { changed, published: true, confirmed_by, ..view::change(&fleet.ledger) })
+    }
+
+    pub(crate) fn fleet_monitor(&self) -> Monitor {
+        let shared = &self.shared;
+        Monitor {
+            dialer: shared.dialer.clone(),
+            streams: shared.streams.clone(),
+            health: shared.health.clone(),
+            transport: shared.transport.clone(),
+            home: shared.home.clone(),
+        }
+    }
+
+    pub(super) async fn fleet(&self, wanted: Option<&str>) -> Result<FleetView, ApiError> {
+        select(self.fleet_monitor().refresh().await?, |fleet| &fleet.ledger, wanted)
+    }
+
+    /// Returns the fleet once `done` holds or the timeout has passed.
+    async fn wait_for_fleet(
+        &self,
+        id: FleetId,
+        timeout: Duration,
+        done: &(dyn Fn(&FleetView) -> bool + Sync),
+    ) -> Result<FleetView, ApiError> {
+        let deadline = self.now().mono.after(timeout);
+        loop {
+            let fleet = self.fleet(Some(&id.to_string())).await?;
+            if done(&fleet) || self.now().mono >= deadline {
+                return Ok(fleet);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) async fn roster(&self, fleet: &FleetView) -> Result<Vec<RosterEntry>, ApiError> {
+        let (mut entries, mut after) = (Vec::new(), None);
+        for _ in 0..MEMBERS_MAX {
+            let command = Command::Fleet(FleetCommand::Roster { fleet: fleet.ledger.id(), after });
+            let page = match self.command(fleet.ledger.name().as_str(), command).await? {
+                Answer::Roster(page) => *page,
+                other => return Err(unexpected(&other)),
+            };
+            entries.extend(page.entries);
+            if page.next <= after || entries.len() >= MEMBERS_MAX {
+                break;
+            }
+            after = page.next;
+        }
+        Ok(entries)
+    }
+
+    pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {
+        let RosterEntry { membership, record, presence, holds_name } = entry;
+        let relays =
+            record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
+        let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);
+        FleetMember {
+            node_id: membership.node_id(),
+            address: Address::of(&membership.node_id()),
+            membership: crate::handles::memberships::membership(membership, *holds_name),
+            is_self: membership.node_id() == self.node_id(),
+            online: presence.online,
+            last_seen: presence.last_seen.map(Stamp),
+            path,
+            locations: direct.chain(relays).collect(),
+            software: presence.software.as_ref().map(|text| text.replace(char::is_control, " ")),
+            moved: presence.moved.map(Stamp),
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The node's operations in API types; the HTTP API, the CLI and embedding programs all use these.
+
+mod agent;
+mod attestation;
+mod audit;
+mod console;
+mod content;
+mod dht;
+mod directory;
+mod find;
+mod fleets;
+mod gossip;
+mod messages;
+mod metrics;
+mod network;
+mod peers;
+mod references;
+mod services;
+mod trust;
+
+use homing_api::Stamp;
+use homing_api::network::NetworkFacts;
+use homing_api::peers::{Path, PathKind, PeerStatus, PeerSummary};
+use homing_api::trust::TrustFacts;
+use homing_base::statement::SignedStatement;
+use homing_base::{NodeId, Now, Service, StatementKind, Wall};
+use homing_core::io::TrustState;
+use homing_core::view::{PeerView, TrustView};
+
+use crate::composers::node::{Node, Shared};
+use crate::resources::events::{state_of, summary_of};
+use crate::resources::transport::paths::{self, PathConditions, Reason};
+
+/// Summarises the trust with a peer.
+fn trust_facts(trust: &TrustView) -> TrustFacts {
+    let is_consent =
+        |s: &&SignedStatement| matches!(s.kind, StatementKind::Request | StatementKind::Grant);
+    let services = |statement: &Option<SignedStatement>| -> Option<Vec<Service>> {
+        match statement.as_ref().filter(is_consent) {
+            Some(statement) => statement.services.clone(),
+            None => Some(Vec::new()),
+        }
+    };
+    let ends = [&trust.ours, &trust.theirs];
+    let expires = ends.iter().filter_map(|s| s.as_ref().filter(is_consent)?.expires).min();
+    TrustFacts {
+        state: state_of(trust.state),
+        allowed: services(&trust.ours),
+        allowed_by_peer: services(&trust.theirs),
+        expires: expires.map(Stamp),
+    }
+}
+
+/// Returns a peer's full status, with the reason for its path.
+fn status_of(shared: &Shared, peer: &PeerView, now: Now) -> PeerStatus {
+    let best = paths::best(peer, &shared.transport);
+    let path = explained(shared, peer, now, best.path);
+    let reason = reason(shared, peer, now);
+    let (streams, received_bytes, sent_bytes) = shared.streams.traffic(peer.node_id);
+    let record = peer.record.as_ref();
+    let heard = best.link.map(|_| now.wall);
+    PeerStatus {
+        peer: summary_of(peer),
+        path,
+        rtt_ms: best.rtt.map(millis),
+        last_seen: heard.or(peer.last_seen).map(Stamp),
+        trust: trust_facts(&peer.trust),
+        received_bytes,
+        sent_bytes,
+        streams,
+        why: reason.as_ref().map(|r| r.text.clone()),
+        why_code: reason.as_ref().map(|r| r.code.to_owned()),
+        hint: reason.and_then(|r| r.hint),
+        instance: record.map(|r| r.instance),
+        sequence: record.map(|r| r.sequence.0),
+        record_expires: record.map(|r| Stamp(r.expires)),
+        relays: record.map(|r| r.relays.clone()).unwrap_or_default(),
+        software: peer.software.clone(),
+        dht: false,
+    }
+}
+
+/// Adds the reason to a path.
+fn explained(shared: &Shared, peer: &PeerView, now: Now, path: Path) -> Path {
+    let reason = match path.kind {
+        PathKind::Direct if paths::is_predicted(&path) => Some(Reason::predicted()),
+        PathKind::Direct => Some(Reason::direct()),
+        _ => reason(shared, peer, now),
+    };
+    let (reason, reason_text) = reason.map(|r| (r.code.to_owned(), r.text)).unzip();
+    Path { reason, reason_text, ..path }
+}
+
+/// Explains why trust has ended or the path is not direct.
+fn reason(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
+    // No direct path is expected with relay nodes and unrelated peers.
+    let is_related = peer.trust.state != TrustState::None;
+    let reason = reason_if_asked(shared, peer, now);
+    reason.filter(|reason| is_related || reason.code == OFFLINE)
+}
+
+/// Explains an indirect path, even for an unrelated peer.
+fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
+    let best = paths::best(peer, &shared.transport);
+    let label = summary_of(peer).label();
+    // A link can outlive trust, for example because the DHT uses it.
+    if let Some(error) = crate::handles::problem::ended_trust(&label, peer.trust.state) {
+        return Some(Reason { code: error.code.as_str(), text: error.message, hint: error.hint });
+    }
+    match best.path.kind {
+        PathKind::Direct => None,
+        PathKind::Offline => {
+            let mut reason = why_offline(peer, &label, now.wall);
+            if let Some(hint) =
+                reason.hint.as_mut().filter(|_| shared.transport.relays().is_empty())
+            {
+                *hint = format!("{hint}; {}", crate::handles::problem::REINTRODUCE);
+            }
+            Some(reason)
+        }
+        PathKind::Relay | PathKind::Connecting => Some(paths::why_relayed(&PathConditions {
+            peer: &label,
+            trust: peer.trust.state,
+            ours: shared.transport.facts().network,
+            theirs: peer.network,
+            age: paths::age(best.link, now.mono),
+            insufficient_mtu: shared.transport.insufficient_mtu(),
+        })),
+    }
+}
+
+/// The reason code for a disconnected peer.
+const OFFLINE: &str = "offline";
+
+fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
+    let record = match &peer.record {
+        None => "its record is not known here".to_owned(),
+        Some(record) if record.is_withdrawn() => "it has withdrawn its record".to_owned(),
+        Some(record) if record.expires <= now => {
+            format!("its record expired at {}", record.expires)
+        }
+        Some(_) if peer.trust.state == TrustState::Mutual && peer.trust.ours.is_none() => {
+            "it is not connected; fleet members connect on demand".to_owned()
+        }
+        Some(_) => "it does not respond at the addresses in its record".to_owned(),
+    };
+    let hint = Some(format!("homing wait online {label}"));
+    Reason { code: OFFLINE, text: record, hint }
+}
+
+fn network_of(shared: &Shared) -> NetworkFacts {
+    paths::facts_of(shared.transport.facts().network)
+}
+
+fn millis(duration: std::time::Duration) -> f64 {
+    (duration.as_secs_f64() * 1_000_000.0).round() / 1_000.0
+}
+
+impl Node {
+    fn now(&self) -> Now {
+        self.shared.clock.now()
+    }
+
+    /// Looks up a peer's name and address.
+    pub(crate) async fn summary(&self, peer: NodeId) -> Result<PeerSummary, homing_api::ApiError> {
+        self.shared.agent.summary(peer).await
+    }
+}

@@ -1,0 +1,162 @@
+//! The handle through which roles send commands and queries to the agent's driver.
+
+use homing_api::fleets::Membership;
+use homing_api::peers::PeerSummary;
+use homing_api::{ApiError, Code};
+use homing_base::{NodeId, Now};
+use homing_core::io::PeerRef;
+use homing_core::{Agent, Answer, Command, Failure};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::handles::problem;
+use crate::primitives::clock::Clock;
+use crate::primitives::task;
+
+/// Requests queued for the driver before callers have to wait.
+const REQUESTS_MAX: usize = 256;
+
+/// A request to the driver.
+pub(crate) enum Request {
+    /// Runs a command and sends back its result.
+    Command(Command, oneshot::Sender<Result<Answer, Failure>>),
+    /// Reads the agent's state.
+    Query(Box<dyn FnOnce(&Agent) + Send>),
+}
+
+/// The agent's exit status; `None` while it is running.
+pub(crate) type ExitStatus = Option<Result<(), ApiError>>;
+
+/// A cheaply cloneable connection to the driver.
+#[derive(Clone, Debug)]
+pub(crate) struct AgentHandle {
+    pub(crate) node_id: NodeId,
+    pub(crate) clock: Clock,
+    requests: mpsc::Sender<Request>,
+    status: watch::Receiver<ExitStatus>,
+}
+
+impl AgentHandle {
+    /// Creates a handle and the driver's ends of its two channels.
+    pub(crate) fn new(
+        node_id: NodeId,
+        clock: Clock,
+    ) -> (Self, mpsc::Receiver<Request>, watch::Sender<ExitStatus>) {
+        let (requests, queue) = mpsc::channel(REQUESTS_MAX);
+        let (report, status) = watch::channel(None);
+        (Self { node_id, clock, requests, status }, queue, report)
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    /// Runs a command and turns its failure into an error about `subject`.
+    pub(crate) async fn command(
+        &self,
+        subject: &str,
+        command: Command,
+    ) -> Result<Answer, ApiError> {
+        let result = self.raw_command(command).await?;
+        result.map_err(|failure| problem::of_failure(subject, &failure, self.now().wall))
+    }
+
+    /// Runs a command; the outer error means that the agent has stopped.
+    pub(crate) async fn raw_command(
+        &self,
+        command: Command,
+    ) -> Result<Result<Answer, Failure>, ApiError> {
+        self.call(|reply| Request::Command(command, reply)).await
+    }
+
+    /// Reads the agent's state on the driver's task, so `read` must be quick.
+    pub(crate) async fn query<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Agent) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        self.call(|reply| Request::Query(Box::new(move |agent| drop(reply.send(read(agent))))))
+            .await
+    }
+
+    /// Returns the agent that a name or address means now, without asking the network.
+    pub(crate) async fn holder(&self, peer: &str) -> Option<NodeId> {
+        let (now, reference) = (self.now(), peer_ref(peer).ok()?);
+        self.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
+    }
+
+    /// Looks up a peer's name and address.
+    pub(crate) async fn summary(&self, peer: NodeId) -> Result<PeerSummary, ApiError> {
+        let now = self.now();
+        self.query(move |agent| crate::resources::events::summary(agent, peer, now)).await
+    }
+
+    /// Looks up a caller's name and address, and its memberships in this agent's fleets.
+    pub(crate) async fn caller(
+        &self,
+        peer: NodeId,
+    ) -> Result<(PeerSummary, Vec<Membership>), ApiError> {
+        let now = self.now();
+        self.query(move |agent| {
+            (
+                crate::resources::events::summary(agent, peer, now),
+                crate::handles::memberships::shared_memberships(agent, now, peer),
+            )
+        })
+        .await
+    }
+
+    /// Asks the agent to stop, without waiting for it.
+    pub(crate) async fn request_stop(&self) {
+        let _ = self.requests.send(Request::Command(Command::Stop, oneshot::channel().0)).await;
+    }
+
+    /// Returns a future that completes when the agent has stopped.
+    pub(crate) fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut status = self.status.clone();
+        async move { drop(status.wait_for(Option::is_some).await) }
+    }
+
+    /// Runs a background task until it completes or the agent stops.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let ended = self.ended();
+        task::spawn(async move {
+            tokio::select! { () = task => {}, () = ended => {} }
+        });
+    }
+
+    /// Returns the error that stopped the agent, if any.
+    pub(crate) fn failure(&self) -> Option<ApiError> {
+        self.status.borrow().clone()?.err()
+    }
+
+    async fn call<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> Request,
+    ) -> Result<T, ApiError> {
+        let (reply, answer) = oneshot::channel();
+        // A request that cannot be queued is dropped, which also closes `reply`.
+        let _ = self.requests.send(request(reply)).await;
+        answer.await.map_err(|_| self.failure().unwrap_or_else(problem::stopping))
+    }
+}
+
+/// Parses a peer reference typed by a user.
+pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
+    crate::primitives::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
+        let shown: String = text.chars().take(80).collect();
+        ApiError::new(Code::Usage, format!("{shown:?} is not a valid name, address or node ID"))
+            .why(e.to_string())
+            .hint("use a name such as my-agent, an address beginning with fd, or 64 hex digits")
+    })
+}
+
+/// Builds the error for an answer that does not match its command.
+pub(crate) fn unexpected(answer: &Answer) -> ApiError {
+    ApiError::new(Code::Internal, format!("unexpected answer: {answer:?}"))
+}
+
+/// Runs blocking work off the async threads.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| problem::stopping())
+}

@@ -1,0 +1,230 @@
+//! Opens streams to peers and explains why a peer cannot be reached.
+
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use homing_api::{ApiError, Code};
+use homing_base::{Name, NodeId, Service};
+use homing_core::io::DialTarget;
+use homing_core::{Answer, Command, Failure};
+
+use crate::handles::agent::{AgentHandle, peer_ref, unexpected};
+use crate::handles::attestation::wait::{CallLimit, EXTENSION, Exchanges, is_timeout};
+use crate::handles::attestation::wire::{self, Request};
+use crate::handles::problem;
+use crate::handles::service_list;
+use crate::handles::streams::{Stream, Streams};
+use crate::resources::config::keys::nearest;
+use crate::resources::health::Health;
+use crate::resources::transport::{StreamError, StreamHeader, Transport};
+
+/// A live peer accepts or refuses a stream within this time; a shorter timeout proves nothing.
+const SILENCE_MIN: Duration = Duration::from_secs(1);
+
+/// The core times out this much earlier, because its error lists the routes it tried.
+const CORE_AHEAD: Duration = Duration::from_millis(100);
+
+/// The time allowed for asking a peer why it refused a call.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The handle for roles that open streams.
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    pub(crate) agent: AgentHandle,
+    /// The names of this agent's fleets, for parsing host names without a query.
+    pub(crate) fleet_names: Arc<RwLock<Vec<Name>>>,
+    pub(crate) exchanges: Exchanges,
+    transport: Transport,
+    streams: Arc<Streams>,
+    health: Arc<Health>,
+}
+
+impl Dialer {
+    pub(crate) fn new(
+        agent: AgentHandle,
+        transport: Transport,
+        streams: Arc<Streams>,
+        health: Arc<Health>,
+    ) -> Self {
+        let exchanges = Exchanges::new(agent.clone());
+        Self { agent, fleet_names: Arc::default(), exchanges, transport, streams, health }
+    }
+
+    /// Opens a stream, retrying once in case the peer has moved.
+    pub(crate) async fn connect(
+        &self,
+        peer: &str,
+        service: &Service,
+        timeout: Duration,
+    ) -> Result<Stream, ApiError> {
+        self.connect_within(peer, service, CallLimit { timeout, extensible: false }).await
+    }
+
+    async fn connect_within(
+        &self,
+        peer: &str,
+        service: &Service,
+        limit: CallLimit,
+    ) -> Result<Stream, ApiError> {
+        let (timeout, first_id) = (limit.timeout, self.streams.next_id());
+        let mut opening = Box::pin(self.connect_twice(peer, service, timeout));
+        let within = tokio::time::timeout(timeout, &mut opening).await;
+        if within.as_ref().map_or(true, is_timeout) && self.exchanges.delay(peer).await {
+            // A stream that the peer is holding must not be opened a second time.
+            if within.is_ok() {
+                opening = Box::pin(self.connect_twice(peer, service, EXTENSION));
+            }
+            return limit.extend(peer, opening).await;
+        }
+        // A peer that has accepted other streams in the meantime is busy, not gone.
+        if within.is_err()
+            && limit.extensible
+            && self.agent.holder(peer).await.is_some_and(|id| self.streams.has_opened(id, first_id))
+        {
+            let rest = tokio::time::timeout(EXTENSION, opening).await;
+            return rest.unwrap_or_else(|_| {
+                Err(ApiError::new(Code::Timeout, format!("{peer} is too busy to accept a stream"))
+                    .hint("try again, with fewer connections at once"))
+            });
+        }
+        within.unwrap_or_else(|_| match timeout < SILENCE_MIN {
+            true => Err(problem::timeout_too_short(peer)),
+            false if self.transport.relays().is_empty() => {
+                Err(problem::without_relay(problem::silent(peer, timeout)))
+            }
+            false => Err(problem::silent(peer, timeout)),
+        })
+    }
+
+    async fn connect_twice(
+        &self,
+        peer: &str,
+        service: &Service,
+        timeout: Duration,
+    ) -> Result<Stream, ApiError> {
+        let first = match self.connect_once(peer, service, timeout).await? {
+            Err(StreamError::Refused(refusal)) => {
+                let refused = Err(problem::of_refusal(peer, refusal));
+                return self.with_evidence_reason(peer, service, refused).await;
+            }
+            Err(StreamError::Reset(cause)) => return Err(cause.error()),
+            Err(_) => self.connect_once(peer, service, timeout).await?,
+            opened => opened,
+        };
+        first.map_err(|e| problem::of_stream(peer, &e))
+    }
+
+    /// Asks a peer that denied a service whether our attestation evidence is the reason.
+    pub(crate) async fn with_evidence_reason<T>(
+        &self,
+        peer: &str,
+        service: &Service,
+        result: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        let denied = match result {
+            Err(error) if error.code == Code::ScopeDenied => error,
+            other => return other,
+        };
+        let reason = async {
+            let opened = self.connect_once(peer, &wire::service(), EXPLAIN_TIMEOUT).await;
+            let request = Request::Explain(service.clone());
+            wire::ask(&mut opened.ok()?.ok()?, &request).await.ok()?.err()
+        };
+        let reason = tokio::time::timeout(EXPLAIN_TIMEOUT, reason).await.ok().flatten();
+        Err(reason.map_or(denied, |reason| problem::evidence_refused(peer, &reason)))
+    }
+
+    async fn connect_once(
+        &self,
+        peer: &str,
+        service: &Service,
+        timeout: Duration,
+    ) -> Result<Result<Stream, StreamError>, ApiError> {
+        let timeout = timeout.saturating_sub(CORE_AHEAD);
+        let command = Command::Connect { peer: peer_ref(peer)?, service: service.clone(), timeout };
+        let (peer, target) = match self.command(peer, command).await? {
+            Answer::Connected { peer, target, .. } => (peer, target),
+            other => return Err(unexpected(&other)),
+        };
+        Ok(self.open(peer, &target, service).await)
+    }
+
+    async fn open(
+        &self,
+        peer: NodeId,
+        target: &DialTarget,
+        service: &Service,
+    ) -> Result<Stream, StreamError> {
+        let header = StreamHeader { service: service.clone() };
+        let opened = self.transport.open_stream(target, header).await?;
+        self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        Ok(self.streams.register(peer, service.clone(), opened, false))
+    }
+
+    /// Works like [`Dialer::connect`], but a `no_such_service` error lists the available services.
+    pub(crate) async fn connect_for_user(
+        &self,
+        peer: &str,
+        service: &Service,
+        limit: CallLimit,
+    ) -> Result<Stream, ApiError> {
+        let mut error = match self.connect_within(peer, service, limit).await {
+            Err(error) if error.code == Code::NoSuchService => error,
+            other => return other,
+        };
+        let card = Service::CARD.parse().expect("a valid service name");
+        if let Ok(stream) = self.connect(peer, &card, service_list::TIMEOUT).await
+            && let Some(services) = service_list::fetch(stream, service).await
+        {
+            error = error.why(service_list::describe(&services));
+        }
+        Err(error)
+    }
+
+    /// Runs a command and adds likely causes to its error: a wrong clock, dead relays, a typo.
+    pub(crate) async fn command(&self, what: &str, command: Command) -> Result<Answer, ApiError> {
+        let failure = match self.agent.raw_command(command).await? {
+            Ok(answer) => return Ok(answer),
+            Err(failure) => failure,
+        };
+        let mut error = problem::of_failure(what, &failure, self.agent.now().wall);
+        if self.transport.relays().is_empty() {
+            error = problem::without_relay(error);
+        }
+        let error = match self.health.text_of("clock_skew") {
+            Some(skew) => problem::with_wrong_clock(error, &failure, &skew),
+            None => error,
+        };
+        let transport = &self.transport;
+        let error = match transport.facts().online {
+            true => error,
+            false => problem::with_dead_relays(error, &failure, &transport.relays()),
+        };
+        match failure {
+            Failure::NotFound { .. } => Err(self.with_nearest_name(what, error).await?),
+            _ => Err(error),
+        }
+    }
+
+    /// Adds a "did you mean" hint if a known name resembles `what`.
+    pub(crate) async fn with_nearest_name(
+        &self,
+        what: &str,
+        error: ApiError,
+    ) -> Result<ApiError, ApiError> {
+        let now = self.agent.now();
+        let names = self
+            .agent
+            .query(move |agent| {
+                let claimed = agent.peers(now).into_iter().filter_map(|view| view.name);
+                let given = agent.aliases().into_iter().map(|(name, _)| name);
+                given.chain(claimed).collect::<Vec<Name>>()
+            })
+            .await?;
+        let nearest = nearest(what, names.iter().map(Name::as_str));
+        Ok(match nearest.filter(|name| *name != what) {
+            Some(name) => error.hint(format!("did you mean {name}?")),
+            None => error,
+        })
+    }
+}

@@ -1,0 +1,11 @@
+//! How roles reach the agent and its peers, and what users are told when that fails.
+
+pub(crate) mod agent;
+pub(crate) mod attestation;
+pub(crate) mod dialer;
+pub(crate) mod local;
+pub(crate) mod memberships;
+pub(crate) mod own_record;
+pub(crate) mod problem;
+pub mod service_list;
+pub mod streams;

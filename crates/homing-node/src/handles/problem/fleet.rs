@@ -1,0 +1,129 @@
+//! User-facing errors about fleets.
+
+use std::path::Path;
+
+use homing_api::{ApiError, Code};
+use homing_base::Name;
+use homing_base::fleet::{FleetError, MemberName};
+use homing_core::io::{FleetCause, FleetFailure};
+
+/// Describes a failed command. `what` is its subject as the user typed it.
+pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
+    let fleet = &failure.fleet;
+    match &failure.cause {
+        FleetCause::Unknown => unknown(Some(fleet.as_str())),
+        FleetCause::NameInUse => {
+            ApiError::new(Code::NameTaken, format!("this agent is in another fleet named {fleet}"))
+                .hint(format!("leave that one first: homing fleet leave {fleet}"))
+        }
+        FleetCause::Own(error) => of_membership(fleet, error),
+        FleetCause::Peer { error, .. } => {
+            ApiError::new(Code::NotAMember, format!("{what} is not a member of fleet {fleet}"))
+                .why(error.to_string())
+                .hint(format!("homing fleet members {fleet}"))
+        }
+        FleetCause::Denied { service, reason, .. } => {
+            ApiError::new(Code::PolicyDenied, format!("fleet {fleet} does not allow this agent to use {service} on {what}"))
+                .why(reason.to_string())
+                .hint(format!("homing fleet policy show {fleet}; on the machine with the fleet key: homing fleet policy edit {fleet}"))
+        }
+    }
+}
+
+/// Describes a problem with this agent's own membership or invitation.
+pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
+    use FleetError as E;
+    let new_token = format!(
+        "on the machine with the fleet key: homing fleet invite {fleet}; then here: homing fleet join TOKEN"
+    );
+    let (code, message, hint) = match error {
+        E::InvitationExpired { .. }
+        | E::Revoked { .. }
+        | E::UsedUp { .. }
+        | E::Unauthorized { .. } => (
+            Code::InvitationInvalid,
+            format!("the invitation to fleet {fleet} is no longer valid"),
+            new_token,
+        ),
+        E::Removed { .. } => {
+            (Code::NotAMember, format!("this agent was removed from fleet {fleet}"), new_token)
+        }
+        E::NameNotAllowed { .. } | E::NameReserved { .. } => (
+            Code::NameTaken,
+            format!("this agent cannot use its name in fleet {fleet}"),
+            "homing restart --hostname NAME --join TOKEN".to_owned(),
+        ),
+        E::Uncounted => (
+            Code::Timeout,
+            format!("this agent has not been admitted to fleet {fleet} yet"),
+            "start the agent that counts the invitation's uses; this agent keeps trying".to_owned(),
+        ),
+        E::FromTheFuture { .. } => (
+            Code::InvitationInvalid,
+            format!("the invitation to fleet {fleet} is not valid yet"),
+            "set the clock with NTP: timedatectl set-ntp true; then retry".to_owned(),
+        ),
+        _ => (Code::NotAMember, format!("this agent is not a member of fleet {fleet}"), new_token),
+    };
+    let why = match error {
+        E::InvitationExpired { .. } => {
+            format!("{error}, and this machine's clock says {}", crate::primitives::clock::wall())
+        }
+        _ => error.to_string(),
+    };
+    ApiError::new(code, message).why(why).hint(hint)
+}
+
+/// Returns whether a wrong clock can cause the error.
+pub(crate) fn is_untimely(error: &FleetError) -> bool {
+    use FleetError::{Expired, FromTheFuture, InvitationExpired};
+    matches!(error, Expired { .. } | InvitationExpired { .. } | FromTheFuture { .. })
+}
+
+pub(crate) fn of_signing(fleet: &Name, error: &FleetError) -> ApiError {
+    let problem = |code| ApiError::new(code, format!("cannot sign this change to fleet {fleet}"));
+    match error {
+        FleetError::Unauthorized { .. } => problem(Code::PermissionDenied)
+            .why("the local key was revoked or replaced, or it is a delegate key and the change needs the fleet key")
+            .hint(format!("use the current fleet key: homing fleet show {fleet}")),
+        FleetError::Full => problem(Code::LimitReached)
+            .why(error.to_string())
+            .hint("reuse invitations, and give them shorter lifetimes"),
+        _ => problem(Code::Usage).why(error.to_string()).hint("homing fleet --help"),
+    }
+}
+
+pub(crate) fn unknown(fleet: Option<&str>) -> ApiError {
+    let message = match fleet {
+        Some(fleet) => format!("fleet {fleet:.64} is not known here"),
+        None => "this agent is not in a fleet".to_owned(),
+    };
+    ApiError::new(Code::NotFound, message)
+        .hint("join one: homing fleet join TOKEN; or create one: homing fleet create NAME")
+}
+
+pub(crate) fn no_such_member(MemberName { member, fleet }: &MemberName) -> ApiError {
+    ApiError::new(Code::NotFound, format!("fleet {fleet} has no known member {member}"))
+        .why("it has not joined, or its membership has ended")
+        .hint(format!("homing fleet members {fleet}"))
+}
+
+pub(crate) fn no_key(fleet: &Name, path: &Path) -> ApiError {
+    ApiError::new(Code::PermissionDenied, format!("this agent cannot sign for fleet {fleet}"))
+        .why(format!("there is no key for it at {}", path.display()))
+        .hint("run this command on the machine with the fleet key, or create a delegate key there: homing fleet delegate NAME")
+}
+
+pub(crate) fn of_file(path: &Path, error: &std::io::Error) -> ApiError {
+    use std::io::ErrorKind as K;
+    let (code, hint) = match error.kind() {
+        K::StorageFull | K::QuotaExceeded => (Code::DiskFull, "free some space, then retry"),
+        K::PermissionDenied | K::ReadOnlyFilesystem => {
+            (Code::PermissionDenied, "make the directory writable")
+        }
+        _ => (Code::ConfigInvalid, "check the path"),
+    };
+    ApiError::new(code, format!("cannot write {}", path.display()))
+        .why(error.to_string())
+        .hint(hint)
+}

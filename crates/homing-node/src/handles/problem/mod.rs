@@ -1,0 +1,530 @@
+//! Converts internal failures into user-facing errors with a code, message, cause and hint.
+//!
+//! The command line, the HTTP API and embedding programs all share these texts.
+
+pub(crate) mod fleet;
+
+use homing_api::{ApiError, Code};
+use homing_base::{InstanceId, Service, Wall, with_causes};
+use homing_core::Failure;
+use homing_core::io::{FleetCause, TrustState};
+use homing_core::message::Refusal;
+
+use crate::handles::problem::fleet::is_untimely;
+use crate::primitives::clock::span;
+use crate::primitives::text_file::SAVE_AS_UTF_8;
+use crate::resources::config::{ConfigError, Origin};
+use crate::resources::home::HomeError;
+use crate::resources::identity_file::IdentityFileError;
+use crate::resources::key_format::KeyFormatError;
+use crate::resources::transport::health::RelayHealth;
+use crate::resources::transport::{StreamError, TransportError};
+
+/// Describes a failed command. `what` is its subject as the user typed it.
+pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
+    match failure {
+        Failure::NotFound { what, asked } => not_found(what, *asked),
+        Failure::Ambiguous { name, claimants } => {
+            let list: Vec<_> = claimants.iter().map(ToString::to_string).collect();
+            ApiError::new(Code::AmbiguousName, format!("{name} is claimed by several agents"))
+                .why(list.join(", "))
+                .hint(format!("use a node ID, or choose one: homing name alias {name} NODE_ID"))
+        }
+        Failure::NameMoved { name, pinned, claimant } => {
+            ApiError::new(Code::NameTaken, format!("{name} is now claimed by another agent"))
+                .why(format!(
+                    "it was pinned to {pinned} on first use, but {claimant} now claims it"
+                ))
+                .hint(format!("to accept the change: homing name alias {name} {claimant}"))
+        }
+        Failure::Unproven { endpoint } => ApiError::new(
+            Code::PeerNotTrusted,
+            format!("no peer has authenticated for endpoint {endpoint}"),
+        ),
+Failure::Unattested { reason, .. } => unattested(what, reason),
+        Failure::NotTrusted { state, .. } => not_trusted(what, *state),
+        Failure::Refused { refusal, .. } => of_refusal(what, *refusal),
+        Failure::ScopeDenied { service, scope, .. } => {
+            ApiError::new(Code::ScopeDenied, format!("{what} does not allow {service}"))
+                .why(format!("it allows: {scope}"))
+                .hint(format!("request access: homing handshake {what} --allow {service}"))
+        }
+        Failure::NoRequest { what } => {
+            ApiError::new(Code::NotFound, format!("no pending request from {what}"))
+                .hint("homing pending")
+        }
+        Failure::Offline { last_seen, tried, .. } => offline(what, *last_seen, tried, now),
+        Failure::NoRoute { missing, .. } => {
+            ApiError::new(Code::NoRoute, format!("no route to {what}")).why(missing).hint(
+                "add a relay: homing restart --relay URL; or add the peer's ticket: homing up --peer TICKET",
+            )
+        }
+        Failure::Timeout { what } => {
+            ApiError::new(Code::Timeout, format!("{what}: timed out"))
+                .hint("use a longer --timeout, or check the path: homing status")
+        }
+        Failure::Myself => ApiError::new(Code::Usage, format!("{what} is this agent itself"))
+            .hint("specify another agent"),
+        Failure::Superseded { by } => in_use(by),
+        Failure::Limit { what, max } => {
+            ApiError::new(Code::LimitReached, format!("limit reached: at most {max} {what}"))
+        }
+        Failure::ReferenceOver { ends: None, .. } => {
+            ApiError::new(Code::Withdrawn, format!("{what} was withdrawn by its owner"))
+        }
+        Failure::ReferenceOver { ends: Some(ends), .. } => {
+            ApiError::new(Code::NotFound, format!("{what} has expired"))
+                .why(format!("it was valid until {ends}, and only its owner can renew it"))
+                .hint("bring its owner back online, which renews the reference automatically")
+        }
+        Failure::Storage { fault, applied } => crate::resources::store::unsaved(*fault, *applied),
+        Failure::Fleet(failure) => crate::handles::problem::fleet::of_failure(what, failure),
+        Failure::Disabled { .. } => dht_disabled(),
+        Failure::Invalid(why) => ApiError::new(Code::Usage, why),
+        other => ApiError::new(Code::Internal, format!("{what}: {other:?}")),
+    }
+}
+
+fn in_use(by: &InstanceId) -> ApiError {
+    ApiError::new(Code::IdentityInUse, "a newer instance of this identity is running elsewhere")
+        .why(format!("the newer instance is {by}; this one is inactive"))
+        .hint("stop the other instance, or take over here: homing restart --takeover")
+}
+
+pub(crate) fn dht_disabled() -> ApiError {
+    ApiError::new(Code::DhtDisabled, "the DHT is disabled on this node")
+        .why("dht.enabled is false")
+        .hint("homing config set dht.enabled true, then: homing restart")
+}
+
+fn not_found(what: &str, asked: usize) -> ApiError {
+    if let Ok(name) = what.parse() {
+        return crate::handles::problem::fleet::no_such_member(&name);
+    }
+    let why = match asked {
+        0 => "it is not known locally, and no lookup was sent: either no neighbour is connected or the same lookup just failed"
+            .to_owned(),
+        1 => "it is unknown to this agent and to the one neighbour queried".to_owned(),
+        n => format!("it is unknown to this agent and to the {n} neighbours queried"),
+    };
+    ApiError::new(Code::NotFound, format!("{what} was not found")).why(why).hint(
+        "join through a peer that knows it: homing up --peer TICKET; on that peer, `homing info --ticket` prints the ticket",
+    )
+}
+
+/// Adds clock skew as a possible cause of a failure, since it makes records, grants and memberships
+/// invalid.
+pub(crate) fn with_wrong_clock(mut error: ApiError, failure: &Failure, skew: &str) -> ApiError {
+    match failure {
+        Failure::Fleet(fleet) => match &fleet.cause {
+            FleetCause::Own(cause) | FleetCause::Peer { error: cause, .. }
+                if is_untimely(cause) =>
+            {
+                error.message = format!("cannot verify a membership of fleet {}", fleet.fleet);
+            }
+            _ => return error,
+        },
+        _ if is_unreachable(failure) || error.code == Code::TrustExpired => {}
+        _ => return error,
+    }
+    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    error
+        .why(format!("{before}the clock of this machine or of a peer is wrong: {skew}"))
+        .hint("set the clock with NTP: timedatectl set-ntp true; then retry")
+}
+
+/// Explains how to find a silent peer when no relay or neighbour can report its new address.
+pub(crate) fn without_relay(error: ApiError) -> ApiError {
+    if error.code != Code::PeerOffline {
+        return error;
+    }
+    let wait = error.hint.as_ref().map(|hint| format!("{hint}; ")).unwrap_or_default();
+    error.hint(format!("{wait}{REINTRODUCE}"))
+}
+
+/// The next step for two agents without a relay, which cannot find each other if both have moved.
+pub(crate) const REINTRODUCE: &str = "if it is running, use the ticket that it prints now: \
+    homing up --peer TICKET; a relay lets agents find each other after both have moved: \
+    homing restart --relay URL";
+
+/// Returns whether a peer could not be found or reached.
+fn is_unreachable(failure: &Failure) -> bool {
+    use Failure::{NoRoute, NotFound, Offline, Timeout};
+    matches!(failure, NotFound { .. } | NoRoute { .. } | Offline { .. } | Timeout { .. })
+}
+
+/// Adds unresponsive relays as a possible cause of an unreachable peer.
+pub(crate) fn with_dead_relays(
+    error: ApiError,
+    failure: &Failure,
+    relays: &[RelayHealth],
+) -> ApiError {
+    if !is_unreachable(failure) || relays.is_empty() {
+        return error;
+    }
+    let describe =
+        |relay: &RelayHealth| format!("{} ({})", relay.relay.authority(), relay.why_down());
+    let dead: Vec<_> = relays.iter().map(describe).collect();
+    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    error
+        .why(format!("{before}no relay answers: {}", dead.join(", ")))
+        .hint("check the relay and your connection to it: homing netcheck")
+}
+
+/// Explains trust that has expired or been withdrawn. Such peers disconnect, but are not offline.
+pub(crate) fn ended_trust(what: &str, state: TrustState) -> Option<ApiError> {
+    use TrustState::{Mutual, None, Pending, Requested};
+    (!matches!(state, None | Pending | Requested | Mutual)).then(|| not_trusted(what, state))
+}
+
+fn not_trusted(what: &str, state: TrustState) -> ApiError {
+    let (code, message, hint) = match state {
+        TrustState::Requested => (
+            Code::PeerNotTrusted,
+            format!("{what} has not approved you yet"),
+            format!("ask its owner to approve the request, then: homing wait trusted {what}"),
+        ),
+        TrustState::Pending => (
+            Code::PeerNotTrusted,
+            format!("{what} is waiting for your approval"),
+            format!("homing approve {what}"),
+        ),
+        TrustState::Expired => (
+            Code::TrustExpired,
+            format!("trust with {what} has expired"),
+            format!("renew it: homing handshake {what}"),
+        ),
+        TrustState::RejectedByPeer | TrustState::RevokedByPeer => (
+            Code::PeerNotTrusted,
+            format!("{what} has rejected or revoked trust"),
+            format!("ask again: homing handshake {what}"),
+        ),
+        TrustState::RejectedByUs | TrustState::RevokedByUs => (
+            Code::PeerNotTrusted,
+            format!("you have rejected or revoked trust in {what}"),
+            format!("to change that: homing handshake {what}"),
+        ),
+        _ => (
+            Code::PeerNotTrusted,
+            format!("{what} is not a trusted peer"),
+            format!("homing handshake {what}"),
+        ),
+    };
+    ApiError::new(code, message).hint(hint)
+}
+
+pub(crate) fn of_refusal(what: &str, refusal: Refusal) -> ApiError {
+    match refusal {
+        Refusal::NotTrusted => {
+            ApiError::new(Code::PeerNotTrusted, format!("{what} does not trust you"))
+                .hint(format!("homing handshake {what}"))
+        }
+        Refusal::ScopeDenied => ApiError::new(
+            Code::ScopeDenied,
+            format!("{what} does not allow you to use this service"),
+        )
+        .hint(format!("request access: homing handshake {what} --allow SERVICE")),
+        Refusal::TrustExpired => {
+            ApiError::new(Code::TrustExpired, format!("trust with {what} has expired"))
+                .hint(format!("renew it: homing handshake {what}"))
+        }
+        Refusal::RateLimited => {
+            ApiError::new(Code::RateLimited, format!("{what} is rate-limiting requests"))
+                .retry_after_ms(1_000)
+        }
+        Refusal::NoSuchService => {
+            ApiError::new(Code::NoSuchService, format!("{what} exposes no such service"))
+                .hint("on that agent: homing expose TARGET, or homing listen PORT")
+        }
+    }
+}
+
+fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> ApiError {
+    let seen = match last_seen {
+        Some(at) => format!("last seen {} ago", span(now.since(at))),
+        None => "this agent has no record of connecting to it".to_owned(),
+    };
+    let why = match tried {
+        [] => seen,
+        tried => format!("{seen}; tried {}", tried.join(", ")),
+    };
+    ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
+        .why(why)
+        .hint(format!("homing wait online {what} --timeout 10m"))
+}
+
+/// Reports a stream timeout that was too short to conclude that the peer is offline.
+pub(crate) fn timeout_too_short(what: &str) -> ApiError {
+    ApiError::new(Code::Timeout, format!("{what} did not accept the stream in time"))
+        .hint("use a longer --timeout, or check the path: homing status")
+}
+
+/// Reports a peer that neither accepted nor refused a stream.
+pub(crate) fn silent(what: &str, within: std::time::Duration) -> ApiError {
+    ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
+        .why(format!(
+            "it neither accepted nor refused the stream within {:.1} s",
+            within.as_secs_f32()
+        ))
+        .hint(format!("homing wait online {what} --timeout 10m"))
+}
+
+/// Describes a stream that failed to open or broke.
+pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
+    match error {
+        StreamError::Refused(refusal) => of_refusal(what, *refusal),
+        StreamError::Reset(cause) => cause.error(),
+        StreamError::NoAddress | StreamError::Unreachable(_) => {
+            ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
+                .why(error.to_string())
+                .hint(format!("homing wait online {what} --timeout 10m"))
+        }
+        other => ApiError::new(Code::StreamBroken, format!("the stream with {what} broke"))
+            .why(other.to_string())
+            .hint("to reconnect automatically: homing connect PEER SERVICE --retry"),
+    }
+}
+
+/// Returns the chain of causes below `error`, on one line.
+fn causes(error: &dyn std::error::Error) -> Option<String> {
+    error.source().map(with_causes)
+}
+
+fn chained(code: Code, error: &dyn std::error::Error, hint: &str) -> ApiError {
+    let problem = ApiError::new(code, error.to_string()).hint(hint);
+    match causes(error) {
+        Some(why) => problem.why(why),
+        None => problem,
+    }
+}
+
+impl From<&IdentityFileError> for homing_api::ApiError {
+    fn from(error: &IdentityFileError) -> Self {
+        use IdentityFileError as E;
+        match error {
+            E::Missing { path } => ApiError::new(Code::NotFound, error.to_string())
+                .hint(format!("restore {} from your backup, or: homing key init", path.display())),
+            E::Exists { path } => ApiError::new(Code::AlreadyExists, error.to_string())
+                .why("an identity is never overwritten: its address would be lost")
+                .hint(format!("to start over, move {} away first", path.display())),
+            E::Permissions { path, .. } => ApiError::new(Code::KeyPermissions, error.to_string())
+                .why("anyone who reads the key can impersonate this agent")
+                .hint(format!("chmod 600 {}", path.display())),
+            E::NotAFile { .. } | E::TooLarge { .. } => {
+                ApiError::new(Code::IdentityInvalid, error.to_string())
+                    .hint("specify an identity.json file or an Ed25519 private key")
+            }
+            E::Read { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
+                chained(
+                    Code::PermissionDenied,
+                    error,
+                    "run as its owner, or give this user read access (Kubernetes: fsGroup; Docker: the secret's uid)",
+                )
+            }
+            E::Read { .. } => chained(Code::IdentityInvalid, error, "check the file and its disk"),
+            E::Write { source, .. } => write_problem(error, source),
+            E::Encoding { .. } => chained(Code::IdentityInvalid, error, SAVE_AS_UTF_8),
+            E::Format { path, source } => {
+                chained(Code::IdentityInvalid, error, &key_format_hint(path, *source))
+            }
+            E::Content { .. } => {
+                chained(Code::IdentityInvalid, error, "restore identity.json from your backup")
+            }
+        }
+    }
+}
+
+fn key_format_hint(path: &std::path::Path, error: KeyFormatError) -> String {
+    let path = path.display();
+    match error {
+        KeyFormatError::EncryptedOpenSsh => {
+            "decrypt a copy of the file: ssh-keygen -p -N '' -f COPY, then: homing key import COPY"
+                .to_owned()
+        }
+        KeyFormatError::EncryptedPkcs8 => {
+            format!("openssl pkey -in '{path}' | homing key import -")
+        }
+        KeyFormatError::Public => {
+            "use the private key file, which usually has the same name without .pub".to_owned()
+        }
+        KeyFormatError::Algorithm => {
+            "use an Ed25519 key, or create one: homing key init".to_owned()
+        }
+        KeyFormatError::Damaged => "copy the file again, including its line breaks".to_owned(),
+    }
+}
+
+pub(crate) fn write_problem(error: &dyn std::error::Error, source: &std::io::Error) -> ApiError {
+    match source.kind() {
+        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
+            chained(Code::DiskFull, error, "free some space, then retry")
+        }
+        std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => chained(
+            Code::PermissionDenied,
+            error,
+            "make the directory writable, or choose another with --home DIR",
+        ),
+        std::io::ErrorKind::NotFound
+        | std::io::ErrorKind::AlreadyExists
+        | std::io::ErrorKind::NotADirectory
+        | std::io::ErrorKind::IsADirectory => chained(
+            Code::ConfigInvalid,
+            error,
+            "check the path, or choose a writable directory with --home DIR",
+        ),
+        _ => {
+            chained(Code::Internal, error, "check the directory, or choose another with --home DIR")
+        }
+    }
+}
+
+impl From<&HomeError> for homing_api::ApiError {
+    fn from(error: &HomeError) -> Self {
+        match error {
+            HomeError::Unknown => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("choose a directory for this agent's files with --home DIR or HOMING_HOME"),
+            HomeError::Directory { source, .. } => write_problem(error, source),
+            HomeError::Running { pid, .. } => {
+                let problem = ApiError::new(Code::AlreadyExists, error.to_string())
+                    .hint("homing daemon status; to run a second agent, add --home DIR");
+                match pid {
+                    Some(pid) => problem.why(format!("process {pid} holds the lock")),
+                    None => problem.why("another process holds the lock"),
+                }
+            }
+            HomeError::SocketPath { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .why("the kernel limits Unix socket paths to 107 bytes")
+                .hint("choose a shorter path with --home DIR or HOMING_SOCKET"),
+        }
+    }
+}
+
+impl From<&ConfigError> for homing_api::ApiError {
+    fn from(error: &ConfigError) -> Self {
+        let code = Code::ConfigInvalid;
+        match error {
+            ConfigError::Read { .. } => chained(code, error, "check the file's permissions"),
+            ConfigError::Encoding { .. } => chained(code, error, SAVE_AS_UTF_8),
+            ConfigError::Write { source, .. } => write_problem(error, source),
+            ConfigError::Syntax { .. } => ApiError::new(code, error.to_string())
+                .hint("correct it, then: homing config validate"),
+            ConfigError::TooLarge { .. } => ApiError::new(code, error.to_string())
+                .hint("check which file is used: homing config path"),
+            ConfigError::UnknownKey { nearest, place, .. } => {
+                let problem = ApiError::new(code, error.to_string()).hint(match nearest {
+                    Some(nearest) => format!("did you mean {nearest}?"),
+                    None => "homing config list".to_owned(),
+                });
+                match place {
+                    Some(place) => problem.why(format!("it appears in {place}")),
+                    None => problem,
+                }
+            }
+            ConfigError::Value { key, expected, origin, .. } => {
+                let (source, hint) = match origin {
+                    Origin::Environment(variable) => {
+                        (variable.as_str(), format!("correct or unset {variable}"))
+                    }
+                    Origin::File => (
+                        "the configuration file",
+                        format!("correct it, or use the default: homing config set {key} --unset"),
+                    ),
+                    Origin::Flag => (
+                        "the command line",
+                        "use a valid value; to see the current settings: homing config list"
+                            .to_owned(),
+                    ),
+                    Origin::Default => ("the defaults", format!("homing config set {key} VALUE")),
+                };
+                ApiError::new(code, error.to_string())
+                    .why(format!("the value comes from {source} ({key}: {expected})"))
+                    .hint(hint)
+            }
+        }
+    }
+}
+
+impl From<&TransportError> for homing_api::ApiError {
+    fn from(error: &TransportError) -> Self {
+        match error {
+            TransportError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string())
+                .hint("choose another port with --listen IP:PORT, or use any free port: homing config set listen --unset"),
+            TransportError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("give --listen an address of this machine, or use all of them: homing config set listen --unset"),
+            TransportError::Roots { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("set SSL_CERT_FILE to a file with PEM certificates, or to an empty value to stop using it"),
+            TransportError::Proxy { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("set HTTPS_PROXY to http://HOST:PORT, or list the relay in NO_PROXY; \
+                    an empty value switches a variable off"),
+            TransportError::Relay { .. } => {
+                ApiError::new(Code::ConfigInvalid, error.to_string()).hint("homing config list")
+            }
+            _ => ApiError::new(Code::Internal, error.to_string()).hint("homing doctor"),
+        }
+    }
+}
+
+/// Builds the error for a stream that was open when trust ended.
+pub(crate) fn trust_ended(peer: homing_base::NodeId) -> ApiError {
+    let peer = peer.fmt_short();
+    ApiError::new(Code::PeerNotTrusted, format!("trust with {peer} ended"))
+        .why("streams close when trust is revoked or expires, or when a fleet membership ends")
+        .hint(format!("homing trust show {peer}"))
+}
+
+pub(crate) fn scope_narrowed(service: &Service) -> ApiError {
+    ApiError::new(Code::ScopeDenied, format!("this peer is no longer allowed to use {service}"))
+        .why("its grant or the fleet's policy was narrowed, which closes streams to the removed services")
+        .hint(format!("homing approve PEER --allow {service}"))
+}
+
+/// Describes a peer that lacks the evidence that this agent requires.
+fn unattested(peer: &str, reason: &str) -> ApiError {
+    ApiError::new(Code::AttestationRejected, format!("{peer} failed attestation"))
+        .why(reason)
+        .hint("see what is required: homing attest status")
+}
+
+/// Describes a peer's refusal of this agent's evidence.
+pub(crate) fn evidence_refused(peer: &str, reason: &str) -> ApiError {
+    ApiError::new(
+        Code::AttestationRejected,
+        format!("{peer} requires attestation, which this agent failed"),
+    )
+    .why(reason)
+    .hint("see what this machine can present: homing attest --dry-run")
+}
+
+pub(crate) fn stopping() -> ApiError {
+    ApiError::new(Code::DaemonNotRunning, "the daemon is stopping").hint("homing up")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clock_skew_is_reported_as_a_possible_cause() {
+        let lost = Failure::NotFound { what: "gpu-7".into(), asked: 1 };
+        let error = with_wrong_clock(of_failure("gpu-7", &lost, Wall(0)), &lost, "by 90.0 s");
+        assert!(error.why.unwrap().ends_with("of a peer is wrong: by 90.0 s"));
+        assert!(error.hint.unwrap().starts_with("set the clock"));
+        let mine = Failure::Myself;
+        let error = with_wrong_clock(of_failure("me", &mine, Wall(0)), &mine, "by 90.0 s");
+        assert_eq!(error.why, None);
+    }
+
+    #[test]
+    fn a_failed_lookup_lists_unreachable_relays() {
+        let relay = "https://198.51.100.7:3340/".parse().unwrap();
+        let down = [RelayHealth { relay, error: None }];
+        let lost = Failure::NotFound { what: "gpu-7".into(), asked: 0 };
+        let error = with_dead_relays(of_failure("gpu-7", &lost, Wall(0)), &lost, &down);
+        assert_eq!(error.code, Code::NotFound);
+        assert!(error.why.unwrap().contains("no relay answers: 198.51.100.7:3340 (no connection"));
+
+        let mine = Failure::Myself;
+        let error = with_dead_relays(of_failure("me", &mine, Wall(0)), &mine, &down);
+        assert_eq!(error.why, None, "has nothing to do with relays");
+    }
+}

@@ -1,0 +1,70 @@
+//! Implements `AsyncRead` and `AsyncWrite` for [`Stream`].
+
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use iroh::endpoint::{ReadError, WriteError};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::Stream;
+use crate::primitives::reset::ResetCause;
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(AsyncRead::poll_read(Pin::new(&mut self.recv), cx, buffer)).map_err(explain)?;
+        let read = buffer.filled().len() - before;
+        self.open.entry.received.fetch_add(read as u64, Ordering::Relaxed);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written =
+            ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes)).map_err(explain)?;
+        self.open.entry.sent.fetch_add(written as u64, Ordering::Relaxed);
+        Poll::Ready(Ok(written))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        AsyncWrite::poll_flush(Pin::new(&mut self.send), cx)
+    }
+
+    /// Half-closes the stream. Data already written is still delivered.
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        AsyncWrite::poll_shutdown(Pin::new(&mut self.send), cx)
+    }
+}
+
+impl Stream {
+    /// Sends bytes without a copy.
+    pub(crate) async fn write_piece(&mut self, piece: Bytes) -> io::Result<()> {
+        let bytes = piece.len() as u64;
+        self.send.write_chunk(piece).await?;
+        self.open.entry.sent.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+/// Replaces the numeric code of a reset with the [`homing_api::ApiError`] that names its cause.
+fn explain(error: io::Error) -> io::Error {
+    let Some(inner) = error.get_ref() else { return error };
+    match (inner.downcast_ref(), inner.downcast_ref()) {
+        (Some(ReadError::Reset(code)), _) | (_, Some(WriteError::Stopped(code))) => {
+            io::Error::new(error.kind(), ResetCause::from_code(*code).error())
+        }
+        _ => error,
+    }
+}

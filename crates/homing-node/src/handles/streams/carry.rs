@@ -1,0 +1,259 @@
+//! Copies bytes between a stream and a local socket or process.
+//!
+//! Each direction ends on its own, at end of file or when its reader closes. A reader that closes
+//! with input left over is an error, reported after the other direction has been delivered. Any
+//! other failure resets both directions at once.
+
+use std::io;
+use std::pin::pin;
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use homing_api::streams::StreamState;
+use homing_api::{ApiError, Code};
+use homing_base::with_causes;
+use iroh::endpoint::{ReadError, RecvStream, SendStream, VarInt, WriteError};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use super::{Entry, Stream};
+use crate::primitives::child::UNREAD_BYTES_MAX;
+use crate::primitives::reset::ResetCause;
+
+/// The copy buffer: large enough for UDP segmentation offload, small enough for many idle streams.
+const CHUNK_BYTES_MAX: usize = 64 * 1_024;
+/// The `STOP_SENDING` code of a reader that closed normally.
+const CLOSED: VarInt = VarInt::from_u32(0);
+/// How often a half-closed local end is checked for a full close.
+const PROBE_PERIOD: Duration = Duration::from_millis(250);
+
+/// The kind of local end, which determines what a failed write means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LocalKind {
+    /// Writes fail only after a reset, which is always an error.
+    Tcp,
+    /// May close while idle. Closing with input pending is treated as a crash.
+    Pipe,
+    /// May stop reading at any time. Crashes are detected separately.
+    Process,
+}
+
+impl Drop for Stream {
+    /// Resets a broken stream. Just dropping its halves would signal a clean end.
+    fn drop(&mut self) {
+        if self.open.entry.state().0 == StreamState::Broken {
+            let code = self.open.entry.cause.get().copied().unwrap_or_default().code();
+            self.send.reset(code).ok();
+            self.recv.stop(code).ok();
+        }
+    }
+}
+
+impl Stream {
+    /// Copies bytes both ways until both directions end, one breaks, or trust ends. Half-closes
+    /// are passed on. Once `from_local` has ended, periodic empty writes to `to_local` detect
+    /// whether it has closed too.
+    ///
+    /// # Errors
+    /// The reason the stream broke, which the node also records under [`Stream::id`].
+    pub async fn carry(
+        self,
+        from_local: impl AsyncRead + Unpin,
+        to_local: impl AsyncWrite + Unpin,
+    ) -> Result<(), ApiError> {
+        self.carry_as(LocalKind::Pipe, from_local, to_local).await
+    }
+
+    pub(crate) async fn carry_as(
+        mut self,
+        kind: LocalKind,
+        mut from_local: impl AsyncRead + Unpin,
+        mut to_local: impl AsyncWrite + Unpin,
+    ) -> Result<(), ApiError> {
+        let entry = self.open.entry.clone();
+        let mut severed = entry.severed.subscribe();
+        let transfer = Transfer {
+            entry: &entry,
+            kind,
+            sent: Notify::new(),
+            received: Notify::new(),
+            loss: OnceLock::new(),
+        };
+        // The local end stays open until the outcome is recorded: a client asks for it on close.
+        let sending = transfer.send(&mut from_local, &mut self.send);
+        let receiving = transfer
+            .receive(&mut self.recv, &mut to_local)
+            .inspect(|_| transfer.received.notify_one());
+        let ended = tokio::select! {
+            biased;
+            _ = severed.wait_for(|severed| *severed) => Ok(()),
+            ended = async { tokio::try_join!(sending, receiving) } => ended.map(|_| ()),
+        };
+        entry.end(ended.and(transfer.loss.get().cloned().map_or(Ok(()), Err)));
+        entry.state().1.map_or(Ok(()), Err)
+    }
+
+    /// Resets the stream, so that the peer sees an error instead of end of file.
+    pub fn abort(self) {
+        self.cut();
+    }
+
+    /// Logs why an accepted stream cannot be served, and resets it with that cause.
+    pub(crate) fn refuse(self, cause: ResetCause, error: impl Into<String>) {
+        let error = ApiError::new(cause.error().code, error);
+        let (peer, service) = (self.peer().fmt_short(), self.service());
+        tracing::warn!(%peer, %service, %error, "cannot serve a stream");
+        self.open.entry.reset(cause, error);
+    }
+
+    /// Marks the stream as broken, so that dropping it resets it.
+    pub(crate) fn cut(&self) {
+        self.open.entry.end(Err(gone()));
+    }
+}
+
+/// Builds the error for a local end that closed before the stream ended.
+pub(super) fn gone() -> ApiError {
+    ApiError::new(Code::StreamBroken, "the local program closed the stream early")
+}
+
+/// The state that both directions of a stream share.
+struct Transfer<'a> {
+    entry: &'a Entry,
+    kind: LocalKind,
+    /// Signals the end of the outgoing direction.
+    sent: Notify,
+    /// Signals the end of the incoming direction.
+    received: Notify,
+    /// Set when a program on either side leaves input unread.
+    loss: OnceLock<ApiError>,
+}
+
+impl Transfer<'_> {
+    async fn send(
+        &self,
+        mut local: impl AsyncRead + Unpin,
+        send: &mut SendStream,
+    ) -> Result<(), ApiError> {
+        let mut buffer = vec![0; CHUNK_BYTES_MAX];
+        let mut stopped = pin!(send.stopped());
+        let stop = loop {
+            let read = tokio::select! {
+                biased;
+                read = local.read(&mut buffer) => read.map_err(|e| self.local_error(&e))?,
+                stop = &mut stopped => break stop,
+            };
+            if read == 0 {
+                send.finish().ok();
+                break stopped.await;
+            }
+            match send.write_all(&buffer[..read]).await {
+                Ok(()) => self.entry.sent.fetch_add(read as u64, Ordering::Relaxed),
+                Err(WriteError::Stopped(CLOSED)) => break Ok(Some(ResetCause::Unread.code())),
+                Err(WriteError::Stopped(code)) => break Ok(Some(code)),
+                Err(error) => return Err(self.connection_error(&error)),
+            };
+        };
+        self.sent.notify_one();
+        match stop.map_err(|e| self.connection_error(&e))? {
+            None => return Ok(()),
+            Some(CLOSED) => {}
+            Some(code) if code == ResetCause::Unread.code() => self.on_undelivered(),
+            Some(code) => return Err(ResetCause::from_code(code).error()),
+        }
+        // Keep reading: a program that is blocked writing would never read the peer's response.
+        loop {
+            tokio::select! {
+                () = self.received.notified() => return Ok(()),
+                read = local.read(&mut buffer) => match read.map_err(|e| self.local_error(&e))? {
+                    0 => return Ok(()),
+                    _ => self.on_undelivered(),
+                },
+            }
+        }
+    }
+
+    async fn receive(
+        &self,
+        recv: &mut RecvStream,
+        mut local: impl AsyncWrite + Unpin,
+    ) -> Result<(), ApiError> {
+        // Data arrives one packet at a time. Batching it saves a system call per packet.
+        let mut buffer = vec![0; CHUNK_BYTES_MAX];
+        let (mut unread, mut half_closed) = (0, false);
+        let mut probe = pin!(sleep(PROBE_PERIOD));
+        while unread <= UNREAD_BYTES_MAX {
+            let read = tokio::select! {
+                biased;
+                read = recv.read(&mut buffer) => read.map_err(|e| self.read_error(&e))?,
+                () = self.sent.notified(), if !half_closed => {
+                    half_closed = true;
+                    probe.set(sleep(PROBE_PERIOD));
+                    continue;
+                }
+                () = &mut probe, if half_closed => {
+                    probe.set(sleep(PROBE_PERIOD));
+                    if self.is_closed(&mut local)? { break } else { continue }
+                }
+            };
+            let Some(read) = read else {
+                if self.loss.get().is_none() {
+                    // This fails if the program has read everything and closed.
+                    local.shutdown().await.ok();
+                }
+                return Ok(());
+            };
+            self.entry.received.fetch_add(read as u64, Ordering::Relaxed);
+            match local.write_all(&buffer[..read]).await {
+                Ok(()) => {}
+                Err(_) if self.kind == LocalKind::Process => unread += read,
+                Err(error) => return Err(self.local_error(&error)),
+            }
+        }
+        if unread > 0 {
+            self.loss.get_or_init(|| gone().why("it did not read all of its input"));
+        }
+        recv.stop(if unread > 0 { ResetCause::Unread.code() } else { CLOSED }).ok();
+        Ok(())
+    }
+
+    /// Tells a close from a half-close: an empty write fails only if there is no reader.
+    fn is_closed(&self, local: &mut (impl AsyncWrite + Unpin)) -> Result<bool, ApiError> {
+        match local.write(&[]).now_or_never() {
+            Some(Err(error)) if self.kind == LocalKind::Tcp => Err(self.local_error(&error)),
+            probe => Ok(matches!(probe, Some(Err(_)))),
+        }
+    }
+
+    fn on_undelivered(&self) {
+        self.loss.get_or_init(|| ResetCause::Unread.error());
+    }
+
+    fn read_error(&self, error: &ReadError) -> ApiError {
+        match error {
+            ReadError::Reset(code) => ResetCause::from_code(*code).error(),
+            other => self.connection_error(other),
+        }
+    }
+
+    fn connection_error(&self, error: &(dyn std::error::Error + 'static)) -> ApiError {
+        let message = format!("lost the connection to {}", self.entry.peer.fmt_short());
+        let why = match error.source().and_then(|source| source.downcast_ref()) {
+            Some(iroh::endpoint::ConnectionError::LocallyClosed) => {
+                "the peer stopped responding or was restarted".to_owned()
+            }
+            _ => with_causes(error),
+        };
+        ApiError::new(Code::StreamBroken, message)
+            .why(why)
+            .hint("try again; to survive outages, use --resume on both sides")
+    }
+
+    fn local_error(&self, error: &io::Error) -> ApiError {
+        self.entry.cause.get_or_init(|| ResetCause::Exited);
+        gone().why(error.to_string())
+    }
+}

@@ -1,0 +1,531 @@
+//! Tracks listeners, open application streams and the outcomes of closed ones.
+//!
+//! ```text
+//! peer ──stream header──► transport ──► on_incoming ──Authorize──► core ──► the service's Listener
+//!                                            │ refused: NotTrusted · ScopeDenied · NoSuchService
+//!                                            └ before the application sees a byte
+//! ```
+//! Trust is checked before the service is looked up, so untrusted nodes cannot discover services.
+//! The core's `Sever` resets all of a peer's streams, and `Confine` resets those outside a changed
+//! grant.
+
+mod bytes;
+mod carry;
+mod console;
+mod evidence;
+mod listener;
+mod outcomes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use homing_api::ApiError;
+use homing_api::streams::{Protocol, StreamState};
+use homing_base::{InstanceId, NodeId, Scope, Service};
+use homing_core::io::TrustState;
+use homing_core::message::Refusal;
+use homing_core::{Answer, Command, Failure};
+use iroh::endpoint::{Connection, RecvStream, SendStream};
+use tokio::sync::{mpsc, watch};
+use tracing::{debug, info};
+
+pub(crate) use carry::LocalKind;
+pub(crate) use listener::Group;
+pub use listener::Listener;
+pub use outcomes::OUTCOMES_MAX;
+use outcomes::{Facts, Outcome, Outcomes};
+
+use crate::handles::agent::AgentHandle;
+use crate::primitives::reset::ResetCause;
+use crate::primitives::shares::Shares;
+use crate::primitives::task;
+use crate::resources::transport::{IncomingStream, OpenedStream};
+
+/// The accept queue per listener, sized for a burst of 1,000 streams. Further ones are refused.
+pub const BACKLOG_MAX: usize = 1_024;
+/// The queue slots that one peer may hold while its accept replies are blocked.
+const ANSWERS_PER_PEER_MAX: usize = BACKLOG_MAX / 4;
+/// The timeout for sending an accept reply.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One open application stream. Read from `recv`, write to `send`; both are QUIC stream halves.
+#[derive(Debug)]
+pub struct Stream {
+    /// The sending half. `finish()` signals end of file.
+    pub send: SendStream,
+    /// The receiving half.
+    pub recv: RecvStream,
+    open: OpenStream,
+    connection: Connection,
+}
+
+impl Stream {
+    /// Returns the ID used by the local API.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.open.entry.id
+    }
+
+    /// Returns the authenticated peer.
+    #[must_use]
+    pub fn peer(&self) -> NodeId {
+        self.open.entry.peer
+    }
+
+    /// Returns the peer's endpoint key.
+    pub(crate) fn endpoint(&self) -> InstanceId {
+        self.open.entry.endpoint
+    }
+
+    /// Returns the service that the stream was opened for.
+    #[must_use]
+    pub fn service(&self) -> &Service {
+        &self.open.entry.service
+    }
+
+    /// Returns the service's protocol.
+    #[must_use]
+    pub fn protocol(&self) -> Protocol {
+        self.open.entry.protocol
+    }
+
+    /// Returns the underlying connection, for sending datagrams.
+    pub(crate) fn connection(&self) -> Connection {
+        self.connection.clone()
+    }
+
+    /// Adds sent datagrams to the stream's byte count.
+    pub(crate) fn note_sent(&self, bytes: usize) {
+        self.open.entry.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Adds received datagrams to the stream's byte count.
+    pub(crate) fn note_received(&self, bytes: usize) {
+        self.open.entry.received.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Resolves after the stream has been idle for between one and two times `idle`.
+    pub(crate) fn idle_for(&self, idle: Duration) -> impl Future<Output = ()> + Send + use<> {
+        let entry = self.open.entry.clone();
+        async move { entry.idle_for(idle).await }
+    }
+
+    /// Resolves when trust ends or the grant stops covering the service, unless the stream is
+    /// dropped first.
+    ///
+    /// [`Stream::carry`] handles this itself. Other users must drop the stream when it resolves,
+    /// because a narrowed grant does not break the halves automatically.
+    pub fn severed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut severed = self.open.entry.severed.subscribe();
+        async move {
+            if severed.wait_for(|severed| *severed).await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+}
+
+/// Marks the stream as ended when dropped.
+#[derive(Debug)]
+struct OpenStream {
+    entry: Arc<Entry>,
+    streams: Weak<Streams>,
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        if let Some(streams) = self.streams.upgrade() {
+            streams.on_end(&self.entry);
+        }
+    }
+}
+
+/// The state and counters of one stream.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) id: u64,
+    pub(crate) peer: NodeId,
+    endpoint: InstanceId,
+    pub(crate) service: Service,
+    pub(crate) protocol: Protocol,
+    /// Whether the peer opened the stream.
+    incoming: bool,
+    pub(crate) received: AtomicU64,
+    pub(crate) sent: AtomicU64,
+    end: Mutex<Option<Result<(), ApiError>>>,
+    /// The reason sent to the peer if the stream breaks.
+    cause: OnceLock<ResetCause>,
+    severed: watch::Sender<bool>,
+}
+
+impl Entry {
+    /// Returns the state and, for a broken stream, the error.
+    pub(crate) fn state(&self) -> (StreamState, Option<ApiError>) {
+        match &*self.end.lock().unwrap_or_else(PoisonError::into_inner) {
+            None => (StreamState::Open, None),
+            Some(Ok(())) => (StreamState::Closed, None),
+            Some(Err(error)) => (StreamState::Broken, Some(error.clone())),
+        }
+    }
+
+    fn outcome(&self) -> Outcome {
+        let (state, error) = self.state();
+        Outcome {
+            id: self.id,
+            received: self.received.load(Ordering::Relaxed),
+            sent: self.sent.load(Ordering::Relaxed),
+            facts: Arc::new(Facts { peer: self.peer, service: self.service.clone(), state, error }),
+        }
+    }
+
+    async fn idle_for(&self, idle: Duration) {
+        let transferred = || {
+            let received = self.received.load(Ordering::Relaxed);
+            received.wrapping_add(self.sent.load(Ordering::Relaxed))
+        };
+        loop {
+            let before = transferred();
+            tokio::time::sleep(idle).await;
+            if transferred() == before {
+                return;
+            }
+        }
+    }
+
+    fn reset(&self, cause: ResetCause, why: ApiError) {
+        self.cause.get_or_init(|| cause);
+        self.cut(why);
+    }
+
+    fn cut(&self, why: ApiError) {
+        self.end(Err(why));
+        self.severed.send_replace(true);
+    }
+
+    /// Records the outcome. Only the first call has an effect.
+    fn end(&self, how: Result<(), ApiError>) {
+        self.end.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(how);
+    }
+}
+
+/// Stream counters since startup.
+#[derive(Debug, Default)]
+pub(crate) struct StreamCounts {
+    pub(crate) opened: AtomicU64,
+    pub(crate) accepted: AtomicU64,
+    pub(crate) refused: AtomicU64,
+    pub(crate) severed: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Tables {
+    listeners: BTreeMap<Service, listener::Queues>,
+    console: Option<mpsc::Sender<Stream>>,
+    open: BTreeMap<u64, Arc<Entry>>,
+    ended: Outcomes,
+    /// The current scopes of peers whose grant has changed.
+    scopes: BTreeMap<NodeId, Scope>,
+    /// Whether attestation has been enforced in this run.
+    enforces_evidence: bool,
+    /// Bytes received from and sent to a peer over streams that have ended.
+    totals: BTreeMap<NodeId, (u64, u64)>,
+}
+
+/// All streams of one node.
+#[derive(Debug)]
+pub(crate) struct Streams {
+    me: Weak<Streams>,
+    agent: AgentHandle,
+    tables: Mutex<Tables>,
+    next_id: AtomicU64,
+    answers: Arc<Shares>,
+    pub(crate) counts: StreamCounts,
+}
+
+impl Streams {
+    pub(crate) fn new(agent: AgentHandle) -> Arc<Self> {
+        Arc::new_cyclic(|me| Self {
+            me: me.clone(),
+            agent,
+            tables: Mutex::default(),
+            next_id: AtomicU64::new(first_id()),
+            answers: Shares::of(ANSWERS_PER_PEER_MAX),
+            counts: StreamCounts::default(),
+        })
+    }
+
+    /// Authorises an incoming stream and passes it to the service's listener.
+    pub(crate) fn on_incoming(&self, incoming: IncomingStream) {
+        let Some(streams) = self.me.upgrade() else { return };
+        task::spawn(async move { streams.admit(incoming).await });
+    }
+
+    async fn admit(&self, incoming: IncomingStream) {
+        let service = incoming.header.service.clone();
+        let listener = match self.authorize(&incoming).await {
+            Ok(peer) => self.route(peer, &service).await.map(|listener| (peer, listener)),
+            Err(refusal) => Err(refusal),
+        };
+        let listener = listener.and_then(|(peer, listener)| {
+            let share = self.answers.take(peer).ok_or(Refusal::RateLimited)?;
+            Ok((peer, listener, share))
+        });
+        match listener {
+            Ok((peer, (protocol, slot), _share)) => {
+                let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
+                let Ok(Ok(opened)) = opened else { return };
+                self.counts.accepted.fetch_add(1, Ordering::Relaxed);
+                debug!(peer = %peer.fmt_short(), %service, "stream accepted");
+                self.enqueue(slot, self.register(peer, service, opened, true));
+            }
+            Err(refusal) => {
+                self.counts.refused.fetch_add(1, Ordering::Relaxed);
+                info!(target: "homing::event::stream::refused", ?refusal, %service, "stream refused");
+                incoming.refuse(refusal);
+            }
+        }
+    }
+
+    async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Refusal> {
+        let service = incoming.header.service.clone();
+        let command = Command::Authorize { endpoint: incoming.endpoint, service };
+        match self.agent.raw_command(command).await {
+            Ok(Ok(Answer::Authorized { peer })) => Ok(peer),
+            Ok(Err(failure)) => Err(refusal_of(&failure)),
+            _ => Err(Refusal::NotTrusted),
+        }
+    }
+
+    /// Returns the protocol that a service's listener announces.
+    pub(crate) fn protocol_of(&self, service: &Service) -> Option<Protocol> {
+        self.listener(service).ok().map(|(protocol, _)| protocol)
+    }
+
+    fn listener(
+        &self,
+        service: &Service,
+    ) -> Result<(Protocol, mpsc::OwnedPermit<Stream>), Refusal> {
+        self.tables().listeners.get_mut(service).ok_or(Refusal::NoSuchService)?.reserve()
+    }
+
+    fn enqueue(&self, slot: mpsc::OwnedPermit<Stream>, stream: Stream) {
+        let id = stream.id();
+        let queue = slot.send(stream);
+        // A closed queue drops the stream, which the peer would see as a clean end.
+        if queue.is_closed() {
+            self.abort(id, ResetCause::Withdrawn);
+        }
+    }
+
+    pub(crate) fn register(
+        &self,
+        peer: NodeId,
+        service: Service,
+        opened: OpenedStream,
+        incoming: bool,
+    ) -> Stream {
+        let OpenedStream { send, recv, protocol, connection } = opened;
+        let entry = Arc::new(Entry {
+            id: self.next_id.fetch_add(1, Ordering::Relaxed),
+            peer,
+            endpoint: InstanceId(*connection.remote_id().as_bytes()),
+            service,
+            protocol,
+            incoming,
+            received: AtomicU64::new(0),
+            sent: AtomicU64::new(0),
+            end: Mutex::new(None),
+            cause: OnceLock::new(),
+            severed: watch::Sender::new(false),
+        });
+        let mut tables = self.tables();
+        tables.open.insert(entry.id, entry.clone());
+        // The grant may have changed since the stream was authorised.
+        if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
+            entry.reset(
+                ResetCause::Withdrawn,
+                crate::handles::problem::scope_narrowed(&entry.service),
+            );
+        }
+        if tables.enforces_evidence {
+            self.recheck_evidence(entry.clone());
+        }
+        drop(tables);
+        let open = OpenStream { entry, streams: self.me.clone() };
+        Stream { send, recv, open, connection }
+    }
+
+    /// Resets all streams with a peer that is no longer trusted.
+    pub(crate) fn sever(&self, peer: NodeId) {
+        let mut tables = self.tables();
+        tables.scopes.remove(&peer);
+        let entries: Vec<_> = tables.open.values().filter(|e| e.peer == peer).cloned().collect();
+        drop(tables);
+        for entry in entries {
+            self.counts.severed.fetch_add(1, Ordering::Relaxed);
+            entry.cut(crate::handles::problem::trust_ended(peer));
+        }
+    }
+
+    /// Resets the incoming streams of `peer` that `scope` does not cover.
+    pub(crate) fn confine(&self, peer: NodeId, scope: Scope) {
+        let mut tables = self.tables();
+        let outside = tables.open.values().filter(|e| is_outside(e, peer, &scope));
+        let outside: Vec<_> = outside.cloned().collect();
+        tables.scopes.insert(peer, scope);
+        drop(tables);
+        for entry in outside {
+            self.counts.severed.fetch_add(1, Ordering::Relaxed);
+            entry.reset(
+                ResetCause::Withdrawn,
+                crate::handles::problem::scope_narrowed(&entry.service),
+            );
+        }
+    }
+
+    /// Resets a stream for its local client. Returns whether it was open.
+    pub(crate) fn abort(&self, id: u64, cause: ResetCause) -> bool {
+        let Some(entry) = self.tables().open.get(&id).cloned() else { return false };
+        entry.reset(cause, carry::gone());
+        true
+    }
+
+    /// Resets a stream, sending `cause` to the peer and recording `why` locally.
+    pub(crate) fn cut(&self, id: u64, cause: ResetCause, why: ApiError) {
+        let entry = self.tables().open.get(&id).cloned();
+        if let Some(entry) = entry {
+            entry.reset(cause, why);
+        }
+    }
+
+    /// Resets every stream and removes all listeners at shutdown.
+    pub(crate) fn end_all(&self) {
+        let entries: Vec<_> = self.tables().open.values().cloned().collect();
+        for entry in entries {
+            entry.cut(crate::handles::problem::stopping());
+        }
+        self.tables().listeners.clear();
+    }
+
+    /// Lists the peers that have an open stream.
+    pub(crate) fn peers(&self) -> Vec<NodeId> {
+        let peers: BTreeSet<_> = self.tables().open.values().map(|entry| entry.peer).collect();
+        peers.into_iter().collect()
+    }
+
+    /// Looks up an open or recently closed stream.
+    pub(crate) fn find(&self, id: u64) -> Option<Outcome> {
+        let tables = self.tables();
+        let ended = || tables.ended.latest().find(|outcome| outcome.id == id).cloned();
+        tables.open.get(&id).map(|entry| entry.outcome()).or_else(ended)
+    }
+
+    /// Returns the ID that the next stream will get.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next_id.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a stream with `peer` has opened since [`Self::next_id`] was `first`.
+    pub(crate) fn has_opened(&self, peer: NodeId, first: u64) -> bool {
+        let tables = self.tables();
+        tables.open.range(first..).any(|(_, entry)| entry.peer == peer)
+            || tables.ended.latest().any(|ended| ended.id >= first && ended.facts.peer == peer)
+    }
+
+    /// Counts open streams with `peer`, and bytes received from and sent to it in this run.
+    pub(crate) fn traffic(&self, peer: NodeId) -> (u32, u64, u64) {
+        let tables = self.tables();
+        let (mut received, mut sent) = tables.totals.get(&peer).copied().unwrap_or_default();
+        let mut open = 0;
+        for entry in tables.open.values().filter(|e| e.peer == peer) {
+            open += 1;
+            received += entry.received.load(Ordering::Relaxed);
+            sent += entry.sent.load(Ordering::Relaxed);
+        }
+        (open, received, sent)
+    }
+
+    /// Counts open streams, and bytes received and sent in this run.
+    pub(crate) fn traffic_of_all(&self) -> (usize, u64, u64) {
+        let tables = self.tables();
+        let live = tables
+            .open
+            .values()
+            .map(|e| (e.received.load(Ordering::Relaxed), e.sent.load(Ordering::Relaxed)));
+        let all = tables.totals.values().copied().chain(live);
+        let (received, sent) = all.fold((0, 0), |(r, s), (dr, ds)| (r + dr, s + ds));
+        (tables.open.len(), received, sent)
+    }
+
+    fn on_end(&self, entry: &Arc<Entry>) {
+        entry.end(Ok(()));
+        let mut tables = self.tables();
+        if tables.open.remove(&entry.id).is_none() {
+            return;
+        }
+        let total = tables.totals.entry(entry.peer).or_default();
+        total.0 += entry.received.load(Ordering::Relaxed);
+        total.1 += entry.sent.load(Ordering::Relaxed);
+        tables.ended.push(entry.outcome());
+    }
+
+    fn tables(&self) -> std::sync::MutexGuard<'_, Tables> {
+        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Derives the first stream ID from the clock, so that IDs are not reused after a restart unless
+/// over 1,024 streams were opened per millisecond. IDs stay below 2^53 for JSON.
+fn first_id() -> u64 {
+    crate::primitives::clock::wall().0 << 10
+}
+
+/// Returns whether `peer` opened this stream for a service outside `scope`.
+fn is_outside(entry: &Entry, peer: NodeId, scope: &Scope) -> bool {
+    entry.incoming && entry.peer == peer && !scope.admits(&entry.service)
+}
+
+fn refusal_of(failure: &Failure) -> Refusal {
+    match failure {
+        Failure::NotTrusted { state: TrustState::Expired, .. } => Refusal::TrustExpired,
+        // Older peers would read an unknown refusal as an acceptance.
+        Failure::ScopeDenied { .. } | Failure::Unattested { .. } => Refusal::ScopeDenied,
+        Failure::Limit { .. } => Refusal::RateLimited,
+        Failure::Refused { refusal, .. } => *refusal,
+        _ => Refusal::NotTrusted,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stream_becomes_idle_when_traffic_stops() {
+        let entry = Arc::new(Entry {
+            id: 1,
+            peer: NodeId([1; 32]),
+            endpoint: InstanceId([2; 32]),
+            service: "raw".parse().unwrap(),
+            protocol: Protocol::Bytes,
+            incoming: true,
+            received: AtomicU64::new(0),
+            sent: AtomicU64::new(0),
+            end: Mutex::new(None),
+            cause: OnceLock::new(),
+            severed: watch::Sender::new(false),
+        });
+        let idle = Duration::from_millis(200);
+        let (talking, began) = (entry.clone(), tokio::time::Instant::now());
+        let talk = tokio::spawn(async move {
+            for _ in 0..10 {
+                talking.sent.fetch_add(1, Ordering::Relaxed);
+                tokio::time::sleep(idle / 4).await;
+            }
+        });
+        entry.idle_for(idle).await;
+        assert!(talk.is_finished() && began.elapsed() >= 3 * idle);
+    }
+}

@@ -1,0 +1,319 @@
+//! Converts events from the core and the transport to API events and broadcasts them.
+//!
+//! A subscriber that falls more than [`BACKLOG_MAX`] events behind gets a `lagged` event.
+
+pub(crate) mod history;
+
+use homing_api::events::Event as ApiEvent;
+use homing_api::peers::PeerSummary;
+use homing_api::trust::TrustState as ApiTrustState;
+use homing_api::{Schema, Stamp};
+use homing_base::{Address, NodeId, Now, RelayRef};
+use homing_core::Agent;
+use homing_core::io::{Event, FleetChange, FleetEvent, MessageEvent, ReferenceEvent, TrustState};
+use homing_core::view::PeerView;
+use serde_json::{Map, Value, json};
+use tokio::sync::broadcast;
+
+use crate::primitives::clock;
+use crate::resources::events::history::History;
+use crate::resources::transport::PathView;
+
+/// Events kept for slow subscribers.
+pub(crate) const BACKLOG_MAX: usize = 1_024;
+
+/// The broadcast channel for events.
+#[derive(Debug)]
+pub(crate) struct Events {
+    sender: broadcast::Sender<ApiEvent>,
+    pub(crate) history: History,
+}
+
+impl Default for Events {
+    fn default() -> Self {
+        Self { sender: broadcast::Sender::new(BACKLOG_MAX), history: History::default() }
+    }
+}
+
+impl Events {
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<ApiEvent> {
+        self.sender.subscribe()
+    }
+
+    /// Returns whether there are subscribers; without any, events need not be built.
+    pub(crate) fn is_heard(&self) -> bool {
+        self.sender.receiver_count() > 0
+    }
+
+    /// Reports that a relay went down (with `error`) or came back.
+    pub(crate) fn relay(&self, relay: &RelayRef, error: Option<&str>) {
+        let name = relay.authority();
+        let (kind, message) = match error {
+            Some(error) => ("relay_down", format!("relay {name} is unreachable: {error}")),
+            None => ("relay_up", format!("relay {name} is reachable")),
+        };
+        self.publish(kind, None, message, json!({"relay": relay.to_string(), "error": error}));
+    }
+
+    /// Reports that the agent joined the DHT or lost all its contacts.
+    pub(crate) fn dht_joined(&self, joined: bool, contacts: usize) {
+        let (kind, message) = match joined {
+            true => ("dht_joined", format!("joined the DHT with {contacts} contacts")),
+            false => ("dht_lost", "lost contact with the DHT".to_owned()),
+        };
+        self.publish(kind, None, message, json!({"contacts": contacts}));
+    }
+
+    /// Reports a change between DHT server and client.
+    pub(crate) fn dht_role(&self, serving: bool) {
+        let role = if serving { "server" } else { "client" };
+        let message = format!("this node is now a DHT {role}");
+        self.publish("dht_role", None, message, json!({"role": role}));
+    }
+
+    /// Reports that a link's path changed.
+    pub(crate) fn path(&self, peer: &PeerView, path: &PathView) {
+        let path = crate::resources::transport::paths::of_view(path);
+        let peer = summary_of(peer);
+        let message = format!(
+            "{} is now reached {}",
+            peer.label(),
+            crate::resources::transport::paths::words(&path)
+        );
+        self.publish("path_changed", Some(peer), message, json!({"path": path}));
+    }
+
+    /// Reports an event from the core.
+    pub(crate) fn notice(&self, event: &Event, agent: &Agent, now: Now) {
+        if !self.is_heard() && !History::wants(event) {
+            return;
+        }
+        let who = |peer: &NodeId| summary(agent, *peer, now);
+        let (kind, peer, message, detail) = describe(event, &who);
+        self.publish(kind, peer, message, detail);
+    }
+
+    fn publish(&self, kind: &str, peer: Option<PeerSummary>, message: String, detail: Value) {
+        let detail = match detail {
+            Value::Object(map) => map.into_iter().filter(|(_, v)| !v.is_null()).collect(),
+            _ => Map::new(),
+        };
+        let at = Stamp(clock::wall());
+        let schema = Schema::new();
+        let event = ApiEvent { schema, at, kind: kind.into(), peer, message, detail };
+        self.history.record(&event);
+        let _ = self.sender.send(event);
+    }
+}
+
+/// Builds an event that reports how many events a subscriber missed.
+pub(crate) fn lagged(missed: u64) -> ApiEvent {
+    ApiEvent {
+        schema: Schema::new(),
+        at: Stamp(clock::wall()),
+        kind: "lagged".into(),
+        peer: None,
+        message: format!("{missed} events were missed"),
+        detail: Map::from_iter([("missed".to_owned(), json!(missed))]),
+    }
+}
+
+type EventParts = (&'static str, Option<PeerSummary>, String, Value);
+
+fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
+    let about = |kind, peer: &NodeId, text: &dyn Fn(&str) -> String, detail| {
+        let peer = who(peer);
+        let message = text(&peer.label());
+        (kind, Some(peer), message, detail)
+    };
+    match event {
+        Event::PeerConnected { peer, .. } => {
+            about("peer_connected", peer, &|p| format!("{p} is connected"), json!({}))
+        }
+        Event::PeerDisconnected { peer, reason } => about(
+            "peer_disconnected",
+            peer,
+            &|p| format!("{p} disconnected: {reason}"),
+            json!({"reason": reason}),
+        ),
+        Event::PeerMoved { peer, sequence } => about(
+            "peer_moved",
+            peer,
+            &|p| format!("{p} restarted or moved"),
+            json!({"sequence": sequence.0}),
+        ),
+        Event::TrustChanged { peer, from, to } => {
+            let (from, to) = (json!(state_of(*from)), json!(state_of(*to)));
+            let text =
+                |p: &str| format!("trust with {p} is now {}", to.as_str().unwrap_or("unknown"));
+            about("trust_changed", peer, &text, json!({"from": from, "to": to}))
+        }
+        Event::TrustRestored { peer } => {
+            let text = |p: &str| format!("restored the trust statements from {p}");
+            about("trust_restored", peer, &text, json!({}))
+        }
+        Event::Equivocation { peer, sequence } => about(
+            "equivocation",
+            peer,
+            &|p| format!("{p} signed two different records with the same sequence"),
+            json!({"sequence": sequence.0}),
+        ),
+        Event::Attestation { peer, state, reason } => {
+            let text = |p: &str| format!("attestation of {p} is {state}: {reason}");
+            about("attestation", peer, &text, json!({"state": state, "reason": reason}))
+        }
+        Event::LogForked { owner } => {
+            let text = |p: &str| format!("the audit log of {p} shows two histories");
+            about("audit_fork", owner, &text, json!({}))
+        }
+        Event::NameMoved { name, pinned, claimant } => {
+            let text =
+                |p: &str| format!("{name} is pinned to {p}, but another agent now claims it");
+            about("name_moved", pinned, &text, json!({"name": name, "claimant": claimant}))
+        }
+        Event::Message(event) => describe_message(event, who),
+        Event::Fleet(event) => describe_fleet(event, who),
+        Event::Reference(event) => describe_reference(event),
+        other => describe_general(other, who),
+    }
+}
+
+/// Describes a message event without the message body.
+fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
+    let about = |kind, peer: &NodeId, text: &str, detail| {
+        let peer = who(peer);
+        let message = format!("{text} {}", peer.label());
+        (kind, Some(peer), message, detail)
+    };
+    match event {
+        MessageEvent::Arrived(message) => about(
+            "message_received",
+            &message.from,
+            "a message arrived from",
+            json!({"id": message.parcel.id, "topic": message.parcel.topic}),
+        ),
+        MessageEvent::Offered { from, id } => {
+            about("file_offered", from, "a file is being fetched from", json!({"id": id}))
+        }
+        MessageEvent::Delivered { to, id } => {
+            about("message_delivered", to, "a message was delivered to", json!({"id": id}))
+        }
+        MessageEvent::Failed { to, id, why } => about(
+            "message_failed",
+            to,
+            "a message was not delivered to",
+            json!({"id": id, "why": why}),
+        ),
+    }
+}
+
+fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
+    use FleetChange as C;
+    let (kind, peer, mut detail) = match &event.change {
+        C::Admitted { member, name, invitation } => {
+            let peer = PeerSummary { name: name.clone(), ..who(member) };
+            ("fleet_member_admitted", Some(peer), json!({"invitation": invitation}))
+        }
+        C::Removed { member } => ("fleet_member_removed", Some(who(member)), json!({})),
+        C::Left { member } => ("fleet_member_left", Some(who(member)), json!({})),
+        C::Invited { invitation } => {
+            ("fleet_invitation_created", None, json!({"invitation": invitation}))
+        }
+        C::Revoked { invitation } => {
+            ("fleet_invitation_revoked", None, json!({"invitation": invitation}))
+        }
+        C::Policy { version } => ("fleet_policy_changed", None, json!({"version": version})),
+        C::Delegated { key } | C::Dismissed { key } | C::Rotated { key } => {
+            ("fleet_keys_changed", None, json!({"key": key, "change": event.change.label()}))
+        }
+    };
+    detail["fleet"] = json!(event.name);
+    (kind, peer, format!("fleet {}: {}", event.name, event.change), detail)
+}
+
+fn describe_reference(event: &ReferenceEvent) -> EventParts {
+    match event {
+        ReferenceEvent::Updated { name, version, .. } => (
+            "reference_updated",
+            None,
+            match version.withdrawn {
+                true => format!("the reference {name} was withdrawn"),
+                false => format!("the reference {name} points to {}", version.value),
+            },
+            json!({"name": name, "sequence": version.sequence, "value": version.value,
+                "previous": version.previous, "ipns": version.ipns, "withdrawn": version.withdrawn}),
+        ),
+        ReferenceEvent::Renewed { name, ends } => (
+            "reference_renewed",
+            None,
+            format!("the reference {name} was renewed"),
+            json!({"name": name, "expires": Stamp(*ends)}),
+        ),
+        ReferenceEvent::Moved { key, sequence } => (
+            "reference_moved",
+            None,
+            format!("the reference {key} has a new version"),
+            json!({"reference": key.to_string(), "sequence": sequence}),
+        ),
+    }
+}
+
+fn describe_general(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
+    match event {
+        Event::Published { sequence, links } => (
+            "published",
+            None,
+            format!("the record was published to {links} peers"),
+            json!({"sequence": sequence.0, "links": links}),
+        ),
+        Event::Superseded { by } => (
+            "superseded",
+            None,
+            "a newer instance of this identity runs elsewhere".into(),
+            json!({"by": by}),
+        ),
+        Event::ClockSkew { peer, offset_ms } => (
+            "clock_skew",
+            peer.as_ref().map(who),
+            "the clocks of this machine and a peer differ too much".into(),
+            json!({"offset_ms": offset_ms}),
+        ),
+        Event::Misbehaviour { what, .. } => {
+            ("misbehaviour", None, format!("a peer was refused: {what}"), json!({"what": what}))
+        }
+        other => ("other", None, format!("{other:?}"), json!({})),
+    }
+}
+
+/// Looks up a peer's name and address.
+pub(crate) fn summary(agent: &Agent, peer: NodeId, now: Now) -> PeerSummary {
+    let view = agent.listed_peer(now, peer);
+    match view {
+        Some(view) => summary_of(&view),
+        None => PeerSummary { name: None, address: Address::of(&peer), node_id: peer },
+    }
+}
+
+/// Extracts a peer's name and address from its view.
+pub(crate) fn summary_of(view: &PeerView) -> PeerSummary {
+    PeerSummary {
+        name: view.alias.clone().or_else(|| view.name.clone()),
+        address: Address::of(&view.node_id),
+        node_id: view.node_id,
+    }
+}
+
+/// Converts a trust state to its API form.
+pub(crate) fn state_of(state: TrustState) -> ApiTrustState {
+    match state {
+        TrustState::None => ApiTrustState::None,
+        TrustState::Requested => ApiTrustState::Requested,
+        TrustState::Pending => ApiTrustState::Pending,
+        TrustState::Mutual => ApiTrustState::Mutual,
+        TrustState::Expired => ApiTrustState::Expired,
+        TrustState::RejectedByUs => ApiTrustState::RejectedByUs,
+        TrustState::RejectedByPeer => ApiTrustState::RejectedByPeer,
+        TrustState::RevokedByUs => ApiTrustState::RevokedByUs,
+        TrustState::RevokedByPeer => ApiTrustState::RevokedByPeer,
+    }
+}

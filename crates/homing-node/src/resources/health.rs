@@ -1,0 +1,447 @@
+//! Health conditions, as shown by `status`, `doctor` and the API.
+//!
+//! [`ITEMS`] declares them. A condition appears after `time_to_visible`, which hides brief
+//! glitches, and is suppressed while its likely cause (`depends_on`) is visible.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use homing_api::Stamp;
+use homing_api::agent::{HealthItem, Severity};
+use homing_base::{Mono, Now, Wall};
+use homing_core::Agent;
+use homing_core::io::{Event, MessageEvent};
+use homing_core::view::DhtView;
+
+use crate::primitives::clock;
+use crate::primitives::disk::Disk;
+use crate::resources::home::Home;
+use crate::resources::transport::relay_status::{NetworkState, RelayHealth};
+
+/// The definition of a health condition.
+#[derive(Clone, Copy, Debug)]
+pub struct Item {
+    /// The stable identifier.
+    pub code: &'static str,
+    /// How serious the condition is.
+    pub severity: Severity,
+    /// A one-line summary.
+    pub title: &'static str,
+    /// The suggested next step.
+    pub advice: &'static str,
+    /// The condition that suppresses this one.
+    pub depends_on: Option<&'static str>,
+    /// How long the condition must last before it is shown.
+    pub time_to_visible: Duration,
+}
+
+macro_rules! items {
+    ($($code:literal $severity:ident after $seconds:literal, $depends:expr, $title:literal, $advice:literal;)*) => {
+        /// Every condition, worst first.
+        pub const ITEMS: &[Item] = &[$(Item {
+            code: $code, severity: Severity::$severity, title: $title, advice: $advice,
+            depends_on: $depends, time_to_visible: Duration::from_secs($seconds),
+        }),*];
+    };
+}
+
+items! {
+    "store_failed" Error after 0, None,
+        "the database cannot be written",
+        "connections keep working, and saving resumes automatically";
+    "disk_full" Error after 0, Some("store_failed"),
+        "the disk is full", "free some disk space; no restart is needed";
+    "descriptors_exhausted" Error after 0, None,
+        "the daemon has run out of file descriptors",
+        "close idle connections, or raise the hard limit (ulimit -Hn, LimitNOFILE=) and start the daemon again";
+    "database_damaged" Error after 0, None,
+        "a database file is damaged",
+        "run homing down, restore the file from a backup or move it aside, then: homing up";
+    "identity_in_use" Error after 0, None,
+        "a newer instance of this identity runs elsewhere",
+        "run homing down on the instance you do not need; this one resumes if the other stops";
+    "clock_skew" Error after 0, None,
+        "this machine's clock or a peer's clock is wrong", "enable NTP: timedatectl set-ntp true";
+    "attestation_damaged" Error after 0, None,
+        "attestation.json is damaged, so every service is closed",
+        "repair or remove the file, then: homing restart";
+    "attestation_failed" Warning after 0, None,
+        "this agent's evidence cannot be renewed",
+        "see why with homing attest, or stop with homing attest --off";
+    "relay_unreachable" Warning after 3, None,
+        "no relay is reachable", "check the connection: homing netcheck";
+    "relay_degraded" Info after 10, Some("relay_unreachable"),
+        "one of the relays is unreachable", "check the connection: homing netcheck";
+    "mtu_too_small" Warning after 0, None,
+        "the network's MTU is too small for direct connections",
+        "raise the MTU of the interface or VPN to 1280; until then, traffic uses the relay";
+    "udp_blocked" Warning after 5, Some("mtu_too_small"),
+        "UDP is blocked between this agent and its relay",
+        "for direct connections, allow outbound UDP and open the relay's UDP ports (default: 7842, 7843)";
+    "no_relay" Info after 0, None,
+        "no relay is configured",
+        "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";
+    "fleet_membership_ended" Warning after 0, None,
+        "this agent is no longer a member of its fleet",
+        "get a new token, then: homing fleet join TOKEN; or forget the fleet: homing fleet leave";
+    "fleet_invitation_expiring" Warning after 0, None,
+        "the invitation that renews this agent's fleet membership expires soon",
+        "get a new token, then: homing fleet join TOKEN";
+    "fleet_admission_pending" Warning after 10, None,
+        "this agent is waiting to be admitted to a fleet",
+        "start the agent that counts the invitation's uses";
+    "fleet_name_taken" Warning after 0, None,
+        "another fleet member holds this agent's name",
+        "stop this agent if it was replaced, or rename it: homing restart --hostname NAME --join TOKEN";
+    "fleet_unreachable" Warning after 30, Some("relay_unreachable"),
+        "no member or relay of the fleet is connected",
+        "connect with any member's ticket: homing up --peer TICKET";
+    "fleet_relay_unused" Warning after 0, None,
+        "this agent joined a fleet while running and does not use its relay yet", "homing restart";
+    "dht_slow" Warning after 30, None,
+        "the DHT is converging slowly around this node",
+        "check for churn or packet loss: homing dht stats";
+    "dht_alone" Info after 60, None,
+        "this DHT server has no contacts",
+        "join through any running agent: homing up --peer TICKET; on that agent, `homing info --ticket` prints the ticket";
+    "store_damaged" Warning after 0, None,
+        "parts of the database could not be read",
+        "the agent started without them; peers restore trust automatically";
+    "file_waiting" Warning after 0, None,
+        "an incoming file cannot be saved", "the download resumes automatically once this is fixed";
+    "file_offered" Info after 0, None,
+        "a large incoming file is waiting to be accepted", "download it: homing recv";
+    "message_failed" Info after 0, None,
+        "a message failed in the last hour", "send it again if it is still needed";
+    "content_damaged" Warning after 0, None,
+        "stored content is corrupt and no longer served",
+        "check the disk, then repair it (homing fetch CID) or remove it (homing content rm CID)";
+    "equivocation" Warning after 0, None,
+        "an identity signed two different records with the same sequence",
+        "two machines may be using the same key: see homing events";
+    "setting_ignored" Warning after 0, None,
+        "a setting has no effect", "check it: homing config validate";
+    "services_not_exposed" Warning after 0, None,
+        "saved services could not be exposed",
+        "check homing expose list, fix services.json in the home, then: homing restart";
+    "gateway_off" Warning after 0, None,
+        "the local gateway is not running",
+        "choose a free port: homing config set gateway.listen 127.0.0.1:0, then: homing restart";
+    "reference_expired" Warning after 0, None,
+        "a reference has expired", "its owner must renew it: homing ref renew NAME";
+    "reference_expiring" Warning after 0, None,
+        "remote copies of a reference are past half of their lifetime",
+        "its owner must be online to renew them: see homing ref list";
+    "reference_alone" Warning after 60, None,
+        "no other node has a copy of one of this agent's references",
+        "add a keeper (homing publish NAME VALUE --keepers PEER) or join a network (homing up --peer TICKET)";
+    "reference_unkept" Warning after 60, None,
+        "references had no keeper while this agent was offline",
+        "add one: homing publish NAME VALUE --keepers PEER, or use a longer --lifetime";
+    "audit_delayed" Warning after 0, None,
+        "the audit log cannot be written at the moment",
+        "free disk space or make the home writable; keep the daemon running so it can catch up";
+    "audit_witness_failed" Warning after 0, None,
+        "an external witness is not cosigning the audit log",
+        "check audit.witnesses in: homing config list";
+    "audit_failed" Warning after 0, None,
+        "the audit log is not recording every event",
+        "run homing audit verify; free space or raise audit.bytes_max, then: homing restart";
+    "audit_fork" Warning after 0, None,
+        "an audit log has two conflicting histories",
+        "both checkpoints are kept as evidence; the log was rewritten, or two copies of its home are running";
+    "audit_rolled_back" Error after 0, None,
+        "witnesses have seen a longer version of this audit log",
+        "the home may be from an old backup: restore the latest audit directory, or move it aside to start a new log";
+    "registry_storage" Warning after 0, None,
+        "the registry cannot write to its database",
+        "check the disk or the database server; registrations resume automatically";
+    "metrics_off" Warning after 0, None,
+        "the metrics endpoint is not listening",
+        "free the port, or change metrics.listen and restart the daemon";
+    "console_off" Warning after 0, None,
+        "the web console is not listening at its configured address",
+        "free the port or change console.listen, then: homing restart";
+    "dns_off" Warning after 0, None,
+        "the DNS server for agent names is not running",
+        "choose a free port: homing config set dns.listen 127.0.0.1:5355, then: homing restart";
+    "tun_off" Error after 0, None,
+        "the TUN interface was removed", "create it again: homing restart";
+    "anchor_off" Warning after 0, None,
+        "the audit log is not anchored",
+        "disk and file errors are retried automatically; after changing a setting: homing restart";
+    "anchor_late" Warning after 300, None,
+        "anchoring of the audit log is overdue",
+        "see homing audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";
+    "name_moved" Warning after 0, None,
+        "a pinned name is now claimed by a different agent",
+        "it still refers to the original agent; to change that: homing name alias NAME NODE_ID";
+    "key_permissions" Error after 0, None,
+        "other users can access the key",
+        "run chmod 600 on the key file, and treat the key as compromised";
+    "key_world_readable" Warning after 0, None,
+        "all local users can read the key", "anyone who reads it can impersonate this agent";
+    "key_group_readable" Info after 0, None,
+        "members of the key file's group can read the key", "anyone who reads it can impersonate this agent";
+    "key_missing" Error after 0, None,
+        "the key file is missing",
+        "restore identity.json from your backup before this daemon stops";
+    "key_not_backed_up" Info after 0, None,
+        "no backup of the key has been confirmed",
+        "copy identity.json to a safe place, then create a file named key-backed-up next to it";
+}
+
+/// After this time, both of two conflicting records have expired.
+const EQUIVOCATION_SHOWN: Duration = homing_base::limits::RECORD_LIFETIME_MAX;
+/// How long a failed message is reported.
+const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone, Debug)]
+struct ActiveItem {
+    since: Wall,
+    /// The same moment on a clock that cannot be set.
+    raised: Mono,
+    text: String,
+    /// When the condition expires unless it is raised again.
+    until: Mono,
+}
+
+/// The set of active health conditions.
+#[derive(Debug, Default)]
+pub struct Health {
+    active: Mutex<BTreeMap<&'static str, ActiveItem>>,
+}
+
+impl Health {
+    /// Activates a condition or updates its text.
+    ///
+    /// # Panics
+    /// If `code` is not declared in [`ITEMS`].
+    pub fn raise(&self, code: &'static str, text: impl Into<String>) {
+        assert!(ITEMS.iter().any(|item| item.code == code), "{code} is not declared");
+        self.raise_until(code, text.into(), Mono::MAX);
+    }
+
+    /// Activates a condition that expires automatically.
+    fn raise_until(&self, code: &'static str, text: String, until: Mono) {
+        let mut table = self.table();
+        let (since, raised) = (clock::wall(), clock::since_boot());
+        let fresh = || ActiveItem { since, raised, text: String::new(), until };
+        let active = table.entry(code).or_insert_with(fresh);
+        (active.text, active.until) = (text, until);
+    }
+
+    /// Deactivates a condition.
+    pub fn clear(&self, code: &'static str) {
+        self.table().remove(code);
+    }
+
+    /// Raises the condition if `holds` is true and clears it otherwise.
+    pub fn set(&self, code: &'static str, holds: bool, text: impl FnOnce() -> String) {
+        if holds { self.raise(code, text()) } else { self.clear(code) }
+    }
+
+    /// Returns the visible conditions, worst first.
+    #[must_use]
+    pub fn visible(&self) -> Vec<HealthItem> {
+        let (mut table, now) = (self.table(), clock::since_boot());
+        table.retain(|_, active| active.until > now);
+        let shows = |item: &&Item| {
+            table.get(item.code).is_some_and(|a| now.since(a.raised) >= item.time_to_visible)
+        };
+        let explained = |item: &Item| {
+            item.depends_on.is_some_and(|code| {
+                ITEMS.iter().find(|other| other.code == code).is_some_and(|other| shows(&other))
+            })
+        };
+        let visible = ITEMS.iter().filter(|item| shows(item) && !explained(item));
+        visible.map(|item| describe(item, &table[item.code])).collect()
+    }
+
+    /// Returns whether a condition is active, even if it is hidden.
+    #[must_use]
+    pub fn holds(&self, code: &str) -> bool {
+        self.table().contains_key(code)
+    }
+
+    /// Returns the details of an active condition.
+    pub(crate) fn text_of(&self, code: &str) -> Option<String> {
+        let table = self.table();
+        let active = table.get(code).filter(|active| active.until > clock::since_boot());
+        active.map(|active| active.text.clone())
+    }
+
+    /// Reports a full disk even if no write has failed yet.
+    pub(crate) fn check_disk(&self, home: &std::path::Path) {
+        let full = Disk::of(home).is_some_and(Disk::is_full);
+        self.set("disk_full", full, || format!("no space is left for {}", home.display()));
+    }
+
+    /// Updates the conditions that describe the network.
+    pub(crate) fn on_network(&self, state: &NetworkState) {
+        let (facts, mtu) = (&state.facts, state.insufficient_mtu);
+        self.set("udp_blocked", facts.network.is_udp_blocked(), String::new);
+        self.set("mtu_too_small", mtu.is_some(), || format!("it is {}", mtu.unwrap_or_default()));
+        self.on_relays(&state.relays, facts.online);
+    }
+
+    /// Clears the conditions that an event raised, once their cause is gone.
+    pub(crate) fn review(&self, agent: &Agent, now: Now) {
+        if self.holds("clock_skew") && !agent.has_clock_skew(now) {
+            self.clear("clock_skew");
+        }
+        if self.holds("name_moved") && !agent.has_contested_name(now) {
+            self.clear("name_moved");
+        }
+    }
+
+    /// Reports a key that has only one known copy.
+    pub(crate) fn check_backup(&self, home: &Home) {
+        let (identity, dir) = (home.identity(), home.dir());
+        let elsewhere = identity.parent() != Some(dir) || identity.is_symlink();
+        let noted = dir.join("key-backed-up").exists();
+        self.set("key_not_backed_up", !elsewhere && !noted, String::new);
+    }
+
+    pub(crate) fn on_dht(&self, view: &DhtView) {
+        let c = &view.convergence;
+        self.set("dht_slow", view.joined && c.is_slow(), || {
+            let rounds = c.ongoing_rounds.or(c.last_rounds).unwrap_or_default();
+            format!("{rounds:.1} exchange rounds; expected at most {:.1}", c.bound_rounds)
+        });
+        self.set("dht_alone", view.serving && view.contacts.is_empty(), String::new);
+    }
+
+    /// An agent that is not online has no relay, whether or not a probe has found out why.
+    fn on_relays(&self, relays: &[RelayHealth], online: bool) {
+        let down: Vec<_> = relays.iter().filter(|relay| !online || relay.error.is_some()).collect();
+        let list = || {
+            let describe =
+                |relay: &&RelayHealth| format!("{}: {}", relay.relay.authority(), relay.why_down());
+            down.iter().map(describe).collect::<Vec<_>>().join("; ")
+        };
+        self.set("relay_unreachable", !relays.is_empty() && down.len() == relays.len(), list);
+        self.set("relay_degraded", !down.is_empty() && down.len() < relays.len(), list);
+    }
+
+    pub(crate) fn on_notice(&self, event: &Event) {
+        match event {
+            Event::Published { .. } => self.set("identity_in_use", false, String::new),
+            Event::Superseded { by } => {
+                self.raise("identity_in_use", format!("the newer instance is {by}"));
+            }
+            Event::ClockSkew { offset_ms, .. } => self.raise("clock_skew", skew_text(*offset_ms)),
+            Event::Message(MessageEvent::Failed { to, id, why }) if *why != "cancelled" => {
+                let text = format!("message {id} to {}: {why}", to.fmt_short());
+                self.raise_until("message_failed", text, clock::since_boot().after(FAILURE_SHOWN));
+            }
+            Event::LogForked { owner } => self.raise("audit_fork", format!("of {owner}")),
+            Event::Equivocation { peer, .. } => {
+                let until = clock::since_boot().after(EQUIVOCATION_SHOWN);
+                self.raise_until("equivocation", format!("by {peer}"), until);
+            }
+            Event::NameMoved { name, claimant, .. } => {
+                self.raise("name_moved", format!("{name} is now claimed by {claimant}"));
+            }
+            _ => {}
+        }
+    }
+
+    fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, ActiveItem>> {
+        self.active.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Describes the offset from a peer's signature, which may be hours old.
+fn skew_text(offset_ms: Option<i64>) -> String {
+    let Some(ms) = offset_ms else { return "this clock is ahead of a peer's".to_owned() };
+    let offset = clock::span(Duration::from_millis(ms.unsigned_abs()));
+    if ms > 0 {
+        format!("this clock is up to {offset} ahead of a peer's")
+    } else {
+        format!("this clock is at least {offset} behind a peer's")
+    }
+}
+
+fn describe(item: &Item, active: &ActiveItem) -> HealthItem {
+    let text = match active.text.is_empty() {
+        true => item.advice.to_owned(),
+        false => format!("{}; {}", active.text, item.advice),
+    };
+    HealthItem {
+        code: item.code.to_owned(),
+        severity: item.severity,
+        title: item.title.to_owned(),
+        text,
+        since: Stamp(active.since),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn codes(health: &Health) -> Vec<String> {
+        health.visible().into_iter().map(|item| item.code).collect()
+    }
+
+    #[test]
+    fn a_condition_shows_after_its_time_and_ends_when_cleared() {
+        let health = Health::default();
+        health.raise("no_relay", "");
+        health.raise("relay_unreachable", "r: refused");
+        assert_eq!(codes(&health), ["no_relay"]);
+        health.table().get_mut("relay_unreachable").unwrap().raised = Mono(0);
+        assert_eq!(codes(&health), ["relay_unreachable", "no_relay"]);
+        health.clear("no_relay");
+        assert_eq!(codes(&health), ["relay_unreachable"]);
+        assert!(health.visible()[0].text.starts_with("r: refused; "));
+    }
+
+    #[test]
+    fn a_dependent_condition_is_hidden() {
+        let health = Health::default();
+        for code in ["relay_unreachable", "relay_degraded"] {
+            health.raise(code, "");
+            health.table().get_mut(code).unwrap().raised = Mono(0);
+        }
+        assert_eq!(codes(&health), ["relay_unreachable"]);
+    }
+
+    #[test]
+    fn raising_again_keeps_the_time() {
+        let health = Health::default();
+        health.raise("no_relay", "");
+        health.table().get_mut("no_relay").unwrap().since = Wall(7);
+        health.raise("no_relay", "still");
+        assert_eq!(health.visible()[0].since, Stamp(Wall(7)));
+    }
+
+    #[test]
+    fn a_condition_with_an_end_expires() {
+        let health = Health::default();
+        health.raise_until("message_failed", String::new(), Mono::MAX);
+        assert_eq!(codes(&health), ["message_failed"]);
+        health.raise_until("message_failed", String::new(), Mono(0));
+        assert!(codes(&health).is_empty());
+    }
+
+    #[test]
+    fn an_agent_that_is_offline_for_no_known_reason_has_no_relay() {
+        let health = Health::default();
+        let relays = [RelayHealth { relay: "https://r.example/".parse().unwrap(), error: None }];
+        for online in [false, true] {
+            health.on_relays(&relays, online);
+            assert_eq!(health.holds("relay_unreachable"), !online);
+        }
+    }
+
+    #[test]
+    fn every_dependency_is_declared() {
+        for item in ITEMS {
+            let known = |code| ITEMS.iter().any(|other| other.code == code);
+            assert!(item.depends_on.is_none_or(known), "{}", item.code);
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Chooses the proof of membership for each relay that asks for one.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use homing_base::RelayRef;
+use homing_base::fleet::FleetId;
+use tokio::sync::watch;
+
+/// This agent's encoded proofs; see [`crate::roles::relay::fleet_pass`].
+pub(super) struct FleetPasses {
+    available: watch::Sender<Vec<(FleetId, String)>>,
+    chosen: Mutex<BTreeMap<RelayRef, String>>,
+}
+
+impl FleetPasses {
+    pub(super) fn new(chosen: BTreeMap<RelayRef, String>) -> Self {
+        Self { available: watch::Sender::default(), chosen: Mutex::new(chosen) }
+    }
+
+    pub(super) fn set(&self, passes: Vec<(FleetId, String)>) {
+        self.available.send_if_modified(|old| std::mem::replace(old, passes) != *old);
+    }
+
+    /// Chooses the proof for a fleet listed in `denial`, and returns whether the choice changed.
+    pub(super) fn choose(&self, relay: &RelayRef, denial: &str) -> bool {
+        let available = self.available.borrow();
+        let wanted = available.iter().find(|(fleet, _)| denial.contains(&fleet.to_string()));
+        let mut chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        match wanted {
+            Some((_, pass)) => chosen.insert(relay.clone(), pass.clone()).as_ref() != Some(pass),
+            // A relay that predates fleets rejects a pass that carries a proof.
+            None => chosen.remove(relay).is_some(),
+        }
+    }
+
+    /// Waits until [`FleetPasses::choose`] finds a new proof.
+    pub(super) async fn choose_next(&self, relay: &RelayRef, denial: &str) {
+        let mut available = self.available.subscribe();
+        while !self.choose(relay, denial) && available.changed().await.is_ok() {}
+    }
+
+    /// Appends the chosen proof, if any, to a door's pass.
+    pub(super) fn extend(&self, relay: &RelayRef, pass: Option<&str>) -> Option<String> {
+        let chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(format!("{}{}", pass?, chosen.get(relay).map_or("", String::as_str)))
+    }
+}

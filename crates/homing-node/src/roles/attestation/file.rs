@@ -1,0 +1,102 @@
+//! Stores what this agent publishes and what its services require in `attestation.json`.
+//!
+//! A damaged file is left untouched and closes every service, because any of them may have had a
+//! requirement.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use homing_api::{ApiError, Code, Described, Schema};
+use homing_base::attestation::Requirement;
+use homing_base::{Service, with_causes};
+use homing_core::Command;
+use homing_core::io::{AttestationCommand, ServiceRequirements};
+use serde::{Deserialize, Serialize};
+
+use crate::handles::agent::{AgentHandle, blocking};
+use crate::resources::health::Health;
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+const SERVICES_MAX: usize = 256;
+
+/// The contents of the file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct State {
+    schema: Schema<State>,
+    /// Whether the record lists evidence.
+    pub(super) publish: bool,
+    /// The software statement, in base64.
+    pub(super) software: Option<String>,
+    pub(crate) services: BTreeMap<Service, Requirement>,
+}
+
+impl Described for State {
+    const SCHEMA: &'static str = "homing.attestation_file/v1";
+}
+
+/// The file and its contents.
+pub(crate) struct StateFile {
+    path: PathBuf,
+    state: Mutex<Result<State, ApiError>>,
+    /// Serialises changes, so that the file and the core see them in the same order.
+    writing: tokio::sync::Mutex<()>,
+    agent: AgentHandle,
+}
+
+impl StateFile {
+    pub(crate) fn load(home: &Path, agent: AgentHandle, health: &Health) -> Self {
+        let path = home.join("attestation.json");
+        let state = read(&path).map_err(|why| {
+            health.raise("attestation_damaged", why.clone());
+            ApiError::new(Code::ConfigInvalid, format!("{} is damaged", path.display()))
+                .why(why)
+                .hint(
+                    "repair it, or remove it and set the requirements again; then: homing restart",
+                )
+        });
+        Self { path, state: Mutex::new(state), writing: tokio::sync::Mutex::default(), agent }
+    }
+
+    pub(crate) fn state(&self) -> Result<State, ApiError> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn requirements(&self) -> ServiceRequirements {
+        let state = self.state().map_err(|_| "the verifier's attestation.json is damaged")?;
+        Ok(state.services)
+    }
+
+    /// Saves and applies a change, and returns whether it made a difference.
+    pub(crate) async fn update(&self, change: impl FnOnce(&mut State)) -> Result<bool, ApiError> {
+        let _writing = self.writing.lock().await;
+        let before = self.state()?;
+        let mut state = before.clone();
+        change(&mut state);
+        if state == before {
+            return Ok(false);
+        }
+        if state.services.len() > SERVICES_MAX {
+            let message = format!("at most {SERVICES_MAX} services can require evidence");
+            return Err(ApiError::new(Code::LimitReached, message)
+                .hint("homing attest service SERVICE --require none"));
+        }
+        let (path, text) =
+            (self.path.clone(), serde_json::to_vec_pretty(&state).expect("plain data"));
+        blocking(move || crate::primitives::disk::save(&path, &text)).await??;
+        let command = AttestationCommand::Require(Ok(state.services.clone()));
+        self.agent.command("the requirements", Command::Attestation(command)).await?;
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = Ok(state);
+        Ok(true)
+    }
+}
+
+fn read(path: &Path) -> Result<State, String> {
+    if matches!(path.try_exists(), Ok(false)) {
+        return Ok(State::default());
+    }
+    let text =
+        crate::primitives::text_file::read(path, FILE_BYTES_MAX).map_err(|e| with_causes(&e))?;
+    serde_json::from_str(&text).map_err(|e| e.to_string())
+}

@@ -1,0 +1,247 @@
+//! Stores this agent's card in `card.json`, lists it in the record and serves it to trusted peers.
+//!
+//! ```text
+//! publish ─► write card.json atomically ─► put its URL and SHA-256 in the record
+//! trusted peer ─► stream to the service "card" ─► HTTP/1.1 GET, any path ─► the stored bytes
+//! ```
+//! At startup the file is authoritative. The record keeps its previous URL if the digest still
+//! matches, and otherwise uses the tunnel path. The card's content and signatures are not examined
+//! here.
+
+use std::convert::Infallible;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+use homing_api::agent::Done;
+use homing_api::cards::{CARD_BYTES_MAX, PublishCardRequest, PublishedCard};
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code, Schema};
+use homing_base::Service;
+use homing_base::record::CardRef;
+use homing_core::{Answer, Command};
+use homing_registry::cards::target::Target;
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use sha2::{Digest, Sha256};
+use tracing::{debug, warn};
+
+use crate::handles::agent::{AgentHandle, unexpected};
+use crate::handles::streams::{Stream, Streams};
+use crate::primitives::task;
+use crate::roles::exposure::Exposures;
+
+/// The path of a card without a public URL (A2A 1.0 §8.2).
+const TUNNEL_PATH: &str = "/.well-known/agent-card.json";
+/// The time allowed for the request headers.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum lifetime of a stream.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
+/// Streams served at once; further ones wait in the listener's backlog.
+const STREAMS_MAX: usize = 16;
+
+/// Publishes and serves this agent's card.
+#[derive(Clone)]
+pub(crate) struct Cards {
+    pub(crate) agent: AgentHandle,
+    pub(crate) path: PathBuf,
+    /// The source of the service list, which is served next to the card.
+    pub(crate) exposures: Arc<Exposures>,
+    /// Held while the file and the record are brought into agreement.
+    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Cards {
+    pub(crate) async fn publish_card(&self, request: PublishCardRequest) -> Result<Done, ApiError> {
+        let card = match &request.text {
+            None if request.url.as_ref().is_some_and(|url| !url.is_empty()) => {
+                return Err(ApiError::new(Code::Usage, "url requires the card's text")
+                    .why("the record holds the card's digest, and no text means withdrawing it")
+                    .hint("add text, or omit url to withdraw the card"));
+            }
+            None => None,
+            Some(text) => Some(card_ref(text, request.url)?),
+        };
+        let _changing = self.changing.lock().await;
+        let before = self.agent.query(|agent| agent.own_card().cloned()).await?;
+        // This order ensures that the file exists while the record refers to it.
+        if card.is_some() {
+            self.write_card(request.text).await?;
+            self.name_card(card.clone()).await?;
+        } else {
+            self.name_card(None).await?;
+            self.write_card(None).await?;
+        }
+        let changed = before != card;
+        crate::handles::own_record::wait_until(&self.agent, move |record| record.card == card)
+            .await;
+        Ok(Done { schema: Schema::new(), changed })
+    }
+
+    pub(crate) async fn published_card(&self) -> Result<PublishedCard, ApiError> {
+        let named = self.agent.query(|agent| agent.own_card().cloned()).await?;
+        let (Some(card), Some(text)) = (named, self.read_card().await) else {
+            return Err(ApiError::new(Code::NotFound, "this agent has not published a card")
+                .hint("homing card init, then homing card publish agent-card.json"));
+        };
+        let sha256 = HEXLOWER.encode(&card.sha256);
+        Ok(PublishedCard { schema: Schema::new(), url: card.url, sha256, text })
+    }
+
+    /// Adds the stored card to the record and serves it until the node stops.
+    pub(crate) async fn serve(self, streams: Arc<Streams>) {
+        self.restore_card().await;
+        let service = Service::CARD.parse().expect("a service name");
+        let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
+            Ok(listener) => listener,
+            Err(error) => return warn!(%error, "cannot serve the agent card"),
+        };
+        let slots = Arc::new(tokio::sync::Semaphore::new(STREAMS_MAX));
+        while let Some(stream) = listener.accept().await {
+            let slot = slots.clone().acquire_owned().await.expect("never closed");
+            let cards = self.clone();
+            task::spawn(async move {
+                let _ = tokio::time::timeout(STREAM_TIMEOUT, serve(cards, stream)).await;
+                drop(slot);
+            });
+        }
+    }
+
+    async fn restore_card(&self) {
+        let _changing = self.changing.lock().await;
+        let Ok(named) = self.agent.query(|agent| agent.own_card().cloned()).await else { return };
+        let found = self.read_card().await.and_then(|text| card_ref(&text, None).ok());
+        let card = match (found, named) {
+            (Some(found), Some(named)) if found.sha256 == named.sha256 => Some(named),
+            (found, _) => found,
+        };
+        if let Err(error) = self.name_card(card).await {
+            warn!(%error, "cannot add the card to the record");
+        }
+    }
+
+    async fn name_card(&self, card: Option<CardRef>) -> Result<(), ApiError> {
+        match self.agent.command("the card", Command::SetCard(card)).await? {
+            Answer::Done { .. } => Ok(()),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn read_card(&self) -> Option<String> {
+        let path = self.path.clone();
+        tokio::task::spawn_blocking(move || {
+            let bytes = std::fs::metadata(&path).ok()?.len();
+            let text = (bytes <= CARD_BYTES_MAX as u64).then(|| std::fs::read_to_string(&path));
+            text?.ok().filter(|text| text.len() <= CARD_BYTES_MAX)
+        })
+        .await
+        .ok()?
+    }
+
+    async fn write_card(&self, text: Option<String>) -> Result<(), ApiError> {
+        let path = self.path.clone();
+        let shown = path.display().to_string();
+        let written = tokio::task::spawn_blocking(move || match text {
+            Some(text) => write(path, text.as_bytes()),
+            None => match std::fs::remove_file(path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+                _ => Ok(()),
+            },
+        })
+        .await;
+        let failed = |why: String| {
+            ApiError::new(Code::PermissionDenied, format!("cannot write {shown}")).why(why)
+        };
+        written.map_err(|e| failed(e.to_string()))?.map_err(|e| match e.kind() {
+            io::ErrorKind::StorageFull => {
+                ApiError::new(Code::DiskFull, "not enough disk space for the card")
+            }
+            _ => failed(e.to_string()),
+        })
+    }
+}
+
+/// Writes a file atomically.
+fn write(path: PathBuf, bytes: &[u8]) -> io::Result<()> {
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
+    let mut file = tempfile::Builder::new().prefix(".card.").suffix(".tmp").tempfile_in(&dir)?;
+    file.write_all(bytes)?;
+    file.as_file().sync_all()?;
+    file.persist(path).map_err(|error| error.error)?;
+    std::fs::File::open(dir)?.sync_all()
+}
+
+fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {
+    if text.len() > CARD_BYTES_MAX {
+        let message = format!("the card has {} bytes; the limit is {CARD_BYTES_MAX}", text.len());
+        return Err(ApiError::new(Code::Usage, message));
+    }
+    let is_object = serde_json::from_str::<serde_json::Map<_, _>>(text);
+    is_object.map_err(|e| {
+        ApiError::new(Code::Usage, "the card must be a JSON object")
+            .why(e.to_string())
+            .hint("homing card lint FILE")
+    })?;
+    let url = url.filter(|url| !url.is_empty()).unwrap_or_else(|| TUNNEL_PATH.to_owned());
+    if !url.starts_with('/') {
+        Target::parse(&url, true).map_err(|error| {
+            ApiError::new(Code::Usage, format!("nobody could fetch the card from {url:?}"))
+                .why(error.to_string())
+                .hint("use an https URL, or omit it to serve the card to trusted peers")
+        })?;
+    }
+    Ok(CardRef { url, sha256: Sha256::digest(text.as_bytes()).into() })
+}
+
+async fn serve(cards: Cards, stream: Stream) {
+    let peer = stream.peer();
+    let (http, ours) = tokio::io::duplex(16 * 1_024);
+    let (from_http, to_http) = tokio::io::split(ours);
+    let answer = service_fn(move |request: Request<Incoming>| {
+        let cards = cards.clone();
+        async move {
+            if let Some(wanted) = crate::handles::service_list::requested(request.uri().path()) {
+                let list = cards.exposures.service_list(peer, &wanted).await;
+                let protocol = cards.exposures.protocol_of(&wanted);
+                return Ok(crate::handles::service_list::response(list, &wanted, protocol));
+            }
+            Ok::<_, Infallible>(answer(&cards, &request).await)
+        }
+    });
+    let mut server = hyper::server::conn::http1::Builder::new();
+    server.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(false);
+    // A peer may half-close after its request.
+    server.half_close(true);
+    let serving = server.serve_connection(TokioIo::new(http), answer);
+    let (served, carried) = tokio::join!(serving, stream.carry(from_http, to_http));
+    debug!(peer = %peer.fmt_short(), ok = served.is_ok() && carried.is_ok(), "card served");
+}
+
+async fn answer(cards: &Cards, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+    let respond = |status| Response::builder().status(status);
+    let body = |text: String| Full::new(Bytes::from(text));
+    let built = if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        respond(StatusCode::METHOD_NOT_ALLOWED).header(ALLOW, "GET, HEAD").body(body(String::new()))
+    } else if let Some(text) = cards.read_card().await {
+        let etag = format!("\"{}\"", HEXLOWER.encode(&Sha256::digest(text.as_bytes())));
+        let known = request.headers().get(IF_NONE_MATCH).is_some_and(|v| v == etag.as_str());
+        let (status, text) = match known {
+            true => (StatusCode::NOT_MODIFIED, String::new()),
+            false => (StatusCode::OK, text),
+        };
+        respond(status)
+            .header(CONTENT_TYPE, "application/json")
+            .header(ETAG, etag)
+            .header(CACHE_CONTROL, "no-cache")
+            .body(body(text))
+    } else {
+        respond(StatusCode::NOT_FOUND).body(body(String::new()))
+    };
+    built.expect("fixed headers are valid")
+}

@@ -1,0 +1,147 @@
+//! Content-addressed files, exchanged with trusted peers.
+//!
+//! ```text
+//! publish ──copy, hash──► content/CID + CID.tree ──service "content"──► groups with proofs
+//! fetch   ◄──rename── .partial/CID ◄──verify each 16 KiB, write──┘   from one holder after another
+//! ```
+//! A CID is the file's BLAKE3 hash. Every 16 KiB group is verified before it is written or sent, so
+//! a failing holder can be replaced without losing progress. See `spec/16-content.md` and decision
+//! 010.
+
+mod counts;
+mod fetch;
+mod limits;
+mod pipe;
+mod serve;
+mod store;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod wire;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use homing_api::content::{ContentItem, ContentList};
+use homing_api::{ApiError, Code, Schema};
+use homing_base::ContentId;
+use tokio::sync::Semaphore;
+use tracing::warn;
+
+use self::fetch::Download;
+pub(crate) use self::fetch::FetchSpec;
+use crate::handles::dialer::Dialer;
+use crate::resources::health::Health;
+
+/// A node's content store and active transfers.
+pub(crate) struct Content {
+    dialer: Dialer,
+    health: Arc<Health>,
+    store: store::Store,
+    downloads: Mutex<BTreeMap<ContentId, Arc<Download>>>,
+    fetching: Semaphore,
+    damaged: Mutex<BTreeSet<ContentId>>,
+    serving: Arc<Semaphore>,
+    pub(crate) counts: counts::Counts,
+}
+
+impl Content {
+    /// Opens the content store of a home with a quota of `max_bytes`.
+    pub(crate) fn open(
+        home: &Path,
+        max_bytes: u64,
+        dialer: Dialer,
+        health: Arc<Health>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            dialer,
+            health,
+            store: store::Store::open(home, max_bytes),
+            downloads: Mutex::default(),
+            fetching: Semaphore::new(limits::FETCHED_MAX),
+            damaged: Mutex::default(),
+            serving: Arc::new(Semaphore::new(limits::SERVED_MAX)),
+            counts: counts::Counts::default(),
+        })
+    }
+
+    /// Returns the numbers of active uploads and downloads.
+    pub(crate) fn active(&self) -> (usize, usize) {
+        let serving = limits::SERVED_MAX - self.serving.available_permits();
+        (serving, limits::FETCHED_MAX - self.fetching.available_permits())
+    }
+
+    /// Stores a copy of a file and returns its CID, its size and whether it is new. Stops if
+    /// dropped.
+    pub(crate) async fn keep_content(
+        self: &Arc<Self>,
+        path: String,
+    ) -> Result<(ContentId, u64, bool), ApiError> {
+        let wanted = Arc::new(());
+        let (still, content) = (Arc::downgrade(&wanted), self.clone());
+        let added = tokio::task::spawn_blocking(move || content.store.add(&path, &still)).await;
+        drop(wanted);
+        let added = added.map_err(|e| read_error(&e))??;
+        self.note_damage(added.0, false);
+        Ok(added)
+    }
+
+    pub(crate) fn content_path(&self, cid: ContentId) -> std::path::PathBuf {
+        self.store.path(cid)
+    }
+
+    pub(crate) async fn kept_content(self: &Arc<Self>) -> Result<ContentList, ApiError> {
+        let content = self.clone();
+        let listed = blocking(move || Ok((content.store.list()?, content.store.used_bytes()?)));
+        let (items, used_bytes): (Vec<ContentItem>, u64) =
+            listed.await.map_err(|e| read_error(&e))?;
+        let max_bytes = self.store.max_bytes();
+        Ok(ContentList { schema: Schema::new(), items, used_bytes, max_bytes })
+    }
+
+    /// Removes content and returns whether it was stored.
+    pub(crate) async fn drop_content(self: &Arc<Self>, cid: ContentId) -> Result<bool, ApiError> {
+        let download = self.download(cid);
+        let _gate = download.gate.try_lock().map_err(|_| {
+            ApiError::new(Code::AlreadyExists, "this content is being downloaded")
+                .hint("stop the download first")
+        })?;
+        let content = self.clone();
+        let removed =
+            blocking(move || content.store.remove(cid)).await.map_err(|e| read_error(&e))?;
+        self.note_damage(cid, false);
+        Ok(removed)
+    }
+
+    fn note_damage(&self, cid: ContentId, is_damaged: bool) {
+        let mut damaged = self.damaged.lock().unwrap_or_else(PoisonError::into_inner);
+        match is_damaged {
+            true => damaged.insert(cid),
+            false => damaged.remove(&cid),
+        };
+        let text = || damaged.iter().map(ContentId::to_string).collect::<Vec<_>>().join(", ");
+        self.health.set("content_damaged", !damaged.is_empty(), text);
+    }
+}
+
+/// Stops serving corrupt content and raises a health condition.
+async fn on_damaged(role: &Arc<Content>, cid: ContentId) {
+    warn!(%cid, "stored content is corrupt and no longer served");
+    role.note_damage(cid, true);
+    let content = role.clone();
+    if let Err(error) = blocking(move || content.store.demote(cid)).await {
+        warn!(%cid, %error, "damaged content could not be set aside");
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+fn read_error(error: &dyn std::fmt::Display) -> ApiError {
+    ApiError::new(Code::Internal, "the content cannot be read").why(error.to_string())
+}

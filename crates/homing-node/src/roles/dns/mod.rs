@@ -1,0 +1,168 @@
+//! An optional DNS server that resolves `NAME.agent.internal` for unmodified programs.
+//!
+//! It is authoritative for two zones, never forwards, and queries the network only with `dns.scope
+//! = "all"`. `zone` parses names and `answer` builds responses. An unavailable port raises the
+//! `dns_off` health item. `homing dns setup` prints the resolver configuration.
+
+mod answer;
+mod limits;
+mod zone;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::handles::agent::AgentHandle;
+use crate::primitives::task::{self, SpawnBoxed};
+use crate::resources::config::{DnsConfig, DnsScope};
+use crate::resources::health::Health;
+use answer::Responder;
+
+/// The daemon's DNS server.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DnsRole {
+    listen: SocketAddr,
+    scope: DnsScope,
+}
+
+pub(crate) struct Sockets {
+    udp: UdpSocket,
+    tcp: TcpListener,
+}
+
+impl DnsRole {
+    /// Binds the port. Returns `None` if DNS is disabled or the port is unavailable.
+    pub(crate) async fn prepare(wanted: &DnsConfig, health: &Health) -> Option<(Self, Sockets)> {
+        let addr = wanted.listen?;
+        match bind(addr).await {
+            Ok((listen, sockets)) => Some((Self { listen, scope: wanted.scope }, sockets)),
+            Err(error) => {
+                health.raise("dns_off", format!("cannot listen on {addr}: {error}"));
+                None
+            }
+        }
+    }
+
+    pub(crate) fn listen(self) -> SocketAddr {
+        self.listen
+    }
+
+    /// Serves until the node stops.
+    pub(crate) fn serve(self, agent: &AgentHandle, sockets: Sockets) {
+        let handler = Arc::new(Handler {
+            agent: agent.clone(),
+            scope: self.scope,
+            places: Arc::new(Semaphore::new(limits::QUESTIONS_MAX)),
+            pace: Mutex::default(),
+        });
+        agent.spawn(async move {
+            tokio::select! {
+                () = handler.clone().datagrams(Arc::new(sockets.udp)) => {}
+                () = handler.connections(sockets.tcp) => {}
+            }
+        });
+    }
+}
+
+/// Binds UDP and TCP on the same port.
+async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, Sockets)> {
+    let tcp = TcpListener::bind(addr).await?;
+    let listen = tcp.local_addr()?;
+    Ok((listen, Sockets { udp: UdpSocket::bind(listen).await?, tcp }))
+}
+
+/// Counts queries in the current second.
+#[derive(Default)]
+struct RateWindow {
+    second: u64,
+    questions: u32,
+}
+
+/// The query handler.
+struct Handler {
+    agent: AgentHandle,
+    scope: DnsScope,
+    places: Arc<Semaphore>,
+    pace: Mutex<RateWindow>,
+}
+
+impl Handler {
+    async fn datagrams(self: Arc<Self>, socket: Arc<UdpSocket>) {
+        let mut buffer = [0; limits::UDP_BYTES_MAX];
+        loop {
+            let (length, from) = match socket.recv_from(&mut buffer).await {
+                Ok(received) => received,
+                // Back off after an ICMP error or a resource shortage.
+                Err(_) => {
+                    tokio::time::sleep(limits::IDLE / 100).await;
+                    continue;
+                }
+            };
+            let Ok(place) = self.places.clone().try_acquire_owned() else { continue };
+            let (handler, socket) = (self.clone(), socket.clone());
+            let question = buffer[..length].to_vec();
+            task::spawn(async move {
+                if let Some(answer) = handler.answer(&question, true).await {
+                    socket.send_to(&answer, from).await.ok();
+                }
+                drop(place);
+            });
+        }
+    }
+
+    async fn connections(self: Arc<Self>, listener: TcpListener) {
+        let places = Arc::new(Semaphore::new(limits::CONNECTIONS_MAX));
+        let mut open = tokio::task::JoinSet::new();
+        loop {
+            let place = places.clone().acquire_owned().await.expect("never closed");
+            while open.try_join_next().is_some() {}
+            let Ok((stream, _)) = listener.accept().await else {
+                tokio::time::sleep(limits::IDLE / 100).await;
+                continue;
+            };
+            let handler = self.clone();
+            open.spawn_boxed(async move {
+                handler.serve_connection(stream).await.ok();
+                drop(place);
+            });
+        }
+    }
+
+    /// Answers the queries on one TCP connection in order (RFC 1035 §4.2.2, RFC 7766).
+    async fn serve_connection(&self, mut stream: TcpStream) -> io::Result<()> {
+        loop {
+            let length = usize::from(timeout(limits::IDLE, stream.read_u16()).await??);
+            if length > limits::TCP_QUESTION_BYTES_MAX {
+                return Ok(());
+            }
+            let mut question = vec![0; length];
+            timeout(limits::IDLE, stream.read_exact(&mut question)).await??;
+            let Some(answer) = self.answer(&question, false).await else { return Ok(()) };
+            let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
+            let framed = [&length.to_be_bytes()[..], &answer].concat();
+            timeout(limits::IDLE, stream.write_all(&framed)).await??;
+        }
+    }
+
+    async fn answer(&self, question: &[u8], over_udp: bool) -> Option<Vec<u8>> {
+        if !self.within_rate_limit() {
+            return None;
+        }
+        Responder { agent: self.agent.clone(), scope: self.scope }.answer(question, over_udp).await
+    }
+
+    fn within_rate_limit(&self) -> bool {
+        let second = self.agent.clock.mono().0 / 1_000_000;
+        let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
+        if pace.second != second {
+            *pace = RateWindow { second, questions: 0 };
+        }
+        pace.questions += 1;
+        pace.questions <= limits::QUESTIONS_PER_SECOND_MAX
+    }
+}

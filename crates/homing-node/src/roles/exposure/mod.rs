@@ -1,0 +1,408 @@
+//! Exposes programs, sockets and directories to trusted peers as named, persistent services.
+//!
+//! ```text
+//! expose ──► services.json ──► Listener ──► detect protocol ──► HTTP: web server or directory
+//!    └► agent record                                        └─► bytes: socket or process
+//! ```
+//! Services are restored before the local API starts. Revoking a peer or removing a service resets
+//! the affected streams. [`crate::handles::streams`] does the access checks.
+//!
+//! Reading order: `file`, `serve`, `detect`, `http`, `headers`, `proxy`, `directory`,
+//! `command`, `process`, `bridge`.
+
+mod announced;
+mod bridge;
+mod command;
+mod connector;
+mod context;
+mod detect;
+mod directory;
+mod file;
+mod headers;
+mod hold;
+mod http;
+mod limits;
+mod listing;
+mod problem;
+mod process;
+mod proxy;
+mod replay;
+mod serve;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, btree_map};
+use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use homing_api::agent::Done;
+use homing_api::exposures::{ExposeRequest, Exposed, Mode, ServiceView, Services, Target};
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
+use homing_base::{NodeId, Service};
+use homing_core::Command;
+use tracing::{info, warn};
+
+use self::file::Entry;
+pub use self::hold::HeldExposure;
+pub(crate) use self::hold::HoldOptions;
+use crate::handles::agent::AgentHandle;
+use crate::handles::streams::Streams;
+use crate::primitives::task;
+use crate::resources::health::Health;
+use crate::resources::home::Home;
+use serve::RunningService;
+
+/// The table of exposed services.
+#[derive(Debug)]
+pub(crate) struct Exposures {
+    agent: AgentHandle,
+    streams: Arc<Streams>,
+    health: Arc<Health>,
+    /// The services that the record lists regardless of what is exposed.
+    configured: Vec<Service>,
+    path: PathBuf,
+    table: Mutex<Table>,
+    /// The reason the file is unusable. While it is set, changes are refused.
+    damaged: Option<ApiError>,
+    /// The ID of the next [`HeldExposure`].
+    next_hold: AtomicU64,
+    /// Serialises changes to the table and the file.
+    changing: tokio::sync::Mutex<()>,
+}
+
+/// A service's name and, if it is temporary, the ID of its hold. The holds of a group share a name.
+type Key = (Service, Option<u64>);
+
+#[derive(Debug)]
+struct Exposure {
+    entry: Entry,
+    running: Result<RunningService, ApiError>,
+}
+
+type Table = BTreeMap<Key, Exposure>;
+
+/// Returns the exposures of one service.
+fn named<'a>(table: &'a Table, name: &Service) -> btree_map::Range<'a, Key, Exposure> {
+    table.range((name.clone(), None)..=(name.clone(), Some(u64::MAX)))
+}
+
+impl Exposures {
+    /// Loads the stored services without starting them.
+    pub(crate) fn load(
+        home: &Home,
+        configured: Vec<Service>,
+        agent: AgentHandle,
+        streams: Arc<Streams>,
+        health: Arc<Health>,
+    ) -> Self {
+        let path = home.services();
+        let read = file::read(&path);
+        let not_yet = || Err(ApiError::new(Code::Internal, "the node is still starting"));
+        let (entries, damaged) = match read {
+            Ok(entries) => (entries, None),
+            Err(error) => (Vec::new(), Some(error)),
+        };
+        let exposure =
+            |entry: Entry| ((entry.name.clone(), None), Exposure { entry, running: not_yet() });
+        let table = Mutex::new(entries.into_iter().map(exposure).collect());
+        let next_hold = AtomicU64::new(0);
+        Self {
+            agent,
+            streams,
+            health,
+            configured,
+            path,
+            table,
+            damaged,
+            next_hold,
+            changing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Returns the listed services, oldest first.
+    fn listed(&self) -> Vec<Service> {
+        let table = self.table();
+        let mut listed: Vec<_> = table.values().filter(|e| !e.entry.unlisted).collect();
+        listed.sort_by_key(|e| e.entry.since);
+        listed.into_iter().map(|e| e.entry.name.clone()).collect()
+    }
+
+    fn usable(&self) -> Result<(), ApiError> {
+        self.damaged.clone().map_or(Ok(()), Err)
+    }
+
+    fn save(&self, with: Option<&Entry>, without: Option<&Service>) -> Result<(), ApiError> {
+        let table = self.table();
+        let kept = table.iter().filter(|((_, hold), _)| hold.is_none()).map(|(_, e)| &e.entry);
+        let kept = kept.filter(|e| with.is_none_or(|with| with.name != e.name));
+        let kept = kept.filter(|e| without != Some(&e.name)).chain(with).cloned().collect();
+        drop(table);
+        file::write(&self.path, kept)
+    }
+
+    fn table(&self) -> std::sync::MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
+        let entry = self.checked(request)?;
+        let _changing = self.changing.lock().await;
+        self.usable()?;
+        if let Some(view) = self.existing(&entry, false)? {
+            return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
+        }
+        let running = RunningService::start(&self.agent, &self.streams, &entry, None)?;
+        if let Err(error) = self.save(Some(&entry), None) {
+            running.stop(&self.streams, Duration::ZERO).await;
+            return Err(error);
+        }
+        Ok(self.insert(entry, None, running).await)
+    }
+
+    pub(crate) async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
+        self.usable()?;
+        let _changing = self.changing.lock().await;
+        let keys: Vec<_> = named(&self.table(), name).map(|(key, _)| key.clone()).collect();
+        let (_, hold) = keys.first().ok_or_else(|| {
+            ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
+                .hint("homing expose list")
+        })?;
+        if hold.is_none() {
+            self.save(None, Some(name))?;
+        }
+        for key in &keys {
+            self.withdraw(key, Duration::ZERO).await;
+        }
+        Ok(Done { schema: Schema::new(), changed: true })
+    }
+
+    /// Removes an exposure if it is still there, and lets its streams run for up to `drain`.
+    async fn withdraw(&self, key: &Key, drain: Duration) {
+        let Some(Exposure { entry, running }) = self.table().remove(key) else { return };
+        if let Ok(running) = running {
+            running.stop(&self.streams, drain).await;
+        }
+        info!(service = %entry.name, "service removed");
+        self.publish_services().await;
+    }
+
+    pub(crate) fn services(&self) -> Result<Services, ApiError> {
+        self.usable()?;
+        let advertised = self.advertised();
+        let mut services: Vec<ServiceView> = Vec::new();
+        for (key, exposure) in self.table().iter() {
+            let view = view(key, exposure, &advertised);
+            match services.last_mut().filter(|last| last.name == view.name) {
+                Some(shared) => shared.streams += view.streams,
+                None => services.push(view),
+            }
+        }
+        Ok(Services { schema: Schema::new(), services })
+    }
+
+    /// Returns the services that `peer` may use, as a JSON array. See [`crate::handles::service_list`].
+    pub(crate) async fn service_list(&self, peer: NodeId, wanted: &Service) -> String {
+        let now = self.agent.now();
+        let grant = self.agent.query(move |agent| agent.peer(now, peer).trust.ours).await;
+        let scope = grant.ok().flatten().map(|grant| grant.scope());
+        let mut services = self.streams.services();
+        let table = self.table();
+        services.retain(|name| {
+            let hidden = name.is_reserved() || named(&table, name).any(|(_, e)| e.entry.unlisted);
+            (name == wanted || !hidden) && scope.as_ref().is_some_and(|scope| scope.admits(name))
+        });
+        serde_json::json!(services).to_string()
+    }
+
+    /// Returns the protocol of any service, exposed or not.
+    pub(crate) fn protocol_of(&self, service: &Service) -> Option<Protocol> {
+        self.streams.protocol_of(service)
+    }
+
+    /// Returns the services for the agent record: configured, registry and exposed.
+    pub(crate) fn advertised(&self) -> Vec<Service> {
+        let mut services = self.configured.clone();
+        for service in self.listed() {
+            if !services.contains(&service) {
+                services.push(service);
+            }
+        }
+        services.truncate(RECORD_SERVICES_MAX);
+        services
+    }
+
+    /// Starts every stored service.
+    pub(crate) fn restore(self: &Arc<Self>) {
+        let entries: Vec<_> = self.table().values().map(|e| e.entry.clone()).collect();
+        let mut failed = Vec::new();
+        for entry in &entries {
+            let running = RunningService::start(&self.agent, &self.streams, entry, None);
+            if let Err(error) = &running {
+                warn!(service = %entry.name, %error, "cannot expose a service");
+                failed.push(format!("{}: {error}", entry.name));
+            }
+            if let Some(exposure) = self.table().get_mut(&(entry.name.clone(), None)) {
+                exposure.running = running;
+            }
+        }
+        failed.extend(
+            self.damaged
+                .iter()
+                .map(|error| format!("{error}: {}", error.why.as_deref().unwrap_or_default())),
+        );
+        self.health.set("services_not_exposed", !failed.is_empty(), || failed.join("; "));
+        if !entries.is_empty() {
+            let exposures = self.clone();
+            task::spawn(async move {
+                let _changing = exposures.changing.lock().await;
+                exposures.publish_services().await;
+            });
+        }
+    }
+
+    /// Updates the agent record. A failure is retried at the next change or start.
+    async fn publish_services(&self) {
+        let command = Command::SetServices(self.advertised());
+        if let Err(error) = self.agent.command("the services", command).await {
+            warn!(%error, "cannot list the services in the agent record");
+        }
+    }
+
+    fn checked(&self, request: ExposeRequest) -> Result<Entry, ApiError> {
+        check_keep_host(&request)?;
+        let ExposeRequest { target, name, mode, keep_host, unlisted } = request;
+        target.check()?;
+        exists(&target)?;
+        fits(&target, mode)?;
+        let name = name.or_else(|| target.default_name()).ok_or_else(|| {
+            ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))
+                .hint("add --name SERVICE")
+        })?;
+        let since = Stamp(self.agent.now().wall);
+        Ok(Entry { name, target, mode, keep_host, unlisted, since })
+    }
+
+    /// Checks that `entry` may be added, and returns the stored service if that is identical and
+    /// running. Whether a hold that `is_shared` may join others is decided by [`Streams::listen`].
+    fn existing(&self, entry: &Entry, is_shared: bool) -> Result<Option<ServiceView>, ApiError> {
+        let advertised = self.advertised();
+        let table = self.table();
+        match named(&table, &entry.name).next() {
+            Some((key @ (_, None), stored)) if stored.entry.is_same(entry) => {
+                Ok(stored.running.is_ok().then(|| view(key, stored, &advertised)))
+            }
+            Some(((_, hold), _)) if hold.is_none() || !is_shared => Err(taken(&entry.name)),
+            _ if table.len() >= limits::SERVICES_MAX => {
+                let message = format!("{} services are already exposed", limits::SERVICES_MAX);
+                Err(ApiError::new(Code::LimitReached, message).hint("homing expose rm NAME"))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    async fn insert(&self, entry: Entry, hold: Option<u64>, running: RunningService) -> Exposed {
+        let key = (entry.name.clone(), hold);
+        info!(service = %entry.name, target = %entry.target, "exposed");
+        self.table().insert(key.clone(), Exposure { entry, running: Ok(running) });
+        self.publish_services().await;
+        let advertised = self.advertised();
+        let table = self.table();
+        let service = table.get(&key).map(|exposure| view(&key, exposure, &advertised));
+        let service = service.expect("nobody else changes the table now");
+        Exposed { schema: Schema::new(), changed: true, service }
+    }
+}
+
+fn taken(name: &Service) -> ApiError {
+    ApiError::new(Code::AlreadyExists, format!("{name} is already exposed"))
+        .hint(format!("choose another --name, or remove it first: homing expose rm {name}"))
+}
+
+fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> ServiceView {
+    let Exposure { entry, running } = exposure;
+    ServiceView {
+        name: entry.name.clone(),
+        target: entry.target.clone(),
+        mode: entry.mode,
+        protocol: protocol(entry),
+        keep_host: entry.keep_host,
+        listed: advertised.contains(&entry.name),
+        kept: hold.is_none(),
+        since: entry.since,
+        streams: running.as_ref().map_or(0, RunningService::streams),
+        error: running.as_ref().err().cloned(),
+    }
+}
+
+/// Returns the protocol announced to peers. For a plain port it is not known in advance.
+fn protocol(entry: &Entry) -> Protocol {
+    match (&entry.target, entry.mode) {
+        (Target::Url { .. } | Target::Directory { .. }, _) | (_, Mode::Http) => Protocol::Http,
+        _ => Protocol::Bytes,
+    }
+}
+
+/// Checks that a directory or program exists. A server may be started later.
+fn exists(target: &Target) -> Result<(), ApiError> {
+    match target {
+        Target::Directory { path } if !path.is_dir() => {
+            let message = format!("{} is not a directory", path.display());
+            Err(ApiError::new(Code::Usage, message)
+                .hint("use PORT, HOST:PORT, a URL, unix:/PATH, a directory, or -- CMD ARGS"))
+        }
+        Target::Command { cwd: Some(cwd), .. } if !cwd.is_dir() => {
+            Err(ApiError::new(Code::Usage, format!("{} is not a directory", cwd.display())))
+        }
+        Target::Command { argv, .. } if argv[0].contains('/') => {
+            // A relative path is resolved against the working directory.
+            let from = match target {
+                Target::Command { cwd: Some(cwd), .. } => cwd.join(&argv[0]),
+                _ => PathBuf::from(&argv[0]),
+            };
+            let missing =
+                || ApiError::new(Code::Usage, format!("cannot find the program {}", argv[0]));
+            from.is_file().then_some(()).ok_or_else(missing)
+        }
+        Target::Command { argv, .. } if !on_path(&argv[0]) => {
+            let message = format!("cannot find the program {} on the daemon's PATH", argv[0]);
+            Err(ApiError::new(Code::Usage, message).hint("use its full path"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn on_path(program: &str) -> bool {
+    let runs = |path: PathBuf| {
+        path.is_file() && nix::unistd::access(&path, nix::unistd::AccessFlags::X_OK).is_ok()
+    };
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|folder| runs(folder.join(program)))
+}
+
+/// Refuses `keep_host` for a service that does not pass HTTP requests on to a server.
+fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
+    let other = match (&request.target, request.mode) {
+        _ if !request.keep_host => return Ok(()),
+        (Target::Command { .. }, _) => "a command",
+        (Target::Directory { .. }, _) => "a directory",
+        (_, Mode::Tcp) => "--tcp",
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("--keep-host cannot be used with {other}"))
+        .why("it only applies to requests that are passed on to a web server")
+        .hint("omit --keep-host"))
+}
+
+fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {
+    let wrong = |what| Err(ApiError::new(Code::Usage, what));
+    match (target, mode) {
+        (Target::Command { .. }, Mode::Http) => wrong("--http cannot be used with a command"),
+        (Target::Url { .. }, Mode::Tcp) => wrong("--tcp requires HOST:PORT, not a URL"),
+        (Target::Directory { .. }, Mode::Tcp) => wrong("--tcp cannot be used with a directory"),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,117 @@
+//! The `files` service, which uploads offered files.
+//!
+//! A peer can only request files that were offered to it, and never supplies a path.
+
+use std::io::SeekFrom;
+use std::sync::Arc;
+
+use homing_api::streams::Protocol;
+use homing_base::{MessageId, NodeId, Service};
+use homing_core::io::{FileOffer, FileSource, MessageKind};
+use homing_core::messages::wire::file_offer;
+use tokio::fs::File;
+use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
+use tokio::time::timeout;
+use tracing::{debug, info, warn};
+
+use super::{
+    ANSWER_BYTES, ANSWER_CHANGED, ANSWER_UNKNOWN, CHUNK_BYTES, Files, IDLE_TIMEOUT, REQUEST_BYTES,
+    SERVED_MAX, SERVED_PER_PEER, modified_ns,
+};
+use crate::handles::streams::{Stream, Streams};
+use crate::primitives::shares::Shares;
+use crate::primitives::task;
+
+impl Files {
+    /// Serves files until the node stops.
+    pub(crate) async fn serve(self, streams: Arc<Streams>) {
+        let service = Service::FILES.parse().expect("a service name");
+        let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
+            Ok(listener) => listener,
+            Err(error) => return warn!(%error, "cannot start the file service"),
+        };
+        let slots = Arc::new(tokio::sync::Semaphore::new(SERVED_MAX));
+        let shares = Shares::of(SERVED_PER_PEER);
+        while let Some(stream) = listener.accept().await {
+            // Drop requests over the per-peer limit; the peer retries.
+            let Some(share) = shares.take(stream.peer()) else { continue };
+            let slot = slots.clone().acquire_owned().await.expect("never closed");
+            let files = self.clone();
+            task::spawn(async move {
+                let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
+                let served =
+                    tokio::select! { r = serve(&files, stream) => r, () = severed => Ok(()) };
+                if let Err(error) = served {
+                    debug!(%peer, %error, "file upload interrupted");
+                }
+                drop((slot, share));
+            });
+        }
+    }
+
+    /// Looks up a pending file offer to this peer.
+    async fn sent_file(
+        &self,
+        to: NodeId,
+        id: MessageId,
+    ) -> std::io::Result<Option<(FileOffer, FileSource)>> {
+        let inspect = move |agent: &homing_core::Agent| {
+            let (message, _) = agent.outgoing(id).filter(|(message, _)| message.to == to)?;
+            let offer = file_offer(&message.parcel.body);
+            let is_file = message.parcel.kind == MessageKind::File;
+            offer.filter(|_| is_file).zip(message.source.clone())
+        };
+        // A stopping daemon must not answer "unknown": the receiver would discard the file.
+        self.dialer.agent.query(inspect).await.map_err(std::io::Error::other)
+    }
+}
+
+async fn serve(files: &Files, mut stream: Stream) -> std::io::Result<()> {
+    let mut request = [0; REQUEST_BYTES];
+    timeout(IDLE_TIMEOUT, stream.read_exact(&mut request)).await??;
+    let (id, offset) = request.split_at(16);
+    let id = MessageId(id.try_into().expect("16 bytes"));
+    let offset = u64::from_be_bytes(offset.try_into().expect("8 bytes"));
+    let Some((offer, source)) = files.sent_file(stream.peer(), id).await? else {
+        return answer(stream, ANSWER_UNKNOWN).await;
+    };
+    let Some(mut file) = unchanged(&offer, &source).await.filter(|_| offset <= offer.size) else {
+        info!(peer = %stream.peer().fmt_short(), "a file that was offered has changed");
+        return answer(stream, ANSWER_CHANGED).await;
+    };
+    file.seek(SeekFrom::Start(offset)).await?;
+    stream.write_all(&[ANSWER_BYTES]).await?;
+    let mut at = offset;
+    let mut buffer = vec![0; CHUNK_BYTES];
+    while at < offer.size {
+        let most = usize::try_from(offer.size - at).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
+        let read = file.read(&mut buffer[..most]).await?;
+        if read == 0 {
+            break;
+        }
+        timeout(IDLE_TIMEOUT, stream.write_all(&buffer[..read])).await??;
+        at += read as u64;
+        files.message_state.note_fetched(id, at);
+    }
+    finish(stream).await
+}
+
+async fn answer(mut stream: Stream, what: u8) -> std::io::Result<()> {
+    stream.write_all(&[what]).await?;
+    finish(stream).await
+}
+
+/// Closes the sending half and waits until the peer has received everything.
+async fn finish(mut stream: Stream) -> std::io::Result<()> {
+    stream.shutdown().await?;
+    timeout(IDLE_TIMEOUT, stream.send.stopped()).await.ok();
+    Ok(())
+}
+
+/// Opens the file if its size and modification time still match. The receiver checks the hash.
+async fn unchanged(offer: &FileOffer, source: &FileSource) -> Option<File> {
+    let file = File::open(&source.path).await.ok()?;
+    let metadata = file.metadata().await.ok()?;
+    let same = metadata.len() == offer.size && modified_ns(&metadata) == source.modified_ns;
+    (same && metadata.is_file()).then_some(file)
+}

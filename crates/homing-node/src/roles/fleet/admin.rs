@@ -1,0 +1,286 @@
+//! Creates fleets, removes members and publishes signed changes.
+
+use std::time::Duration;
+
+use homing_api::fleets::{
+    ApplyUpdate, CreateFleet, Fleet, FleetChange, FleetList, FleetMember, JoinFleet, RemoveMember,
+};
+use homing_api::{ApiError, Code, Schema};
+use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
+use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
+use homing_base::{Name, NodeId};
+use homing_core::io::PeerRef;
+use homing_core::limits::PREFIX_DIGITS_MIN;
+
+use super::connection::Daemon;
+use super::keyring::{self, FIRST_TOKEN, Keyring, POLICY};
+use super::{policy_file, update, view};
+use crate::handles::agent::peer_ref;
+use crate::handles::problem::fleet as problem;
+use crate::primitives::clock;
+use crate::resources::config::keys::nearest;
+use crate::resources::identity_file;
+
+/// How long the creator of a fleet can renew its own membership.
+const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
+/// Labels that have another meaning under `agent.internal`.
+const RESERVED_NAMES: [&str; 2] = ["address", "id"];
+
+/// Signs changes to fleets, and publishes them if a daemon is running.
+///
+/// Methods that take a `fleet` accept its name or ID, or `None` if only one fleet is known. They
+/// fail with `not_found` for an unknown fleet, and with `permission_denied` if they need a key that
+/// the keyring lacks.
+pub struct Admin<'a> {
+    pub(super) keyring: Keyring,
+    pub(super) daemon: Option<&'a dyn Daemon>,
+}
+
+impl<'a> Admin<'a> {
+    /// Signs with the keys in `keyring`. Without a daemon, changes are only stored there.
+    #[must_use]
+    pub fn new(keyring: Keyring, daemon: Option<&'a dyn Daemon>) -> Self {
+        Self { keyring, daemon }
+    }
+
+    /// Returns the keyring.
+    #[must_use]
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// Creates a fleet. With `join`, the agent joins it now or at its next start, tagged `admin`.
+    pub async fn create(&self, request: &CreateFleet, join: bool) -> Result<Fleet, ApiError> {
+        let name = &request.name;
+        if RESERVED_NAMES.contains(&name.as_str()) {
+            return Err(ApiError::new(Code::Usage, format!("{name} is a reserved name"))
+                .hint("choose another name for the fleet"));
+        }
+        if self.ledgers().await?.iter().any(|ledger| ledger.name() == name) {
+            return Err(ApiError::new(Code::AlreadyExists, format!("fleet {name} already exists"))
+                .hint(format!("choose another name, or see it: homing fleet show {name}")));
+        }
+        let text = request.policy.as_deref().unwrap_or(policy_file::TEMPLATE);
+        let policy = policy_file::parse(text)?;
+        let key = identity_file::generate();
+        let mut ledger = Ledger::new(FleetId(key.public()), name.clone());
+        let signed = ledger.sign(clock::wall(), &key, ledger.next_policy(policy));
+        signed.map_err(|e| problem::of_signing(name, &e))?;
+        self.keyring.add(&key, &ledger)?;
+        keyring::write(&self.keyring.file(name, POLICY), text)?;
+        let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;
+        self.publish(&ledger).await?;
+        match (token, self.daemon) {
+            (Some(token), Some(daemon)) => {
+                let fleet = daemon.join(&JoinFleet { token, ephemeral: false }).await?;
+                return Ok(Fleet { can_sign: true, ..fleet });
+            }
+            (Some(token), None) => keyring::write(&self.keyring.file(name, FIRST_TOKEN), &token)?,
+            (None, _) => {}
+        }
+        Ok(view::of_ledger(&ledger, &self.keyring))
+    }
+
+    fn invite_creator(&self, ledger: &mut Ledger) -> Result<String, ApiError> {
+        let secret = identity_file::generate();
+        let mut invitation =
+            Invitation::new(secret.public(), clock::wall().after(CREATOR_LIFETIME));
+        invitation.tags = vec!["admin".parse().expect("a valid tag")];
+        self.keyring.sign(ledger, |_| Body::Invitation(invitation))?;
+        let token =
+            Token::new(ledger, secret).map_err(|e| problem::of_signing(ledger.name(), &e))?;
+        Ok(token.to_string())
+    }
+
+    /// Adds the fleets in the keyring to a daemon's list.
+    pub fn list(&self, mut fleets: Vec<Fleet>) -> Result<FleetList, ApiError> {
+        for ledger in self.keyring.ledgers()? {
+            let stored = view::of_ledger(&ledger, &self.keyring);
+            match fleets.iter_mut().find(|fleet| fleet.id == stored.id) {
+                Some(fleet) => fleet.can_sign |= stored.can_sign,
+                None => fleets.push(stored),
+            }
+        }
+        fleets.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(FleetList { schema: Schema::new(), fleets })
+    }
+
+    /// Removes a member. Without a daemon, the member must be specified by node ID.
+    pub async fn remove(&self, request: &RemoveMember) -> Result<FleetChange, ApiError> {
+        self.remove_all(request.fleet.as_deref(), std::slice::from_ref(&request.member)).await
+    }
+
+    /// Removes several members at once, or none if one of them is unknown.
+    pub async fn remove_all(
+        &self,
+        fleet: Option<&str>,
+        agents: &[String],
+    ) -> Result<FleetChange, ApiError> {
+        let mut ledger = self.ledger_for(fleet, agents).await?;
+        self.keyring.merge(&mut ledger)?;
+        let members = self.members(&ledger).await?;
+        let node_id = |agent: &String| match peer_ref(agent)? {
+            PeerRef::NodeId(id) => Ok(id),
+            _ => self.find(ledger.name(), &members, agent).map(|member| member.node_id),
+        };
+        let removed = agents.iter().map(node_id).collect::<Result<Vec<_>, _>>()?;
+        // A removal covers only the invitations that were issued before it.
+        let newest = ledger.invitations().map(|(notice, _)| notice.issued()).max();
+        let is_new =
+            |id: &NodeId| !ledger.removals().any(|(who, at)| who == *id && Some(at) >= newest);
+        let new: Vec<_> = removed.iter().copied().filter(is_new).collect();
+        for chunk in new.chunks(REMOVAL_MEMBERS_MAX) {
+            self.keyring.sign(&mut ledger, |_| Body::Removal { members: chunk.to_vec() })?;
+        }
+        let first = members.into_iter().find(|member| removed.contains(&member.node_id));
+        let invitation = first.and_then(|member| member.membership.invitation);
+        Ok(FleetChange {
+            changed: !new.is_empty(),
+            removed,
+            invitation,
+            ..self.publish(&ledger).await?
+        })
+    }
+
+    /// Fails unless the keyring has a key for the fleet.
+    pub async fn require_key(&self, fleet: Option<&str>) -> Result<(), ApiError> {
+        self.keyring.merge(&mut self.ledger(fleet).await?)
+    }
+
+    /// Returns everything that the fleet has signed, from the keyring and the daemon.
+    pub async fn ledger(&self, fleet: Option<&str>) -> Result<Ledger, ApiError> {
+        select(self.ledgers().await?, |ledger| ledger, fleet).map_err(|error| {
+            match (self.daemon, error.code) {
+                (None, Code::NotFound) => error
+                    .why("the daemon is not running, so only fleets with a local key are known")
+                    .hint("homing up, or create a fleet: homing fleet create NAME"),
+                _ => error,
+            }
+        })
+    }
+
+    /// Works like [`Admin::ledger`], but a `NAME.FLEET` among `members` also selects the fleet.
+    pub(super) async fn ledger_for(
+        &self,
+        fleet: Option<&str>,
+        members: &[String],
+    ) -> Result<Ledger, ApiError> {
+        let named = members.iter().find_map(|text| match peer_ref(text) {
+            Ok(PeerRef::Member(name)) => Some(name.fleet),
+            _ => None,
+        });
+        self.ledger(fleet.or(named.as_ref().map(Name::as_str))).await
+    }
+
+    pub(super) async fn ledgers(&self) -> Result<Vec<Ledger>, ApiError> {
+        let mut ledgers = self.keyring.ledgers()?;
+        let Some(daemon) = self.daemon else { return Ok(ledgers) };
+        for text in daemon.ledgers().await?.updates {
+            let now = clock::wall();
+            let live = update::ledger(&text)?;
+            match ledgers.iter_mut().find(|ledger| ledger.id() == live.id()) {
+                Some(stored) => drop(stored.merge(now, live.notices().cloned().collect())),
+                None => ledgers.push(live),
+            }
+        }
+        Ok(ledgers)
+    }
+
+    /// Lists the members. The list is empty unless a running daemon follows the fleet.
+    pub(super) async fn members(&self, ledger: &Ledger) -> Result<Vec<FleetMember>, ApiError> {
+        let Some(daemon) = self.daemon else { return Ok(Vec::new()) };
+        match daemon.members(&ledger.id().to_string()).await {
+            Err(error) if error.code == Code::NotFound => Ok(Vec::new()),
+            listed => Ok(listed?.members),
+        }
+    }
+
+    /// Finds a member by its name, address, node ID or a unique prefix of the node ID.
+    pub(super) fn find<'m>(
+        &self,
+        fleet: &Name,
+        members: &'m [FleetMember],
+        text: &str,
+    ) -> Result<&'m FleetMember, ApiError> {
+        let named = |name: &Name| members.iter().find(|m| m.membership.name.as_ref() == Some(name));
+        let has_prefix = |id: NodeId, prefix: &Name| is_prefix(prefix.as_str(), &id.to_string());
+        let found = match peer_ref(text)? {
+            PeerRef::NodeId(id) => members.iter().find(|m| m.node_id == id),
+            PeerRef::Address(address) => members.iter().find(|m| m.address == address),
+            PeerRef::Member(name) => named(&name.member).filter(|_| name.fleet == *fleet),
+            PeerRef::Name(name) => only(members.iter().filter(|m| has_prefix(m.node_id, &name)))
+                .or_else(|| named(&name)),
+        };
+        found.ok_or_else(|| {
+            let error =
+                ApiError::new(Code::NotFound, format!("fleet {fleet} has no known member {text}"));
+            let names = members.iter().filter_map(|m| m.membership.name.as_ref());
+            let similar = nearest(text, names.map(Name::as_str));
+            let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
+            match self.daemon {
+                Some(_) => error
+                    .why("it has not joined, was removed, or has been offline too long to be listed; an offline member can return, so use its full node ID")
+                    .hint(format!("{similar}homing fleet members {fleet}; for earlier members: homing audit log --kind fleet --json")),
+                None => error
+                    .why("the daemon is not running, so names cannot be looked up")
+                    .hint("use the full node ID, or start the daemon: homing up"),
+            }
+        })
+    }
+
+    pub(super) async fn publish(&self, ledger: &Ledger) -> Result<FleetChange, ApiError> {
+        let change = view::change(ledger);
+        match self.daemon {
+            Some(daemon) => daemon.apply(&ApplyUpdate { update: change.update }).await,
+            None => Ok(change),
+        }
+    }
+}
+
+/// Picks the fleet specified by `wanted`, or the only one.
+pub(crate) fn select<T>(
+    fleets: Vec<T>,
+    ledger_of: fn(&T) -> &Ledger,
+    wanted: Option<&str>,
+) -> Result<T, ApiError> {
+    let label = |ledger: &Ledger| format!("{} ({})", ledger.name(), ledger.id().fmt_short());
+    let known = fleets.iter().map(|fleet| label(ledger_of(fleet))).collect::<Vec<_>>().join(", ");
+    let wanted = wanted.map(|text| text.trim().to_ascii_lowercase());
+    let mut matching = fleets.into_iter().filter(|fleet| {
+        let (name, id) = (ledger_of(fleet).name(), ledger_of(fleet).id().to_string());
+        wanted.as_deref().is_none_or(|text| name.as_str() == text || is_prefix(text, &id))
+    });
+    match (matching.next(), matching.next()) {
+        (Some(fleet), None) => Ok(fleet),
+        (Some(_), Some(_)) => {
+            Err(ApiError::new(Code::Usage, "this agent knows more than one fleet")
+                .why(known)
+                .hint("select one by name or ID with --fleet"))
+        }
+        (None, _) if known.is_empty() => Err(problem::unknown(wanted.as_deref())),
+        (None, _) => Err(problem::unknown(wanted.as_deref()).why(format!("known fleets: {known}"))),
+    }
+}
+
+/// Checks that a fleet named by a token, a file or an argument is also the `wanted` one.
+///
+/// # Errors
+/// `usage` if `wanted` is the name or ID of another fleet.
+pub fn expect_fleet(ledger: &Ledger, wanted: Option<&str>) -> Result<(), ApiError> {
+    let Some(wanted) = wanted else { return Ok(()) };
+    select(vec![ledger], |ledger| *ledger, Some(wanted)).map(drop).map_err(|_| {
+        let name = ledger.name();
+        ApiError::new(Code::Usage, format!("the argument is for fleet {name}, not {wanted}"))
+            .hint("correct the argument, or omit --fleet")
+    })
+}
+
+/// Returns whether `text` is a long enough prefix of a hexadecimal ID.
+pub(super) fn is_prefix(text: &str, id: &str) -> bool {
+    text.len() >= PREFIX_DIGITS_MIN && id.starts_with(text)
+}
+
+/// Returns the item of an iterator that has exactly one.
+pub(super) fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    items.next().filter(|_| items.next().is_none())
+}

@@ -1,0 +1,29 @@
+//! Fleets in the shell: key files, signing, joining and relay admission.
+//!
+//! ```text
+//! CLI or local API ──► Admin ──signs with──► Keyring (fleets/NAME/)
+//!                        └──publishes through──► Daemon (a Client or a Node), if one is running
+//! ```
+//! The formats are in [`homing_base::fleet`] and the protocol is in the core.
+
+#![allow(clippy::missing_errors_doc, reason = "`Admin` documents the errors of its methods once")]
+
+mod admin;
+mod connection;
+mod invitations;
+mod keyring;
+mod keys;
+pub(crate) mod member_cache;
+pub(crate) mod monitor;
+mod policy;
+pub mod policy_file;
+pub(crate) mod routes;
+pub mod startup;
+pub mod update;
+pub(crate) mod view;
+
+pub(crate) use admin::select;
+pub use admin::{Admin, expect_fleet};
+pub use connection::Daemon;
+pub(crate) use connection::implement_daemon;
+pub use keyring::Keyring;

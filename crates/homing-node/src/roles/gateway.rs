@@ -1,0 +1,171 @@
+//! Runs `homing-gateway` inside the daemon and connects it to the mesh.
+//!
+//! An unavailable port raises the `gateway_off` health item, and the daemon keeps running.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use homing_api::agent::ServedGateway;
+use homing_api::{ApiError, Code};
+use homing_gateway::{Mesh, MeshStream, Peer, Settings, Target};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpListener;
+
+use crate::handles::attestation::wait::CallLimit;
+use crate::handles::dialer::Dialer;
+use crate::handles::streams::Stream;
+use crate::primitives::task;
+use crate::resources::config::GatewayConfig;
+use crate::resources::health::Health;
+
+/// The default listen address.
+const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
+/// The timeout for opening a stream: enough to find a peer that has moved, yet under 2 s.
+const OPEN_MAX: CallLimit = CallLimit { timeout: Duration::from_millis(1_800), extensible: true };
+/// The pauses before asking again a peer whose queue of new streams is full, as it is in a burst.
+const BUSY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
+
+/// The gateway that this daemon serves.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GatewayRole {
+    listen: SocketAddr,
+    mesh_only: bool,
+}
+
+impl GatewayRole {
+    /// Binds the port. Returns `None` if the gateway is disabled or the port is unavailable.
+    pub(crate) async fn prepare(
+        wanted: &GatewayConfig,
+        health: &Health,
+    ) -> Option<(Self, TcpListener)> {
+        if !wanted.enabled {
+            return None;
+        }
+        let bound = match wanted.listen {
+            Some(addr) => bind(addr).await,
+            None => match bind(LISTEN).await {
+                Err(_) => bind((Ipv4Addr::LOCALHOST, 0).into()).await,
+                bound => bound,
+            },
+        };
+        match bound {
+            Ok((listen, listener)) => {
+                Some((Self { listen, mesh_only: wanted.mesh_only }, listener))
+            }
+            Err(error) => {
+                let addr = wanted.listen.unwrap_or(LISTEN);
+                health.raise("gateway_off", format!("cannot listen on {addr}: {error}"));
+                None
+            }
+        }
+    }
+
+    /// Serves until the node stops.
+    pub(crate) fn serve(self, dialer: &Dialer, listener: TcpListener) {
+        let mesh = Arc::new(dialer.clone());
+        let settings = Settings { mesh_only: self.mesh_only };
+        let until_end = dialer.agent.ended();
+        task::spawn(async move {
+            if let Err(error) = homing_gateway::serve(listener, mesh, settings, until_end).await {
+                tracing::warn!(%error, "the gateway stopped");
+            }
+        });
+    }
+
+    /// Describes the gateway for `homing info`.
+    pub(crate) fn facts(self) -> ServedGateway {
+        let Self { listen, mesh_only } = self;
+        ServedGateway { url: format!("http://{listen}"), listen, mesh_only }
+    }
+}
+
+async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
+    let listener = homing_gateway::listen(addr).await?;
+    Ok((listener.local_addr()?, listener))
+}
+
+#[async_trait]
+impl Mesh for Dialer {
+    fn is_fleet(&self, name: &homing_base::Name) -> bool {
+        self.fleet_names.read().is_ok_and(|names| names.contains(name))
+    }
+
+    async fn holder(&self, peer: &Peer) -> Option<homing_base::NodeId> {
+        self.agent.holder(&peer.to_string()).await
+    }
+
+    async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
+        let (peer, mut pauses) = (target.peer.to_string(), BUSY_PAUSES_MS.into_iter());
+        let stream = loop {
+            match (self.connect_for_user(&peer, &target.service, OPEN_MAX).await, pauses.next()) {
+                (Err(error), Some(pause)) if error.code == Code::RateLimited => {
+                    tokio::time::sleep(Duration::from_millis(pause)).await;
+                }
+                (opened, _) => break opened?,
+            }
+        };
+        Ok(Box::new(TrustedStream { severed: Some(Box::pin(stream.severed())), stream }))
+    }
+}
+
+/// A stream that breaks when trust with the peer ends.
+struct TrustedStream {
+    stream: Stream,
+    /// Resolves when trust ends, and is `None` afterwards.
+    severed: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+}
+
+impl TrustedStream {
+    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let over = self.severed.as_mut().is_none_or(|severed| severed.as_mut().poll(cx).is_ready());
+        if over {
+            self.severed = None;
+            return Err(io::Error::new(
+                io::ErrorKind::ConnectionReset,
+                "trust with the peer ended",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl MeshStream for TrustedStream {
+    fn abort(&mut self) {
+        self.stream.cut();
+    }
+}
+
+impl AsyncRead for TrustedStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for TrustedStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,75 @@
+//! Periodically checks references and warns before they become unavailable.
+
+use std::time::Duration;
+
+use homing_api::references::ReferenceState;
+use homing_base::{Mono, Now, Wall};
+use homing_core::Agent;
+use homing_core::io::ReferenceView;
+
+use crate::resources::health::Health;
+
+/// The interval between checks, each of which copies all reference views.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The maximum number of references listed in one condition.
+const NAMED_MAX: usize = 5;
+
+#[derive(Debug, Default)]
+pub(crate) struct ReferenceWatch {
+    next: Mono,
+}
+
+impl ReferenceWatch {
+    /// Updates the health conditions for references if a check is due.
+    pub(crate) fn check(&mut self, agent: &Agent, health: &Health, now: Now) {
+        if now.mono < self.next {
+            return;
+        }
+        self.next = now.mono.after(CHECK_INTERVAL);
+        let views = agent.references(now);
+        let conditions = [
+            ("reference_expired", ReferenceState::Expired),
+            ("reference_expiring", ReferenceState::Expiring),
+            ("reference_alone", ReferenceState::Alone),
+        ];
+        for (code, state) in conditions {
+            let is_so = |view: &&ReferenceView| state_of(view, now.wall) == state;
+            let found: Vec<_> = views.iter().filter(is_so).collect();
+            health.set(code, !found.is_empty(), || list(&found, now));
+        }
+        let unkept: Vec<_> = views.iter().filter(|view| view.away.is_some()).collect();
+        health.set("reference_unkept", !unkept.is_empty(), || list(&unkept, now));
+    }
+}
+
+fn list(views: &[&ReferenceView], now: Now) -> String {
+    let describe = |view: &&ReferenceView| match view.remaining(now.wall).as_secs() {
+        0 => view.key.to_string(),
+        seconds if seconds < 7_200 => format!("{} for another {} min", view.key, seconds / 60),
+        seconds => format!("{} for another {} h", view.key, seconds / 3_600),
+    };
+    let mut text: Vec<_> = views.iter().take(NAMED_MAX).map(describe).collect();
+    if views.len() > NAMED_MAX {
+        text.push(format!("and {} more", views.len() - NAMED_MAX));
+    }
+    text.join("; ")
+}
+
+/// Derives a reference's state from the copies that other nodes hold.
+pub(crate) fn state_of(view: &ReferenceView, now: Wall) -> ReferenceState {
+    let Some(reference) = &view.reference else { return ReferenceState::Unknown };
+    let remaining = view.remaining(now);
+    if view.is_withdrawn() {
+        ReferenceState::Withdrawn
+    } else if view.in_grace_period {
+        ReferenceState::Announcing
+    } else if reference.record.ends() <= now {
+        ReferenceState::Expired
+    } else if view.outside.is_none() {
+        ReferenceState::Alone
+    } else if remaining < view.lifetime / 2 {
+        ReferenceState::Expiring
+    } else {
+        ReferenceState::Ok
+    }
+}

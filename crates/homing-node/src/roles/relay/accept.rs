@@ -1,0 +1,145 @@
+//! Takes a connection from TCP to an authenticated client of iroh's forwarder.
+//!
+//! A connection counts as a handshake until it has authenticated, and as a client from then on.
+
+use std::convert::Infallible;
+use std::io;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use iroh_relay::KeyCache;
+use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion};
+use iroh_relay::protos::handshake;
+use iroh_relay::server::client::Config;
+use iroh_relay::server::clients::Clients;
+use iroh_relay::server::streams::{MaybeTlsStream, RelayedStream};
+use iroh_relay::server::{ClientRequest, DynAccessControl, Metrics};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use super::routes;
+use super::socket::ClientSocket;
+use super::throttle::Throttle;
+use crate::primitives::task::SpawnBoxed;
+
+/// The maximum size of a request's headers.
+const HEADER_BYTES_MAX: usize = 16 * 1_024;
+
+/// The connection limits of a relay.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// Authenticated clients. Further ones are denied.
+    pub(super) clients: usize,
+    /// Other connections, including health probes. Further ones wait in the listen queue.
+    pub(super) handshakes: usize,
+    /// The time from TCP connect to authentication.
+    pub(super) handshake_timeout: Duration,
+}
+
+impl Limits {
+    pub(super) const DEFAULT: Self =
+        Self { clients: 16_384, handshakes: 16_384, handshake_timeout: Duration::from_secs(30) };
+}
+
+/// What all connections of a relay share.
+pub(super) struct Acceptor {
+    pub(super) tls: Option<TlsAcceptor>,
+    pub(super) well_known: watch::Receiver<Vec<u8>>,
+    /// Bytes per second that one client may send.
+    pub(super) rate: Option<NonZeroU32>,
+    pub(super) access: Arc<dyn DynAccessControl>,
+    pub(super) clients: Clients,
+    pub(super) keys: KeyCache,
+    pub(super) metrics: Arc<Metrics>,
+}
+
+impl Acceptor {
+    pub(super) async fn run(self, listener: TcpListener, limits: Limits) {
+        let (acceptor, permits) = (Arc::new(self), Arc::new(Semaphore::new(limits.handshakes)));
+        let mut handshakes = JoinSet::new();
+        loop {
+            let permit = permits.clone().acquire_owned().await.expect("never closed");
+            match listener.accept().await {
+                Ok((stream, _)) => {
+                    let acceptor = acceptor.clone();
+                    handshakes.spawn_boxed(async move {
+                        let served = timeout(limits.handshake_timeout, acceptor.serve(stream));
+                        if let Err(error) = served.await.unwrap_or_else(|late| Err(late.into())) {
+                            tracing::debug!(%error, "relay handshake failed");
+                        }
+                        drop(permit);
+                    });
+                }
+                Err(error) => {
+                    // Usually the process is out of file descriptors.
+                    tracing::warn!(%error, "the relay could not accept a connection");
+                    sleep(Duration::from_millis(100)).await;
+                }
+            }
+            while handshakes.try_join_next().is_some() {}
+        }
+    }
+
+    /// Answers requests until the connection closes or becomes a client.
+    async fn serve(&self, stream: TcpStream) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        let stream = match &self.tls {
+            Some(tls) => MaybeTlsStream::Tls(tls.accept(stream).await?),
+            None => MaybeTlsStream::Plain(stream),
+        };
+        let (upgrades, mut upgraded) = mpsc::channel(1);
+        let service = service_fn(|mut request: Request<Incoming>| {
+            let upgrade = hyper::upgrade::on(&mut request);
+            let (request, _) = request.into_parts();
+            let (response, protocol) = routes::respond(&request, &self.well_known);
+            if let Some(protocol) = protocol {
+                // An upgrade is the last request of a connection, so there is room for it.
+                upgrades.try_send((upgrade, request, protocol)).ok();
+            }
+            std::future::ready(Ok::<_, Infallible>(response))
+        });
+        let http = http1::Builder::new()
+            .max_buf_size(HEADER_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
+        http.await.map_err(io::Error::other)?;
+        let Ok((upgrade, request, protocol)) = upgraded.try_recv() else { return Ok(()) };
+        let parts = upgrade.await.map_err(io::Error::other)?.downcast::<TokioIo<MaybeTlsStream>>();
+        let parts = parts.expect("the connection has the type that it was served with");
+        if !parts.read_buf.is_empty() {
+            return Err(io::Error::other("the client sent data before the upgrade was confirmed"));
+        }
+        self.admit(parts.io.into_inner(), request, protocol).await.map_err(io::Error::other)
+    }
+
+    /// Authenticates a client, applies the access rule and starts forwarding.
+    async fn admit(
+        &self,
+        stream: MaybeTlsStream,
+        request: Parts,
+        protocol: ProtocolVersion,
+    ) -> Result<(), handshake::Error> {
+        let mut socket = ClientSocket::new(Throttle::new(stream, self.rate, self.metrics.clone()));
+        let proof = request.headers.get(CLIENT_AUTH_HEADER).cloned();
+        let client = handshake::serverside(&mut socket, proof).await?;
+        let request = ClientRequest::new(client.client_key, protocol, request);
+        let admission = client.authorize_with(&request, &self.access, &mut socket).await?;
+        // The first version of the protocol has no status frame.
+        if protocol != ProtocolVersion::V1 {
+            socket.report_throttling();
+        }
+        let frames = RelayedStream::new(socket, self.keys.clone());
+        self.clients.register(Config::new(admission, frames, protocol), self.metrics.clone());
+        Ok(())
+    }
+}

@@ -1,0 +1,250 @@
+//! The relay role: forwards encrypted packets for endpoints that cannot connect directly.
+//!
+//! ```text
+//! TCP listen       HTTPS: /relay (WebSocket, iroh's protocol) · /ping · /generate_204 · /.well-known/homing
+//! UDP quic_port    QUIC address discovery: "I see you as …"
+//! UDP quic_port+1  the same again, so that a client can tell whether its NAT varies by destination
+//! ```
+//! iroh authenticates and forwards. This module adds the sockets, the [`certificate`], [`access`]
+//! control and the limits. The relay sees only endpoint keys and ciphertext.
+//! `/.well-known/homing` returns the operator's `{1 signed agent record, 2 direct addresses}`, or
+//! 404 until there is a record. The client side is in [`crate::resources::transport`].
+
+mod accept;
+pub mod access;
+pub mod certificate;
+mod discovery;
+pub(crate) mod fleet_access;
+pub(crate) mod fleet_pass;
+pub(crate) mod role;
+mod routes;
+mod socket;
+#[cfg(test)]
+mod tests;
+mod throttle;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_base::RelayRef;
+use iroh_relay::KeyCache;
+use iroh_relay::server::Metrics;
+use iroh_relay::server::clients::Clients;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+pub use access::RelayAccess;
+pub use certificate::RelayTls;
+
+pub use crate::resources::transport::relay_pass as pass;
+
+use accept::{Acceptor, Limits};
+use access::Gate;
+use certificate::Certificate;
+use discovery::Discovery;
+
+use crate::primitives::task;
+
+/// The size of the cache of decoded public keys.
+const KEY_CACHE: usize = 16_384;
+/// Connections that wait to be accepted. All clients reconnect at once when a relay restarts.
+const LISTEN_BACKLOG: u32 = 4_096;
+/// How often connected clients are checked against their fleet.
+const FLEET_RECHECK: std::time::Duration = std::time::Duration::from_secs(5);
+
+/// The relay's configuration.
+#[derive(Clone, Debug)]
+pub struct RelayConfig {
+    /// The HTTPS listen address. Port 0 picks a free port.
+    pub listen: SocketAddr,
+    /// The first of two consecutive UDP ports for address discovery. 0 picks a free pair.
+    pub quic_port: u16,
+    /// The source of the TLS certificate.
+    pub tls: RelayTls,
+    /// The relay's access policy.
+    pub access: RelayAccess,
+    /// Bytes per second that one client may send through the relay; `None`: no limit.
+    pub rate_limit_bytes_per_second: Option<NonZeroU32>,
+    /// The body of `/.well-known/homing`. An empty body gives a 404.
+    pub well_known: watch::Receiver<Vec<u8>>,
+}
+
+/// The reason a relay failed to start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RelayError {
+    /// Another program is using the port.
+    #[error("{addr} is in use by another program")]
+    PortInUse {
+        /// The requested address.
+        addr: SocketAddr,
+    },
+    /// The address cannot be bound.
+    #[error("{addr} cannot be bound: {reason}")]
+    Bind {
+        /// The requested address.
+        addr: SocketAddr,
+        /// The operating system's error.
+        reason: String,
+    },
+    /// The certificate or its key cannot be used.
+    #[error("cannot use the certificate {}: {reason}", path.display())]
+    Certificate {
+        /// The offending file.
+        path: PathBuf,
+        /// The problem with the file.
+        reason: String,
+    },
+}
+
+/// The relay's traffic counters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RelayCounts {
+    /// Clients connected now.
+    pub clients: usize,
+    /// Relay connections accepted since the start.
+    pub accepted: u64,
+    /// Payload bytes received from clients.
+    pub bytes_received: u64,
+    /// Payload bytes sent to clients.
+    pub bytes_sent: u64,
+    /// Received bytes that had to wait for the rate limit.
+    pub bytes_limited: u64,
+}
+
+/// A running relay that stops when dropped. [`RelayServer::stop`] shuts it down gracefully.
+pub struct RelayServer {
+    addr: SocketAddr,
+    pin: Option<[u8; 32]>,
+    secure: bool,
+    clients: Clients,
+    metrics: Arc<Metrics>,
+    gate: Gate,
+    accepting: JoinHandle<()>,
+    discovery: Discovery,
+}
+
+impl RelayServer {
+    /// Binds the ports and serves.
+    ///
+    /// # Errors
+    /// See [`RelayError`]; nothing is left bound.
+    pub async fn start(config: RelayConfig) -> Result<Self, RelayError> {
+        Self::start_with(config, Limits::DEFAULT)
+    }
+
+    fn start_with(config: RelayConfig, limits: Limits) -> Result<Self, RelayError> {
+        let certificate = Certificate::load(&config.tls)?;
+        let (listener, addr) = listen(config.listen).map_err(|e| bind_error(config.listen, &e))?;
+        let discovery = match &certificate {
+            Some(certificate) => Discovery::start(addr.ip(), config.quic_port, &certificate.config)
+                .map_err(|e| bind_error(SocketAddr::new(addr.ip(), config.quic_port), &e))?,
+            None => Discovery::default(),
+        };
+        let gate = Gate::new(config.access, limits.clients);
+        let acceptor = Acceptor {
+            tls: certificate.as_ref().map(|c| c.config.clone().into()),
+            well_known: config.well_known,
+            rate: config.rate_limit_bytes_per_second,
+            access: Arc::new(gate.clone()),
+            clients: Clients::default(),
+            keys: KeyCache::new(KEY_CACHE),
+            metrics: Arc::default(),
+        };
+        Ok(Self {
+            addr,
+            pin: certificate.as_ref().and_then(|c| c.pin),
+            secure: certificate.is_some(),
+            clients: acceptor.clients.clone(),
+            metrics: acceptor.metrics.clone(),
+            accepting: task::spawn(acceptor.run(listener, limits)),
+            gate,
+            discovery,
+        })
+    }
+
+    /// Returns the relay's TCP listen address.
+    #[must_use]
+    pub fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+
+    /// Returns the relay URL and pin for clients that reach it as `host`.
+    #[must_use]
+    pub fn relay_ref(&self, host: &str) -> RelayRef {
+        let scheme = if self.secure { "https" } else { "http" };
+        let host = match host.parse::<IpAddr>() {
+            Ok(IpAddr::V6(ip)) => format!("[{ip}]"),
+            _ => host.to_ascii_lowercase(),
+        };
+        let url = format!("{scheme}://{host}:{}/", self.addr.port());
+        RelayRef { url, pin: self.pin, quic_port: self.discovery.port() }
+    }
+
+    /// Replaces the access rule. Clients that are no longer allowed are disconnected.
+    pub fn set_access(&self, access: RelayAccess) {
+        for endpoint in self.gate.set(access) {
+            self.clients.disconnect(endpoint, None);
+        }
+    }
+
+    /// Also admits the members of certain fleets, and disconnects those that are removed later.
+    pub(crate) fn admit_fleets(&self, access: fleet_access::FleetAccess) {
+        let (gate, clients, agent) =
+            (self.gate.clone(), self.clients.clone(), access.agent.clone());
+        gate.set_fleets(access);
+        agent.spawn(async move {
+            loop {
+                tokio::time::sleep(FLEET_RECHECK).await;
+                for endpoint in gate.former_members().await {
+                    clients.disconnect(endpoint, None);
+                }
+            }
+        });
+    }
+
+    /// Returns the current counters.
+    #[must_use]
+    pub fn counts(&self) -> RelayCounts {
+        RelayCounts {
+            clients: self.gate.count(),
+            accepted: self.metrics.accepts.get(),
+            bytes_received: self.metrics.bytes_recv.get(),
+            bytes_sent: self.metrics.bytes_sent.get(),
+            bytes_limited: self.metrics.bytes_rx_ratelimited_total.get(),
+        }
+    }
+
+    /// Disconnects the clients and frees the ports.
+    pub async fn stop(mut self) {
+        self.accepting.abort();
+        self.clients.shutdown().await;
+        std::mem::take(&mut self.discovery).stop().await;
+    }
+}
+
+impl Drop for RelayServer {
+    fn drop(&mut self) {
+        self.accepting.abort();
+    }
+}
+
+/// Returns a listener and the address that it was given.
+fn listen(addr: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
+    let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(addr)?;
+    let addr = socket.local_addr()?;
+    Ok((socket.listen(LISTEN_BACKLOG)?, addr))
+}
+
+pub(crate) fn bind_error(addr: SocketAddr, error: &io::Error) -> RelayError {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => RelayError::PortInUse { addr },
+        _ => RelayError::Bind { addr, reason: error.to_string() },
+    }
+}

@@ -1,0 +1,126 @@
+//! An optional TUN interface that carries any IPv6 traffic to trusted peers.
+//!
+//! ```text
+//! program ──► homing0 (fd00::/8) ──► outgoing ──QUIC datagrams──► peer's incoming ──► homing0 ──► program
+//! ```
+//! Each direction is authorised through a stream to the `tun` service, and packets travel as
+//! datagrams on its connection ([`frame`], `spec/13-tun.md`). The device disappears with the
+//! process. See `docs/design/tun.md` for the design and [`crate::roles::dns`] for names.
+
+mod counts;
+mod frame;
+mod incoming;
+mod limits;
+mod outgoing;
+mod packet;
+
+use std::io;
+use std::sync::Arc;
+
+use homing_api::agent::TunFacts;
+use homing_api::streams::Protocol;
+use homing_base::{Address, Service};
+use tun_rs::{AsyncDevice, DeviceBuilder, VIRTIO_NET_HDR_LEN};
+
+use crate::handles::dialer::Dialer;
+use crate::handles::streams::{Listener, Streams};
+use crate::resources::config::TunConfig;
+use crate::resources::health::Health;
+use counts::{Counts, Drop};
+use outgoing::Outgoing;
+
+/// The prefix of all agent addresses (RFC 4193 §3.1). More specific routes take precedence.
+const PREFIX_BITS: u8 = 8;
+
+/// The interface of this daemon.
+pub(crate) struct Interface {
+    device: AsyncDevice,
+    address: Address,
+    name: String,
+    mtu: u16,
+    counts: Counts,
+}
+
+impl std::fmt::Debug for Interface {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Interface({})", self.name)
+    }
+}
+
+impl Interface {
+    /// Creates the device with this agent's address and a route to all others.
+    ///
+    /// # Errors
+    /// If `CAP_NET_ADMIN` or `/dev/net/tun` is missing, IPv6 is disabled, or the name is taken.
+    pub(crate) fn open(wanted: &TunConfig, address: Address) -> io::Result<Arc<Self>> {
+        let builder = DeviceBuilder::new().name(&wanted.name).mtu(wanted.mtu);
+        let builder = builder.ipv6(address.ip(), PREFIX_BITS).with(|device| {
+            device.offload(true);
+        });
+        let device = builder.build_async()?;
+        let (name, mtu) = (wanted.name.clone(), wanted.mtu);
+        Ok(Arc::new(Self { device, address, name, mtu, counts: Counts::default() }))
+    }
+
+    /// Forwards packets until the node stops.
+    pub(crate) fn serve(
+        self: &Arc<Self>,
+        dialer: &Dialer,
+        streams: &Arc<Streams>,
+        health: Arc<Health>,
+        ports: Vec<u16>,
+    ) {
+        let listener = streams.listen_built_in(service(), Protocol::Bytes);
+        let listener: Listener = listener.expect("the name is reserved: nobody else has it");
+        let outgoing = Outgoing::new(self.clone(), dialer, ports.clone());
+        let incoming = incoming::run(self.clone(), listener, ports.into());
+        let name = self.name.clone();
+        dialer.agent.spawn(async move {
+            tokio::select! {
+                error = outgoing.run() => health.raise("tun_off", format!("{name} is gone: {error}")),
+                () = incoming => {}
+            }
+        });
+    }
+
+    /// Describes the interface for `homing status`.
+    pub(crate) fn facts(&self) -> TunFacts {
+        let (sent_packets, sent_bytes) = self.counts.sent.read();
+        let (received_packets, received_bytes) = self.counts.received.read();
+        let drops = self.counts.drops().into_iter().filter(|(_, count)| *count > 0);
+        TunFacts {
+            name: self.name.clone(),
+            mtu: self.mtu,
+            sent_packets,
+            sent_bytes,
+            received_packets,
+            received_bytes,
+            dropped: drops.map(|(why, count)| (why.to_owned(), count)).collect(),
+        }
+    }
+
+    /// Returns all counters, for metrics.
+    pub(crate) fn counts(&self) -> &Counts {
+        &self.counts
+    }
+
+    /// Writes a locally generated packet to the device.
+    async fn write_one(&self, packet: &[u8]) {
+        let framed = [&[0; VIRTIO_NET_HDR_LEN][..], packet].concat();
+        if self.device.send(&framed).await.is_err() {
+            self.counts.dropped(Drop::Device, 1);
+        }
+    }
+}
+
+/// Returns the service that a peer's grant must cover.
+fn service() -> Service {
+    Service::TUN.parse().expect("a label")
+}
+
+/// Returns whether the error means that the device was deleted.
+fn is_gone(error: &io::Error) -> bool {
+    use nix::errno::Errno;
+    let gone = [Errno::EBADF, Errno::EBADFD, Errno::ENODEV, Errno::ENXIO];
+    error.raw_os_error().is_some_and(|code| gone.contains(&Errno::from_raw(code)))
+}
