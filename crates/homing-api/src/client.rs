@@ -32,9 +32,12 @@ use tokio::time::timeout;
 
 use crate::error::{ApiError, Code};
 use crate::events::Event;
+use crate::hint::{HOMING, HomeFlag};
 use crate::operations as op;
 use crate::sse::{SseDecoder, SseEvent};
-use crate::{API_MAJOR, BODY_BYTES_MAX, HEADER_API, HEADER_AWAIT_EVIDENCE, HEADER_VERSION};
+use crate::{
+    API_MAJOR, BODY_BYTES_MAX, HEADER_API, HEADER_AWAIT_EVIDENCE, HEADER_HOME, HEADER_VERSION,
+};
 
 /// A client of one daemon; cheap to clone.
 #[derive(Clone, Debug)]
@@ -166,6 +169,9 @@ impl Client {
         if self.awaits_evidence {
             request = request.header(HEADER_AWAIT_EVIDENCE, "true");
         }
+        if let Some(home) = HomeFlag::current().to_header() {
+            request = request.header(HEADER_HOME, home);
+        }
         let request = request
             .header(HOST, "homing")
             .body(Full::new(Bytes::from(body)))
@@ -211,7 +217,7 @@ impl Client {
                 self.socket.display()
             ))
             .hint(format!(
-                "homing daemon logs; if it stays stuck: kill -9 $(cat {}), then homing up",
+                "{HOMING} daemon logs; if it stays stuck: kill -9 $(cat {}), then {HOMING} up",
                 home.join("daemon.pid").display()
             ))
     }
@@ -227,7 +233,9 @@ impl Client {
                 "this program and the daemon use different versions of the local API",
             )
             .why(format!("here: {API_MAJOR}, daemon: {}", describe_major(other)))
-            .hint("restart the daemon with this version: homing down, then homing up")),
+            .hint(format!(
+                "restart the daemon with this version: {HOMING} down, then {HOMING} up"
+            ))),
         }
     }
 
@@ -249,7 +257,7 @@ impl Client {
             }
             _ => ApiError::new(Code::DaemonNotRunning, "the daemon is not running")
                 .why(format!("nothing is listening at {socket}"))
-                .hint("homing up"),
+                .hint(format!("{HOMING} up")),
         }
     }
 }
@@ -347,7 +355,7 @@ fn internal(what: &str, error: &dyn std::fmt::Display) -> ApiError {
 fn hung_up(error: &hyper::Error) -> ApiError {
     ApiError::new(Code::DaemonNotRunning, "the daemon closed the connection")
         .why(error.to_string())
-        .hint("homing daemon status, then homing daemon logs")
+        .hint(format!("{HOMING} daemon status, then {HOMING} daemon logs"))
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ pub mod find;
 pub mod fleets;
 pub mod gossip;
 pub mod handover;
+pub mod hint;
 pub mod lab;
 pub mod messages;
 pub mod network;
@@ -45,6 +46,7 @@ pub mod trust;
 
 pub use client::Client;
 pub use error::{ApiError, Code};
+pub use hint::{HOMING, HomeFlag};
 pub use operations::{OPERATIONS, Operation};
 pub use schema::{Described, Schema};
 pub use stamp::Stamp;
@@ -71,6 +73,8 @@ pub const HEADER_PEER_ADDRESS: &str = "homing-peer-address";
 pub const HEADER_PEER_NAME: &str = "homing-peer-name";
 /// The request header that lets a connect or ping outlast its timeout while attestation is running.
 pub const HEADER_AWAIT_EVIDENCE: &str = "homing-await-evidence";
+/// The request header with the caller's [`HomeFlag`].
+pub const HEADER_HOME: &str = "homing-home";
 /// The largest JSON body either side accepts.
 pub const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 

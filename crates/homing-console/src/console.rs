@@ -8,7 +8,7 @@ use std::sync::Arc;
 use homing_api::agent::Info;
 use homing_api::console::{ConsoleLink, OpenConsole};
 use homing_api::peers::PeerSummary;
-use homing_api::{ApiError, Client, Code, Schema, Stamp, operations as op};
+use homing_api::{ApiError, Client, Code, HOMING, Schema, Stamp, operations as op};
 use homing_base::{NodeId, Service};
 use tokio::sync::Mutex;
 
@@ -65,9 +65,8 @@ impl Console {
         if !ports.contains_key(&key) {
             if ports.len() >= PORTS_MAX {
                 let message = format!("{PORTS_MAX} consoles are already open");
-                return Err(
-                    ApiError::new(Code::LimitReached, message).hint("homing console --stop")
-                );
+                return Err(ApiError::new(Code::LimitReached, message)
+                    .hint(format!("{HOMING} console --stop")));
             }
             let port = Port::bind((Ipv4Addr::LOCALHOST, 0).into(), false).await.map_err(|e| {
                 ApiError::new(Code::PortInUse, "cannot open a loopback port").why(e.to_string())

@@ -15,7 +15,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::MemberName;
 use homing_base::{Address, Name, NodeId, Service};
 
@@ -254,8 +254,9 @@ fn service_of_port(port: u16) -> Service {
 }
 
 fn no_route() -> ApiError {
-    ApiError::new(Code::NotFound, "unknown gateway path")
-        .hint("use /@PEER/SERVICE/…, or get the proxy URLs: homing url PEER SERVICE --json")
+    ApiError::new(Code::NotFound, "unknown gateway path").hint(format!(
+        "use /@PEER/SERVICE/…, or get the proxy URLs: {HOMING} url PEER SERVICE --json"
+    ))
 }
 
 fn no_service() -> ApiError {

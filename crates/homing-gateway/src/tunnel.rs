@@ -1,6 +1,6 @@
 //! Raw TCP tunnels to peers and other hosts.
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_outbound::{Connection, Outbound, Scheme};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -31,7 +31,7 @@ pub(crate) fn blocked_host(host: &str) -> ApiError {
         Code::PermissionDenied,
         format!("{host} is not an agent, and this proxy only connects to agents"),
     )
-    .hint("omit --mesh-only, or: homing config set gateway.mesh_only false")
+    .hint(format!("omit --mesh-only, or: {HOMING} config set gateway.mesh_only false"))
 }
 
 async fn dial(gateway: &Gateway, host: &str, port: u16) -> Result<Box<dyn MeshStream>, ApiError> {

@@ -13,7 +13,6 @@ mod args;
 mod commands;
 mod core_dumps;
 mod help;
-mod hints;
 mod json;
 mod memory;
 mod options;

@@ -7,7 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
 use clap::{ArgMatches, FromArgMatches};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 
 use crate::args::Global;
 use crate::commands::start::StartArgs;
@@ -132,7 +132,7 @@ impl<'a> Invocation<'a> {
             return Err(self
                 .refusal("--takeover")
                 .why("a service starts with the saved flags, and --takeover is never saved")
-                .hint("homing up --takeover, then: homing service install"));
+                .hint(format!("{HOMING} up --takeover, then: {HOMING} service install")));
         }
         let settings = start.settings();
         for (at, (key, value)) in settings.iter().enumerate() {

@@ -13,7 +13,6 @@ use homing_node::printable;
 use serde::Serialize;
 
 use crate::args::Color;
-use crate::hints;
 use crate::render::wrap::wrap;
 
 /// The width assumed for a terminal that does not report one.
@@ -156,8 +155,6 @@ fn write(bytes: &[u8]) {
 
 /// Prints a message to stderr, wrapped to the terminal.
 pub(crate) fn inform(text: &str) {
-    let is_advice = ["note: ", "warning: "].iter().any(|label| text.starts_with(label));
-    let text = if is_advice { &hints::with_home(text) } else { text };
     let _ = writeln!(io::stderr().lock(), "{}", wrap(&escape(text), width_of(io::stderr())));
 }
 
@@ -175,10 +172,6 @@ pub(crate) fn show_progress(text: &str) {
 
 /// Prints an error in the given format and returns its exit code.
 pub(crate) fn fail(error: &ApiError, format: Format) -> ExitCode {
-    let error = &match &error.hint {
-        Some(hint) => error.clone().hint(hints::with_home(hint)),
-        None => error.clone(),
-    };
     if format.is_json() {
         inform(&serde_json::to_string(error).expect("errors serialise"));
     } else {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Client, Code, HOMING, HomeFlag};
 use homing_node::home::Home;
 use homing_node::identity_file;
 use tokio::runtime::{Builder, Runtime};
@@ -43,8 +43,9 @@ impl Session {
         {
             home = home.with_identity(file);
         }
-        if global.home.is_some() {
-            crate::hints::select_home(home.dir());
+        // A background daemon is always given `--home`, even if its user needs none.
+        if !Home::locate(None).is_ok_and(|implied| implied.dir() == home.dir()) {
+            HomeFlag::install(home.dir());
         }
         Ok(Self {
             home,
@@ -136,7 +137,7 @@ impl Session {
         _ = tokio::time::timeout(ANSWER_TIMEOUT, fresh.info()).await;
         if let Some(there) = fresh.daemon_version().filter(differs) {
             output::inform(&format!(
-                "note: the daemon is version {there}, but this program is {here}; to update it: homing restart"
+                "note: the daemon is version {there}, but this program is {here}; to update it: {HOMING} restart"
             ));
         }
     }

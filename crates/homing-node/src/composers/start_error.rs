@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::NodeId;
 use homing_registry::storage::StorageError;
 
@@ -104,9 +104,9 @@ impl From<&RelayError> for homing_api::ApiError {
                 "choose other ports with --listen IP:PORT and --quic-port PORT (which also uses PORT+1), or set relay.listen and relay.quic_port",
             ),
             RelayError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("use an address of this machine: homing config set relay.listen IP:PORT"),
+                .hint(format!("use an address of this machine: {HOMING} config set relay.listen IP:PORT")),
             _ => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("check relay.cert and relay.key: homing config list"),
+                .hint(format!("check relay.cert and relay.key: {HOMING} config list")),
         }
     }
 }
@@ -119,7 +119,7 @@ impl From<&RegistryStartError> for homing_api::ApiError {
                 let code = if busy { Code::PortInUse } else { Code::ConfigInvalid };
                 ApiError::new(code, error.to_string())
                     .why(source.to_string())
-                    .hint("choose another: --listen IP:PORT, or homing config set registry.listen IP:PORT")
+                    .hint(format!("choose another: --listen IP:PORT, or {HOMING} config set registry.listen IP:PORT"))
             }
             RegistryStartError::Storage(source @ StorageError::Full) => {
                 ApiError::new(Code::DiskFull, source.to_string()).hint("free some disk space")
@@ -130,11 +130,14 @@ impl From<&RegistryStartError> for homing_api::ApiError {
                     .hint("install that version, or restore the database from a backup")
             }
             RegistryStartError::File(error) => error.into(),
-            RegistryStartError::Storage(source) => {
-                ApiError::new(Code::ConfigInvalid, error.to_string()).why(source.to_string()).hint(
-                    "check registry.database and that the server is running: homing config list",
-                )
-            }
+            RegistryStartError::Storage(source) => ApiError::new(
+                Code::ConfigInvalid,
+                error.to_string(),
+            )
+            .why(source.to_string())
+            .hint(format!(
+                "check registry.database and that the server is running: {HOMING} config list"
+            )),
         }
     }
 }
@@ -147,11 +150,11 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
     let (code, hint) = match source.kind() {
         PermissionDenied if not_capable && crate::resources::systemd::is_service() => (
             Code::PermissionDenied,
-            "give the service CAP_NET_ADMIN: sudo homing service install --tun".to_owned(),
+            format!("give the service CAP_NET_ADMIN: sudo {HOMING} service install --tun"),
         ),
         PermissionDenied if not_capable => (
             Code::PermissionDenied,
-            "it needs CAP_NET_ADMIN: sudo setcap cap_net_admin+ep \"$(command -v homing)\", or --cap-add NET_ADMIN in a container; without it: homing up --set tun.enabled=false, then use the gateway".to_owned(),
+            format!("it needs CAP_NET_ADMIN: sudo setcap cap_net_admin+ep \"$(command -v homing)\", or --cap-add NET_ADMIN in a container; without it: {HOMING} up --set tun.enabled=false, then use the gateway"),
         ),
         NotFound => (
             Code::ConfigInvalid,
@@ -159,7 +162,7 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
         ),
         ResourceBusy | AlreadyExists => (
             Code::AlreadyExists,
-            format!("the interface name {name} is taken: homing up --tun --set tun.name=homing1"),
+            format!("the interface name {name} is taken: {HOMING} up --tun --set tun.name=homing1"),
         ),
         _ => (
             Code::ConfigInvalid,

@@ -2,7 +2,7 @@
 
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HomeFlag};
 use homing_base::{NodeId, Now};
 use homing_core::io::PeerRef;
 use homing_core::{Agent, Answer, Command, Failure};
@@ -158,5 +158,6 @@ pub(crate) fn unexpected(answer: &Answer) -> ApiError {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
+    let work = HomeFlag::current().scope_blocking(work);
     tokio::task::spawn_blocking(work).await.map_err(|_| problem::stopping())
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use homing_api::Stamp;
 use homing_api::agent::{HealthItem, Severity};
+use homing_api::{HOMING, Stamp};
 use homing_base::{Mono, Now, Wall};
 use homing_core::Agent;
 use homing_core::io::{Event, MessageEvent};
@@ -36,13 +36,22 @@ pub struct Item {
     pub time_to_visible: Duration,
 }
 
+/// Declares the conditions. In the advice, `HOMING` starts a command for this agent.
 macro_rules! items {
-    ($($code:literal $severity:ident after $seconds:literal, $depends:expr, $title:literal, $advice:literal;)*) => {
+    ($($code:literal $severity:ident after $seconds:literal, $depends:expr, $title:literal,
+       $advice:literal $(HOMING $command:literal)*;)*) => {
         /// Every condition, worst first.
         pub const ITEMS: &[Item] = &[$(Item {
-            code: $code, severity: Severity::$severity, title: $title, advice: $advice,
+            code: $code, severity: Severity::$severity, title: $title,
+            advice: concat!($advice $(, "homing", $command)*),
             depends_on: $depends, time_to_visible: Duration::from_secs($seconds),
         }),*];
+
+        /// Returns the advice for a condition, with the commands that its reader can run.
+        pub(crate) fn advice(code: &str) -> String {
+            let parts: &[&str] = match code { $($code => &[$advice $(, $command)*],)* _ => &[] };
+            parts.join(&HOMING.to_string())
+        }
     };
 }
 
@@ -57,7 +66,7 @@ items! {
         "close idle connections, or raise the hard limit (ulimit -Hn, LimitNOFILE=) and start the daemon again";
     "database_damaged" Error after 0, None,
         "a database file is damaged",
-        "run homing down, restore the file from a backup or move it aside, then: homing up";
+        "run " HOMING " down, restore the file from a backup or move it aside, then: " HOMING " up";
     "identity_in_use" Error after 0, None,
         "a newer instance of this identity runs elsewhere",
         "run homing down on the instance you do not need; this one resumes if the other stops";
@@ -65,14 +74,14 @@ items! {
         "this machine's clock or a peer's clock is wrong", "enable NTP: timedatectl set-ntp true";
     "attestation_damaged" Error after 0, None,
         "attestation.json is damaged, so every service is closed",
-        "repair or remove the file, then: homing restart";
+        "repair or remove the file, then: " HOMING " restart";
     "attestation_failed" Warning after 0, None,
         "this agent's evidence cannot be renewed",
-        "see why with homing attest, or stop with homing attest --off";
+        "see why with " HOMING " attest, or stop with " HOMING " attest --off";
     "relay_unreachable" Warning after 3, None,
-        "no relay is reachable", "check the connection: homing netcheck";
+        "no relay is reachable", "check the connection: " HOMING " netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),
-        "one of the relays is unreachable", "check the connection: homing netcheck";
+        "one of the relays is unreachable", "check the connection: " HOMING " netcheck";
     "mtu_too_small" Warning after 0, None,
         "the network's MTU is too small for direct connections",
         "raise the MTU of the interface or VPN to 1280; until then, traffic uses the relay";
@@ -84,70 +93,70 @@ items! {
         "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";
     "fleet_membership_ended" Warning after 0, None,
         "this agent is no longer a member of its fleet",
-        "get a new token, then: homing fleet join TOKEN; or forget the fleet: homing fleet leave";
+        "get a new token, then: " HOMING " fleet join TOKEN; or forget the fleet: " HOMING " fleet leave";
     "fleet_invitation_expiring" Warning after 0, None,
         "the invitation that renews this agent's fleet membership expires soon",
-        "get a new token, then: homing fleet join TOKEN";
+        "get a new token, then: " HOMING " fleet join TOKEN";
     "fleet_admission_pending" Warning after 10, None,
         "this agent is waiting to be admitted to a fleet",
         "start the agent that counts the invitation's uses";
     "fleet_name_taken" Warning after 0, None,
         "another fleet member holds this agent's name",
-        "stop this agent if it was replaced, or rename it: homing restart --hostname NAME --join TOKEN";
+        "stop this agent if it was replaced, or rename it: " HOMING " restart --hostname NAME --join TOKEN";
     "fleet_unreachable" Warning after 30, Some("relay_unreachable"),
         "no member or relay of the fleet is connected",
-        "connect with any member's ticket: homing up --peer TICKET";
+        "connect with any member's ticket: " HOMING " up --peer TICKET";
     "fleet_relay_unused" Warning after 0, None,
-        "this agent joined a fleet while running and does not use its relay yet", "homing restart";
+        "this agent joined a fleet while running and does not use its relay yet", "" HOMING " restart";
     "dht_slow" Warning after 30, None,
         "the DHT is converging slowly around this node",
-        "check for churn or packet loss: homing dht stats";
+        "check for churn or packet loss: " HOMING " dht stats";
     "dht_alone" Info after 60, None,
         "this DHT server has no contacts",
-        "join through any running agent: homing up --peer TICKET; on that agent, `homing info --ticket` prints the ticket";
+        "join through any running agent: " HOMING " up --peer TICKET; on that agent, `homing info --ticket` prints the ticket";
     "store_damaged" Warning after 0, None,
         "parts of the database could not be read",
         "the agent started without them; peers restore trust automatically";
     "file_waiting" Warning after 0, None,
         "an incoming file cannot be saved", "the download resumes automatically once this is fixed";
     "file_offered" Info after 0, None,
-        "a large incoming file is waiting to be accepted", "download it: homing recv";
+        "a large incoming file is waiting to be accepted", "download it: " HOMING " recv";
     "message_failed" Info after 0, None,
         "a message failed in the last hour", "send it again if it is still needed";
     "content_damaged" Warning after 0, None,
         "stored content is corrupt and no longer served",
-        "check the disk, then repair it (homing fetch CID) or remove it (homing content rm CID)";
+        "check the disk, then repair it (" HOMING " fetch CID) or remove it (" HOMING " content rm CID)";
     "equivocation" Warning after 0, None,
         "an identity signed two different records with the same sequence",
-        "two machines may be using the same key: see homing events";
+        "two machines may be using the same key: see " HOMING " events";
     "setting_ignored" Warning after 0, None,
-        "a setting has no effect", "check it: homing config validate";
+        "a setting has no effect", "check it: " HOMING " config validate";
     "services_not_exposed" Warning after 0, None,
         "saved services could not be exposed",
-        "check homing expose list, fix services.json in the home, then: homing restart";
+        "check " HOMING " expose list, fix services.json in the home, then: " HOMING " restart";
     "gateway_off" Warning after 0, None,
         "the local gateway is not running",
-        "choose a free port: homing config set gateway.listen 127.0.0.1:0, then: homing restart";
+        "choose a free port: " HOMING " config set gateway.listen 127.0.0.1:0, then: " HOMING " restart";
     "reference_expired" Warning after 0, None,
         "a reference has expired", "its owner must renew it: homing ref renew NAME";
     "reference_expiring" Warning after 0, None,
         "remote copies of a reference are past half of their lifetime",
-        "its owner must be online to renew them: see homing ref list";
+        "its owner must be online to renew them: see " HOMING " ref list";
     "reference_alone" Warning after 60, None,
         "no other node has a copy of one of this agent's references",
-        "add a keeper (homing publish NAME VALUE --keepers PEER) or join a network (homing up --peer TICKET)";
+        "add a keeper (" HOMING " publish NAME VALUE --keepers PEER) or join a network (" HOMING " up --peer TICKET)";
     "reference_unkept" Warning after 60, None,
         "references had no keeper while this agent was offline",
-        "add one: homing publish NAME VALUE --keepers PEER, or use a longer --lifetime";
+        "add one: " HOMING " publish NAME VALUE --keepers PEER, or use a longer --lifetime";
     "audit_delayed" Warning after 0, None,
         "the audit log cannot be written at the moment",
         "free disk space or make the home writable; keep the daemon running so it can catch up";
     "audit_witness_failed" Warning after 0, None,
         "an external witness is not cosigning the audit log",
-        "check audit.witnesses in: homing config list";
+        "check audit.witnesses in: " HOMING " config list";
     "audit_failed" Warning after 0, None,
         "the audit log is not recording every event",
-        "run homing audit verify; free space or raise audit.bytes_max, then: homing restart";
+        "run " HOMING " audit verify; free space or raise audit.bytes_max, then: " HOMING " restart";
     "audit_fork" Warning after 0, None,
         "an audit log has two conflicting histories",
         "both checkpoints are kept as evidence; the log was rewritten, or two copies of its home are running";
@@ -162,21 +171,21 @@ items! {
         "free the port, or change metrics.listen and restart the daemon";
     "console_off" Warning after 0, None,
         "the web console is not listening at its configured address",
-        "free the port or change console.listen, then: homing restart";
+        "free the port or change console.listen, then: " HOMING " restart";
     "dns_off" Warning after 0, None,
         "the DNS server for agent names is not running",
-        "choose a free port: homing config set dns.listen 127.0.0.1:5355, then: homing restart";
+        "choose a free port: " HOMING " config set dns.listen 127.0.0.1:5355, then: " HOMING " restart";
     "tun_off" Error after 0, None,
-        "the TUN interface was removed", "create it again: homing restart";
+        "the TUN interface was removed", "create it again: " HOMING " restart";
     "anchor_off" Warning after 0, None,
         "the audit log is not anchored",
-        "disk and file errors are retried automatically; after changing a setting: homing restart";
+        "disk and file errors are retried automatically; after changing a setting: " HOMING " restart";
     "anchor_late" Warning after 300, None,
         "anchoring of the audit log is overdue",
-        "see homing audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";
+        "see " HOMING " audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";
     "name_moved" Warning after 0, None,
         "a pinned name is now claimed by a different agent",
-        "it still refers to the original agent; to change that: homing name alias NAME NODE_ID";
+        "it still refers to the original agent; to change that: " HOMING " name alias NAME NODE_ID";
     "key_permissions" Error after 0, None,
         "other users can access the key",
         "run chmod 600 on the key file, and treat the key as compromised";
@@ -301,7 +310,7 @@ impl Health {
         let (identity, dir) = (home.identity(), home.dir());
         let elsewhere = identity.parent() != Some(dir) || identity.is_symlink();
         let noted = dir.join("key-backed-up").exists();
-        self.set("key_not_backed_up", !elsewhere && !noted, String::new);
+        self.set("key_not_backed_up", !elsewhere && !noted && !home.is_temporary(), String::new);
     }
 
     pub(crate) fn on_dht(&self, view: &DhtView) {
@@ -365,10 +374,8 @@ fn skew_text(offset_ms: Option<i64>) -> String {
 }
 
 fn describe(item: &Item, active: &ActiveItem) -> HealthItem {
-    let text = match active.text.is_empty() {
-        true => item.advice.to_owned(),
-        false => format!("{}; {}", active.text, item.advice),
-    };
+    let advice = advice(item.code);
+    let text = if active.text.is_empty() { advice } else { format!("{}; {advice}", active.text) };
     HealthItem {
         code: item.code.to_owned(),
         severity: item.severity,

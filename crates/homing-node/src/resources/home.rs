@@ -29,6 +29,8 @@ use nix::fcntl::{Flock, FlockArg};
 
 /// The size of `sun_path` on Linux, minus the terminating NUL.
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
+/// The file that marks a home which is deleted when its daemon stops.
+pub const TEMPORARY_MARK: &str = "temporary";
 
 /// [`Home::holder`] takes the lock for an instant, so a starting daemon has to retry.
 const LOCK_RETRIES: u32 = 10;
@@ -64,6 +66,12 @@ impl Home {
         let identity =
             set("HOMING_IDENTITY").map(|file| std::path::absolute(&file).unwrap_or(file));
         Ok(Self { dir, identity, socket: set("HOMING_SOCKET") })
+    }
+
+    /// Returns whether the directory is deleted when its daemon stops.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        self.dir.join(TEMPORARY_MARK).exists()
     }
 
     /// Overrides the path of the identity file.

@@ -18,7 +18,7 @@ use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
 use homing_api::cards::{CARD_BYTES_MAX, PublishCardRequest, PublishedCard};
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::Service;
 use homing_base::record::CardRef;
 use homing_core::{Answer, Command};
@@ -88,7 +88,7 @@ impl Cards {
         let named = self.agent.query(|agent| agent.own_card().cloned()).await?;
         let (Some(card), Some(text)) = (named, self.read_card().await) else {
             return Err(ApiError::new(Code::NotFound, "this agent has not published a card")
-                .hint("homing card init, then homing card publish agent-card.json"));
+                .hint(format!("{HOMING} card init, then {HOMING} card publish agent-card.json")));
         };
         let sha256 = HEXLOWER.encode(&card.sha256);
         Ok(PublishedCard { schema: Schema::new(), url: card.url, sha256, text })

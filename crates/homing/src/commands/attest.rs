@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use homing_api::attestation::{AttestPeerRequest, PublishEvidenceRequest, VerdictState};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_node::clock;
 use serde_json::json;
@@ -146,7 +146,7 @@ async fn measure(session: &Session) -> Outcome {
 async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
     if args.require.is_given() {
         return Err(ApiError::new(Code::Usage, "--require needs a peer")
-            .hint("homing attest PEER --require tpm"));
+            .hint(format!("{HOMING} attest PEER --require tpm")));
     }
     let software = match &args.software {
         Some(file) => Some(software::statement(session, file.as_deref()).await?),
@@ -163,7 +163,7 @@ async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
         || own.iter().map(|own| own.digest.clone()).collect(),
         || match own {
             Some(own) => {
-                let until = crate::hints::with_home("until you run: homing attest --off");
+                let until = format!("until you run: {HOMING} attest --off");
                 format!("{mark} evidence published and kept fresh {until}\n{}", view::own(own))
             }
             None => format!("{mark} evidence withdrawn\n"),

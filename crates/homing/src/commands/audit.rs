@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_audit::{Reader, ReviewError, Source, export, review};
 use homing_base::Wall;
 use homing_core::audit::limits::TILE_WIDTH;
@@ -176,7 +176,7 @@ async fn history(session: &Session, subject: &str) -> Outcome {
             "peer and reference names need a running daemon; node IDs and IPNS names always work";
         return Err(ApiError::new(Code::NotFound, format!("no entries found for {subject}"))
             .why(why)
-            .hint("homing audit log --json shows every subject in full"));
+            .hint(format!("{HOMING} audit log --json shows every subject in full")));
     }
     view::list(session, found);
     Ok(OK)
@@ -271,7 +271,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
             })?;
             let view = view::ProvenView::new(id, path, &bundle);
             session.out.result(&view, || vec![view.file.clone()], || view.text());
-            output::inform(&format!("check it: homing verify {}", path.display()));
+            output::inform(&format!("check it: {HOMING} verify {}", path.display()));
         }
     }
     Ok(OK)

@@ -3,7 +3,7 @@
 
 use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Origin as ApiOrigin};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_node::config::keys::{KEYS, Key};
 use homing_node::config::{
     self, Config, ConfigError, Layers, Origin, SavedFlags, Setting, Value, variables,
@@ -14,7 +14,6 @@ use super::join_flags::JoinFlags;
 use super::preflight::NextStart;
 use super::start::{self, Settings};
 use super::{OK, Outcome, last_start};
-use crate::hints::with_home;
 use crate::output;
 use crate::render::Table;
 use crate::session::{Session, api_error};
@@ -142,7 +141,7 @@ fn read_layers(session: &Session) -> Result<(Layers, Vec<String>), ApiError> {
         .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
     let mut layers = Layers::read(&session.home.config(), texts).map_err(api_error)?;
     let saved = SavedFlags::read(&session.home).map_err(|error| {
-        api_error(error).hint("correct up.toml, or discard it: homing restart --reset")
+        api_error(error).hint(format!("correct up.toml, or discard it: {HOMING} restart --reset"))
     })?;
     let warnings = saved.apply(&mut layers);
     last_start::apply_rollback(&session.home, &mut layers)?;
@@ -219,7 +218,7 @@ fn terminal_table(listing: &Listing, width: usize) -> String {
         }
         if value.chars().count() > room {
             value = value.chars().take(room - 1).chain(['…']).collect();
-            note.push_str(&with_home(&format!("; full value: homing config get {}", entry.key)));
+            note.push_str(&format!("; full value: {HOMING} config get {}", entry.key));
         }
         table.row(vec![entry.key.to_owned(), value, origin.to_owned()]);
         table.note(note);
@@ -242,7 +241,7 @@ fn unknown(key: &str) -> ApiError {
     let error = ApiError::new(Code::ConfigInvalid, format!("unknown configuration key {key}"));
     match Key::nearest(key) {
         Some(nearest) => error.hint(format!("did you mean {nearest}?")),
-        None => error.hint("homing config list"),
+        None => error.hint(format!("{HOMING} config list")),
     }
 }
 
@@ -268,7 +267,7 @@ fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     };
     session.out.result(&facts, || vec![key.to_owned()], || text);
     if changed && session.home.holder().is_some() {
-        output::inform(&with_home("to apply this to the running daemon: homing restart"));
+        output::inform(&format!("to apply this to the running daemon: {HOMING} restart"));
     }
     Ok(OK)
 }

@@ -4,7 +4,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::time::Instant;
@@ -144,7 +144,7 @@ async fn until_gone(session: &Session) -> Result<(), ApiError> {
             let pid = pid.map_or_else(|| "PID".to_owned(), |p| p.to_string());
             return Err(ApiError::new(Code::Timeout, "the daemon is still stopping").hint(
                 format!(
-                    "wait longer: homing down --timeout 5m; or force it to stop: kill -9 {pid}"
+                    "wait longer: {HOMING} down --timeout 5m; or force it to stop: kill -9 {pid}"
                 ),
             ));
         }
@@ -166,7 +166,7 @@ async fn status(session: &Session, check: bool) -> Outcome {
     let text = match &info {
         Some(info) => format!("running (pid {})\n{}", info.pid, info::block(info)),
         None if session.home.holder().is_some() => "starting or stopping\n".to_owned(),
-        None => crate::hints::with_home("not running; to start it: homing up\n"),
+        None => format!("not running; to start it: {HOMING} up\n"),
     };
     let state = DaemonState {
         schema: "homing.daemon/v1",

@@ -11,7 +11,7 @@ use std::time::Duration;
 use data_encoding::BASE64;
 use homing_api::agent::Done;
 use homing_api::references::ResolveReference;
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::ipns::{IpnsContent, validity_text};
 use homing_base::limits::REFERENCE_LIFETIME_MAX;
 use homing_base::reference::{SignedBinding, content_path};
@@ -21,7 +21,6 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::{OK, Outcome, key};
-use crate::hints::with_home;
 use crate::session::{Session, api_error};
 
 const SCHEMA: &str = "homing.delegation/v1";
@@ -63,7 +62,7 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
         .find(|key| IpnsName::of(key.public()).to_string() == known.ipns);
     let (key, binding) = key.zip(known.binding).ok_or_else(|| {
         ApiError::new(Code::Usage, format!("{name} is not one of this agent's references"))
-            .hint("homing ref list")
+            .hint(format!("{HOMING} ref list"))
     })?;
     let delegation = Delegation {
         schema: SCHEMA.to_owned(),
@@ -77,10 +76,10 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
     let schema = "homing.delegation_written/v1";
     let written = DelegationResult { schema, reference, ipns: known.ipns, file };
     let text = || {
-        with_home(&format!(
-            "anyone with {0} can update {name} until you withdraw it\nto share it: homing send PEER --file {0}\n",
+        format!(
+            "anyone with {0} can update {name} until you withdraw it\nto share it: {HOMING} send PEER --file {0}\n",
             written.file
-        ))
+        )
     };
     session.out.result(&written, || vec![written.file.clone()], text);
     Ok(OK)

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_api::Code;
 use homing_api::dht::{
     DhtConvergence, DhtIntervals, DhtLookup, DhtPeer, DhtPeerState, DhtPeers, DhtStats,
 };
+use homing_api::{Code, HOMING};
 
 use super::{OK, Outcome};
-use crate::hints::with_home;
 use crate::output;
 use crate::render::{Table, fields, fields_in, time, words};
 use crate::session::Session;
@@ -63,7 +62,7 @@ async fn peers(session: &Session) -> Outcome {
 
 fn peers_text(peers: &DhtPeers) -> String {
     if peers.peers.is_empty() {
-        return with_home("no contacts yet; join a network with `homing up --peer TICKET`\n");
+        return format!("no contacts yet; join a network with `{HOMING} up --peer TICKET`\n");
     }
     let mut table = Table::new(&["ID", "NAME", "ENDPOINT", "BUCKET", "RTT", "SEEN", "STATE"]);
     peers.peers.iter().for_each(|peer| table.row(peer_row(peer)));

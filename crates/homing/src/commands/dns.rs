@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use clap::{Args, Subcommand, ValueEnum};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use serde::Serialize;
 
 use super::{OK, Outcome, config};
@@ -94,12 +94,12 @@ async fn listen(session: &Session) -> Result<SocketAddr, ApiError> {
     let configured = config::resolved(session, &Vec::new())?.dns.listen;
     let configured = configured.filter(|listen| listen.port() != 0);
     if let Some(listen) = configured {
-        output::inform(&format!("note: nothing is listening on {listen} yet: homing restart"));
+        output::inform(&format!("note: nothing is listening on {listen} yet: {HOMING} restart"));
     }
     configured.ok_or_else(|| {
         ApiError::new(Code::NotFound, "this daemon is not serving DNS")
-            .why("dns.listen is not set, or its port is unavailable; see homing status")
-            .hint("homing config set dns.listen 127.0.0.1:5354, then: homing restart")
+            .why(format!("dns.listen is not set, or its port is unavailable; see {HOMING} status"))
+            .hint(format!("{HOMING} config set dns.listen 127.0.0.1:5354, then: {HOMING} restart"))
     })
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use homing_api::Code;
 use homing_api::network::{Check, Doctor, Outcome as Verdict};
-use homing_api::{ApiError, Schema};
+use homing_api::{ApiError, HOMING, Schema};
 use homing_base::Now;
 use homing_node::config::outbound;
 use homing_node::disk::{Disk, size_text};
@@ -61,7 +61,7 @@ fn text(doctor: &Doctor) -> String {
         table.row(vec![check.name.clone(), result.to_owned(), check.detail.clone()]);
         let hint = check.hint.as_ref().filter(|h| !check.detail.contains(*h));
         if let Some(hint) = hint {
-            table.note(format!("try: {}", crate::hints::with_home(hint)));
+            table.note(format!("try: {hint}"));
         }
     }
     table.render()
@@ -93,8 +93,9 @@ fn identity(home: &Home, path: &Path) -> Check {
                 .hint("restore it from your backup, or pass its location with --identity")
         }
         Err(error) if error.code == Code::NotFound => {
-            Check::new("identity", Verdict::Warn, format!("no key yet at {shown}"))
-                .hint("homing up creates one; to move an agent here, copy its identity.json first")
+            Check::new("identity", Verdict::Warn, format!("no key yet at {shown}")).hint(format!(
+                "{HOMING} up creates one; to move an agent here, copy its identity.json first"
+            ))
         }
         Err(error) => failed("identity", &error),
     }
@@ -114,7 +115,7 @@ fn configuration(session: &Session) -> Check {
 /// Finds what the other checks have not: whatever else would make `homing up` fail.
 async fn stopped_daemon(session: &Session) -> Check {
     match config::check_start(session).await {
-        Ok(_) => Check::new("daemon", Verdict::Warn, "not running").hint("homing up"),
+        Ok(_) => Check::new("daemon", Verdict::Warn, "not running").hint(format!("{HOMING} up")),
         Err(error) => failed("daemon", &error),
     }
 }
@@ -197,7 +198,11 @@ async fn daemon(session: &Session, can_start: bool) -> Vec<Check> {
             if can_start && session.home.holder().is_none() {
                 return vec![stopped_daemon(session).await];
             }
-            let hint = if can_start { "homing wait online" } else { "fix the failed checks first" };
+            let hint = if can_start {
+                format!("{HOMING} wait online")
+            } else {
+                "fix the failed checks first".into()
+            };
             return vec![Check::new("daemon", Verdict::Warn, "not running").hint(hint)];
         }
         Err(error) => return vec![failed("daemon", &error)],

@@ -6,7 +6,7 @@ use homing_api::exposures::{
     ExposeRequest, Exposed, Mode, ServiceView, Services, Target, UnexposeRequest,
 };
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 
 use super::attest::require::RequireArgs;
@@ -111,7 +111,7 @@ fn request(args: &ExposeArgs) -> Result<ExposeRequest, ApiError> {
         Some(text) => Target::parse(text, &here)?,
         None if args.process.is_empty() => {
             return Err(ApiError::new(Code::Usage, "no target was given")
-                .hint("homing expose PORT, or: homing expose -- CMD ARGS"));
+                .hint(format!("{HOMING} expose PORT, or: {HOMING} expose -- CMD ARGS")));
         }
         None => Target::Command { argv: args.process.clone(), cwd: Some(here) },
     };
@@ -144,9 +144,8 @@ async fn hold(session: &Session, request: &ExposeRequest, require: &RequireArgs)
             _ = tokio::signal::ctrl_c() => return Ok(OK),
         };
         let Some(event) = event else {
-            return Err(
-                ApiError::new(Code::DaemonNotRunning, "the daemon stopped").hint("homing up")
-            );
+            return Err(ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
+                .hint(format!("{HOMING} up")));
         };
         if event.event == "exposed" {
             let exposed: Exposed = serde_json::from_str(&event.data).map_err(|e| {

@@ -21,7 +21,6 @@ pub(crate) use args::FleetArgs;
 use args::FleetCommand;
 
 use super::{Outcome, launch};
-use crate::hints::with_home;
 use crate::output;
 use crate::session::{Session, api_error};
 
@@ -75,7 +74,7 @@ impl Context<'_> {
     /// Prints advice to stderr, except in JSON mode.
     fn advise(&self, text: &str) {
         if !self.session.out.format.is_json() {
-            output::inform(&with_home(text));
+            output::inform(text);
         }
     }
 }

@@ -1,13 +1,15 @@
 //! `homing info`, and the summary of the agent that `up` also prints.
 
+use std::path::Path;
+
 use clap::Args;
 use homing_api::agent::{Info, Severity};
 use homing_api::dht::DhtBrief;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
+use homing_node::home::Home;
 
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
-use crate::hints::with_home;
 use crate::render::{fields, time, words};
 use crate::session::Session;
 
@@ -40,7 +42,7 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
 fn no_ticket() -> ApiError {
     ApiError::new(Code::NoRoute, "no ticket is available yet")
         .why("this agent has not published a record because no relay has responded")
-        .hint("homing wait online, then homing info --ticket")
+        .hint(format!("{HOMING} wait online, then {HOMING} info --ticket"))
 }
 
 /// Formats the agent's details as aligned lines.
@@ -50,13 +52,19 @@ pub(crate) fn block(info: &Info) -> String {
 
 fn details(info: &Info) -> Vec<(&'static str, String)> {
     let name = info.name.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string);
-    let address = format!("{} (permanent)", info.address);
+    let is_temporary = Home::at(&info.home).is_temporary()
+        && Path::new(&info.identity_file).starts_with(&info.home);
+    let (life, care) = if is_temporary {
+        ("temporary", "deleted when the agent stops")
+    } else {
+        ("permanent", "keep a backup")
+    };
     let mut pairs = vec![
-        ("address", address),
+        ("address", format!("{} ({life})", info.address)),
         ("name", name),
         ("node ID", info.node_id.to_string()),
         ("reachable", reachable(info)),
-        ("key", format!("{} (keep a backup)", tilde(&info.identity_file))),
+        ("key", format!("{} ({care})", tilde(&info.identity_file))),
     ];
     if let Some(dht) = &info.dht {
         pairs.push(("DHT", self::dht(dht)));
@@ -101,8 +109,10 @@ pub(crate) fn reachable(info: &Info) -> String {
         (true, true) => "waiting for a network".into(),
         (false, _) => {
             let silent: Vec<_> = info.relays.iter().map(|l| l.label.as_str()).collect();
-            let hint = with_home("see `homing netcheck`");
-            format!("not yet: no connection to relay {} ({hint})", silent.join(", "))
+            format!(
+                "not yet: no connection to relay {} (see `{HOMING} netcheck`)",
+                silent.join(", ")
+            )
         }
     }
 }

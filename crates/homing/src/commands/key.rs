@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Address, IdentityKey, NodeId, PublicKey};
 use homing_node::identity_file::{self, IdentityFileError};
 use homing_node::store::Store;
@@ -161,7 +161,7 @@ fn show(session: &Session, path: &Path, head: &str) -> Outcome {
 fn load(path: &Path) -> Result<IdentityKey, ApiError> {
     identity_file::load(path).map_err(|error| match api_error(error) {
         missing if missing.code == Code::NotFound => missing.hint(format!(
-            "restore the file, or create a new key: homing key init --identity {}",
+            "restore the file, or create a new key: {HOMING} key init --identity {}",
             path.display()
         )),
         other => other,

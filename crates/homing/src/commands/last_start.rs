@@ -17,8 +17,8 @@ use homing_node::home::Home;
 use homing_outbound::Variables;
 use serde::{Deserialize, Serialize};
 
-use super::config;
 use super::start::Settings;
+use super::{config, process};
 use crate::output;
 use crate::session::{Session, api_error};
 
@@ -84,15 +84,14 @@ impl LastStart {
                 settings.insert(setting.key, config::plain(&setting.value));
             }
         }
-        let process = Path::new("/proc").join(daemon.pid.to_string());
-        let environment = std::fs::read(process.join("environ")).unwrap_or_default();
+        let environment = std::fs::read(process::file(daemon.pid, "environ")).unwrap_or_default();
         let environment = String::from_utf8_lossy(&environment);
         let variables = Variables::from_lookup(|name| {
             let mut entries = environment.split('\0');
             entries.find_map(|entry| Some(entry.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
         });
         let identity = Some(daemon.identity_file.clone().into());
-        let directory = std::fs::read_link(process.join("cwd")).ok();
+        let directory = std::fs::read_link(process::file(daemon.pid, "cwd")).ok();
         Ok(Self { pid: daemon.pid, settings, fixed, variables, identity, directory })
     }
 

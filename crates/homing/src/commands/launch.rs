@@ -10,7 +10,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use homing_api::agent::Info;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_node::home::HomeError;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -78,7 +78,7 @@ pub(super) async fn wait_for_start<T>(
     result.map_err(|_| {
         ApiError::new(Code::Timeout, "the daemon is not ready yet")
             .why("it is still starting in the background")
-            .hint("homing wait online")
+            .hint(format!("{HOMING} wait online"))
     })
 }
 
@@ -137,7 +137,7 @@ fn command(session: &Session, args: &StartArgs) -> Result<Command, ApiError> {
 pub(super) fn cannot_run(error: std::io::Error) -> ApiError {
     ApiError::new(Code::Internal, "cannot start the daemon process")
         .why(error.to_string())
-        .hint("run it in the foreground: homing daemon run")
+        .hint(format!("run it in the foreground: {HOMING} daemon run"))
 }
 
 async fn early_exit(session: &Session, child: &mut Child) -> ApiError {
@@ -145,5 +145,5 @@ async fn early_exit(session: &Session, child: &mut Child) -> ApiError {
     let log = std::fs::read_to_string(session.home.log()).unwrap_or_default();
     ApiError::new(Code::Internal, format!("the daemon exited during start-up ({status})"))
         .why(log.lines().last().unwrap_or("its log is empty"))
-        .hint("run it in the foreground: homing daemon run")
+        .hint(format!("run it in the foreground: {HOMING} daemon run"))
 }

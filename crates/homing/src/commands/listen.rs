@@ -10,7 +10,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use homing_api::fleets::StreamArrival;
 use homing_api::streams::{ListenRequest, Protocol};
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::Service;
 use homing_core::session::Reason;
 use homing_node::daemon::raise_open_files;
@@ -169,7 +169,8 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
 impl Server {
     async fn serve_until_disconnect(self: &Arc<Self>, announced: &mut bool) -> ApiError {
         match self.serve(announced).await {
-            Ok(()) => ApiError::new(Code::DaemonNotRunning, "the daemon stopped").hint("homing up"),
+            Ok(()) => ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
+                .hint(format!("{HOMING} up")),
             Err(error) => error,
         }
     }

@@ -33,6 +33,7 @@ pub(crate) mod name;
 mod owners;
 pub(crate) mod ping;
 mod preflight;
+mod process;
 mod progress;
 pub(crate) mod record;
 pub(crate) mod recv;

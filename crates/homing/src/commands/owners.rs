@@ -8,7 +8,6 @@
 //! locks the list until it is gone, so no owner is added to a daemon that is about to stop. The
 //! daemon watches the processes itself, so it also notices `kill -9`.
 
-use std::fmt;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Seek, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -19,16 +18,14 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Code};
-use homing_node::home::{Home, HomeError};
-use nix::errno::Errno;
+use homing_node::home::{Home, HomeError, TEMPORARY_MARK as MARK};
 
-use super::restart::lacks_flag;
+use super::process::{self, Process, lacks_flag};
 use crate::session::api_error;
 
 /// How often a daemon checks its owners.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
 const OWNERS: &str = "daemon.owners";
-const MARK: &str = "temporary";
 
 /// The flags that limit a daemon's life. They are never saved.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -67,10 +64,11 @@ impl OwnerFlags {
     /// Adds the owner to the home's list, and returns whether it is new there.
     pub(super) fn register(self, home: &Home) -> Result<bool, ApiError> {
         let Some(pid) = self.stop_with else { return Ok(false) };
-        let owner = Process::find(pid).map_err(unusable(Process::file(pid)))?.ok_or_else(|| {
-            ApiError::new(Code::NotFound, format!("process {pid} is not running"))
-                .hint("give --stop-with the ID of a running process, such as $$ in a shell")
-        })?;
+        let owner =
+            Process::find(pid).map_err(unusable(process::file(pid, "stat")))?.ok_or_else(|| {
+                ApiError::new(Code::NotFound, format!("process {pid} is not running"))
+                    .hint("give --stop-with the ID of a running process, such as $$ in a shell")
+            })?;
         let lock = || {
             home.ensure().map_err(api_error)?;
             if self.temporary {
@@ -118,7 +116,7 @@ impl OwnerFlags {
             self.stop_with = Some(owners.first().map_or(std::process::id(), |owner| owner.pid));
         }
         self.register(home)?;
-        self.temporary = self.stop_with.is_some() && home.dir().join(MARK).exists();
+        self.temporary = self.stop_with.is_some() && home.is_temporary();
         Ok(File::open(home.dir().join(MARK)).ok().filter(|mark| mark.lock_shared().is_ok()))
     }
 
@@ -238,37 +236,4 @@ fn running_owners(dir: &Path) -> io::Result<Vec<Process>> {
         owners.extend(Process::find(pid)?.filter(|process| process.to_string() == line));
     }
     Ok(owners)
-}
-
-/// A running process. The start time tells it from a later one with the same ID.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Process {
-    pid: u32,
-    start_ticks: u64,
-}
-
-impl Process {
-    fn file(pid: u32) -> PathBuf {
-        format!("/proc/{pid}/stat").into()
-    }
-
-    /// Returns `None` if the process has ended, even if its parent has not yet waited for it.
-    fn find(pid: u32) -> io::Result<Option<Self>> {
-        let stat = match fs::read(Self::file(pid)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) if error.raw_os_error() == Some(Errno::ESRCH as i32) => return Ok(None),
-            stat => String::from_utf8_lossy(&stat?).into_owned(),
-        };
-        // proc_pid_stat(5): the name, in brackets, is field 2, the state 3 and the start time 22.
-        let mut fields = stat.rsplit(')').next().unwrap_or_default().split_ascii_whitespace();
-        let is_running = !matches!(fields.next(), Some("Z" | "X"));
-        let start_ticks = fields.nth(18).and_then(|ticks| ticks.parse().ok());
-        Ok(start_ticks.filter(|_| is_running).map(|start_ticks| Self { pid, start_ticks }))
-    }
-}
-
-impl fmt::Display for Process {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.pid, self.start_ticks)
-    }
 }

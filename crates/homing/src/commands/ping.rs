@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::peers::{Path, PathKind, PeerSummary, Pong};
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Client, Code, HOMING};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -126,8 +126,10 @@ impl Run<'_> {
         match self.client.ping(&args.peer, self.session.answer_timeout()).await {
             Ok(pong) => self.on_pong(seq, pong),
             Err(error) if error.code == Code::ScopeDenied => {
-                return Err(error
-                    .hint(format!("request access: homing handshake {} --allow ping", args.peer)));
+                return Err(error.hint(format!(
+                    "request access: {HOMING} handshake {} --allow ping",
+                    args.peer
+                )));
             }
             Err(error) if self.is_final(&error) => return Err(error),
             Err(error) => self.on_failure(seq, error),
@@ -244,5 +246,5 @@ fn no_reply(args: &PingArgs, last: Option<ApiError>) -> ApiError {
     let why = last.map_or_else(|| "no ping was answered".to_owned(), |e| e.message);
     ApiError::new(Code::PeerOffline, format!("{} is not answering", args.peer))
         .why(why)
-        .hint(format!("homing wait online {} --timeout 10m", args.peer))
+        .hint(format!("{HOMING} wait online {} --timeout 10m", args.peer))
 }

@@ -10,7 +10,7 @@ use homing_node::home::Home;
 use homing_node::preflight::{self, Predecessor, Start};
 use homing_outbound::Variables;
 
-use super::{config, restart};
+use super::{config, process};
 use crate::session::{Session, api_error};
 
 /// What the next start will be given.
@@ -66,6 +66,6 @@ async fn resources(session: &Session, daemon: &Info) -> Result<Predecessor, ApiE
         tcp_ports: tcp.iter().flatten().map(SocketAddr::port).collect(),
         udp_ports: udp.into_iter().flatten().collect(),
         has_interface: value("tun.enabled").is_some_and(|enabled| enabled == "true"),
-        may_be_privileged: restart::lacks_flag(daemon, "--detached"),
+        may_be_privileged: process::lacks_flag(daemon, "--detached"),
     })
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code, Stamp};
+use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::limits::{RECORD_BYTES_MAX, RECORD_LIFETIME_MAX};
 use homing_base::record::CardRef;
 use homing_base::{
@@ -271,7 +271,7 @@ async fn signer(session: &Session) -> Result<IdentityKey, ApiError> {
     if session.home.holder().is_some() && owner() == Some(key.node_id()) {
         return Err(ApiError::new(Code::IdentityInUse, "a running daemon is using this identity")
             .why("a new record would supersede the daemon's and make it unreachable")
-            .hint("run `homing down` first, or choose another key with --identity"));
+            .hint(format!("run `{HOMING} down` first, or choose another key with --identity")));
     }
     Ok(key)
 }

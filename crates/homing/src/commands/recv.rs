@@ -4,11 +4,10 @@ use clap::Args;
 use homing_api::client::EventStream;
 use homing_api::exact_json::WithExactJson;
 use homing_api::messages::{ExactInboxList, InboxMessage, MessageRef};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use tokio::time::{Instant, timeout_at};
 
 use super::{OK, Outcome};
-use crate::hints::with_home;
 use crate::output::{self, Format};
 use crate::session::Session;
 
@@ -41,9 +40,9 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
     let ExactInboxList { messages: unread, fetching, .. } =
         client.exact_inbox(args.from.as_deref()).await?;
     if fetching > 0 {
-        output::inform(&with_home(&format!(
-            "files not downloaded yet: {fetching}; to wait for them: homing recv -f"
-        )));
+        output::inform(&format!(
+            "files not downloaded yet: {fetching}; to wait for them: {HOMING} recv -f"
+        ));
         super::send::mention_condition(session, "file_waiting").await;
     }
     let count = args.count.map_or(usize::MAX, |count| count as usize);
@@ -73,9 +72,8 @@ pub(crate) async fn follow(
                 .map_err(|_| ApiError::new(Code::Timeout, "timed out waiting for a message"))?,
         };
         let Some(event) = next? else {
-            return Err(
-                ApiError::new(Code::DaemonNotRunning, "the daemon stopped").hint("homing up")
-            );
+            return Err(ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
+                .hint(format!("{HOMING} up")));
         };
         if event.event != "message" {
             output::inform("waiting for messages");

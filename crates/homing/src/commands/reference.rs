@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use homing_api::references::{PublishReference, Reference, ReferenceResolution, ResolveReference};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 
 use super::content::absolute_path;
 use super::{OK, Outcome};
-use crate::hints::with_home;
 use crate::options::whole_seconds;
 use crate::render::{Table, fields, time};
 use crate::session::Session;
@@ -217,9 +216,7 @@ fn show(session: &Session, reference: &Reference) {
         Some(until) => format!("{} ({})", k.peer.label(), time::left(until)),
         None if !k.trusted => {
             let peer = k.peer.label();
-            with_home(&format!(
-                "{peer} (skipped because it is not trusted: homing handshake {peer})"
-            ))
+            format!("{peer} (skipped because it is not trusted: {HOMING} handshake {peer})")
         }
         None => format!("{} (not confirmed yet)", k.peer.label()),
     };

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use clap::{Args, Subcommand};
 use homing_api::agent::{Info, ServedRegistry};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Address, Name, NodeId, RelayRef};
 use serde::Serialize;
 
@@ -107,7 +107,7 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
 fn print(out: Output, info: &Info, _: &homing_api::agent::ConfigView) -> Result<(), ApiError> {
     let served = info.serving_registry.as_ref().ok_or_else(|| {
         ApiError::new(Code::Internal, "the node is running without the registry role")
-            .hint("homing doctor")
+            .hint(format!("{HOMING} doctor"))
     })?;
     let ready = ready(info, served);
     if out.format.is_json() {

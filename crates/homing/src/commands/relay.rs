@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Info, ServedRelay};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::FleetId;
 use homing_base::{Address, NodeId, RelayRef};
 use serde::Serialize;
@@ -122,7 +122,7 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
 fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> {
     let served = info.serving_relay.as_ref().ok_or_else(|| {
         ApiError::new(Code::Internal, "the node is running, but not as a relay")
-            .hint("homing doctor")
+            .hint(format!("{HOMING} doctor"))
     })?;
     let ready = ready(info, served, config);
     if out.format.is_json() {

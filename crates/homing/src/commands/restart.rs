@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use homing_api::agent::{Info, Origin};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_node::config::keys::{KEYS, Key};
 use homing_node::config::variables::ROLLBACK;
 use homing_node::config::{ConfigError, outbound};
@@ -19,6 +19,7 @@ use homing_outbound::{VARIABLES, Variables};
 
 use super::last_start::{self, LastStart, REDACTED};
 use super::preflight::NextStart;
+use super::process::{self, Process, lacks_flag};
 use super::service::lifecycle;
 use super::start::{self, Settings, StartArgs};
 use super::{Outcome, config, daemon, launch};
@@ -173,11 +174,6 @@ pub(super) async fn unapplied_variables(session: &Session) -> Result<Vec<&'stati
     Ok(VARIABLES.into_iter().filter(|name| wanted.value(name) != used.value(name)).collect())
 }
 
-pub(super) fn lacks_flag(daemon: &Info, flag: &str) -> bool {
-    let line = std::fs::read(format!("/proc/{}/cmdline", daemon.pid));
-    line.is_ok_and(|line| !line.split(|byte| *byte == 0).any(|word| word == flag.as_bytes()))
-}
-
 /// Returns the daemon's variables that this shell lacks. If an earlier version started the daemon
 /// without saving its flags, also adds those to `args`.
 pub(super) async fn inherit(
@@ -207,7 +203,7 @@ pub(super) async fn inherit(
                 format!("a restart would lose {}", key.name),
             )
             .why("its value is not saved, and the daemon does not reveal it")
-            .hint(format!("set {} again, then: homing restart", key.variable())));
+            .hint(format!("set {} again, then: {HOMING} restart", key.variable())));
         }
     }
     if unsaved && std::path::Path::new(&info.identity_file) != session.home.identity() {
@@ -226,8 +222,7 @@ async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Resul
     client.stop().await.inspect_err(|_| _ = take_request(session))?;
     let is_back = async {
         while !client.info().await.is_ok_and(|info| info.instance != old.info.instance) {
-            let status = std::fs::read_to_string(format!("/proc/{}/status", old.info.pid));
-            if !status.is_ok_and(|status| !status.contains("(zombie)")) {
+            if !matches!(Process::find(old.info.pid), Ok(Some(_))) {
                 return false;
             }
             tokio::time::sleep(launch::POLL_INTERVAL).await;
@@ -264,7 +259,9 @@ async fn prepare_in_place(
             "process {} was started by a service manager, container or terminal",
             old.info.pid
         ))
-        .hint("change the flags there, or: homing config set KEY VALUE, then: homing restart"));
+        .hint(format!(
+            "change the flags there, or: {HOMING} config set KEY VALUE, then: {HOMING} restart"
+        )));
     }
     args.save_ahead(session)?;
     let home = session.home.clone();
@@ -287,7 +284,7 @@ async fn overrides_saved_flags(
     args: &StartArgs,
     daemon: &Info,
 ) -> Result<bool, ApiError> {
-    let line = std::fs::read(format!("/proc/{}/cmdline", daemon.pid)).unwrap_or_default();
+    let line = std::fs::read(process::file(daemon.pid, "cmdline")).unwrap_or_default();
     let has_flags = !line.ends_with(b"\0daemon\0run\0") && !line.ends_with(b"\0serve\0");
     let (given, running) = (args.settings(), session.client()?.config().await?.values);
     let mut variables = running.iter().filter(|setting| matches!(setting.origin, Origin::Env));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use homing_api::exact_json::{ExactJson, WithExactJson};
 use homing_api::messages::{DeliveryState, OutboxMessage, SendRequest};
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::MessageId;
 
 use super::content::absolute_path;
@@ -135,7 +135,7 @@ async fn wait_for_delivery(
                 let to = message.to.label();
                 return Err(ApiError::new(code, format!("{to} has not confirmed delivery yet"))
                     .why(explanation(&message))
-                    .hint(format!("delivery continues; to stop it: homing outbox cancel {id}")));
+                    .hint(format!("delivery continues; to stop it: {HOMING} outbox cancel {id}")));
             }
         }
     }
@@ -151,7 +151,7 @@ async fn check_evidence(session: &Session, message: &OutboxMessage) -> Result<()
         .await
     {
         Err(error) if error.code == Code::AttestationRejected => {
-            Err(error.hint(format!("delivery continues; to stop it: homing outbox cancel {id}")))
+            Err(error.hint(format!("delivery continues; to stop it: {HOMING} outbox cancel {id}")))
         }
         _ => Ok(()),
     }
@@ -240,7 +240,7 @@ fn body(text: &str) -> Result<String, ApiError> {
     read.map_err(|e| ApiError::new(Code::Usage, "cannot read standard input").why(e.to_string()))?;
     String::from_utf8(input)
         .or_else(|e| crate::json::decode("standard input", e.as_bytes()))
-        .map_err(|e| e.hint("send binary data as a file: homing send PEER --file FILE"))
+        .map_err(|e| e.hint(format!("send binary data as a file: {HOMING} send PEER --file FILE")))
 }
 
 fn json_body(text: &str) -> Result<ExactJson, ApiError> {

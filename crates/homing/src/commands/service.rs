@@ -16,16 +16,16 @@ mod unit_file;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use serde::Serialize;
 
 use self::install::InstallArgs;
 use self::systemctl::{Scope, Unit};
 use self::target::{Role, Selection, Target};
 use super::{OK, Outcome};
+use crate::output;
 use crate::render::fields;
 use crate::session::Session;
-use crate::{hints, output};
 
 /// Keep this agent running across crashes and reboots with systemd
 #[derive(Debug, Args)]
@@ -93,8 +93,8 @@ pub(crate) async fn run(session: &Session, args: ServiceArgs) -> Outcome {
             report.print(session, "");
             if !report.enabled && !session.out.format.is_json() {
                 let hint =
-                    format!("to start it at every boot: homing service install {}", role.word());
-                output::inform(&hints::with_home(hint.trim_end()));
+                    format!("to start it at every boot: {HOMING} service install {}", role.word());
+                output::inform(hint.trim_end());
             }
             Ok(if report.running { OK } else { Code::DaemonNotRunning.exit() })
         }

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::agent::{ConfigView, Info, Severity};
+use homing_api::hint::shell_quote;
 use homing_api::peers::PathKind;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Name, RelayRef};
 use homing_node::config::keys::Key;
 use homing_node::config::{ConfigError, SavedFlags};
@@ -74,7 +75,7 @@ fn setting(text: &str) -> Result<Setting, String> {
     match (Key::find(name), Key::nearest(name)) {
         (Some(key), _) => Ok((key.name, value.to_owned())),
         (None, Some(nearest)) => Err(format!("unknown key {name}; did you mean {nearest}?")),
-        (None, None) => Err(format!("unknown key {name}; to list the keys: homing config list")),
+        (None, None) => Err(format!("unknown key {name}; to list the keys: {HOMING} config list")),
     }
 }
 
@@ -262,7 +263,7 @@ async fn note_unapplied(session: &Session) -> Result<(), ApiError> {
     waiting.extend(super::restart::unapplied_variables(session).await?);
     if !waiting.is_empty() {
         output::inform(&format!(
-            "note: {} changed since this daemon started; to apply: homing restart",
+            "note: {} changed since this daemon started; to apply: {HOMING} restart",
             waiting.join(", ")
         ));
     }
@@ -274,17 +275,22 @@ async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool
     expect_own(info)?;
     let mut different = differences(args, info);
     different.extend(differing_settings(args, &session.client()?.config().await?)?);
-    different.extend(args.owner.difference(info));
+    let untied = args.owner.difference(info);
+    let step = if untied.is_some() {
+        // A restart with that flag would end an agent that others rely on with this program.
+        "to use it as it is, omit --stop-with and the flags that differ".to_owned()
+    } else {
+        // A restart keeps the daemon's owners.
+        let flags = StartArgs { owner: OwnerFlags::default(), ..args.clone() }.to_flags();
+        let flags: Vec<_> = flags.iter().map(|flag| shell_quote(flag)).collect();
+        format!("{HOMING} restart {}", flags.join(" "))
+    };
+    different.extend(untied);
     if !different.is_empty() {
-        return Err(ApiError::new(
-            Code::AlreadyExists,
-            "the daemon is running with different settings",
-        )
-        .why(different.join("; "))
-        .hint(format!(
-            "homing restart {}; to run a second agent instead, add --home DIR",
-            shell_words(&args.to_flags())
-        )));
+        let message = "the daemon is running with different settings";
+        return Err(ApiError::new(Code::AlreadyExists, message)
+            .why(different.join("; "))
+            .hint(format!("{step}; to run a second agent instead, add --home DIR")));
     }
     let mut changed = false;
     for peer in &args.peer {
@@ -292,13 +298,11 @@ async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool
     }
     args.save(session).map_err(api_error)?;
     if args.reset {
-        output::inform("note: the daemon keeps its current settings until you run: homing restart");
+        output::inform(&format!(
+            "note: the daemon keeps its current settings until you run: {HOMING} restart"
+        ));
     }
     Ok(changed)
-}
-
-fn shell_words(words: &[String]) -> String {
-    words.iter().map(|word| crate::hints::shell_quote(word)).collect::<Vec<_>>().join(" ")
 }
 
 fn differences(args: &StartArgs, info: &Info) -> Vec<String> {
@@ -339,7 +343,7 @@ pub(crate) fn expect_own(info: &Info) -> Result<(), ApiError> {
     };
     Err(ApiError::new(Code::IdentityInUse, item.title.clone())
         .why(format!("{}; the daemon here (pid {}) is inactive", item.text, info.pid))
-        .hint("stop the other instance, or take over here: homing restart --takeover"))
+        .hint(format!("stop the other instance, or take over here: {HOMING} restart --takeover")))
 }
 
 /// Fails if the `--identity` file is missing, so that a typo cannot create a new agent.
@@ -351,7 +355,7 @@ pub(crate) fn expect_key(session: &Session) -> Result<(), ApiError> {
     let file = file.display();
     Err(ApiError::new(Code::NotFound, format!("key file {file} does not exist"))
         .why("only the default identity.json is created automatically")
-        .hint(format!("homing key init --identity {file}")))
+        .hint(format!("{HOMING} key init --identity {file}")))
 }
 
 /// Waits briefly for the agent to become reachable, then returns its details.

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
-use homing_api::ApiError;
 use homing_api::agent::TunFacts;
 use homing_api::attestation::PeerAttestation;
 use homing_api::peers::{PathKind, PeerStatus, Status};
 use homing_api::trust::TrustState;
+use homing_api::{ApiError, HOMING};
 
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
-use crate::hints::with_home;
 use crate::output::{self, Format};
 use crate::render::{Table, fields, time, words};
 use crate::session::Session;
@@ -47,9 +46,9 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
     if is_overview
         && session.client()?.export_fleets().await.is_ok_and(|all| !all.updates.is_empty())
     {
-        output::inform(
-            "note: fleet members connect on demand; to list them all: homing status --fleet",
-        );
+        output::inform(&format!(
+            "note: fleet members connect on demand; to list them all: {HOMING} status --fleet"
+        ));
     }
     Ok(OK)
 }
@@ -119,30 +118,27 @@ fn table(overview: &Overview) -> String {
         verdict(overview, peer).iter().for_each(|line| table.note(format!("attestation {line}")));
         if let Some(why) = &peer.why {
             table.note(format!("why: {why}"));
-            peer.hint.iter().for_each(|hint| table.note(format!("try: {}", with_home(hint))));
+            if let Some(hint) = &peer.hint {
+                table.note(format!("try: {hint}"));
+            }
         }
     }
     let mut text = match table.is_empty() {
-        true => with_home("no peers yet; to add one: homing handshake PEER\n"),
+        true => format!("no peers yet; to add one: {HOMING} handshake PEER\n"),
         false => table.render(),
     };
     if !dht_only.is_empty() {
         let nodes = words::count(dht_only.len() as u64, "node");
-        text.push_str(&with_home(&format!("and {nodes} in the DHT: homing dht peers\n")));
+        text.push_str(&format!("and {nodes} in the DHT: {HOMING} dht peers\n"));
     }
     if !status.online {
-        text.push_str(&with_home("this agent is not reachable: homing doctor\n"));
+        text.push_str(&format!("this agent is not reachable: {HOMING} doctor\n"));
     }
     if let Some(tun) = &status.tun {
         text.push_str(&interface(tun));
     }
     for item in &status.health {
-        text.push_str(&format!(
-            "health: {} ({})\n  {}\n",
-            item.title,
-            item.code,
-            with_home(&item.text)
-        ));
+        text.push_str(&format!("health: {} ({})\n  {}\n", item.title, item.code, item.text));
     }
     text
 }
@@ -216,7 +212,7 @@ fn one(peer: &PeerStatus, verdict: Option<String>) -> String {
         pairs.push(("why", format!("{why}{code}")));
     }
     if let Some(hint) = &peer.hint {
-        pairs.push(("try", with_home(hint)));
+        pairs.push(("try", hint.clone()));
     }
     fields(&pairs)
 }

@@ -54,7 +54,7 @@ pub(crate) struct ConnectArgs {
 pub(crate) const SESSIONS: Preamble = Preamble {
     bytes: PREAMBLE,
     missing: "the other side does not support --resume",
-    hint: "start it with homing listen SERVICE --resume, or connect without --resume",
+    hint: "start it there with homing listen SERVICE --resume, or connect without --resume",
 };
 
 pub(crate) async fn connect(session: &Session, args: &ConnectArgs) -> Outcome {

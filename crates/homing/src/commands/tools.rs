@@ -8,7 +8,7 @@ use homing_api::client::EventStream;
 use homing_api::exact_json::ExactJson;
 use homing_api::network::Netcheck;
 use homing_api::operations::Kind;
-use homing_api::{ApiError, Code, OPERATIONS};
+use homing_api::{ApiError, Code, HOMING, OPERATIONS};
 use serde_json::{Value, json};
 
 use super::{OK, Outcome};
@@ -166,7 +166,7 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
     if let Some(count) = args.count.filter(|count| seen < *count) {
         return Err(ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
             .why(format!("only {seen} of {count} events had occurred"))
-            .hint("homing up"));
+            .hint(format!("{HOMING} up")));
     }
     Ok(OK)
 }

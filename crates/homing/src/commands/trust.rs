@@ -9,7 +9,7 @@ use homing_api::trust::{
     ApproveRequest, HandshakeRequest, Pending, StatementFacts, TrustChange, TrustEntry, TrustList,
     TrustState,
 };
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use tokio::time::Instant;
 
@@ -162,11 +162,11 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     let was_mutual = trust.is_some_and(|t| t.state == TrustState::Mutual && !t.is_by_fleet());
     if was_mutual && args.expires.is_some() {
         output::inform(&format!(
-            "warning: --expires was not applied to existing trust; use: homing approve {name} --expires DURATION"
+            "warning: --expires was not applied to existing trust; use: {HOMING} approve {name} --expires DURATION"
         ));
     } else if was_mutual && !change.changed && !needs_more && !args.allow.is_empty() {
         output::inform(&format!(
-            "note: to change what {name} may use here, or for how long: homing approve {name} --allow SERVICE --expires DURATION"
+            "note: to change what {name} may use here, or for how long: {HOMING} approve {name} --allow SERVICE --expires DURATION"
         ));
     }
     Ok(OK)
@@ -211,7 +211,7 @@ pub(super) async fn wait_for_all(session: &Session) -> Result<(), ApiError> {
         }
         if Instant::now() >= deadline {
             return Err(ApiError::new(Code::Timeout, "no peer is trusted yet")
-                .hint("homing handshake PEER"));
+                .hint(format!("{HOMING} handshake PEER")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -230,12 +230,12 @@ fn is_approved(
         TrustState::Mutual if sequence(&entry.theirs) >= sequence(&entry.ours) => (
             Code::ScopeDenied,
             "did not grant the requested access",
-            format!("homing trust show {peer}"),
+            format!("{HOMING} trust show {peer}"),
         ),
         TrustState::RejectedByPeer | TrustState::RevokedByPeer => (
             Code::PeerNotTrusted,
             "declined",
-            format!("contact its owner, then: homing handshake {peer}"),
+            format!("contact its owner, then: {HOMING} handshake {peer}"),
         ),
         _ if Instant::now() < deadline => return Ok(false),
         TrustState::Mutual | TrustState::Requested => (
@@ -244,9 +244,9 @@ fn is_approved(
             "ask its owner to run: homing pending".to_owned(),
         ),
         TrustState::Pending => {
-            (Code::Timeout, "is waiting for your approval", format!("homing approve {peer}"))
+            (Code::Timeout, "is waiting for your approval", format!("{HOMING} approve {peer}"))
         }
-        _ => (Code::Timeout, "is not trusted", format!("homing handshake {peer}")),
+        _ => (Code::Timeout, "is not trusted", format!("{HOMING} handshake {peer}")),
     };
     Err(ApiError::new(code, format!("{peer} {message}"))
         .why(format!("trust: {}", words::trust_state(state)))
@@ -259,9 +259,9 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
     session.out.result(&pending, names, || pending_text(&pending));
     if !pending.requests.is_empty() && !session.out.format.is_json() {
         let first = unique_label(session, &pending).await?;
-        output::inform(&crate::hints::with_home(&format!(
-            "approve with: homing approve {first} (add --allow SERVICE to limit access)"
-        )));
+        output::inform(&format!(
+            "approve with: {HOMING} approve {first} (add --allow SERVICE to limit access)"
+        ));
     }
     Ok(OK)
 }

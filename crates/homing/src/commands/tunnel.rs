@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_api::client::RawStream;
 use homing_api::streams::{Protocol, StreamState};
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Client, Code, HOMING};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
@@ -96,8 +96,8 @@ pub(crate) fn check_protocol(
 ) -> Result<(), ApiError> {
     let hint = match protocol {
         Protocol::Bytes | Protocol::Http => return Ok(()),
-        Protocol::Sessions => format!("homing forward PORT {peer}:{service} --resume"),
-        Protocol::Datagrams => format!("homing forward udp:PORT {peer}:{service}"),
+        Protocol::Sessions => format!("{HOMING} forward PORT {peer}:{service} --resume"),
+        Protocol::Datagrams => format!("{HOMING} forward udp:PORT {peer}:{service}"),
     };
     let message = format!("service {service} on {peer} only accepts {}", protocol.as_str());
     Err(ApiError::new(Code::Usage, message).hint(hint))

@@ -3,7 +3,7 @@
 use clap::Args;
 use homing_api::agent::ServedGateway;
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_gateway::{Peer, Target};
 use homing_node::service_list;
@@ -88,7 +88,7 @@ async fn services(session: &Session, args: &UrlArgs) -> Option<(Vec<Service>, Pr
 pub(crate) async fn gateway(session: &Session) -> Result<ServedGateway, ApiError> {
     session.client()?.info().await?.gateway.ok_or_else(|| {
         ApiError::new(Code::NotFound, "this daemon's gateway is not running")
-            .why("gateway.enabled is false, or its port is unavailable; see homing info")
-            .hint("homing config set gateway.enabled true, then: homing restart")
+            .why(format!("gateway.enabled is false, or its port is unavailable; see {HOMING} info"))
+            .hint(format!("{HOMING} config set gateway.enabled true, then: {HOMING} restart"))
     })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use homing_api::peers::{PathKind, PeerStatus};
 use homing_api::trust::TrustState;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_base::fleet::MemberName;
 use serde::Serialize;
@@ -100,7 +100,7 @@ async fn self_online(session: &Session) -> Result<(), ApiError> {
         if Instant::now() >= deadline {
             return Err(ApiError::new(Code::Timeout, "this agent is not reachable yet")
                 .why("none of its relays is responding")
-                .hint("homing netcheck"));
+                .hint(format!("{HOMING} netcheck")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -150,14 +150,15 @@ async fn path(session: &Session, peer: &str, wanted: &[PathKind]) -> Result<(), 
                 },
             );
             // Waiting longer does not help if trust is missing.
-            let hint = status
-                .filter(|s| s.trust.state != TrustState::Mutual)
-                .and_then(|s| s.hint)
-                .filter(|hint| !hint.contains("wait online"));
+            let needs_trust = |s: &PeerStatus| {
+                has_ended(s.trust.state)
+                    || (s.trust.state != TrustState::Mutual && s.path.kind != PathKind::Offline)
+            };
+            let hint = status.filter(needs_trust).and_then(|s| s.hint);
             let what = if wanted.len() == 1 { "directly connected" } else { "online" };
             return Err(ApiError::new(Code::Timeout, format!("{peer} is not {what} yet"))
                 .why(why)
-                .hint(hint.unwrap_or_else(|| format!("homing status {peer}"))));
+                .hint(hint.unwrap_or_else(|| format!("{HOMING} status {peer}"))));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -12,22 +12,37 @@ use super::{command, context};
 fn every_suggested_command_parses() {
     let mut parser = command();
     let (mut checked, mut wrong) = (0, Vec::new());
-    let crates = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
-    for file in crates.flat_map(|entry| sources(&entry.unwrap().path().join("src"))) {
-        let source = std::fs::read_to_string(&file).unwrap();
-        let all_hints =
-            ["problem", "health"].iter().any(|name| file.to_string_lossy().contains(name));
-        for (text, is_hint) in literals(&source) {
-            for line in commands(&text).into_iter().filter(|line| line.trim() != "homing") {
-                checked += 1;
-                if let Err(why) = check(&mut parser, &line, is_hint || all_hints) {
-                    wrong.push(format!("{}: {line}: {why}", file.display()));
-                }
+    for Literal { file, text, is_hint, .. } in all_literals() {
+        let commands = commands(&text.replace("{HOMING}", "homing"));
+        for line in commands.into_iter().filter(|line| line.trim() != "homing") {
+            checked += 1;
+            if let Err(why) = check(&mut parser, &line, is_hint) {
+                wrong.push(format!("{file}: {line}: {why}"));
             }
         }
     }
     assert!(checked > 200, "only {checked} commands found");
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// Catches the hint whose author wrote `homing` for this agent, or `{HOMING}` outside `format!`.
+#[test]
+fn every_hinted_command_is_for_this_agent_or_says_where_it_runs() {
+    let places = ["on", "On", "there", "owner", "owner's", "own", "app"];
+    let needs_no_agent = ["--help", "--home", " schema", " lab ", " card lint", " relay serve"];
+    let mut wrong = Vec::new();
+    for Literal { file, text, is_hint, is_formatted } in all_literals() {
+        // The console's commands are for the agent that it shows, which may be anywhere.
+        let says_where = file.contains("homing-console")
+            || text.split([' ', ':', ',']).any(|word| places.contains(&word));
+        let needs_agent = |line: &String| !needs_no_agent.iter().any(|part| line.contains(part));
+        if (is_hint && !says_where && commands(&text).iter().any(needs_agent))
+            || (text.contains("{HOMING}") && !is_formatted)
+        {
+            wrong.push(format!("{file}: {text}"));
+        }
+    }
+    assert!(wrong.is_empty(), "see homing_api::hint: {wrong:#?}");
 }
 
 #[test]
@@ -102,21 +117,40 @@ fn commands(text: &str) -> Vec<String> {
     starts.map(command).filter(|line| !is_other(line)).collect()
 }
 
-/// Lists the string literals outside tests and examples, and whether each is passed to `hint`.
-fn literals(source: &str) -> Vec<(String, bool)> {
+struct Literal {
+    file: String,
+    text: String,
+    /// It is passed to `hint`, or is in a file of errors or health items.
+    is_hint: bool,
+    /// Its `{HOMING}` is expanded.
+    is_formatted: bool,
+}
+
+fn all_literals() -> Vec<Literal> {
+    let crates = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
+    let files = crates.flat_map(|entry| sources(&entry.unwrap().path().join("src")));
+    files.flat_map(|file| literals(&file)).collect()
+}
+
+/// Lists the string literals outside tests and examples.
+fn literals(path: &Path) -> Vec<Literal> {
+    let (source, file) = (std::fs::read_to_string(path).unwrap(), path.to_string_lossy());
     let lines = source.lines().take_while(|line| *line != "mod tests {").map(str::trim_start);
     let code = lines.filter(|line| !line.starts_with("//")).collect::<Vec<_>>().join("\n");
     let code =
         code.replace("\\\\", "").replace("\\\n", "").replace("\\\"", "'").replace("'\"'", "");
+    // The table of health items has `HOMING` between the parts of a text.
+    let code = code.replace("\" HOMING \"", "{HOMING}").replace("\"\nHOMING \"", "{HOMING}");
     let parts: Vec<_> = code.split('"').collect();
-    let pairs = parts
-        .as_chunks::<2>()
-        .0
-        .iter()
-        .filter(|[before, text]| !before.ends_with('b') && !text.contains("Examples:"));
-    let is_hint =
-        |before: &str| before.rsplit(';').next().is_some_and(|code| code.contains("hint"));
-    pairs.map(|[before, text]| (text.replace("\\n", "\n"), is_hint(before))).collect()
+    let pairs = parts.as_chunks::<2>().0.iter().filter(|[before, _]| !before.ends_with('b'));
+    let literal = |[before, text]: &[&str; 2]| Literal {
+        file: file.to_string(),
+        text: text.replace("\\n", "\n"),
+        is_hint: ["problem", "health"].iter().any(|name| file.contains(name))
+            || before.rsplit(';').next().is_some_and(|code| code.contains("hint")),
+        is_formatted: before.trim_end().ends_with("format!(") || file.ends_with("health.rs"),
+    };
+    pairs.map(literal).collect()
 }
 
 fn sources(path: &Path) -> Vec<PathBuf> {

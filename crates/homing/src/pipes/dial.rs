@@ -5,7 +5,7 @@ use std::time::Duration;
 use homing_api::client::{RawStream, SocketStream};
 use homing_api::streams::Protocol;
 use homing_api::trust::TrustState;
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Client, Code, HOMING};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
 
@@ -125,8 +125,10 @@ async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
 /// Fails before any data is sent if the host expects sessions or datagrams.
 pub(crate) fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
     let (takes, hint) = match protocol {
-        Protocol::Sessions => ("sessions", "add --resume here, or remove it on the other side"),
-        Protocol::Datagrams => ("datagrams", "homing forward udp:PORT PEER:SERVICE"),
+        Protocol::Sessions => {
+            ("sessions", "add --resume here, or remove it on the other side".into())
+        }
+        Protocol::Datagrams => ("datagrams", format!("{HOMING} forward udp:PORT PEER:SERVICE")),
         Protocol::Bytes | Protocol::Http => return Ok(()),
     };
     Err(ApiError::new(Code::Usage, format!("the other side only accepts {takes}"))

@@ -31,6 +31,8 @@ fn a_daemon_outlives_a_restart_and_all_but_its_last_owner() {
     up(&home, &["--stop-with", &first_pid, "--temporary"]);
     assert_eq!(up(&home, &["--stop-with", &second_pid, "--temporary"])["changed"], false);
     let key = home.node_id();
+    let info = home.run(&["info"]).stdout;
+    assert!(info.contains("(temporary)") && !info.contains("backup"), "{info}");
     home.json(&["restart"]);
     drop(first);
     home.json(&["restart"]);
@@ -56,6 +58,7 @@ fn a_lasting_home_keeps_its_files_and_forgets_its_owner() {
     for flags in [&["up", "--stop-with", &pid][..], &["up", "--ephemeral"]] {
         let error = home.failure(flags);
         assert_eq!(error["message"], "the daemon is running with different settings", "{error}");
+        assert!(!error["hint"].as_str().unwrap().contains("restart --stop-with"), "{error}");
     }
     let install = ["service", "install", "--print", "--stop-with", &pid];
     assert_eq!(home.failure(&install)["code"], "usage");

@@ -96,12 +96,28 @@ fn hints_for_a_second_agent_name_its_home() {
         ("fleet create staging", "fleet invite staging"),
         ("attest status", "attest"),
         ("ping nobody", "up --peer TICKET; on that peer, `homing info --ticket`"),
+        ("audit prove 1000000", "audit log"),
     ] {
         let args: Vec<_> = command.split(' ').chain(["--home", home, "-o", "table"]).collect();
         let done = first.run(&args);
         let printed = done.stdout + &done.stderr;
         assert!(printed.contains(&format!("homing --home {home} {hint}")), "{command}: {printed}");
     }
+}
+
+#[test]
+fn hints_name_the_home_only_for_this_agent_and_for_a_caller_that_needs_it() {
+    let (other, home) = (on_loopback(), on_loopback());
+    let dir = home.dir().to_str().unwrap();
+    other.json(&["up", "--home", dir]);
+    home.json(&["fleet", "create", "research"]);
+    let hint = |error: serde_json::Value| error["hint"].as_str().unwrap().to_owned();
+
+    let unnamed = hint(home.failure(&["ping", "nobody"]));
+    assert!(unnamed.contains("homing up --peer") && !unnamed.contains("--home"), "{unnamed}");
+    std::fs::remove_file(home.path("fleets/research/key.json")).unwrap();
+    let elsewhere = hint(other.failure(&["fleet", "invite", "research", "--home", dir]));
+    assert!(elsewhere.ends_with("there: homing fleet delegate NAME"), "{elsewhere}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use futures_util::{FutureExt, stream};
 use homing_api::content::{AddedContent, ContentList, FetchRequest};
-use homing_api::{agent, operations as op};
+use homing_api::{HomeFlag, agent, operations as op};
 
 use super::answer::{Answer, ErrorResponse, body, json};
 use super::sse::{event, respond};
@@ -43,7 +43,7 @@ async fn fetch(State(s): AppState, bytes: Body) -> Result<Response, ErrorRespons
     let request =
         FetchRequest { what: cid.to_string(), from: [request.from, likely].concat(), ..request };
     let node = s.node.clone();
-    let fetching = async move { node.fetch(request).await }.boxed();
+    let fetching = HomeFlag::current().scope(async move { node.fetch(request).await }).boxed();
     let state = Some((fetching, tokio::time::interval(PROGRESS_EVERY), None, s.node));
     Ok(respond(stream::unfold(state, move |state| async move {
         let (mut fetching, mut every, mut reported, node) = state?;

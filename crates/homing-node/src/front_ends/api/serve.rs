@@ -17,7 +17,7 @@ use axum::extract::ConnectInfo;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 use homing_api::operations::Kind;
-use homing_api::{ApiError, Code, OPERATIONS};
+use homing_api::{ApiError, Code, HOMING, HomeFlag, OPERATIONS};
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::UPGRADE;
@@ -71,7 +71,10 @@ pub(super) async fn serve(
             }
         };
         let (caller, router) = (Caller::of(&stream), router.clone());
-        let service = service_fn(move |request| answer(router.clone(), caller, is_spare, request));
+        let service = service_fn(move |request: Request<Incoming>| {
+            let home = HomeFlag::of_request(request.headers());
+            home.scope(answer(router.clone(), caller, is_spare, request))
+        });
         let mut protocol = http1::Builder::new();
         protocol
             .keep_alive(!is_spare)
@@ -136,7 +139,9 @@ async fn answer(
 ) -> Result<Response, Infallible> {
     if is_spare && is_lasting(&request) {
         let error = ApiError::new(Code::LimitReached, descriptors::describe());
-        return Ok(with_versions(ErrorResponse(error.hint("homing doctor")).into_response()));
+        return Ok(with_versions(
+            ErrorResponse(error.hint(format!("{HOMING} doctor"))).into_response(),
+        ));
     }
     let mut request = request.map(Body::new);
     request.extensions_mut().insert(ConnectInfo(caller));

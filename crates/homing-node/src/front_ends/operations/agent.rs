@@ -6,7 +6,7 @@ use homing_api::agent::{
     ConfigValue, ConfigView, HealthItem, Info, Origin as ApiOrigin, RecordFacts, RelayLink,
     ServedRegistry, ServedRelay, Version,
 };
-use homing_api::{API_MAJOR, ApiError, Code, Schema, Stamp};
+use homing_api::{API_MAJOR, ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{Record, RelayRef, Ticket};
 use serde_json::json;
 
@@ -87,7 +87,7 @@ impl Node {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Err(ApiError::new(Code::Timeout, "this agent has no record yet")
-            .hint("homing doctor shows what is missing"))
+            .hint(format!("{HOMING} doctor shows what is missing")))
     }
 
     fn ticket_of(&self, record: &Record) -> String {

@@ -6,7 +6,7 @@ use homing_api::attestation::{
     PublishedEvidence, ServiceRequirement, VerdictState,
 };
 use homing_api::peers::PeerSummary;
-use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::Service;
 use homing_base::attestation::{EvidenceKind, Requirement};
 use homing_core::audit::entry::EvidenceVerdict;
@@ -60,7 +60,9 @@ impl Node {
         let ServiceRequirement { service, require } = request;
         if [Service::ATTEST, "all"].contains(&service.as_str()) && require.is_some() {
             return Err(ApiError::new(Code::Usage, format!("{service} cannot require evidence"))
-                .hint("to cover all traffic with a peer: homing approve PEER --require tpm"));
+                .hint(format!(
+                    "to cover all traffic with a peer: {HOMING} approve PEER --require tpm"
+                )));
         }
         let changed = self.shared.attester.file.update(|state| {
             state.services.remove(&service);

@@ -3,7 +3,7 @@
 use homing_api::audit::{
     AuditConsistency, AuditCosignature, AuditEntry, AuditLog, AuditProof, AuditQuery, VerifiedProof,
 };
-use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_audit::Reader;
 use homing_base::{Wall, with_causes};
 use homing_core::audit::limits::TILE_WIDTH;
@@ -53,7 +53,7 @@ impl Node {
             add_anchors(&home, reader, index, &mut bundle).map_err(|error| {
                 ApiError::new(Code::Internal, "cannot read the log's anchors")
                     .why(with_causes(&error))
-                    .hint("homing audit anchor status")
+                    .hint(format!("{HOMING} audit anchor status"))
             })?;
             convert(&bundle)
         })
@@ -116,7 +116,7 @@ impl Node {
     ) -> Result<T, ApiError> {
         let dir = self.home().audit();
         let task = move || read(&mut Reader::open(&dir).map_err(|error| read_error(&error))?);
-        tokio::task::spawn_blocking(task).await.map_err(|_| crate::handles::problem::stopping())?
+        crate::handles::agent::blocking(task).await?
     }
 }
 

@@ -10,7 +10,7 @@ use homing_api::messages::{
     OutboxList, OutboxMessage, PublishRequest, Published, ReceivedFile, SendRequest, Sent,
     TopicList, TopicSubscription,
 };
-use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{MessageId, NodeId, Topic};
 use homing_core::io::{
     Draft, Incoming, MessageCommand, MessageKind, Outgoing, OutgoingState, Subscription,
@@ -105,7 +105,7 @@ impl Node {
         let outcome = self.shared.message_state.outcome(id).ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
                 .why("its outcome is no longer recorded, or this agent never sent it")
-                .hint("list undelivered messages: homing outbox")
+                .hint(format!("list undelivered messages: {HOMING} outbox"))
         })?;
         let state = match outcome.failed {
             None => DeliveryState::Delivered,
@@ -164,7 +164,7 @@ impl Node {
         match self.command("the message", command).await? {
             Answer::Done { changed: true } => Ok(Done { schema: Schema::new(), changed: true }),
             _ => Err(ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
-                .hint("list undelivered messages: homing outbox")),
+                .hint(format!("list undelivered messages: {HOMING} outbox"))),
         }
     }
 

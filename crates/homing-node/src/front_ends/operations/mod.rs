@@ -18,10 +18,10 @@ mod references;
 mod services;
 mod trust;
 
-use homing_api::Stamp;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{Path, PathKind, PeerStatus, PeerSummary};
 use homing_api::trust::TrustFacts;
+use homing_api::{HOMING, Stamp};
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Now, Service, StatementKind, Wall};
 use homing_core::io::TrustState;
@@ -111,10 +111,8 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason>
         PathKind::Direct => None,
         PathKind::Offline => {
             let mut reason = why_offline(peer, &label, now.wall);
-            if let Some(hint) =
-                reason.hint.as_mut().filter(|_| shared.transport.relays().is_empty())
-            {
-                *hint = format!("{hint}; {}", crate::handles::problem::REINTRODUCE);
+            if shared.transport.relays().is_empty() {
+                reason.hint = Some(crate::handles::problem::reintroduce(reason.hint.as_deref()));
             }
             Some(reason)
         }
@@ -144,7 +142,7 @@ fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
         }
         Some(_) => "it does not respond at the addresses in its record".to_owned(),
     };
-    let hint = Some(format!("homing wait online {label}"));
+    let hint = Some(format!("{HOMING} wait online {label}"));
     Reason { code: OFFLINE, text: record, hint }
 }
 

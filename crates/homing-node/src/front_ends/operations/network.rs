@@ -4,13 +4,13 @@ use std::net::{IpAddr, SocketAddr};
 
 use homing_api::network::{Check, Doctor, Netcheck, Outcome, PeerDiagnosis};
 use homing_api::peers::PathKind;
-use homing_api::{ApiError, Schema};
+use homing_api::{ApiError, HOMING, Schema};
 use homing_core::message::Network;
 
 use super::{explained, network_of, reason_if_asked};
 use crate::composers::node::Node;
 use crate::resources::events::summary_of;
-use crate::resources::health::ITEMS;
+use crate::resources::health::{ITEMS, advice};
 use crate::resources::transport::paths;
 
 impl Node {
@@ -70,7 +70,7 @@ impl Node {
                     outcome(found.severity),
                     format!("{}: {}", found.title, found.text),
                 )
-                .hint(item.advice),
+                .hint(advice(item.code)),
             });
         Doctor { schema: Schema::new(), checks: checks.chain([self.reachability()]).collect() }
     }
@@ -82,7 +82,7 @@ impl Node {
         if health.holds("identity_in_use") {
             failed("peers connect to the newer instance of this identity")
         } else if let Some(why) = health.text_of("relay_unreachable") {
-            failed(&why).hint("homing netcheck")
+            failed(&why).hint(format!("{HOMING} netcheck"))
         } else if facts.relays.is_empty() && facts.direct.is_empty() {
             failed("this machine has no network address").hint("connect it to a network")
         } else {

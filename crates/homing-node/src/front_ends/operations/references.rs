@@ -9,7 +9,7 @@ use homing_api::references::{
     ReferenceList, ReferenceRecord, ReferenceResolution, ReferenceVersion, ResolveReference,
     TakeReference,
 };
-use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::reference::content_path;
 use homing_base::{IpnsName, NodeId, Reference, ReferenceName};
 use homing_core::dht::Mode;
@@ -43,8 +43,9 @@ impl Node {
     ) -> Result<ApiReference, ApiError> {
         let name = reference_name(&request.name)?;
         let value = content_path(request.value.trim()).map_err(|e| {
-            ApiError::new(Code::Usage, e.to_string())
-                .hint("publish a CID or a path; for a file, use: homing publish NAME --file PATH")
+            ApiError::new(Code::Usage, e.to_string()).hint(format!(
+                "publish a CID or a path; for a file, use: {HOMING} publish NAME --file PATH"
+            ))
         })?;
         if name.as_str() == SETTING_NAME && Mode::from_setting(&value).is_none() {
             return Err(ApiError::new(Code::Usage, format!("{value} is not a valid DHT mode"))
@@ -147,8 +148,9 @@ impl Node {
         let wanted = key.clone();
         let newest = self.query(move |agent| agent.known_reference(&wanted)).await?;
         if newest.as_ref() != Some(&reference) {
-            return Err(ApiError::new(Code::StaleSequence, "a newer version is known")
-                .hint("view it with homing resolve NAME, or publish again to replace it"));
+            return Err(ApiError::new(Code::StaleSequence, "a newer version is known").hint(
+                format!("view it with {HOMING} resolve NAME, or publish again to replace it"),
+            ));
         }
         if owner != self.node_id() {
             let command = ReferenceCommand::Keep { key, keep: true };
@@ -164,7 +166,9 @@ impl Node {
     ) -> Result<ApiReference, ApiError> {
         let answer = self.command(what, Command::Reference(command)).await;
         let hinted = |error: ApiError| match error.code {
-            Code::NotFound => error.hint("homing ref list shows the references of this agent"),
+            Code::NotFound => {
+                error.hint(format!("{HOMING} ref list shows the references of this agent"))
+            }
             _ => error,
         };
         match answer.map_err(hinted)? {
@@ -198,7 +202,7 @@ impl Node {
         };
         let view = views.iter().find(is_it).ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("this agent has no reference {name}"))
-                .hint("homing ref list")
+                .hint(format!("{HOMING} ref list"))
         })?;
         let version = |v: &homing_core::io::Version| ReferenceVersion {
             sequence: v.sequence,
@@ -221,7 +225,7 @@ impl Node {
         let known = self.query(move |agent| agent.known_reference(&key)).await?;
         let reference = known.ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("no record of {text} is known here"))
-                .hint(format!("look it up first: homing resolve {text}"))
+                .hint(format!("look it up first: {HOMING} resolve {text}"))
         })?;
         Ok(ReferenceRecord {
             schema: Schema::new(),

@@ -7,7 +7,7 @@ use homing_api::trust::{
     ApproveRequest, HandshakeRequest, Pending, PendingRequest, StatementFacts, TrustChange,
     TrustEntry, TrustList, TrustShow,
 };
-use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::attestation::Requirement;
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Scope, StatementKind};
@@ -173,7 +173,7 @@ impl Node {
                 let state = self.view(peer).await?.trust.state;
                 Err(ApiError::new(Code::Timeout, format!("trust with {peer} is not mutual yet"))
                     .why(format!("current state: {}", words(state)))
-                    .hint(format!("homing trust show {peer}")))
+                    .hint(format!("{HOMING} trust show {peer}")))
             }
         }
     }
@@ -207,7 +207,7 @@ impl Node {
         let error = match found {
             Ok(Some(view)) => return Ok(view),
             Ok(None) => ApiError::new(Code::NotFound, format!("{what} is not a known peer"))
-                .hint(format!("homing resolve {what}")),
+                .hint(format!("{HOMING} resolve {what}")),
             Err(failure) => problem::of_failure(what, &failure, now.wall),
         };
         match error.code {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
 use homing_base::fleet::{FleetError, MemberName};
 use homing_core::io::{FleetCause, FleetFailure};
@@ -14,18 +14,18 @@ pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
         FleetCause::Unknown => unknown(Some(fleet.as_str())),
         FleetCause::NameInUse => {
             ApiError::new(Code::NameTaken, format!("this agent is in another fleet named {fleet}"))
-                .hint(format!("leave that one first: homing fleet leave {fleet}"))
+                .hint(format!("leave that one first: {HOMING} fleet leave {fleet}"))
         }
         FleetCause::Own(error) => of_membership(fleet, error),
         FleetCause::Peer { error, .. } => {
             ApiError::new(Code::NotAMember, format!("{what} is not a member of fleet {fleet}"))
                 .why(error.to_string())
-                .hint(format!("homing fleet members {fleet}"))
+                .hint(format!("{HOMING} fleet members {fleet}"))
         }
         FleetCause::Denied { service, reason, .. } => {
             ApiError::new(Code::PolicyDenied, format!("fleet {fleet} does not allow this agent to use {service} on {what}"))
                 .why(reason.to_string())
-                .hint(format!("homing fleet policy show {fleet}; on the machine with the fleet key: homing fleet policy edit {fleet}"))
+                .hint(format!("{HOMING} fleet policy show {fleet}; on the machine with the fleet key: homing fleet policy edit {fleet}"))
         }
     }
 }
@@ -34,7 +34,7 @@ pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
 pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
     use FleetError as E;
     let new_token = format!(
-        "on the machine with the fleet key: homing fleet invite {fleet}; then here: homing fleet join TOKEN"
+        "on the machine with the fleet key: homing fleet invite {fleet}; then here: {HOMING} fleet join TOKEN"
     );
     let (code, message, hint) = match error {
         E::InvitationExpired { .. }
@@ -51,7 +51,7 @@ pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
         E::NameNotAllowed { .. } | E::NameReserved { .. } => (
             Code::NameTaken,
             format!("this agent cannot use its name in fleet {fleet}"),
-            "homing restart --hostname NAME --join TOKEN".to_owned(),
+            format!("{HOMING} restart --hostname NAME --join TOKEN"),
         ),
         E::Uncounted => (
             Code::Timeout,
@@ -85,7 +85,7 @@ pub(crate) fn of_signing(fleet: &Name, error: &FleetError) -> ApiError {
     match error {
         FleetError::Unauthorized { .. } => problem(Code::PermissionDenied)
             .why("the local key was revoked or replaced, or it is a delegate key and the change needs the fleet key")
-            .hint(format!("use the current fleet key: homing fleet show {fleet}")),
+            .hint(format!("use the current fleet key: {HOMING} fleet show {fleet}")),
         FleetError::Full => problem(Code::LimitReached)
             .why(error.to_string())
             .hint("reuse invitations, and give them shorter lifetimes"),
@@ -98,14 +98,15 @@ pub(crate) fn unknown(fleet: Option<&str>) -> ApiError {
         Some(fleet) => format!("fleet {fleet:.64} is not known here"),
         None => "this agent is not in a fleet".to_owned(),
     };
-    ApiError::new(Code::NotFound, message)
-        .hint("join one: homing fleet join TOKEN; or create one: homing fleet create NAME")
+    ApiError::new(Code::NotFound, message).hint(format!(
+        "join one: {HOMING} fleet join TOKEN; or create one: {HOMING} fleet create NAME"
+    ))
 }
 
 pub(crate) fn no_such_member(MemberName { member, fleet }: &MemberName) -> ApiError {
     ApiError::new(Code::NotFound, format!("fleet {fleet} has no known member {member}"))
         .why("it has not joined, or its membership has ended")
-        .hint(format!("homing fleet members {fleet}"))
+        .hint(format!("{HOMING} fleet members {fleet}"))
 }
 
 pub(crate) fn no_key(fleet: &Name, path: &Path) -> ApiError {

@@ -4,7 +4,7 @@
 
 pub(crate) mod fleet;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::{InstanceId, Service, Wall, with_causes};
 use homing_core::Failure;
 use homing_core::io::{FleetCause, TrustState};
@@ -28,14 +28,14 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
             let list: Vec<_> = claimants.iter().map(ToString::to_string).collect();
             ApiError::new(Code::AmbiguousName, format!("{name} is claimed by several agents"))
                 .why(list.join(", "))
-                .hint(format!("use a node ID, or choose one: homing name alias {name} NODE_ID"))
+                .hint(format!("use a node ID, or choose one: {HOMING} name alias {name} NODE_ID"))
         }
         Failure::NameMoved { name, pinned, claimant } => {
             ApiError::new(Code::NameTaken, format!("{name} is now claimed by another agent"))
                 .why(format!(
                     "it was pinned to {pinned} on first use, but {claimant} now claims it"
                 ))
-                .hint(format!("to accept the change: homing name alias {name} {claimant}"))
+                .hint(format!("to accept the change: {HOMING} name alias {name} {claimant}"))
         }
         Failure::Unproven { endpoint } => ApiError::new(
             Code::PeerNotTrusted,
@@ -47,21 +47,21 @@ Failure::Unattested { reason, .. } => unattested(what, reason),
         Failure::ScopeDenied { service, scope, .. } => {
             ApiError::new(Code::ScopeDenied, format!("{what} does not allow {service}"))
                 .why(format!("it allows: {scope}"))
-                .hint(format!("request access: homing handshake {what} --allow {service}"))
+                .hint(format!("request access: {HOMING} handshake {what} --allow {service}"))
         }
         Failure::NoRequest { what } => {
             ApiError::new(Code::NotFound, format!("no pending request from {what}"))
-                .hint("homing pending")
+                .hint(format!("{HOMING} pending"))
         }
         Failure::Offline { last_seen, tried, .. } => offline(what, *last_seen, tried, now),
         Failure::NoRoute { missing, .. } => {
             ApiError::new(Code::NoRoute, format!("no route to {what}")).why(missing).hint(
-                "add a relay: homing restart --relay URL; or add the peer's ticket: homing up --peer TICKET",
+                format!("add a relay: {HOMING} restart --relay URL; or add the peer's ticket: {HOMING} up --peer TICKET"),
             )
         }
         Failure::Timeout { what } => {
             ApiError::new(Code::Timeout, format!("{what}: timed out"))
-                .hint("use a longer --timeout, or check the path: homing status")
+                .hint(format!("use a longer --timeout, or check the path: {HOMING} status"))
         }
         Failure::Myself => ApiError::new(Code::Usage, format!("{what} is this agent itself"))
             .hint("specify another agent"),
@@ -88,13 +88,13 @@ Failure::Unattested { reason, .. } => unattested(what, reason),
 fn in_use(by: &InstanceId) -> ApiError {
     ApiError::new(Code::IdentityInUse, "a newer instance of this identity is running elsewhere")
         .why(format!("the newer instance is {by}; this one is inactive"))
-        .hint("stop the other instance, or take over here: homing restart --takeover")
+        .hint(format!("stop the other instance, or take over here: {HOMING} restart --takeover"))
 }
 
 pub(crate) fn dht_disabled() -> ApiError {
     ApiError::new(Code::DhtDisabled, "the DHT is disabled on this node")
         .why("dht.enabled is false")
-        .hint("homing config set dht.enabled true, then: homing restart")
+        .hint(format!("{HOMING} config set dht.enabled true, then: {HOMING} restart"))
 }
 
 fn not_found(what: &str, asked: usize) -> ApiError {
@@ -108,7 +108,7 @@ fn not_found(what: &str, asked: usize) -> ApiError {
         n => format!("it is unknown to this agent and to the {n} neighbours queried"),
     };
     ApiError::new(Code::NotFound, format!("{what} was not found")).why(why).hint(
-        "join through a peer that knows it: homing up --peer TICKET; on that peer, `homing info --ticket` prints the ticket",
+        format!("join through a peer that knows it: {HOMING} up --peer TICKET; on that peer, `homing info --ticket` prints the ticket"),
     )
 }
 
@@ -138,14 +138,18 @@ pub(crate) fn without_relay(error: ApiError) -> ApiError {
     if error.code != Code::PeerOffline {
         return error;
     }
-    let wait = error.hint.as_ref().map(|hint| format!("{hint}; ")).unwrap_or_default();
-    error.hint(format!("{wait}{REINTRODUCE}"))
+    let hint = reintroduce(error.hint.as_deref());
+    error.hint(hint)
 }
 
-/// The next step for two agents without a relay, which cannot find each other if both have moved.
-pub(crate) const REINTRODUCE: &str = "if it is running, use the ticket that it prints now: \
-    homing up --peer TICKET; a relay lets agents find each other after both have moved: \
-    homing restart --relay URL";
+/// Adds the next step for two agents without a relay, which lose each other if both have moved.
+pub(crate) fn reintroduce(hint: Option<&str>) -> String {
+    let before = hint.map(|hint| format!("{hint}; ")).unwrap_or_default();
+    format!(
+        "{before}if it is running, use the ticket that it prints now: {HOMING} up --peer TICKET; \
+         a relay lets agents find each other after both have moved: {HOMING} restart --relay URL"
+    )
+}
 
 /// Returns whether a peer could not be found or reached.
 fn is_unreachable(failure: &Failure) -> bool {
@@ -168,7 +172,7 @@ pub(crate) fn with_dead_relays(
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     error
         .why(format!("{before}no relay answers: {}", dead.join(", ")))
-        .hint("check the relay and your connection to it: homing netcheck")
+        .hint(format!("check the relay and your connection to it: {HOMING} netcheck"))
 }
 
 /// Explains trust that has expired or been withdrawn. Such peers disconnect, but are not offline.
@@ -182,32 +186,32 @@ fn not_trusted(what: &str, state: TrustState) -> ApiError {
         TrustState::Requested => (
             Code::PeerNotTrusted,
             format!("{what} has not approved you yet"),
-            format!("ask its owner to approve the request, then: homing wait trusted {what}"),
+            format!("ask its owner to approve the request, then: {HOMING} wait trusted {what}"),
         ),
         TrustState::Pending => (
             Code::PeerNotTrusted,
             format!("{what} is waiting for your approval"),
-            format!("homing approve {what}"),
+            format!("{HOMING} approve {what}"),
         ),
         TrustState::Expired => (
             Code::TrustExpired,
             format!("trust with {what} has expired"),
-            format!("renew it: homing handshake {what}"),
+            format!("renew it: {HOMING} handshake {what}"),
         ),
         TrustState::RejectedByPeer | TrustState::RevokedByPeer => (
             Code::PeerNotTrusted,
             format!("{what} has rejected or revoked trust"),
-            format!("ask again: homing handshake {what}"),
+            format!("ask again: {HOMING} handshake {what}"),
         ),
         TrustState::RejectedByUs | TrustState::RevokedByUs => (
             Code::PeerNotTrusted,
             format!("you have rejected or revoked trust in {what}"),
-            format!("to change that: homing handshake {what}"),
+            format!("to change that: {HOMING} handshake {what}"),
         ),
         _ => (
             Code::PeerNotTrusted,
             format!("{what} is not a trusted peer"),
-            format!("homing handshake {what}"),
+            format!("{HOMING} handshake {what}"),
         ),
     };
     ApiError::new(code, message).hint(hint)
@@ -217,16 +221,16 @@ pub(crate) fn of_refusal(what: &str, refusal: Refusal) -> ApiError {
     match refusal {
         Refusal::NotTrusted => {
             ApiError::new(Code::PeerNotTrusted, format!("{what} does not trust you"))
-                .hint(format!("homing handshake {what}"))
+                .hint(format!("{HOMING} handshake {what}"))
         }
         Refusal::ScopeDenied => ApiError::new(
             Code::ScopeDenied,
             format!("{what} does not allow you to use this service"),
         )
-        .hint(format!("request access: homing handshake {what} --allow SERVICE")),
+        .hint(format!("request access: {HOMING} handshake {what} --allow SERVICE")),
         Refusal::TrustExpired => {
             ApiError::new(Code::TrustExpired, format!("trust with {what} has expired"))
-                .hint(format!("renew it: homing handshake {what}"))
+                .hint(format!("renew it: {HOMING} handshake {what}"))
         }
         Refusal::RateLimited => {
             ApiError::new(Code::RateLimited, format!("{what} is rate-limiting requests"))
@@ -250,13 +254,13 @@ fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> 
     };
     ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
         .why(why)
-        .hint(format!("homing wait online {what} --timeout 10m"))
+        .hint(format!("{HOMING} wait online {what} --timeout 10m"))
 }
 
 /// Reports a stream timeout that was too short to conclude that the peer is offline.
 pub(crate) fn timeout_too_short(what: &str) -> ApiError {
     ApiError::new(Code::Timeout, format!("{what} did not accept the stream in time"))
-        .hint("use a longer --timeout, or check the path: homing status")
+        .hint(format!("use a longer --timeout, or check the path: {HOMING} status"))
 }
 
 /// Reports a peer that neither accepted nor refused a stream.
@@ -266,7 +270,7 @@ pub(crate) fn silent(what: &str, within: std::time::Duration) -> ApiError {
             "it neither accepted nor refused the stream within {:.1} s",
             within.as_secs_f32()
         ))
-        .hint(format!("homing wait online {what} --timeout 10m"))
+        .hint(format!("{HOMING} wait online {what} --timeout 10m"))
 }
 
 /// Describes a stream that failed to open or broke.
@@ -277,11 +281,11 @@ pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
         StreamError::NoAddress | StreamError::Unreachable(_) => {
             ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
                 .why(error.to_string())
-                .hint(format!("homing wait online {what} --timeout 10m"))
+                .hint(format!("{HOMING} wait online {what} --timeout 10m"))
         }
         other => ApiError::new(Code::StreamBroken, format!("the stream with {what} broke"))
             .why(other.to_string())
-            .hint("to reconnect automatically: homing connect PEER SERVICE --retry"),
+            .hint(format!("to reconnect automatically: {HOMING} connect PEER SERVICE --retry")),
     }
 }
 
@@ -302,8 +306,10 @@ impl From<&IdentityFileError> for homing_api::ApiError {
     fn from(error: &IdentityFileError) -> Self {
         use IdentityFileError as E;
         match error {
-            E::Missing { path } => ApiError::new(Code::NotFound, error.to_string())
-                .hint(format!("restore {} from your backup, or: homing key init", path.display())),
+            E::Missing { path } => ApiError::new(Code::NotFound, error.to_string()).hint(format!(
+                "restore {} from your backup, or: {HOMING} key init",
+                path.display()
+            )),
             E::Exists { path } => ApiError::new(Code::AlreadyExists, error.to_string())
                 .why("an identity is never overwritten: its address would be lost")
                 .hint(format!("to start over, move {} away first", path.display())),
@@ -338,17 +344,18 @@ fn key_format_hint(path: &std::path::Path, error: KeyFormatError) -> String {
     let path = path.display();
     match error {
         KeyFormatError::EncryptedOpenSsh => {
-            "decrypt a copy of the file: ssh-keygen -p -N '' -f COPY, then: homing key import COPY"
-                .to_owned()
+            format!(
+                "decrypt a copy of the file: ssh-keygen -p -N '' -f COPY, then: {HOMING} key import COPY"
+            )
         }
         KeyFormatError::EncryptedPkcs8 => {
-            format!("openssl pkey -in '{path}' | homing key import -")
+            format!("openssl pkey -in '{path}' | {HOMING} key import -")
         }
         KeyFormatError::Public => {
             "use the private key file, which usually has the same name without .pub".to_owned()
         }
         KeyFormatError::Algorithm => {
-            "use an Ed25519 key, or create one: homing key init".to_owned()
+            format!("use an Ed25519 key, or create one: {HOMING} key init")
         }
         KeyFormatError::Damaged => "copy the file again, including its line breaks".to_owned(),
     }
@@ -386,7 +393,7 @@ impl From<&HomeError> for homing_api::ApiError {
             HomeError::Directory { source, .. } => write_problem(error, source),
             HomeError::Running { pid, .. } => {
                 let problem = ApiError::new(Code::AlreadyExists, error.to_string())
-                    .hint("homing daemon status; to run a second agent, add --home DIR");
+                    .hint(format!("{HOMING} daemon status; to run a second agent, add --home DIR"));
                 match pid {
                     Some(pid) => problem.why(format!("process {pid} holds the lock")),
                     None => problem.why("another process holds the lock"),
@@ -407,13 +414,13 @@ impl From<&ConfigError> for homing_api::ApiError {
             ConfigError::Encoding { .. } => chained(code, error, SAVE_AS_UTF_8),
             ConfigError::Write { source, .. } => write_problem(error, source),
             ConfigError::Syntax { .. } => ApiError::new(code, error.to_string())
-                .hint("correct it, then: homing config validate"),
+                .hint(format!("correct it, then: {HOMING} config validate")),
             ConfigError::TooLarge { .. } => ApiError::new(code, error.to_string())
-                .hint("check which file is used: homing config path"),
+                .hint(format!("check which file is used: {HOMING} config path")),
             ConfigError::UnknownKey { nearest, place, .. } => {
                 let problem = ApiError::new(code, error.to_string()).hint(match nearest {
                     Some(nearest) => format!("did you mean {nearest}?"),
-                    None => "homing config list".to_owned(),
+                    None => format!("{HOMING} config list"),
                 });
                 match place {
                     Some(place) => problem.why(format!("it appears in {place}")),
@@ -427,14 +434,17 @@ impl From<&ConfigError> for homing_api::ApiError {
                     }
                     Origin::File => (
                         "the configuration file",
-                        format!("correct it, or use the default: homing config set {key} --unset"),
+                        format!(
+                            "correct it, or use the default: {HOMING} config set {key} --unset"
+                        ),
                     ),
                     Origin::Flag => (
                         "the command line",
-                        "use a valid value; to see the current settings: homing config list"
-                            .to_owned(),
+                        format!(
+                            "use a valid value; to see the current settings: {HOMING} config list"
+                        ),
                     ),
-                    Origin::Default => ("the defaults", format!("homing config set {key} VALUE")),
+                    Origin::Default => ("the defaults", format!("{HOMING} config set {key} VALUE")),
                 };
                 ApiError::new(code, error.to_string())
                     .why(format!("the value comes from {source} ({key}: {expected})"))
@@ -448,18 +458,18 @@ impl From<&TransportError> for homing_api::ApiError {
     fn from(error: &TransportError) -> Self {
         match error {
             TransportError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string())
-                .hint("choose another port with --listen IP:PORT, or use any free port: homing config set listen --unset"),
+                .hint(format!("choose another port with --listen IP:PORT, or use any free port: {HOMING} config set listen --unset")),
             TransportError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("give --listen an address of this machine, or use all of them: homing config set listen --unset"),
+                .hint(format!("give --listen an address of this machine, or use all of them: {HOMING} config set listen --unset")),
             TransportError::Roots { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint("set SSL_CERT_FILE to a file with PEM certificates, or to an empty value to stop using it"),
             TransportError::Proxy { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint("set HTTPS_PROXY to http://HOST:PORT, or list the relay in NO_PROXY; \
                     an empty value switches a variable off"),
             TransportError::Relay { .. } => {
-                ApiError::new(Code::ConfigInvalid, error.to_string()).hint("homing config list")
+                ApiError::new(Code::ConfigInvalid, error.to_string()).hint(format!("{HOMING} config list"))
             }
-            _ => ApiError::new(Code::Internal, error.to_string()).hint("homing doctor"),
+            _ => ApiError::new(Code::Internal, error.to_string()).hint(format!("{HOMING} doctor")),
         }
     }
 }
@@ -469,20 +479,20 @@ pub(crate) fn trust_ended(peer: homing_base::NodeId) -> ApiError {
     let peer = peer.fmt_short();
     ApiError::new(Code::PeerNotTrusted, format!("trust with {peer} ended"))
         .why("streams close when trust is revoked or expires, or when a fleet membership ends")
-        .hint(format!("homing trust show {peer}"))
+        .hint(format!("{HOMING} trust show {peer}"))
 }
 
 pub(crate) fn scope_narrowed(service: &Service) -> ApiError {
     ApiError::new(Code::ScopeDenied, format!("this peer is no longer allowed to use {service}"))
         .why("its grant or the fleet's policy was narrowed, which closes streams to the removed services")
-        .hint(format!("homing approve PEER --allow {service}"))
+        .hint(format!("{HOMING} approve PEER --allow {service}"))
 }
 
 /// Describes a peer that lacks the evidence that this agent requires.
 fn unattested(peer: &str, reason: &str) -> ApiError {
     ApiError::new(Code::AttestationRejected, format!("{peer} failed attestation"))
         .why(reason)
-        .hint("see what is required: homing attest status")
+        .hint(format!("see what is required: {HOMING} attest status"))
 }
 
 /// Describes a peer's refusal of this agent's evidence.
@@ -492,11 +502,11 @@ pub(crate) fn evidence_refused(peer: &str, reason: &str) -> ApiError {
         format!("{peer} requires attestation, which this agent failed"),
     )
     .why(reason)
-    .hint("see what this machine can present: homing attest --dry-run")
+    .hint(format!("see what this machine can present: {HOMING} attest --dry-run"))
 }
 
 pub(crate) fn stopping() -> ApiError {
-    ApiError::new(Code::DaemonNotRunning, "the daemon is stopping").hint("homing up")
+    ApiError::new(Code::DaemonNotRunning, "the daemon is stopping").hint(format!("{HOMING} up"))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_core::message::Refusal;
 use serde::Deserialize;
@@ -68,7 +68,7 @@ impl Queues {
         if group.is_none() || group != self.group.as_ref() || protocol != self.protocol {
             let message = format!("{service} is already exposed");
             return Err(ApiError::new(Code::AlreadyExists, message).hint(format!(
-                "choose another name, stop its listener, or run: homing expose rm {service}"
+                "choose another name, stop its listener, or run: {HOMING} expose rm {service}"
             )));
         }
         if self.senders.len() >= GROUP_MEMBERS_MAX {

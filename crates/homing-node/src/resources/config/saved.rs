@@ -7,6 +7,8 @@ use std::path::PathBuf;
 
 use toml_edit::DocumentMut;
 
+use homing_api::HOMING;
+
 use super::error::ConfigError;
 use super::keys::Key;
 use super::layers::{Layers, peer_hint};
@@ -115,7 +117,7 @@ impl SavedFlags {
                     Value::List(merge(configured.map(|(value, _)| value), peers))
                 }
                 (Some((configured, _)), value) if *configured != value => {
-                    warnings.push(format!("a saved flag overrides {name} in config.toml; to change it: homing config set {name} VALUE"));
+                    warnings.push(format!("a saved flag overrides {name} in config.toml; to change it: {HOMING} config set {name} VALUE"));
                     value
                 }
                 (_, value) => value,

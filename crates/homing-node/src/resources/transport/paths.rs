@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use homing_api::HOMING;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{Path, PathKind};
 use homing_base::Mono;
@@ -136,9 +137,9 @@ pub(crate) fn why_relayed(c: &PathConditions<'_>) -> Reason {
     if c.trust != TrustState::Mutual {
         let text = format!("a direct path to {peer} requires mutual trust");
         let hint = match c.trust {
-            TrustState::Pending => format!("homing approve {peer}"),
-            TrustState::Requested => format!("ask its owner, then: homing wait trusted {peer}"),
-            _ => format!("homing handshake {peer}"),
+            TrustState::Pending => format!("{HOMING} approve {peer}"),
+            TrustState::Requested => format!("ask its owner, then: {HOMING} wait trusted {peer}"),
+            _ => format!("{HOMING} handshake {peer}"),
         };
         return Reason::new("relay_forced", text, Some(&hint));
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use data_encoding::{BASE64, HEXLOWER};
 use homing_api::attestation::{OwnEvidence, PublishEvidenceRequest, PublishedEvidence};
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_attest::binding::{Freshness, Subject};
 use homing_attest::software::{Software, build_digest};
 use homing_attest::statement::{LIFETIME, Statement};
@@ -168,7 +168,8 @@ impl Attester {
         let (_turn, attester) = (turn.lock().await, self.clone());
         let record = self.agent.query(|agent| agent.own_record().cloned()).await?;
         let record = record.ok_or_else(|| {
-            ApiError::new(Code::NoRoute, "this agent has no record yet").hint("homing wait online")
+            ApiError::new(Code::NoRoute, "this agent has no record yet")
+                .hint(format!("{HOMING} wait online"))
         })?;
         let subject = Subject { record, freshness, issued: self.agent.now().wall };
         blocking(move || attester.collect(subject, &kinds)).await
@@ -219,7 +220,7 @@ impl Attester {
             blocking(move || attester.check_software(&copy)).await?.map_err(|why| {
                 ApiError::new(Code::Usage, "cannot use the software statement")
                     .why(why)
-                    .hint("homing restart, then homing attest --software")
+                    .hint(format!("{HOMING} restart, then {HOMING} attest --software"))
             })?;
             self.file.update(|state| state.software = Some(text)).await?;
         }

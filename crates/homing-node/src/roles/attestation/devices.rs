@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_attest::binding::{Freshness, Subject};
 use homing_attest::collateral::Cache;
 use homing_attest::producer::Search;
@@ -69,7 +69,7 @@ pub(super) fn expect_evidence(statement: &Statement) -> Result<(), ApiError> {
         statement.unavailable.iter().map(|(kind, why)| format!("{kind}: {why}")).collect();
     Err(ApiError::new(Code::NotFound, "no attestation hardware was found")
         .why(tried.join("\n"))
-        .hint("for a weaker statement without hardware: homing attest --software"))
+        .hint(format!("for a weaker statement without hardware: {HOMING} attest --software")))
 }
 
 /// Produces hardware evidence for a throwaway identity and verifies it with the collateral in

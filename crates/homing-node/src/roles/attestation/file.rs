@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use homing_api::{ApiError, Code, Described, Schema};
+use homing_api::{ApiError, Code, Described, HOMING, Schema};
 use homing_base::attestation::Requirement;
 use homing_base::{Service, with_causes};
 use homing_core::Command;
@@ -52,9 +52,9 @@ impl StateFile {
             health.raise("attestation_damaged", why.clone());
             ApiError::new(Code::ConfigInvalid, format!("{} is damaged", path.display()))
                 .why(why)
-                .hint(
-                    "repair it, or remove it and set the requirements again; then: homing restart",
-                )
+                .hint(format!(
+                    "repair it, or remove it and set the requirements again; then: {HOMING} restart"
+                ))
         });
         Self { path, state: Mutex::new(state), writing: tokio::sync::Mutex::default(), agent }
     }
@@ -80,7 +80,7 @@ impl StateFile {
         if state.services.len() > SERVICES_MAX {
             let message = format!("at most {SERVICES_MAX} services can require evidence");
             return Err(ApiError::new(Code::LimitReached, message)
-                .hint("homing attest service SERVICE --require none"));
+                .hint(format!("{HOMING} attest service SERVICE --require none")));
         }
         let (path, text) =
             (self.path.clone(), serde_json::to_vec_pretty(&state).expect("plain data"));

@@ -1,6 +1,6 @@
 //! User-facing errors of the audit log, shared by the local API and the command line.
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_audit::ReadError;
 
 /// Converts an error from reading the log.
@@ -9,8 +9,10 @@ pub fn read_error(error: &ReadError) -> ApiError {
     let text = error.to_string();
     match error {
         ReadError::Missing { .. } => ApiError::new(Code::NotFound, text)
-            .hint("start the daemon with audit.enabled = true (the default): homing up"),
-        ReadError::NoEntry { .. } => ApiError::new(Code::NotFound, text).hint("homing audit log"),
+            .hint(format!("start the daemon with audit.enabled = true (the default): {HOMING} up")),
+        ReadError::NoEntry { .. } => {
+            ApiError::new(Code::NotFound, text).hint(format!("{HOMING} audit log"))
+        }
         ReadError::Damaged { .. } => broken(text),
         ReadError::Io { source, .. } => ApiError::new(io_code(source, Code::Internal), text),
         _ => ApiError::new(Code::Internal, text),

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bao_tree::io::sync::{DecodeResponseIter, OutboardMut};
 use bao_tree::io::{BaoContentItem, DecodeError};
 use bytes::BytesMut;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::{ContentId, NodeId, Service};
 use homing_core::io::TrustState;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -418,11 +418,15 @@ impl Fetch<'_> {
             response.join("; ")
         };
         let hint = match (&self.partial, code) {
-            (Some(_), _) => "run the same command again to resume, or try another peer with --from",
-            (None, code) if code.denies_access() => {
-                "request access: homing handshake PEER --allow content"
+            (Some(_), _) => {
+                "run the same command again to resume, or try another peer with --from".into()
             }
-            (None, _) => "name a peer that has it with --from PEER; homing status lists your peers",
+            (None, code) if code.denies_access() => {
+                format!("request access: {HOMING} handshake PEER --allow content")
+            }
+            (None, _) => format!(
+                "name a peer that has it with --from PEER; {HOMING} status lists your peers"
+            ),
         };
         ApiError::new(code, message).why(why).hint(hint)
     }

@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use homing_api::content::{ContentItem, ContentList};
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code, HomeFlag, Schema};
 use homing_base::ContentId;
 use tokio::sync::Semaphore;
 use tracing::warn;
@@ -81,7 +81,8 @@ impl Content {
     ) -> Result<(ContentId, u64, bool), ApiError> {
         let wanted = Arc::new(());
         let (still, content) = (Arc::downgrade(&wanted), self.clone());
-        let added = tokio::task::spawn_blocking(move || content.store.add(&path, &still)).await;
+        let add = HomeFlag::current().scope_blocking(move || content.store.add(&path, &still));
+        let added = tokio::task::spawn_blocking(add).await;
         drop(wanted);
         let added = added.map_err(|e| read_error(&e))??;
         self.note_damage(added.0, false);

@@ -18,7 +18,7 @@ use std::sync::{Mutex, PoisonError, Weak};
 use bao_tree::io::outboard::PreOrderOutboard;
 use bao_tree::io::sync::CreateOutboard;
 use homing_api::content::ContentItem;
-use homing_api::{ApiError, Code, Stamp};
+use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::{ContentId, Wall};
 use nix::fcntl::OFlag;
 use tempfile::NamedTempFile;
@@ -216,7 +216,7 @@ impl Store {
             let left = self.max_bytes.saturating_sub(used);
             return Err(ApiError::new(Code::LimitReached, format!("{what} exceeds the content quota"))
                 .why(format!("it needs {size} bytes; {left} of {} are free", self.max_bytes))
-                .hint("homing content rm CID, or homing config set content.max_bytes BYTES and start the daemon again"));
+                .hint(format!("{HOMING} content rm CID, or {HOMING} config set content.max_bytes BYTES and start the daemon again")));
         }
         crate::primitives::disk::check_space(&self.dir, size.saturating_sub(before))
             .map_err(disk_full)
@@ -331,7 +331,7 @@ pub(super) fn failed(message: &str, error: &io::Error) -> ApiError {
 fn disk_full(why: String) -> ApiError {
     ApiError::new(Code::DiskFull, "not enough disk space for this content")
         .why(why)
-        .hint("free space, or remove content: homing content list")
+        .hint(format!("free space, or remove content: {HOMING} content list"))
 }
 
 fn being_written(text: &str) -> ApiError {

@@ -11,7 +11,7 @@ use std::io;
 use std::path::Path;
 
 use homing_api::exposures::{Mode, Target};
-use homing_api::{ApiError, Code, Described, Schema, Stamp};
+use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
@@ -54,9 +54,11 @@ impl Described for Document {
 /// `config_invalid` if the file is damaged, too large or unreadable.
 pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
     let damaged = |why: String| {
-        ApiError::new(Code::ConfigInvalid, format!("{} is damaged", path.display()))
-            .why(why)
-            .hint("repair it, or remove it and expose the services again; then: homing restart")
+        ApiError::new(Code::ConfigInvalid, format!("{} is damaged", path.display())).why(why).hint(
+            format!(
+                "repair it, or remove it and expose the services again; then: {HOMING} restart"
+            ),
+        )
     };
     let text = match std::fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -40,7 +40,7 @@ use std::time::Duration;
 use homing_api::agent::Done;
 use homing_api::exposures::{ExposeRequest, Exposed, Mode, ServiceView, Services, Target};
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
 use homing_base::{NodeId, Service};
 use homing_core::Command;
@@ -169,7 +169,7 @@ impl Exposures {
         let keys: Vec<_> = named(&self.table(), name).map(|(key, _)| key.clone()).collect();
         let (_, hold) = keys.first().ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
-                .hint("homing expose list")
+                .hint(format!("{HOMING} expose list"))
         })?;
         if hold.is_none() {
             self.save(None, Some(name))?;
@@ -298,7 +298,8 @@ impl Exposures {
             Some(((_, hold), _)) if hold.is_none() || !is_shared => Err(taken(&entry.name)),
             _ if table.len() >= limits::SERVICES_MAX => {
                 let message = format!("{} services are already exposed", limits::SERVICES_MAX);
-                Err(ApiError::new(Code::LimitReached, message).hint("homing expose rm NAME"))
+                Err(ApiError::new(Code::LimitReached, message)
+                    .hint(format!("{HOMING} expose rm NAME")))
             }
             _ => Ok(None),
         }
@@ -319,7 +320,7 @@ impl Exposures {
 
 fn taken(name: &Service) -> ApiError {
     ApiError::new(Code::AlreadyExists, format!("{name} is already exposed"))
-        .hint(format!("choose another --name, or remove it first: homing expose rm {name}"))
+        .hint(format!("choose another --name, or remove it first: {HOMING} expose rm {name}"))
 }
 
 fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> ServiceView {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use homing_api::fleets::{
     ApplyUpdate, CreateFleet, Fleet, FleetChange, FleetList, FleetMember, JoinFleet, RemoveMember,
 };
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
 use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
 use homing_base::{Name, NodeId};
@@ -58,7 +58,7 @@ impl<'a> Admin<'a> {
         }
         if self.ledgers().await?.iter().any(|ledger| ledger.name() == name) {
             return Err(ApiError::new(Code::AlreadyExists, format!("fleet {name} already exists"))
-                .hint(format!("choose another name, or see it: homing fleet show {name}")));
+                .hint(format!("choose another name, or see it: {HOMING} fleet show {name}")));
         }
         let text = request.policy.as_deref().unwrap_or(policy_file::TEMPLATE);
         let policy = policy_file::parse(text)?;
@@ -153,7 +153,7 @@ impl<'a> Admin<'a> {
             match (self.daemon, error.code) {
                 (None, Code::NotFound) => error
                     .why("the daemon is not running, so only fleets with a local key are known")
-                    .hint("homing up, or create a fleet: homing fleet create NAME"),
+                    .hint(format!("{HOMING} up, or create a fleet: {HOMING} fleet create NAME")),
                 _ => error,
             }
         })
@@ -220,10 +220,10 @@ impl<'a> Admin<'a> {
             match self.daemon {
                 Some(_) => error
                     .why("it has not joined, was removed, or has been offline too long to be listed; an offline member can return, so use its full node ID")
-                    .hint(format!("{similar}homing fleet members {fleet}; for earlier members: homing audit log --kind fleet --json")),
+                    .hint(format!("{similar}{HOMING} fleet members {fleet}; for earlier members: {HOMING} audit log --kind fleet --json")),
                 None => error
                     .why("the daemon is not running, so names cannot be looked up")
-                    .hint("use the full node ID, or start the daemon: homing up"),
+                    .hint(format!("use the full node ID, or start the daemon: {HOMING} up")),
             }
         })
     }

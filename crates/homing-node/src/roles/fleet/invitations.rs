@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use homing_api::agent::Info;
 use homing_api::fleets::{FleetChange, InviteRequest, Invited, RevokeInvitation};
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::limits::TOKEN_PEERS_MAX;
 use homing_base::fleet::{Body, Invitation, Ledger, Token, UseLimit};
 use homing_base::limits::RELAYS_MAX;
@@ -109,7 +109,7 @@ impl Target {
                 format!("fleet {fleet} has no invitation or delegate {text:.64}"),
             )
             .hint(format!(
-                "homing fleet show {fleet}; to remove one member: homing fleet remove AGENT"
+                "{HOMING} fleet show {fleet}; to remove one member: {HOMING} fleet remove AGENT"
             ))
         })
     }
@@ -142,7 +142,9 @@ fn invitation(
     if let Some(count) = request.uses {
         let counter = request.counter.or(agent.map(|agent| agent.public_key)).ok_or_else(|| {
             ApiError::new(Code::DaemonNotRunning, "a use limit requires an agent to count the uses")
-                .hint("pass a member's public key to --counter, or start this agent: homing up")
+                .hint(format!(
+                    "pass a member's public key to --counter, or start this agent: {HOMING} up"
+                ))
         })?;
         invitation.limit = Some(UseLimit { count, counter });
         // The counter also signs renewals, and members should outlive it.

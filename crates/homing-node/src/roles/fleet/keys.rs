@@ -6,7 +6,7 @@ use std::path::Path;
 use homing_api::fleets::{
     FleetChange, FleetDelegate, FleetDetails, FleetRemoval, InvitationStatus,
 };
-use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::fleet::{Body, Invitation};
 use homing_base::{Name, identity};
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ impl Admin<'_> {
         if ledger.delegates().any(|(_, other)| other == name) {
             let message = format!("fleet {} already has a delegate {name}", ledger.name());
             return Err(ApiError::new(Code::AlreadyExists, message)
-                .hint(format!("choose another name, or revoke it: homing fleet revoke {name}")));
+                .hint(format!("choose another name, or revoke it: {HOMING} fleet revoke {name}")));
         }
         if path.exists() {
             let message = format!("{} already exists", path.display());
@@ -97,7 +97,7 @@ impl Admin<'_> {
             self.keyring.merge(&mut ledger)?;
         } else if self.daemon.is_none() {
             let error = ApiError::new(Code::DaemonNotRunning, "the daemon is not running");
-            return Err(error.hint("homing up"));
+            return Err(error.hint(format!("{HOMING} up")));
         }
         self.publish(&ledger).await
     }

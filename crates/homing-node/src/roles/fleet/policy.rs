@@ -3,7 +3,7 @@
 use homing_api::fleets::{
     FleetChange, FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy,
 };
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::{Action, Ledger, Party, Policy, Rule};
 use homing_base::{Name, NodeId, Service};
 
@@ -84,7 +84,7 @@ impl Admin<'_> {
             });
         }
         let FleetMember { node_id, membership, .. } = self.find(fleet, members, text).map_err(|e| {
-            e.hint(format!("test a tag instead, such as tag:worker, or list the members: homing fleet members {fleet}"))
+            e.hint(format!("test a tag instead, such as tag:worker, or list the members: {HOMING} fleet members {fleet}"))
         })?.clone();
         Ok(Subject {
             node_id,
@@ -124,7 +124,7 @@ fn current(ledger: &Ledger) -> Result<(u32, &Policy), ApiError> {
             format!("the policy of fleet {} has not arrived yet", ledger.name()),
         )
         .why("until it does, all access is denied")
-        .hint("check the connection to the fleet: homing status")
+        .hint(format!("check the connection to the fleet: {HOMING} status"))
     })
 }
 

@@ -1,6 +1,6 @@
 //! Parses and prints a fleet's policy as TOML.
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::NodeId;
 use homing_base::fleet::{Action, Ledger, Party, Policy, Rule, Selector};
 
@@ -49,7 +49,7 @@ fn invalid_rule(text: &str, policy: &Policy) -> Option<usize> {
 fn invalid(text: &str, offset: Option<usize>, cause: &str) -> ApiError {
     let error = |message: String| {
         ApiError::new(Code::ConfigInvalid, message)
-            .hint("correct it, then: homing fleet policy check FILE")
+            .hint(format!("correct it, then: {HOMING} fleet policy check FILE"))
     };
     let Some(offset) = offset else { return error(format!("the policy is invalid: {cause}")) };
     let index = text.bytes().take(offset).filter(|byte| *byte == b'\n').count();

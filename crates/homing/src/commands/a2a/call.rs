@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use homing_api::sse::SseDecoder;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_registry::cards::{Card, Dialect, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use http_body_util::{BodyExt, Full};
@@ -331,7 +331,7 @@ impl Call<'_> {
         let Tunnel { peer, service, .. } = &self.tunnel;
         let flag =
             if service == super::SERVICE { String::new() } else { format!(" --service {service}") };
-        format!("homing a2a call {peer}{flag} --task {task}")
+        format!("{HOMING} a2a call {peer}{flag} --task {task}")
     }
 }
 

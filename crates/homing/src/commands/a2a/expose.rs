@@ -6,7 +6,7 @@
 use clap::Args;
 use homing_api::cards::PublishCardRequest;
 use homing_api::exposures::{ExposeRequest, Exposed, Mode, Target};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_registry::cards::lint::lint;
 use homing_registry::cards::{Card, Fetcher, FetcherConfig, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
@@ -73,7 +73,7 @@ fn warn_about_other_ports(card: &Card, origin: &Url) {
                 "warning: the card advertises port {port}, but only {origin} is exposed"
             ));
             output::inform(&format!(
-                "  if that is another server, it needs a service of its own: homing expose {port}"
+                "  if that is another server, it needs a service of its own: {HOMING} expose {port}"
             ));
         }
     }
@@ -118,7 +118,7 @@ fn origin(url: &Url) -> Result<Url, ApiError> {
     if !web || !bare {
         return Err(ApiError::new(Code::Usage, format!("{url} is neither an origin nor a card URL"))
             .why("paths come from the card; pass the origin, or a URL ending in /.well-known/agent-card.json")
-            .hint("homing a2a expose http://127.0.0.1:9999"));
+            .hint(format!("{HOMING} a2a expose http://127.0.0.1:9999")));
     }
     let mut origin = url.clone();
     origin.set_path("/");

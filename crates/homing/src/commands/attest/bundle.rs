@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use homing_api::{ApiError, Code, Described};
+use homing_api::{ApiError, Code, Described, HOMING};
 use homing_attest::collateral::Cache;
 use homing_attest::{Evidence, Platform};
 use homing_base::{NodeId, Wall};
@@ -103,7 +103,7 @@ pub(crate) fn refuse_raw_evidence(file: &Path) -> Result<(), ApiError> {
     };
     let file = file.display();
     Err(ApiError::new(Code::Usage, format!("{file} is raw {platform} evidence, not a bundle"))
-        .hint(format!("homing attest verify {file}")))
+        .hint(format!("{HOMING} attest verify {file}")))
 }
 
 fn text(verified: &VerifiedBundle) -> String {

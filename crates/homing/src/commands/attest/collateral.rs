@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_attest::collateral::{Cache, CacheError, Import, Item, Refresh, Sources};
 use homing_attest::limits::FILE_BYTES_MAX;
 use homing_attest::{Collateral, Roots, VerifyError};
@@ -142,7 +142,9 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
         let message =
             format!("{} could not be refreshed", count(report.failures.len() as u64, "item"));
         return Err(ApiError::new(Code::NoRoute, message).why(report.failures.join("; ")).hint(
-            "check the attest.*_url settings, or use: homing attest collateral import FILE",
+            format!(
+                "check the attest.*_url settings, or use: {HOMING} attest collateral import FILE"
+            ),
         ));
     }
     inform(&match (report.fetched, report.current) {
@@ -197,7 +199,7 @@ pub(super) fn cache_error(error: CacheError) -> ApiError {
         }
         CacheError::Evidence(cause) if cause.needs_collateral() => {
             ApiError::new(Code::AttestationRejected, error.to_string())
-                .hint("add it first: homing attest collateral import FILE")
+                .hint(format!("add it first: {HOMING} attest collateral import FILE"))
         }
         _ => ApiError::new(Code::AttestationRejected, error.to_string()),
     }

@@ -6,7 +6,7 @@ use std::time::Instant;
 use clap::Args;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use homing_api::attestation::used_measurements;
-use homing_api::{ApiError, Code, Stamp};
+use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_attest::{Claims, Evidence, Platform, Roots, VerifyError, x509};
 use homing_base::attestation::{self, EvidenceKind, Requirement};
 use homing_base::text;
@@ -131,7 +131,7 @@ pub(super) fn read_evidence(
     };
     parse_file(file, parse).map_err(|error| match error.code {
         Code::AttestationRejected if is_json => {
-            error.hint(format!("if this is an agent's bundle: homing verify {}", file.display()))
+            error.hint(format!("if this is an agent's bundle: {HOMING} verify {}", file.display()))
         }
         Code::AttestationRejected => error.hint("pass a signed report in binary, hex or Base64"),
         _ => error,
@@ -219,7 +219,7 @@ impl EvidenceArgs {
 
     fn collateral_hint(&self) -> String {
         format!(
-            "pass current collateral with --collateral, or download it: homing attest collateral refresh {}",
+            "pass current collateral with --collateral, or download it: {HOMING} attest collateral refresh {}",
             self.file.display()
         )
     }

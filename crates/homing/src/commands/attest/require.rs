@@ -6,7 +6,7 @@ use clap::Args;
 use homing_api::attestation::{NO_REQUIREMENT, ServiceRequirement, VerdictState};
 use homing_api::exposures::ExposeRequest;
 use homing_api::peers::PeerSummary;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_base::attestation::{Requirement, RequirementError};
 
@@ -116,9 +116,8 @@ pub(crate) async fn report_verdict(session: &Session, peer: &PeerSummary) {
             None => return,
         }
     }
-    let status = crate::hints::with_home("homing attest status");
     output::inform(&format!(
-        "{} has no access until its evidence is verified: {status}",
+        "{} has no access until its evidence is verified: {HOMING} attest status",
         peer.label()
     ));
 }
@@ -126,7 +125,7 @@ pub(crate) async fn report_verdict(session: &Session, peer: &PeerSummary) {
 pub(super) async fn run(session: &Session, service: Service, args: &RequireArgs) -> Outcome {
     if !args.is_given() {
         return Err(ApiError::new(Code::Usage, "--require is missing")
-            .hint(format!("homing attest service {service} --require tpm")));
+            .hint(format!("{HOMING} attest service {service} --require tpm")));
     }
     let request = ServiceRequirement { service, require: args.requirement()? };
     let done = session.client()?.require_evidence(&request).await?;

@@ -1,10 +1,10 @@
 //! Formats evidence and verdicts, also for `status`, `info` and `expose`.
 
+use homing_api::HOMING;
 use homing_api::attestation::{AttestationStatus, OwnEvidence, PeerAttestation, used_measurements};
 use homing_base::attestation::{Claims, EvidenceKind};
 use serde::Serialize;
 
-use crate::hints::with_home;
 use crate::render::{Table, fields, time};
 use crate::session::Session;
 
@@ -43,7 +43,7 @@ pub(crate) fn own_line(own: &OwnEvidence) -> String {
 
 /// Describes the digest in a record, which by itself proves nothing.
 pub(crate) fn digest_line(digest: &str, peer: &str) -> String {
-    with_home(&format!("{digest} (to check it: homing attest {peer})"))
+    format!("{digest} (to check it: {HOMING} attest {peer})")
 }
 
 pub(super) fn own(own: &OwnEvidence) -> String {
@@ -58,8 +58,8 @@ pub(super) fn own(own: &OwnEvidence) -> String {
     ]);
     text += &measurements(&own.claims);
     if own.claims.len() < own.kinds.len() {
-        text += &with_home(
-            "some evidence cannot be verified here yet: homing attest collateral refresh\n",
+        text += &format!(
+            "some evidence cannot be verified here yet: {HOMING} attest collateral refresh\n"
         );
     }
     text
@@ -81,7 +81,7 @@ pub(super) fn measurements(evidence: &[Claims]) -> String {
 }
 
 pub(super) fn status(status: &AttestationStatus) -> String {
-    let none = || with_home("this agent publishes no evidence; to start: homing attest\n");
+    let none = || format!("this agent publishes no evidence; to start: {HOMING} attest\n");
     let mut text = status.own.as_ref().map_or_else(none, own);
     let mut table = Table::new(&["PEER", "STATE", "CHECKED", "EXPIRES"]);
     for verdict in &status.peers {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use homing_anchor::{AnchorError, Evidence, Journal, JournalStats, Point, VerifiedAnchor};
-use homing_api::{ApiError, Code, Stamp};
+use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_audit::Reader;
 use homing_base::{Wall, with_causes};
 use homing_core::audit::bundle::{Anchor, Verified};
@@ -101,7 +101,8 @@ fn configured(session: &Session) -> Result<AnchorConfig, ApiError> {
     let config = resolved(session, &Vec::new())?;
     config.anchor.ok_or_else(|| {
         let text = "the audit log is not anchored: audit.anchor.kind is not set";
-        ApiError::new(Code::ConfigInvalid, text).hint("homing config set audit.anchor.kind evm")
+        ApiError::new(Code::ConfigInvalid, text)
+            .hint(format!("{HOMING} config set audit.anchor.kind evm"))
     })
 }
 
@@ -134,7 +135,7 @@ async fn now(
             let not_final = "the transaction is not final yet; see audit.anchor.confirmations";
             return Err(ApiError::new(Code::Timeout, "timed out waiting for the anchor")
                 .why(held.unwrap_or_else(|| not_final.into()))
-                .hint("homing audit anchor now --wait 30m"));
+                .hint(format!("{HOMING} audit anchor now --wait 30m")));
         }
         if round.sent > 0 || continues {
             last_sent = std::time::Instant::now();
@@ -145,9 +146,13 @@ async fn now(
 
 /// Converts an anchoring error into a user-facing error with a hint.
 pub(super) fn failed(error: &AnchoringError) -> ApiError {
+    let settings = format!("{HOMING} config list; see docs/anchoring.md");
     let (code, text, hint) = match error {
-        AnchoringError::Unset(_) | AnchoringError::Both | AnchoringError::File { .. } => {
-            (Code::ConfigInvalid, NOT_ANCHORED, "homing config list; see docs/anchoring.md")
+        AnchoringError::Unset(_)
+        | AnchoringError::Both
+        | AnchoringError::File { .. }
+        | AnchoringError::Anchor(AnchorError::Setting(_)) => {
+            (Code::ConfigInvalid, NOT_ANCHORED, settings.as_str())
         }
         AnchoringError::Log(error) => return read_error(error),
         AnchoringError::Journal(error) | AnchoringError::Anchor(AnchorError::Journal(error))
@@ -175,9 +180,6 @@ fn classify(error: &AnchorError) -> (Code, &'static str, &'static str) {
             NOT_ANCHORED,
             "set audit.anchor.url to a different time-stamp authority",
         ),
-        AnchorError::Setting(_) => {
-            (Code::ConfigInvalid, NOT_ANCHORED, "homing config list; see docs/anchoring.md")
-        }
         AnchorError::Fee { .. } | AnchorError::Gas { .. } => {
             (Code::LimitReached, NOT_ANCHORED, "retry later, or raise the limit named above")
         }

@@ -1,6 +1,6 @@
 //! `homing audit anchor deploy`: deploys the contract with the configured chain and account.
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_node::config::{AnchorConfig, AnchorKind};
 
 use crate::commands::Outcome;
@@ -10,13 +10,14 @@ pub(super) async fn run(session: &Session, config: &AnchorConfig) -> Outcome {
     if config.kind != AnchorKind::Evm {
         let text = "cannot deploy a contract while audit.anchor.kind is rfc3161";
         return Err(ApiError::new(Code::ConfigInvalid, text)
-            .hint("homing config set audit.anchor.kind evm"));
+            .hint(format!("{HOMING} config set audit.anchor.kind evm")));
     }
     if let Some(contract) = config.contract {
         let address = hex(&contract);
         let text = format!("audit.anchor.contract is already set to {address}");
-        return Err(ApiError::new(Code::AlreadyExists, text)
-            .hint("to deploy a new one: homing config set audit.anchor.contract --unset"));
+        return Err(ApiError::new(Code::AlreadyExists, text).hint(format!(
+            "to deploy a new one: {HOMING} config set audit.anchor.contract --unset"
+        )));
     }
     deployed(session, config).await
 }
@@ -48,7 +49,7 @@ async fn deployed(session: &Session, config: &AnchorConfig) -> Outcome {
     };
     session.out.result(&view, || vec![view.contract.clone()], || view.text());
     crate::output::inform(&format!(
-        "next: homing config set audit.anchor.contract {}, and homing config set audit.anchor.start_block {}",
+        "next: {HOMING} config set audit.anchor.contract {}, and {HOMING} config set audit.anchor.start_block {}",
         view.contract, view.block
     ));
     Ok(crate::commands::OK)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use homing_api::agent::Info;
 use homing_api::exposures::{self, ServiceView};
 use homing_api::fleets::Fleet;
-use homing_api::{ApiError, Client};
+use homing_api::{ApiError, Client, HOMING};
 use homing_base::Service;
 use homing_gateway::{Peer, Target};
 use homing_registry::cards::{Card, Fetcher, FetcherConfig, WELL_KNOWN_PATH};
@@ -74,7 +74,7 @@ pub(crate) async fn warn_if_advertised(client: &Client, service: &Service) {
         _ => false,
     };
     if let Some(url) = urls.find(is_gone) {
-        let fix = "publish a new card, or: homing card publish --withdraw";
+        let fix = format!("publish a new card, or: {HOMING} card publish --withdraw");
         warn(url, &format!("{service} is no longer exposed; {fix}"));
     }
 }
@@ -142,7 +142,7 @@ impl Agent {
             }
             Some(exposed) => Ok(exposed),
             None => Err(format!(
-                "no service named {service} is exposed; to add it: homing expose PORT --name {service}"
+                "no service named {service} is exposed; to add it: {HOMING} expose PORT --name {service}"
             )),
         }
     }

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_registry::cards::target::TargetError;
 use homing_registry::cards::{CardError, FetchError};
 use homing_registry::limits::CARD_BYTES_MAX;
@@ -62,7 +62,7 @@ pub(crate) fn read_text(file: &Path) -> Result<Vec<u8>, ApiError> {
     if card != bytes {
         let file = file.display();
         output::inform(&format!(
-            "note: {file} was converted to plain UTF-8 JSON; serve the output of:\n  homing card show - --raw < {file}"
+            "note: {file} was converted to plain UTF-8 JSON; serve the output of:\n  {HOMING} card show - --raw < {file}"
         ));
     }
     Ok(card)

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use homing_api::agent::Done;
 use homing_api::cards::PublishCardRequest;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::IdentityKey;
 use homing_registry::cards::lint::{Lint, Problem, lint};
 use homing_registry::cards::{Card, LISTING_URI, signature};
@@ -15,7 +15,6 @@ use super::claims::{self, PLACEHOLDER_SKILL, PLACEHOLDER_URL};
 use super::files::{CardFile, invalid_card, read_card, read_text, save};
 use super::{InitArgs, PublishArgs};
 use crate::commands::{OK, Outcome, key};
-use crate::hints::with_home;
 use crate::output::inform;
 use crate::render::words;
 use crate::session::Session;
@@ -47,11 +46,11 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
     session.out.result(
         &made,
         || vec![made.file.clone()],
-        || with_home(&format!("✓ {0}\nfill it in, then: homing card publish {0}\n", made.file)),
+        || format!("✓ {0}\nfill it in, then: {HOMING} card publish {0}\n", made.file),
     );
     let card = Card::parse(text.as_bytes()).map_err(|e| invalid_card(&made.file, &e))?;
     if url == PLACEHOLDER_URL {
-        inform(&format!("warning: {url} is a placeholder; pass --url, or: homing key init"));
+        inform(&format!("warning: {url} is a placeholder; pass --url, or: {HOMING} key init"));
     } else if session.home.holder().is_some() {
         claims::warn_about_unserved(session.client()?, &card, "a2a").await;
     }
@@ -192,9 +191,9 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
         inform(&format!("note: the card has {remarks}: homing card lint {file}"));
     }
     if args.url.is_some() && !args.unsigned {
-        inform(
-            "note: the URL must serve the signed card; get it with:\n  homing api /v1/card | jq -j .text",
-        );
+        inform(&format!(
+            "note: the URL must serve the signed card; get it with:\n  {HOMING} api /v1/card | jq -j .text"
+        ));
     }
     let signed = if args.unsigned { "unsigned" } else { "signed by this agent" };
     let url = args.url.as_deref().unwrap_or("available to trusted peers");

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use homing_api::fleets::{CreateFleet, FleetChange, RevokeInvitation};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::{Body, Notice, short_key};
 use homing_base::{Name, PublicKey};
 use homing_node::fleet::{policy_file, startup, update};
@@ -12,7 +12,6 @@ use serde_json::json;
 use super::args::CreateArgs;
 use super::{Context, read_input};
 use crate::commands::{OK, Outcome, join_flags};
-use crate::hints::with_home;
 use crate::render::{fields, words};
 
 pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
@@ -26,9 +25,9 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     let (name, out) = (&fleet.name, context.session.out);
     let policy = match args.policy {
         Some(file) => file.display().to_string(),
-        None => with_home(&format!(
-            "all members can reach each other; to restrict that: homing fleet policy edit {name}"
-        )),
+        None => format!(
+            "all members can reach each other; to restrict that: {HOMING} fleet policy edit {name}"
+        ),
     };
     let mut pairs = vec![
         ("ID", fleet.id.clone()),
@@ -39,7 +38,7 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     let text = || format!("{} created fleet {name}\n{}", out.good("✓"), fields(&pairs));
     out.result(&fleet, || vec![fleet.id.clone()], text);
     context.advise(&format!(
-        "Back up the key's directory. To add agents: homing fleet invite {name} --tag worker"
+        "Back up the key's directory. To add agents: {HOMING} fleet invite {name} --tag worker"
     ));
     Ok(OK)
 }
@@ -58,7 +57,7 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>) -> Outcom
     context.advise("note: any trust from a pairwise handshake stays in force");
     if let Some(invitation) = &change.invitation {
         context.advise(&format!(
-            "note: its token can still admit new keys. To revoke the token and remove everyone who used it: homing fleet revoke {invitation:.10} --fleet {}",
+            "note: its token can still admit new keys. To revoke the token and remove everyone who used it: {HOMING} fleet revoke {invitation:.10} --fleet {}",
             change.fleet
         ));
     }
@@ -83,7 +82,7 @@ pub(super) async fn revoke(context: &Context<'_>, mut invitation: String) -> Out
             .any(|notice| matches!(notice.body(), Body::Dismissal { key, .. } if *key == signer))
     };
     if policy.map(Notice::signer).is_some_and(is_dismissed) {
-        context.advise("warning: a revoked delegate signed the current policy, which stays in force; review it: homing fleet policy show");
+        context.advise(&format!("warning: a revoked delegate signed the current policy, which stays in force; review it: {HOMING} fleet policy show"));
     }
     Ok(OK)
 }
@@ -131,7 +130,7 @@ pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
     out.result(change, names, || format!("{mark} fleet {fleet}: {what}\n"));
     if !change.published {
         context.advise(&format!(
-            "note: the daemon is not running, so members have not received this. Start it, or run: homing fleet export {fleet} > FILE; on any running member: homing fleet import FILE"
+            "note: the daemon is not running, so members have not received this. Start it, or run: {HOMING} fleet export {fleet} > FILE; on any running member: homing fleet import FILE"
         ));
     } else if change.confirmed_by == 0 {
         context.advise("note: no other node has confirmed this yet; keep the daemon running until one connects");

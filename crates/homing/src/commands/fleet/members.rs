@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use homing_api::HOMING;
 use homing_api::fleets::{FleetMember, FleetMembers};
 use tokio::time::{Instant, sleep};
 
 use crate::commands::{OK, Outcome};
-use crate::hints::with_home;
 use crate::render::{Table, time, words};
 use crate::session::Session;
 
@@ -43,10 +43,7 @@ pub(crate) async fn run(
 
 fn text(list: &FleetMembers) -> String {
     if list.members.is_empty() {
-        return with_home(&format!(
-            "no members found; to add one: homing fleet invite {}\n",
-            list.fleet
-        ));
+        return format!("no members found; to add one: {HOMING} fleet invite {}\n", list.fleet);
     }
     let mut table =
         Table::new(&["NAME", "NODE ID", "TAGS", "STATE", "WHERE", "JOINED", "MOVED", "VERSION"])

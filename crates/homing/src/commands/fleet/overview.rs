@@ -1,10 +1,10 @@
 //! `homing fleet list` and `homing fleet show`.
 
+use homing_api::HOMING;
 use homing_api::fleets::{Fleet, FleetDetails, InvitationStatus};
 
 use super::Context;
 use crate::commands::{OK, Outcome, join_flags};
-use crate::hints::with_home;
 use crate::render::{Table, fields, time};
 
 pub(super) async fn list(context: &Context<'_>) -> Outcome {
@@ -26,7 +26,7 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
             Table::new(&["FLEET", "ID", "STATE", "THIS AGENT", "EXPIRES", "MEMBERS", "KEY"]);
         list.fleets.iter().for_each(|fleet| table.row(fleet_row(fleet)));
         match table.is_empty() {
-            true => with_home("no fleets yet; to create one: homing fleet create NAME\n"),
+            true => format!("no fleets yet; to create one: {HOMING} fleet create NAME\n"),
             false => table.render(),
         }
     });

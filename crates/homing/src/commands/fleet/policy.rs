@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use homing_api::fleets::{SetPolicy, TestPolicy};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::Policy;
 use homing_node::fleet::policy_file;
 use serde_json::json;
@@ -68,7 +68,7 @@ async fn edit(context: &Context<'_>) -> Outcome {
         draft.disable_cleanup(true);
         let (path, fleet) = (draft.path().display(), before.fleet);
         error.hint(format!(
-            "your draft was kept; correct it, then: homing fleet policy set {path} --fleet {fleet}"
+            "your draft was kept; correct it, then: {HOMING} fleet policy set {path} --fleet {fleet}"
         ))
     })
 }
@@ -90,7 +90,7 @@ fn run_editor(file: &Path) -> Result<(), ApiError> {
 fn cannot_edit(why: String) -> ApiError {
     ApiError::new(Code::Usage, "the policy was not changed")
         .why(why)
-        .hint("set EDITOR, or use a file: homing fleet policy set FILE")
+        .hint(format!("set EDITOR, or use a file: {HOMING} fleet policy set FILE"))
 }
 
 async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
@@ -137,6 +137,6 @@ async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
     if verdict.allowed {
         return Ok(OK);
     }
-    context.advise(&format!("  try: homing fleet policy edit {fleet}"));
+    context.advise(&format!("  try: {HOMING} fleet policy edit {fleet}"));
     Ok(Code::PolicyDenied.exit())
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::dht::DhtPeerState;
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::{NodeId, Wall};
 use homing_node::clock;
 use homing_node::home::Home;
@@ -75,7 +75,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
     let unresponsive = unresponsive(&clients).await;
     if unresponsive.len() == clients.len() {
         return Err(ApiError::new(Code::DaemonNotRunning, "none of the daemons is responding")
-            .hint("homing up, or select a running daemon with --daemon HOME"));
+            .hint(format!("{HOMING} up, or select a running daemon with --daemon HOME")));
     }
     for socket in unresponsive {
         output::inform(&format!(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use homing_api::client::RawStream;
 use homing_api::streams::StreamState;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::time::{sleep, timeout};
 
@@ -101,7 +101,7 @@ impl Stdio {
         if reader.fill_buf().await.is_ok_and(|start| start.starts_with(b"HTTP/1.")) {
             let tunnel = &self.remote.tunnel;
             return Err(ApiError::new(Code::Usage, "the service is an HTTP server; add --http")
-                .hint(format!("homing mcp connect {}/{} --http", tunnel.peer, tunnel.service)));
+                .hint(format!("{HOMING} mcp connect {}/{} --http", tunnel.peer, tunnel.service)));
         }
         while let Some(frame) = wire::read_frame(reader).await? {
             if !frame.messages.is_empty() {

@@ -12,7 +12,7 @@ use homing_outbound::Variables;
 use super::target::Target;
 use super::{lifecycle, systemctl};
 use crate::commands::start::{self, StartArgs};
-use crate::commands::{daemon, launch, restart};
+use crate::commands::{daemon, launch, process};
 use crate::output;
 use crate::session::{Session, api_error};
 
@@ -93,7 +93,7 @@ impl Snapshot {
         let daemon = match launch::running(session).await? {
             None => None,
             Some(_) if target.unit.is_active().await => Some(DaemonKind::Service),
-            Some(info) if is_owner && !restart::lacks_flag(&info, "--detached") => {
+            Some(info) if is_owner && !process::lacks_flag(&info, "--detached") => {
                 Some(DaemonKind::Background)
             }
             Some(_) => Some(DaemonKind::Other),

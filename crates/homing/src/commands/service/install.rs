@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_node::config::{Origin, outbound};
 use homing_node::home::Home;
 use homing_outbound::{VARIABLES, Variables};
@@ -153,7 +153,9 @@ fn check(target: &Target, args: &InstallArgs) -> Result<(), ApiError> {
     if let Some(other) = Unit::enabled_for(home).filter(|other| other != unit) {
         let message =
             format!("the {} service {} already runs this agent", other.scope.word(), other.name);
-        return Err(ApiError::new(Code::AlreadyExists, message).hint("homing service remove"));
+        return Err(
+            ApiError::new(Code::AlreadyExists, message).hint(format!("{HOMING} service remove"))
+        );
     }
     if let Some(other) = unit.home().filter(|_| !unit.uses(home))
         && (unit.path().exists() || unit.is_enabled() || Home::at(&other).holder().is_some())
@@ -241,7 +243,7 @@ fn render(
         (true, Scope::System) => drop_in("tun", "[Service]\nAmbientCapabilities=CAP_NET_ADMIN\n"),
         (true, Scope::User) => {
             return Err(usage("a user service cannot create a network interface")
-                .hint("sudo homing service install --tun"));
+                .hint(format!("sudo {HOMING} service install --tun")));
         }
     }
     let identity = session.identity_given.then(|| ("identity".to_owned(), session.home.identity()));
@@ -287,9 +289,9 @@ fn copied_variable(name: &str, is_printed: bool) -> Option<String> {
 fn advise(target: &Target, has_sandboxed_services: bool) {
     let (scope, user) = (target.unit.scope, &target.account.name);
     if !scope.is_running() {
-        output::inform(
-            "warning: the service was not started because systemd is not running here; to start the agent now: homing up",
-        );
+        output::inform(&format!(
+            "warning: the service was not started because systemd is not running here; to start the agent now: {HOMING} up"
+        ));
     }
     if scope == Scope::User && !Path::new("/var/lib/systemd/linger").join(user).exists() {
         output::inform(&format!(
@@ -297,8 +299,8 @@ fn advise(target: &Target, has_sandboxed_services: bool) {
         ));
     }
     if has_sandboxed_services {
-        output::inform(
-            "note: most directories are read-only for exposed commands; to allow one: homing service install --writable DIR",
-        );
+        output::inform(&format!(
+            "note: most directories are read-only for exposed commands; to allow one: {HOMING} service install --writable DIR"
+        ));
     }
 }

@@ -3,7 +3,7 @@
 //! `up` starts an enabled unit instead of a background process. A unit that starts replaces any
 //! daemon in its home directory. After `down`, the daemon's exit status prevents a restart.
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_node::daemon::StopCause;
 use homing_node::systemd;
 
@@ -55,7 +55,9 @@ pub(super) async fn start_unit(
     unit.control("stop").await?;
     let mut hint = unit.log_command();
     if status.is_none() {
-        hint += "; if this system cannot create the sandbox: homing service install --no-sandbox";
+        hint += &format!(
+            "; if this system cannot create the sandbox: {HOMING} service install --no-sandbox"
+        );
     }
     let failed = ApiError::new(Code::DaemonNotRunning, format!("{} failed to start", unit.name));
     Ok(Err(failed.why(status.or(error.why).unwrap_or_default()).hint(hint)))
