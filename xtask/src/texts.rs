@@ -114,9 +114,7 @@ fn messages(file: &File) -> Vec<Text<'_>> {
         }
         for literal in code.replace("\\\"", "'").replace("'\"'", "").split('"').skip(1).step_by(2) {
             let words: Vec<_> = literal.split(' ').collect();
-            if words.windows(3).any(|run| run.iter().all(is_word))
-                && !literal.starts_with("Examples:")
-            {
+            if words.windows(3).any(|run| run.iter().all(is_word)) {
                 texts.push(Text {
                     kind: Kind::Message,
                     path: &file.path,

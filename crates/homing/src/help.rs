@@ -25,13 +25,7 @@ pub(crate) fn command() -> clap::Command {
     ))
 }
 
-const EXAMPLES: &str = "\
-Examples:
-  homing demo                    # see it work on this machine
-  homing up --hostname planner   # start an agent
-  homing ping planner            # reach it from a trusted peer
-
-Every command has --help. Results go to stdout, everything else to stderr.";
+const EXAMPLES: &str = help_text!("homing");
 
 fn overview(command: &clap::Command) -> String {
     let mut text = String::new();

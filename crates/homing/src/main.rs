@@ -9,6 +9,13 @@
 //! Commands talk to the daemon only through the public API, using [`homing_api::Client`]. They use
 //! the node crate directly only to run a node or to work with local files.
 
+/// Includes `help/NAME.txt`: the notes and examples that end a command's help.
+macro_rules! help_text {
+    ($name:literal) => {
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/help/", $name, ".txt"))
+    };
+}
+
 mod args;
 mod commands;
 mod core_dumps;

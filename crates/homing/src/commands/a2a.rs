@@ -23,10 +23,7 @@ const SERVICE: &str = "a2a";
 
 /// Share an A2A agent with trusted peers, or call theirs
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing a2a expose http://127.0.0.1:9999\n  homing a2a call agent-b 'Plan a route to the harbour'"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("a2a"))]
 pub(crate) struct A2aArgs {
     #[command(subcommand)]
     command: A2aCommand,
@@ -35,14 +32,10 @@ pub(crate) struct A2aArgs {
 #[derive(Debug, Subcommand)]
 enum A2aCommand {
     /// Expose an A2A agent and publish its card; persists across restarts
-    #[command(
-        after_help = "Examples:\n  homing a2a expose http://127.0.0.1:9999\n  homing a2a expose http://127.0.0.1:9999 --name planner --no-card"
-    )]
+    #[command(after_help = help_text!("a2a-expose"))]
     Expose(expose::ExposeArgs),
     /// Send a message to a peer's agent and print the reply
-    #[command(
-        after_help = "Examples:\n  homing a2a call agent-b 'What is the weather in Bergen?'\n  homing a2a call agent-b --stream - < question.txt\n  homing a2a call agent-b 'And tomorrow?' --context 0b5e… --json"
-    )]
+    #[command(after_help = help_text!("a2a-call"))]
     Call(call::CallArgs),
 }
 

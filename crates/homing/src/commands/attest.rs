@@ -26,15 +26,7 @@ use require::RequireArgs;
 
 /// Publish evidence of this machine's hardware, or check a peer's
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Without a peer, finds the TPM or confidential-computing device, puts the digest\n\
-        of its evidence in the agent record and keeps it fresh across restarts.\n\nExamples:\n  \
-        homing attest --dry-run              # only print the measurements\n  homing attest\n  \
-        homing attest --to evidence.json     # for homing verify\n  \
-        homing attest --software             # no hardware: a signed claim only\n  \
-        homing attest worker                 # challenge a trusted peer\n  \
-        homing attest worker --require tdx\n  homing attest status"
-)]
+#[command(after_help = help_text!("attest"))]
 pub(crate) struct AttestArgs {
     #[command(subcommand)]
     command: Option<AttestCommand>,
@@ -62,12 +54,10 @@ pub(crate) struct AttestArgs {
 #[derive(Debug, Subcommand)]
 enum AttestCommand {
     /// Show this agent's evidence, its verdicts and what its services require
-    #[command(after_help = "Examples:\n  homing attest status\n  homing attest status --json")]
+    #[command(after_help = help_text!("attest-status"))]
     Status,
     /// Require evidence from the callers of a service
-    #[command(
-        after_help = "Examples:\n  homing attest service mcp --require tdx\n  homing attest service mcp --require none"
-    )]
+    #[command(after_help = help_text!("attest-service"))]
     Service {
         /// Service name, or ping, message, topic, content or tun
         service: Service,

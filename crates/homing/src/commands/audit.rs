@@ -31,10 +31,7 @@ const FOLLOW: Duration = Duration::from_millis(200);
 
 /// Inspect, verify and prove this agent's signed audit log
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing audit log --kind trust --since 24h\n  homing audit verify\n  homing audit prove 17 --to entry-17.json"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("audit"))]
 pub(crate) struct AuditArgs {
     #[command(subcommand)]
     command: AuditCommand,
@@ -43,14 +40,10 @@ pub(crate) struct AuditArgs {
 #[derive(Debug, Subcommand)]
 enum AuditCommand {
     /// List entries, oldest first
-    #[command(
-        after_help = "Examples:\n  homing audit log\n  homing audit log --kind reference --since 1h\n  homing audit log -f -o jsonl"
-    )]
+    #[command(after_help = help_text!("audit-log"))]
     Log(LogArgs),
     /// Verify all entries, signatures and tiles of a log
-    #[command(
-        after_help = "Examples:\n  homing audit verify\n  homing audit verify ./exported --json\n  homing audit verify ./exported --seen last-month/checkpoint"
-    )]
+    #[command(after_help = help_text!("audit-verify"))]
     Verify {
         /// An exported log [default: this agent's log]
         dir: Option<PathBuf>,
@@ -59,9 +52,7 @@ enum AuditCommand {
         seen: Vec<PathBuf>,
     },
     /// List all entries about a node ID, reference, key or role
-    #[command(
-        after_help = "Examples:\n  homing audit history dht_server\n  homing audit history 3a91c277e0 --json\n  homing audit history planner/checkpoint"
-    )]
+    #[command(after_help = help_text!("audit-history"))]
     History {
         /// A node ID, IPNS name, key purpose or role, or a prefix of one; peer and reference names
         /// work while the daemon is running
@@ -69,9 +60,7 @@ enum AuditCommand {
         subject: String,
     },
     /// Create a proof of one entry that can be verified offline
-    #[command(
-        after_help = "Examples:\n  homing audit prove 17 --to entry-17.json\n  homing audit prove 17 | homing verify -"
-    )]
+    #[command(after_help = help_text!("audit-prove"))]
     Prove {
         /// The entry's number, as `homing audit log` shows it
         id: u64,
@@ -80,23 +69,16 @@ enum AuditCommand {
         to: Option<PathBuf>,
     },
     /// Prove or check that the log extends an earlier checkpoint
-    #[command(
-        after_help = "Examples:\n  homing audit consistency 17\n  homing audit consistency last-month/checkpoint --json"
-    )]
+    #[command(after_help = help_text!("audit-consistency"))]
     Consistency(consistency::ConsistencyArgs),
     /// Anchor the log on a blockchain or with a time-stamp authority
-    #[command(
-        arg_required_else_help = true,
-        after_help = "Examples:\n  homing audit anchor deploy\n  homing audit anchor now\n  homing audit anchor status"
-    )]
+    #[command(arg_required_else_help = true, after_help = help_text!("audit-anchor"))]
     Anchor {
         #[command(subcommand)]
         command: anchor::AnchorCommand,
     },
     /// Export the log as static files (C2SP tlog-tiles)
-    #[command(
-        after_help = "Examples:\n  homing audit export ./log\n  homing audit export /srv/www/log"
-    )]
+    #[command(after_help = help_text!("audit-export"))]
     Export {
         /// The directory to write to
         dir: PathBuf,
@@ -121,9 +103,7 @@ struct LogArgs {
 
 /// Verify an audit proof or attestation bundle, offline unless --rpc is given
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing verify entry-17.json\n  homing audit prove 17 | homing verify - --json\n  homing verify evidence.json --require tdx\n  homing verify entry-17.json --rpc https://rpc.example --contract 0x5fbdb2315678afecb367f032d93f642f64180aa3"
-)]
+#[command(after_help = help_text!("verify"))]
 pub(crate) struct VerifyArgs {
     /// A file from `homing audit prove` or `homing attest --to`, or - for standard input
     bundle: PathBuf,

@@ -26,10 +26,7 @@ use crate::session::Session;
 
 /// Create, publish and inspect A2A agent cards
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing card init\n  homing card lint agent-card.json\n  homing card publish agent-card.json\n  homing card show agent-b"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("card"))]
 pub(crate) struct CardArgs {
     #[command(subcommand)]
     command: CardCommand,
@@ -38,32 +35,22 @@ pub(crate) struct CardArgs {
 #[derive(Debug, Subcommand)]
 enum CardCommand {
     /// Create a card template for this agent
-    #[command(
-        after_help = "Examples:\n  homing card init\n  homing card init planner.json --title 'Route Planner' --url https://routes.example.com/a2a"
-    )]
+    #[command(after_help = help_text!("card-init"))]
     Init(InitArgs),
     /// Check a card for errors and compatibility problems
-    #[command(
-        after_help = "Examples:\n  homing card lint agent-card.json\n  homing card lint - --json < agent-card.json"
-    )]
+    #[command(after_help = help_text!("card-lint"))]
     Lint {
         /// The card, or - for standard input
         file: PathBuf,
     },
     /// Show a card and who signed it
-    #[command(
-        after_help = "Examples:\n  homing card show agent-b\n  homing card show ./agent-card.json\n  homing card show https://routes.example.com/.well-known/agent-card.json\n  homing card show agent-b --raw > card.json"
-    )]
+    #[command(after_help = help_text!("card-show"))]
     Show(ShowArgs),
     /// Sign a card and publish it in this agent's record
-    #[command(
-        after_help = "Examples:\n  homing card publish agent-card.json\n  homing card publish agent-card.json --url https://routes.example.com/.well-known/agent-card.json\n  homing card publish --withdraw"
-    )]
+    #[command(after_help = help_text!("card-publish"))]
     Publish(PublishArgs),
     /// Download an agent's card exactly as published
-    #[command(
-        after_help = "Examples:\n  homing card get agent-b\n  homing card get agent-b --to agent-b.json"
-    )]
+    #[command(after_help = help_text!("card-get"))]
     Get {
         /// A peer's name, address or node ID
         peer: String,

@@ -9,9 +9,7 @@ use crate::{help, output};
 
 /// Print a completion script for your shell
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing completions bash > ~/.local/share/bash-completion/completions/homing\n  homing completions zsh > ~/.zfunc/_homing\n  homing completions fish > ~/.config/fish/completions/homing.fish"
-)]
+#[command(after_help = help_text!("completions"))]
 pub(crate) struct CompletionsArgs {
     /// The shell to generate the script for
     #[arg(value_enum)]

@@ -20,10 +20,7 @@ use crate::session::{Session, api_error};
 
 /// Show or change settings
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing config list\n  homing config set name planner\n  homing config validate"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("config"))]
 pub(crate) struct ConfigArgs {
     #[command(subcommand)]
     command: ConfigCommand,
@@ -32,20 +29,16 @@ pub(crate) struct ConfigArgs {
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
     /// Show settings and where each value comes from
-    #[command(after_help = "Examples:\n  homing config list\n  homing config list --json")]
+    #[command(after_help = help_text!("config-list"))]
     List,
     /// Print the value of one setting
-    #[command(
-        after_help = "Examples:\n  homing config get name\n  homing config get relays --json"
-    )]
+    #[command(after_help = help_text!("config-get"))]
     Get {
         /// A key from `homing config list`
         key: String,
     },
     /// Set or remove a value in config.toml, replacing any flag saved by `homing up`
-    #[command(
-        after_help = "Examples:\n  homing config set name planner\n  homing config set relays 'https://relay.example.net:3340/#sha256=…'\n  homing config set name --unset"
-    )]
+    #[command(after_help = help_text!("config-set"))]
     Set {
         /// A key from `homing config list`
         key: String,
@@ -57,10 +50,10 @@ enum ConfigCommand {
         unset: bool,
     },
     /// Print the path of the configuration file
-    #[command(after_help = "Examples:\n  homing config path\n  homing config path --json")]
+    #[command(after_help = help_text!("config-path"))]
     Path,
     /// Check that the agent can start with its settings and this environment
-    #[command(after_help = "Examples:\n  homing config validate\n  homing config validate --json")]
+    #[command(after_help = help_text!("config-validate"))]
     Validate,
 }
 

@@ -14,9 +14,7 @@ use crate::session::Session;
 
 /// Open the web console in a browser
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  homing console\n  homing console --no-open --read-only\n  homing console agent-b                  # if it grants the console scope\n  homing console --stop"
-)]
+#[command(after_help = help_text!("console"))]
 pub(crate) struct ConsoleArgs {
     /// Name, address or node ID of the peer to show [default: this agent]
     peer: Option<String>,

@@ -12,9 +12,7 @@ use crate::session::Session;
 
 /// Store files by hash and serve them to trusted peers
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing content add model.bin        # prints its CID; peers: homing fetch CID\n  homing content list\n  homing content rm bafkr4ifpcne3t5pzugtkaqcn5i3nzskjtpfslsnnyejlpte2spfoihzsmi"
-)]
+#[command(after_help = help_text!("content"))]
 pub(crate) struct ContentArgs {
     #[command(subcommand)]
     command: ContentCommand,
@@ -23,22 +21,16 @@ pub(crate) struct ContentArgs {
 #[derive(Debug, Subcommand)]
 enum ContentCommand {
     /// Store a copy of a file so that trusted peers can fetch it by CID
-    #[command(
-        after_help = "Examples:\n  homing content add model.bin\n  homing content add model.bin -o name        # print only the CID"
-    )]
+    #[command(after_help = help_text!("content-add"))]
     Add {
         /// The file to store
         file: PathBuf,
     },
     /// List stored content
-    #[command(
-        after_help = "Examples:\n  homing content list\n  homing content list --json\n  homing content list -o name"
-    )]
+    #[command(after_help = help_text!("content-list"))]
     List,
     /// Remove stored content
-    #[command(
-        after_help = "Examples:\n  homing content rm bafkr4ifpcne3t5pzugtkaqcn5i3nzskjtpfslsnnyejlpte2spfoihzsmi\n  homing content list -o name | xargs homing content rm"
-    )]
+    #[command(after_help = help_text!("content-rm"))]
     Rm {
         /// The content to remove
         #[arg(required = true, value_name = "CID")]

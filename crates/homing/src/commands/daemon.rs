@@ -21,10 +21,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Manage this agent's daemon
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing daemon start --hostname my-agent\n  homing daemon status --check\n  homing daemon logs -f"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("daemon"))]
 pub(crate) struct DaemonArgs {
     #[command(subcommand)]
     command: DaemonCommand,
@@ -33,29 +30,23 @@ pub(crate) struct DaemonArgs {
 #[derive(Debug, Subcommand)]
 enum DaemonCommand {
     /// Start the daemon and save its flags; same as `homing up`
-    #[command(
-        after_help = "Examples:\n  homing daemon start --hostname my-agent\n  homing daemon start --relay 'https://relay.example.net:3340/#sha256=…'"
-    )]
+    #[command(after_help = help_text!("daemon-start"))]
     Start(StartArgs),
     /// Stop the daemon; same as `homing down`
-    #[command(after_help = "Examples:\n  homing daemon stop\n  homing daemon stop --timeout 3s")]
+    #[command(after_help = help_text!("daemon-stop"))]
     Stop(StopArgs),
     /// Show whether the daemon is running
-    #[command(
-        after_help = "Examples:\n  homing daemon status\n  homing daemon status --check || homing up"
-    )]
+    #[command(after_help = help_text!("daemon-status"))]
     Status {
         /// Print nothing; exit 0 if it is running and 4 if not
         #[arg(long)]
         check: bool,
     },
     /// Run the daemon in the foreground, for systemd and containers; flags are not saved
-    #[command(
-        after_help = "Examples:\n  homing daemon run\n  homing daemon run --hostname my-agent --identity /run/secrets/identity.json"
-    )]
+    #[command(after_help = help_text!("daemon-run"))]
     Run(RunArgs),
     /// Show the daemon's log
-    #[command(after_help = "Examples:\n  homing daemon logs\n  homing daemon logs -f -n 20")]
+    #[command(after_help = help_text!("daemon-logs"))]
     Logs {
         /// Keep printing new lines
         #[arg(long, short)]
@@ -68,9 +59,7 @@ enum DaemonCommand {
 
 /// Stop this agent's daemon
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Same as `homing daemon stop`.\n\nExamples:\n  homing down\n  homing down --json"
-)]
+#[command(after_help = help_text!("down"))]
 pub(crate) struct StopArgs {}
 
 impl DaemonArgs {

@@ -18,10 +18,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Inspect or query the distributed hash table
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing dht peers\n  homing dht lookup agent-b\n  homing dht stats --json"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("dht"))]
 pub(crate) struct DhtArgs {
     #[command(subcommand)]
     command: DhtCommand,
@@ -30,18 +27,16 @@ pub(crate) struct DhtArgs {
 #[derive(Debug, Subcommand)]
 enum DhtCommand {
     /// List the routing table, closest node IDs first
-    #[command(after_help = "Examples:\n  homing dht peers\n  homing dht peers --json")]
+    #[command(after_help = help_text!("dht-peers"))]
     Peers,
     /// Look up a key and show each step
-    #[command(
-        after_help = "Examples:\n  homing dht lookup agent-b\n  homing dht lookup fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e\n  homing dht lookup agent-b --json"
-    )]
+    #[command(after_help = help_text!("dht-lookup"))]
     Lookup {
         /// Name, address, node ID, or any other key of 64 hexadecimal digits
         key: String,
     },
     /// Show the role, network size, timers, traffic and convergence
-    #[command(after_help = "Examples:\n  homing dht stats\n  homing dht stats --json")]
+    #[command(after_help = help_text!("dht-stats"))]
     Stats,
 }
 

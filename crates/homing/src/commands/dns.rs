@@ -19,10 +19,7 @@ const PORT: u16 = 53;
 
 /// Resolve agent names through DNS
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing config set dns.listen 127.0.0.1:5354\n  homing dns setup --print\n  homing dns setup --print --for dnsmasq"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("dns"))]
 pub(crate) struct DnsArgs {
     #[command(subcommand)]
     command: DnsCommand,
@@ -31,9 +28,7 @@ pub(crate) struct DnsArgs {
 #[derive(Debug, Subcommand)]
 enum DnsCommand {
     /// Print the resolver configuration for agent names
-    #[command(
-        after_help = "Examples:\n  homing dns setup --print\n  homing dns setup --print --for macos\n  homing dns setup --print -o name | sudo tee /etc/systemd/resolved.conf.d/homing.conf"
-    )]
+    #[command(after_help = help_text!("dns-setup"))]
     Setup(SetupArgs),
 }
 

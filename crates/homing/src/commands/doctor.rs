@@ -21,7 +21,7 @@ const RESTORE: &str = "restore it from a backup; peers can restore trust, but no
 
 /// Diagnose common problems and suggest fixes
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  homing doctor\n  homing doctor --json")]
+#[command(after_help = help_text!("doctor"))]
 pub(crate) struct DoctorArgs {}
 
 pub(crate) async fn run(session: &Session, _: &DoctorArgs) -> Outcome {

@@ -32,7 +32,7 @@ const NOT_HTTP_SOCKETS: [&str; 4] = [".s.PGSQL.", "mysql.sock", "mysqld.sock", "
 #[command(
     args_conflicts_with_subcommands = true,
     arg_required_else_help = true,
-    after_help = "Trusted peers reach the service by name; `homing approve --allow NAME` limits\na peer to that service. It persists across restarts until `homing expose rm`.\n`homing listen --to` also forwards to a local program, but only while it runs;\nuse it when you need UDP or --resume.\n\nExamples:\n  homing expose 8080                               # a port, HTTP or not\n  homing expose http://127.0.0.1:3000/app --name app\n  homing expose unix:/run/postgresql/.s.PGSQL.5432 --name db\n  homing expose ./site --name site                 # files, read-only\n  homing expose --name notes -- cat notes.txt      # a process per stream\n  homing expose list\n  homing expose rm app"
+    after_help = help_text!("expose")
 )]
 pub(crate) struct ExposeArgs {
     #[command(subcommand)]
@@ -67,10 +67,10 @@ pub(crate) struct ExposeArgs {
 #[derive(Debug, Subcommand)]
 enum ExposeCommand {
     /// List exposed services
-    #[command(after_help = "Examples:\n  homing expose list\n  homing expose list --json")]
+    #[command(after_help = help_text!("expose-list"))]
     List,
     /// Remove a service and close its streams
-    #[command(after_help = "Examples:\n  homing expose rm 8080\n  homing expose rm site")]
+    #[command(after_help = help_text!("expose-rm"))]
     Rm {
         /// Service name, as shown by `homing expose list`
         name: Service,

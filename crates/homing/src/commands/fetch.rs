@@ -16,9 +16,7 @@ use crate::session::Session;
 
 /// Download content from trusted peers, resuming if interrupted
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing fetch planner/checkpoint\n  homing fetch agent-b/planner/checkpoint -o model.bin\n  homing fetch bafkr4ifpcne3t5pzugtkaqcn5i3nzskjtpfslsnnyejlpte2spfoihzsmi --from agent-b --max-size 2GiB"
-)]
+#[command(after_help = help_text!("fetch"))]
 pub(crate) struct FetchArgs {
     /// A CID, or a reference: NAME, AGENT/NAME, k51…
     what: String,

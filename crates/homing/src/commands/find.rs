@@ -15,9 +15,7 @@ const REGISTRY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Search for agents by keyword, tag, skill or protocol
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing find translate contracts\n  homing find --tag gpu --protocol mcp\n  homing find summarise --limit 5 --json\n  homing find translate -o name         # addresses and nothing else"
-)]
+#[command(after_help = help_text!("find"))]
 pub(crate) struct FindArgs {
     /// Words to look for
     query: Vec<String>,

@@ -38,9 +38,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Forward a local port or socket to a peer's service
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing forward 5432 db-agent:postgres          # psql -h 127.0.0.1\n  homing forward 0 agent-b:8080 -o name          # pick a free port\n  homing forward unix:/run/user/1000/mcp.sock agent-b:mcp\n  homing forward udp:5353 agent-b:dns            # peer: listen --to udp:53\n  homing forward 9000 agent-b:backup --resume    # peer: listen --resume"
-)]
+#[command(after_help = help_text!("forward"))]
 pub(crate) struct ForwardArgs {
     /// PORT, HOST:PORT, unix:/path or udp:PORT; the default host is 127.0.0.1
     #[arg(value_name = "LOCAL")]

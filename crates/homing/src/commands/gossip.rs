@@ -9,10 +9,7 @@ use crate::session::Session;
 
 /// Inspect the gossip protocol that spreads agent records
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing gossip stats\n  homing gossip stats --json"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("gossip"))]
 pub(crate) struct GossipArgs {
     #[command(subcommand)]
     command: GossipCommand,
@@ -21,7 +18,7 @@ pub(crate) struct GossipArgs {
 #[derive(Debug, Subcommand)]
 enum GossipCommand {
     /// Show gossip peers, record counts and traffic
-    #[command(after_help = "Examples:\n  homing gossip stats\n  homing gossip stats --json")]
+    #[command(after_help = help_text!("gossip"))]
     Stats,
 }
 

@@ -15,7 +15,7 @@ use crate::session::Session;
 
 /// Show this agent's address, name and reachability
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  homing info\n  homing info --ticket\n  homing info --json")]
+#[command(after_help = help_text!("info"))]
 pub(crate) struct InfoArgs {
     /// Print only the ticket that other agents pass to --peer
     #[arg(long)]

@@ -16,10 +16,7 @@ use crate::session::{Session, api_error};
 
 /// Create, import or inspect this agent's key
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing key init\n  homing key show\n  homing key check /mnt/keys/identity.json"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("key"))]
 pub(crate) struct KeyArgs {
     #[command(subcommand)]
     command: KeyCommand,
@@ -28,25 +25,19 @@ pub(crate) struct KeyArgs {
 #[derive(Debug, Subcommand)]
 enum KeyCommand {
     /// Create an identity unless one exists
-    #[command(
-        after_help = "Examples:\n  homing key init\n  homing key init --identity /mnt/keys/identity.json"
-    )]
+    #[command(after_help = help_text!("key-init"))]
     Init,
     /// Use an existing Ed25519 key as this agent's identity
-    #[command(
-        after_help = "Examples:\n  homing key import ~/.ssh/agent_ed25519\n  homing key import - < key.pem"
-    )]
+    #[command(after_help = help_text!("key-import"))]
     Import {
         /// Private key in OpenSSH, PKCS#8 or identity.json format, or - for standard input
         file: PathBuf,
     },
     /// Show the address, node ID and public key
-    #[command(after_help = "Examples:\n  homing key show\n  homing key show --json")]
+    #[command(after_help = help_text!("key-show"))]
     Show,
     /// Check the contents and permissions of a key file
-    #[command(
-        after_help = "Examples:\n  homing key check\n  homing key check /mnt/keys/identity.json"
-    )]
+    #[command(after_help = help_text!("key-check"))]
     Check {
         /// The file to check [default: this agent's key file]
         file: Option<PathBuf>,

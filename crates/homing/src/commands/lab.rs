@@ -21,10 +21,7 @@ use crate::session::Session;
 
 /// Simulate fleets under churn to choose a strategy and settings
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing lab plan --agents 5000 --lifetime 40m\n  homing lab simulate --agents 300 --median 1h\n  homing lab compare --agents 300 --turnover 20%,100%"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("lab"))]
 pub(crate) struct LabArgs {
     #[command(subcommand)]
     command: LabCommand,

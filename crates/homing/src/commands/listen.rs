@@ -40,9 +40,7 @@ const RECONNECT_PERIOD: Duration = Duration::from_millis(200);
 
 /// Accept streams from trusted peers
 #[derive(Debug, Args)]
-#[command(
-    after_help = "The service exists only while this command runs, and bytes pass unchanged.\nUse `homing expose` for a service that survives restarts, or for HTTP with\nidentity headers. Use `listen --to` for UDP or --resume.\n\nExamples:\n  homing listen 8080                        # one stream, over stdin and stdout\n  homing listen echo --exec cat             # one process per stream\n  homing listen who --exec 'echo you are $HOMING_PEER_ADDRESS'\n  homing listen db --to 5432 --resume       # survives daemon restarts\n  homing listen dns --to udp:53"
-)]
+#[command(after_help = help_text!("listen"))]
 pub(crate) struct ListenArgs {
     /// A port or the name of a service
     #[arg(value_name = "PORT|SERVICE")]

@@ -41,10 +41,7 @@ pub(crate) const SERVICE: &str = "mcp";
 
 /// Share MCP servers with trusted peers, or use theirs
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing mcp expose -- npx -y @modelcontextprotocol/server-everything\n  homing mcp install agent-b --client claude-code --write\n  homing mcp connect agent-b/docs"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("mcp"))]
 pub(crate) struct McpArgs {
     #[command(subcommand)]
     command: McpCommand,
@@ -53,24 +50,16 @@ pub(crate) struct McpArgs {
 #[derive(Debug, Subcommand)]
 enum McpCommand {
     /// Expose an MCP server to trusted peers; persists across restarts
-    #[command(
-        after_help = "Examples:\n  homing mcp expose -- uvx mcp-server-git          # one process per client\n  homing mcp expose --name docs -- ./docs.py\n  homing mcp expose --url http://127.0.0.1:8000/mcp\n  homing expose list                               # and: homing expose rm mcp"
-    )]
+    #[command(after_help = help_text!("mcp-expose"))]
     Expose(expose::ExposeArgs),
     /// Connect standard input and output to a peer's MCP server
-    #[command(
-        after_help = "Examples:\n  homing mcp connect agent-b\n  homing mcp connect agent-b/docs --retry"
-    )]
+    #[command(after_help = help_text!("mcp-connect"))]
     Connect(connect::ConnectArgs),
     /// Add a peer's MCP server to the configuration of an MCP client
-    #[command(
-        after_help = "Examples:\n  homing mcp install agent-b                         # print it\n  homing mcp install agent-b/docs --client claude-desktop --write\n  homing mcp install agent-b --client vscode --write"
-    )]
+    #[command(after_help = help_text!("mcp-install"))]
     Install(install::InstallArgs),
     /// Serve this agent's operations as MCP tools on standard input and output
-    #[command(
-        after_help = "Examples:\n  homing mcp serve --read-only\n  homing mcp serve                            # in a client's configuration\n  claude mcp add homing -- homing mcp serve"
-    )]
+    #[command(after_help = help_text!("mcp-serve"))]
     Serve(serve::ServeArgs),
 }
 

@@ -11,10 +11,7 @@ use crate::session::Session;
 
 /// List peer names and manage local aliases
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing name list\n  homing name alias gpu fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e\n  homing name alias gpu --remove"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("name"))]
 pub(crate) struct NameArgs {
     #[command(subcommand)]
     command: NameCommand,
@@ -23,12 +20,10 @@ pub(crate) struct NameArgs {
 #[derive(Debug, Subcommand)]
 enum NameCommand {
     /// List aliases, pinned names and the names of trusted peers
-    #[command(after_help = "Examples:\n  homing name list\n  homing name list --json")]
+    #[command(after_help = help_text!("name-list"))]
     List,
     /// Give a peer a local alias, which overrides claimed names
-    #[command(
-        after_help = "Examples:\n  homing name alias gpu agent-b\n  homing name alias gpu --remove"
-    )]
+    #[command(after_help = help_text!("name-alias"))]
     Alias {
         /// The alias: lowercase letters, digits and hyphens
         name: Name,

@@ -18,9 +18,7 @@ use crate::session::Session;
 
 /// Measure the round-trip time to a trusted peer
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing ping my-agent\n  homing ping my-agent -c 1 --timeout 500ms\n  homing ping fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e --until-direct"
-)]
+#[command(after_help = help_text!("ping"))]
 pub(crate) struct PingArgs {
     /// Name, address or node ID
     peer: String,

@@ -29,10 +29,7 @@ use crate::session::Session;
 
 /// Create, inspect and withdraw signed records without a daemon
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing record new --name planner --to record.cose\n  homing record show record.cose\n  homing record withdraw --to gone.cose"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("record"))]
 pub(crate) struct RecordArgs {
     #[command(subcommand)]
     command: RecordCommand,
@@ -41,22 +38,16 @@ pub(crate) struct RecordArgs {
 #[derive(Debug, Subcommand)]
 enum RecordCommand {
     /// Sign a record
-    #[command(
-        after_help = "Examples:\n  homing record new --name planner --tag maps --to record.cose\n  homing record new --identity /mnt/keys/identity.json --card card.json --url https://routes.example.com/card.json --to record.cose"
-    )]
+    #[command(after_help = help_text!("record-new"))]
     New(NewArgs),
     /// Decode a record and check its signature and lifetime
-    #[command(
-        after_help = "Examples:\n  homing record show record.cose\n  homing record show - --json < record.cose"
-    )]
+    #[command(after_help = help_text!("record-show"))]
     Show {
         /// The record, or - for standard input
         file: PathBuf,
     },
     /// Sign a tombstone that withdraws this identity's record
-    #[command(
-        after_help = "Examples:\n  homing record withdraw --to gone.cose\n  homing record withdraw --identity /mnt/keys/identity.json --to gone.cose"
-    )]
+    #[command(after_help = help_text!("record-withdraw"))]
     Withdraw {
         #[command(flatten)]
         sign: SignArgs,
@@ -65,14 +56,10 @@ enum RecordCommand {
         after: u64,
     },
     /// Sign a heartbeat to show that this agent is alive
-    #[command(
-        after_help = "Examples:\n  homing record heartbeat --to beat.cose\n  homing record heartbeat --identity /mnt/keys/identity.json --to beat.cose"
-    )]
+    #[command(after_help = help_text!("record-heartbeat"))]
     Heartbeat(SignArgs),
     /// Sign a proof of ownership to include in an agent's card
-    #[command(
-        after_help = "Examples:\n  homing record vouch 3a91c277e04b1d9f026c8ae511d04e3a91c277e04b1d9f026c8ae511d04e0011\n  homing record vouch 3a91c277e04b1d9f026c8ae511d04e3a91c277e04b1d9f026c8ae511d04e0011 --identity owner.json --lifetime 720h"
-    )]
+    #[command(after_help = help_text!("record-vouch"))]
     Vouch {
         /// The agent's node ID
         agent: NodeId,

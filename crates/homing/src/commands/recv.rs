@@ -13,9 +13,7 @@ use crate::session::Session;
 
 /// Read messages from trusted peers
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing recv                       # print and remove unread messages\n  homing recv -f --json             # follow, one line per message\n  homing recv --from agent-b --peek\n  homing recv -f --count 1 --timeout 1m"
-)]
+#[command(after_help = help_text!("recv"))]
 pub(crate) struct RecvArgs {
     /// Keep waiting for new messages
     #[arg(long, short)]

@@ -15,9 +15,7 @@ use crate::session::Session;
 
 /// Create or update a reference: a signed name that points to content
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing publish planner/checkpoint bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku\n  homing publish models/current /ipfs/bafkqaaa --keepers beta,gamma\n  homing publish planner/checkpoint bafkqaaa --lifetime 30d --json\n  homing publish planner/checkpoint --file model.bin     # others: homing fetch AGENT/planner/checkpoint -o model.bin"
-)]
+#[command(after_help = help_text!("publish"))]
 pub(crate) struct PublishArgs {
     /// The reference name: segments of a-z, 0-9 and . _ - separated by /
     name: String,
@@ -43,9 +41,7 @@ pub(crate) struct PublishArgs {
 
 /// Manage references
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing ref list\n  homing ref keep agent-b/planner/checkpoint"
-)]
+#[command(after_help = help_text!("ref"))]
 pub(crate) struct RefArgs {
     #[command(subcommand)]
     command: RefCommand,
@@ -54,36 +50,28 @@ pub(crate) struct RefArgs {
 #[derive(Debug, Subcommand)]
 enum RefCommand {
     /// List this agent's references and those it keeps for others
-    #[command(after_help = "Examples:\n  homing ref list\n  homing ref list --json")]
+    #[command(after_help = help_text!("ref-list"))]
     List,
     /// Show the previous values of a reference
-    #[command(
-        after_help = "Examples:\n  homing ref history planner/checkpoint\n  homing ref history planner/checkpoint --json"
-    )]
+    #[command(after_help = help_text!("ref-history"))]
     History {
         /// The reference name
         name: String,
     },
     /// Renew a reference now instead of waiting for the automatic renewal
-    #[command(
-        after_help = "Examples:\n  homing ref renew planner/checkpoint\n  homing ref renew planner/checkpoint --json"
-    )]
+    #[command(after_help = help_text!("ref-renew"))]
     Renew {
         /// The reference name
         name: String,
     },
     /// Withdraw a reference and retire its key
-    #[command(
-        after_help = "Examples:\n  homing ref withdraw planner/checkpoint\n  homing ref withdraw planner/checkpoint --json"
-    )]
+    #[command(after_help = help_text!("ref-withdraw"))]
     Withdraw {
         /// The reference name
         name: String,
     },
     /// Export the signed IPNS record for use with IPFS tools
-    #[command(
-        after_help = "Examples:\n  homing ref export planner/checkpoint --to checkpoint.ipns-record\n  homing ref export planner/checkpoint --json     # base64, with the binding"
-    )]
+    #[command(after_help = help_text!("ref-export"))]
     Export {
         /// NAME, AGENT/NAME or k51…
         reference: String,
@@ -92,9 +80,7 @@ enum RefCommand {
         to: Option<PathBuf>,
     },
     /// Export a reference's key so that another agent can publish updates
-    #[command(
-        after_help = "Examples:\n  homing ref delegate planner/checkpoint --to planner.delegation\n  homing send agent-b --file planner.delegation\n  homing publish planner/checkpoint bafkqaaa --delegation planner.delegation     # on agent-b\n  homing ref withdraw planner/checkpoint     # ends the delegation"
-    )]
+    #[command(after_help = help_text!("ref-delegate"))]
     Delegate {
         /// The reference name
         name: String,
@@ -103,9 +89,7 @@ enum RefCommand {
         to: PathBuf,
     },
     /// Keep another agent's reference available while its owner is offline
-    #[command(
-        after_help = "Examples:\n  homing ref keep agent-b/planner/checkpoint\n  homing ref keep agent-b/planner/checkpoint --stop"
-    )]
+    #[command(after_help = help_text!("ref-keep"))]
     Keep {
         /// AGENT/NAME or k51…
         reference: String,

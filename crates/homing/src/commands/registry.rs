@@ -20,10 +20,7 @@ use crate::session::Session;
 
 /// Run an HTTP registry where clients can find agents without a daemon
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing registry serve\n  homing registry serve --listen 0.0.0.0:7400 --public-url https://registry.example.net"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("registry"))]
 pub(crate) struct RegistryArgs {
     #[command(subcommand)]
     command: RegistryCommand,
@@ -32,9 +29,7 @@ pub(crate) struct RegistryArgs {
 #[derive(Debug, Subcommand)]
 enum RegistryCommand {
     /// Run a registry in the foreground and print its URL
-    #[command(
-        after_help = "Examples:\n  homing registry serve --peer TICKET\n  homing registry serve --listen 0.0.0.0:7400 --public-url https://registry.example.net\n  HOMING_REGISTRY_DATABASE=postgres://homing@db/registry homing registry serve --json"
-    )]
+    #[command(after_help = help_text!("registry-serve"))]
     Serve(ServeArgs),
 }
 

@@ -22,10 +22,7 @@ use crate::session::Session;
 
 /// Run a relay for agents that cannot connect directly
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing relay serve --hostname relay.example.net\n  homing relay serve --listen 0.0.0.0:443 --cert fullchain.pem --key privkey.pem"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("relay"))]
 pub(crate) struct RelayArgs {
     #[command(subcommand)]
     command: RelayCommand,
@@ -34,9 +31,7 @@ pub(crate) struct RelayArgs {
 #[derive(Debug, Subcommand)]
 enum RelayCommand {
     /// Run a relay in the foreground and print its --relay URL
-    #[command(
-        after_help = "Examples:\n  homing relay serve --hostname 198.51.100.7\n  homing relay serve --hostname relay.example.net --cert fullchain.pem --key privkey.pem\n  homing relay serve --allow 3a91c277e04b1d9f026c8ae511d04e3a91c277e04b1d9f026c8ae511d04e0123 --json"
-    )]
+    #[command(after_help = help_text!("relay-serve"))]
     Serve(ServeArgs),
 }
 

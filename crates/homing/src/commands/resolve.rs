@@ -10,9 +10,7 @@ use crate::session::Session;
 
 /// Look up an agent's verified record or a reference's value
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing resolve agent-b\n  homing resolve fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e\n  homing resolve agent-b/planner/checkpoint\n  homing resolve agent-b -o name        # its node ID and nothing else"
-)]
+#[command(after_help = help_text!("resolve"))]
 pub(crate) struct ResolveArgs {
     /// An agent (name, address or node ID) or a reference (NAME, AGENT/NAME or IPNS name)
     what: String,

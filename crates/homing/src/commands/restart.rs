@@ -29,7 +29,7 @@ use crate::session::{Session, api_error};
 #[derive(Debug, Args)]
 #[command(
     about = "Restart this agent to apply new settings or a new version",
-    after_help = "Takes the same flags as `homing up`. Other settings, and proxy and certificate variables, stay as they are. If the new settings cannot start, the agent keeps running with the previous ones.\n\nExamples:\n  homing restart\n  homing restart --hostname planner\n  homing restart --reset"
+    after_help = help_text!("restart")
 )]
 pub(crate) struct RestartArgs {
     #[command(flatten)]

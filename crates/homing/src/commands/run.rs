@@ -23,9 +23,7 @@ const PROXIES: [&str; 5] = ["http_proxy", "https_proxy", "ws_proxy", "wss_proxy"
 
 /// Run a program that reaches agents by name, as NAME.agent.internal
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing run -- curl http://mcp.agent-b.agent.internal/\n  homing run -- python3 client.py\n  homing run --mesh-only -- npm start      # block all other hosts"
-)]
+#[command(after_help = help_text!("run"))]
 pub(crate) struct RunArgs {
     /// Block all hosts except agents
     #[arg(long)]

@@ -23,9 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Send a message or file to a trusted peer, even if it is offline
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing send agent-b 'the report is ready'\n  homing send agent-b - < notes.txt          # at most 32 KiB\n  homing send agent-b --json-body '{\"job\":7}' --wait\n  homing send agent-b --file model.bin --wait --timeout 10m"
-)]
+#[command(after_help = help_text!("send"))]
 pub(crate) struct SendArgs {
     /// Name, address or node ID
     peer: String,
@@ -48,10 +46,7 @@ pub(crate) struct SendArgs {
 
 /// List or cancel undelivered messages
 #[derive(Debug, Args)]
-#[command(
-    subcommand_required = false,
-    after_help = "Examples:\n  homing outbox\n  homing outbox --json\n  homing outbox cancel 5f1d0c0a9b3e4f7782c4d1e0a9b3e4f7"
-)]
+#[command(subcommand_required = false, after_help = help_text!("outbox"))]
 pub(crate) struct OutboxArgs {
     #[command(subcommand)]
     command: Option<OutboxCommand>,
@@ -60,9 +55,7 @@ pub(crate) struct OutboxArgs {
 #[derive(Debug, Subcommand)]
 enum OutboxCommand {
     /// Cancel a message; one that is already in transit may still arrive
-    #[command(
-        after_help = "Examples:\n  homing outbox cancel 5f1d0c0a9b3e4f7782c4d1e0a9b3e4f7\n  homing outbox -o name | xargs -n1 homing outbox cancel"
-    )]
+    #[command(after_help = help_text!("outbox-cancel"))]
     Cancel {
         /// The message ID
         id: MessageId,

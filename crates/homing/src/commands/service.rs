@@ -29,10 +29,7 @@ use crate::session::Session;
 
 /// Keep this agent running across crashes and reboots with systemd
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing service install\n  homing service install --print\n  homing service status"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("service"))]
 pub(crate) struct ServiceArgs {
     #[command(flatten)]
     selection: Selection,
@@ -44,15 +41,10 @@ pub(crate) struct ServiceArgs {
 enum ServiceCommand {
     Install(Box<InstallArgs>),
     /// Show whether the service is enabled and running; exit 4 if it is not running
-    #[command(
-        after_help = "Examples:\n  homing service status\n  homing service status relay --json"
-    )]
+    #[command(after_help = help_text!("service-status"))]
     Status(RoleArg),
     /// Stop the service and delete its unit, keeping the key and data
-    #[command(
-        alias = "uninstall",
-        after_help = "Examples:\n  homing service remove\n  homing service remove --home ~/.homing-reviewer"
-    )]
+    #[command(alias = "uninstall", after_help = help_text!("service-remove"))]
     Remove(RoleArg),
     /// Print the units for a distribution package as a JSON object of paths and contents
     #[command(hide = true)]

@@ -32,9 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Start this agent in the background
 #[derive(Clone, Debug, Default, Args)]
-#[command(
-    after_help = "Same as `homing daemon start`. The flags are saved, so `homing up` alone brings the agent back after a reboot. Use `homing restart` to change them while the agent is running, and `homing service install` to start it at every boot.\n\nExamples:\n  homing up --hostname planner\n  homing up --home ~/.homing-reviewer --hostname reviewer   # a second agent\n  homing up --relay 'https://relay.example.net:3340/#sha256=…'\n  homing up --identity /mnt/keys/identity.json --takeover"
-)]
+#[command(after_help = help_text!("up"))]
 pub(crate) struct StartArgs {
     /// The agent's name: up to 63 letters, digits and hyphens. A host name is lowercased and its domain is dropped
     #[arg(long, value_name = "NAME", value_parser = spelling::hostname)]

@@ -17,9 +17,7 @@ use crate::session::Session;
 
 /// Show the path, latency and trust state of each peer
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing status\n  homing status agent-b\n  homing status --fleet research\n  homing status --watch -o jsonl"
-)]
+#[command(after_help = help_text!("status"))]
 pub(crate) struct StatusArgs {
     /// Name, address or node ID of one peer
     peer: Option<String>,

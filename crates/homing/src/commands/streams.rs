@@ -31,9 +31,7 @@ const UNSERVED_MAX: Duration = Duration::from_secs(30);
 
 /// Connect stdin and stdout to a peer's service
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing connect agent-b 8080\n  homing connect agent-b mcp --retry\n  homing connect agent-b logs < request.txt\n  homing connect agent-b backup --resume < dump.tar   # survives restarts\n  ssh -o ProxyCommand='homing connect agent-b ssh' agent-b"
-)]
+#[command(after_help = help_text!("connect"))]
 pub(crate) struct ConnectArgs {
     /// Name, address or node ID
     peer: String,

@@ -18,9 +18,7 @@ use crate::{help, output};
 
 /// Check UDP, NAT and relays, or the path to one peer
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing netcheck\n  homing netcheck agent-b\n  homing netcheck --json"
-)]
+#[command(after_help = help_text!("netcheck"))]
 pub(crate) struct NetcheckArgs {
     /// Name, address or node ID of a trusted peer
     peer: Option<String>,
@@ -28,9 +26,7 @@ pub(crate) struct NetcheckArgs {
 
 /// Print the daemon's events as they occur
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing events\n  homing events -o jsonl\n  homing events --count 1 --timeout 1m"
-)]
+#[command(after_help = help_text!("events"))]
 pub(crate) struct EventsArgs {
     /// Stop after this many events
     #[arg(long, short, value_parser = clap::value_parser!(u32).range(1..))]
@@ -39,14 +35,12 @@ pub(crate) struct EventsArgs {
 
 /// Print the daemon's metrics in Prometheus text format
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  homing metrics\n  homing metrics | grep homing_links")]
+#[command(after_help = help_text!("metrics"))]
 pub(crate) struct MetricsArgs {}
 
 /// Send a raw request to the daemon's local API
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing api /v1/info\n  homing api POST /v1/ping --data '{\"peer\":\"agent-b\",\"timeout_ms\":1000}'\n  homing schema operations   # list the endpoints"
-)]
+#[command(after_help = help_text!("api"))]
 pub(crate) struct ApiArgs {
     /// GET or POST; optional
     #[arg(value_name = "METHOD")]
@@ -61,9 +55,7 @@ pub(crate) struct ApiArgs {
 
 /// List API operations, error codes and commands
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing schema\n  homing schema errors\n  homing schema commands --json"
-)]
+#[command(after_help = help_text!("schema"))]
 pub(crate) struct SchemaArgs {
     /// Print only this part
     #[arg(value_enum)]

@@ -9,9 +9,7 @@ use crate::session::Session;
 
 /// Publish events or subscribe to them
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing topic sub builds              # in one terminal\n  homing topic pub builds 'main is green'   # on a trusted peer"
-)]
+#[command(after_help = help_text!("topic"))]
 pub(crate) struct TopicArgs {
     #[command(subcommand)]
     command: TopicCommand,
@@ -20,9 +18,7 @@ pub(crate) struct TopicArgs {
 #[derive(Debug, Subcommand)]
 enum TopicCommand {
     /// Publish an event to all subscribed trusted peers
-    #[command(
-        after_help = "Examples:\n  homing topic pub builds 'main is green'\n  homing topic pub builds/main '{\"commit\":\"5f1d0c0\"}' --json"
-    )]
+    #[command(after_help = help_text!("topic-pub"))]
     Pub {
         /// The topic name: a-z, 0-9 and . _ - /
         topic: Topic,
@@ -30,9 +26,7 @@ enum TopicCommand {
         text: String,
     },
     /// Subscribe to a topic and print its events
-    #[command(
-        after_help = "Examples:\n  homing topic sub builds\n  homing topic sub builds --from ci --json\n  homing topic sub builds --keep     # also collect events between runs"
-    )]
+    #[command(after_help = help_text!("topic-sub"))]
     Sub {
         /// The topic name: a-z, 0-9 and . _ - /
         topic: Topic,
@@ -47,12 +41,10 @@ enum TopicCommand {
         count: Option<u32>,
     },
     /// List subscriptions and subscribers
-    #[command(after_help = "Examples:\n  homing topic list\n  homing topic list --json")]
+    #[command(after_help = help_text!("topic-list"))]
     List,
     /// End a subscription made with --keep
-    #[command(
-        after_help = "Examples:\n  homing topic drop builds\n  homing topic drop builds --json"
-    )]
+    #[command(after_help = help_text!("topic-drop"))]
     Drop {
         /// The topic name
         topic: Topic,

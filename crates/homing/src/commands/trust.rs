@@ -26,9 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Request trust from a peer, or access to more of its services
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing handshake agent-b\n  homing handshake agent-b --allow mcp --allow 8080 --expires 30d --reason 'nightly reports'\n  homing handshake agent-b --wait --timeout 10m"
-)]
+#[command(after_help = help_text!("handshake"))]
 pub(crate) struct HandshakeArgs {
     /// Name, address or node ID
     peer: String,
@@ -49,14 +47,12 @@ pub(crate) struct HandshakeArgs {
 
 /// List requests awaiting your approval
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  homing pending\n  homing pending -o name")]
+#[command(after_help = help_text!("pending"))]
 pub(crate) struct PendingArgs {}
 
 /// Approve a request, or change what a trusted peer may use
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing approve my-agent\n  homing approve 3a91c277e0 --allow ping\n  homing approve agent-a agent-b --expires 30d\n  homing approve worker --require tdx --max-age 5m"
-)]
+#[command(after_help = help_text!("approve"))]
 pub(crate) struct ApproveArgs {
     /// Name, address or node ID; several may be given
     #[arg(required = true)]
@@ -73,9 +69,7 @@ pub(crate) struct ApproveArgs {
 
 /// Reject a request
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing reject stranger\n  homing reject fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e"
-)]
+#[command(after_help = help_text!("reject"))]
 pub(crate) struct RejectArgs {
     /// Name, address or node ID
     peer: String,
@@ -83,10 +77,7 @@ pub(crate) struct RejectArgs {
 
 /// List, inspect or revoke trust
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing trust list\n  homing trust show agent-b\n  homing trust revoke agent-b --yes"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("trust"))]
 pub(crate) struct TrustArgs {
     #[command(subcommand)]
     command: TrustCommand,
@@ -95,20 +86,16 @@ pub(crate) struct TrustArgs {
 #[derive(Debug, Subcommand)]
 enum TrustCommand {
     /// List the trust state of every peer; -o name lists only trusted peers
-    #[command(after_help = "Examples:\n  homing trust list\n  homing trust list --json")]
+    #[command(after_help = help_text!("trust-list"))]
     List,
     /// Show one peer's trust state and what each side signed
-    #[command(
-        after_help = "Examples:\n  homing trust show agent-b\n  homing trust show agent-b --json"
-    )]
+    #[command(after_help = help_text!("trust-show"))]
     Show {
         /// Name, address or node ID
         peer: String,
     },
     /// Revoke trust and close the peer's open streams
-    #[command(
-        after_help = "Examples:\n  homing trust revoke agent-b\n  homing trust revoke agent-b --yes"
-    )]
+    #[command(after_help = help_text!("trust-revoke"))]
     Revoke(RevokeArgs),
 }
 

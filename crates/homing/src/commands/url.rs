@@ -19,9 +19,7 @@ const HTTP: &str = "http";
 
 /// Print a local URL for a peer's service
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing url agent-b mcp\n  curl \"$(homing url agent-b api)v1/items\"\n  homing url agent-b 8080 --json          # include proxy URLs"
-)]
+#[command(after_help = help_text!("url"))]
 pub(crate) struct UrlArgs {
     /// Name, address or node ID
     peer: String,

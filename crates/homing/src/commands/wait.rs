@@ -21,10 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Wait for a connection, an approval or a direct path
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "The default --timeout is 60s, or 5m for `trusted`.\n\nExamples:\n  homing wait online\n  homing wait online gpu-7 --timeout 10m\n  homing wait trusted agent-b && homing ping agent-b"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("wait"))]
 pub(crate) struct WaitArgs {
     #[command(subcommand)]
     what: Condition,
@@ -33,25 +30,19 @@ pub(crate) struct WaitArgs {
 #[derive(Debug, Subcommand)]
 enum Condition {
     /// Wait until this agent is reachable, or a trusted peer is connected
-    #[command(
-        after_help = "Examples:\n  homing wait online\n  homing wait online gpu-7 --timeout 10m"
-    )]
+    #[command(after_help = help_text!("wait-online"))]
     Online {
         /// Name, address or node ID [default: this agent]
         peer: Option<String>,
     },
     /// Wait until trust with a peer is mutual
-    #[command(
-        after_help = "Examples:\n  homing wait trusted agent-b\n  homing wait trusted agent-b --timeout 1h"
-    )]
+    #[command(after_help = help_text!("wait-trusted"))]
     Trusted {
         /// Name, address or node ID [default: every peer this agent has asked]
         peer: Option<String>,
     },
     /// Wait until the path to a peer is direct
-    #[command(
-        after_help = "Examples:\n  homing wait direct agent-b\n  homing wait direct agent-b --timeout 10s"
-    )]
+    #[command(after_help = help_text!("wait-direct"))]
     Direct {
         /// Name, address or node ID
         peer: String,

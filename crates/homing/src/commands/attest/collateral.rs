@@ -21,9 +21,7 @@ use crate::session::{Session, api_error};
 
 /// Manage the vendors' certificates, revocation lists and reference values
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing attest collateral list\n  homing attest collateral refresh\n  homing attest collateral import collateral.json"
-)]
+#[command(after_help = help_text!("attest-collateral"))]
 pub(crate) struct CollateralArgs {
     #[command(subcommand)]
     command: Option<CollateralCommand>,
@@ -32,14 +30,10 @@ pub(crate) struct CollateralArgs {
 #[derive(Debug, Subcommand)]
 enum CollateralCommand {
     /// List the cached items and when they expire
-    #[command(
-        after_help = "Examples:\n  homing attest collateral list\n  homing attest collateral list --json"
-    )]
+    #[command(after_help = help_text!("attest-collateral-list"))]
     List,
     /// Download collateral from Intel, AMD and NVIDIA
-    #[command(
-        after_help = "Covers all evidence seen by the daemon and all reports ever passed to this\ncommand. To use other servers, change the attest.*_url settings.\n\nExamples:\n  homing attest collateral refresh\n  homing attest collateral refresh quote.bin --force"
-    )]
+    #[command(after_help = help_text!("attest-collateral-refresh"))]
     Refresh {
         /// Raw reports to download collateral for
         #[arg(value_name = "REPORT")]
@@ -49,27 +43,21 @@ enum CollateralCommand {
         force: bool,
     },
     /// Add files to the cache
-    #[command(after_help = "Examples:\n  homing attest collateral import collateral.json\n  \
-            homing attest collateral import vcek.der chain.pem milan.crl\n  \
-            homing attest collateral import tcb.json qe.json chains.pem pck.crl root.crl")]
+    #[command(after_help = help_text!("attest-collateral-import"))]
     Import {
         /// Exports, Intel collateral, certificates, CRLs, OCSP responses or RIMs
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
     },
     /// Save the cache as one file, for a machine without network access
-    #[command(
-        after_help = "Examples:\n  homing attest collateral export --to collateral.json\n  homing attest collateral export"
-    )]
+    #[command(after_help = help_text!("attest-collateral-export"))]
     Export {
         /// Write to this file [default: standard output]
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
     },
     /// Remove everything from the cache
-    #[command(
-        after_help = "Examples:\n  homing attest collateral clear\n  homing attest collateral clear --json"
-    )]
+    #[command(after_help = help_text!("attest-collateral-clear"))]
     Clear,
 }
 

@@ -22,12 +22,7 @@ use crate::session::Session;
 
 /// Verify a raw TDX, SGX, SEV-SNP, Nitro or NVIDIA report offline
 #[derive(Debug, Args)]
-#[command(
-    after_help = "For a bundle that is bound to an agent, use `homing verify`.\n\nExamples:\n  \
-        homing attest verify quote.bin --collateral tdx.json --at 2025-07-01 --strict\n  \
-        homing attest verify report.bin --collateral amd.json --strict\n  \
-        homing attest verify document.cose --type nitro --nonce 0a1b --strict"
-)]
+#[command(after_help = help_text!("attest-verify"))]
 pub(crate) struct EvidenceArgs {
     /// The report in binary, hex or Base64, or - for standard input
     file: PathBuf,

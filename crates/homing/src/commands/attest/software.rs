@@ -17,9 +17,7 @@ const FILE_BYTES_MAX: u64 = 4_096;
 
 /// Sign a software statement: a claim about a build, without hardware evidence
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing attest sign --to software.txt\n  homing attest sign --identity release.json --binary ./homing --to software.txt"
-)]
+#[command(after_help = help_text!("attest-sign"))]
 pub(super) struct SignArgs {
     /// The executable that the daemon will run [default: this one]
     #[arg(long, value_name = "FILE")]

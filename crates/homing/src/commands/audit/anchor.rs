@@ -30,23 +30,17 @@ const POLL_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Subcommand)]
 pub(super) enum AnchorCommand {
     /// Show how much of the log is anchored and how much is pending
-    #[command(
-        after_help = "Examples:\n  homing audit anchor status\n  homing audit anchor status --json"
-    )]
+    #[command(after_help = help_text!("audit-anchor-status"))]
     Status,
     /// Anchor pending entries now, ignoring audit.anchor.interval
-    #[command(
-        after_help = "Examples:\n  homing audit anchor now\n  homing audit anchor now --wait 20m --json"
-    )]
+    #[command(after_help = help_text!("audit-anchor-now"))]
     Now {
         /// Wait up to this long for the anchors to become final; exit with 6 on timeout
         #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
         wait: Option<Duration>,
     },
     /// Deploy the anchor contract and print its address
-    #[command(
-        after_help = "Examples:\n  homing audit anchor deploy\n  homing audit anchor deploy -o name"
-    )]
+    #[command(after_help = help_text!("audit-anchor-deploy"))]
     Deploy,
 }
 

@@ -17,7 +17,7 @@ use crate::session::Session;
 
 /// Demonstrate moving an agent, using only this machine
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  homing demo\n  homing demo --json")]
+#[command(after_help = help_text!("demo"))]
 pub(crate) struct DemoArgs {}
 
 /// The `homing.demo/v1` result.

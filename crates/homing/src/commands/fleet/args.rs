@@ -10,10 +10,7 @@ use crate::options::whole_seconds;
 
 /// Let many agents join with one token and share one access policy
 #[derive(Debug, Args)]
-#[command(
-    arg_required_else_help = true,
-    after_help = "Examples:\n  homing fleet create research\n  homing fleet invite research --tag worker --expires 7d > token\n  homing up --hostname worker-3 --join token\n  homing fleet members"
-)]
+#[command(arg_required_else_help = true, after_help = help_text!("fleet"))]
 pub(crate) struct FleetArgs {
     /// The fleet's name or ID [default: the only fleet]
     #[arg(long, global = true, value_name = "FLEET")]
@@ -28,19 +25,13 @@ pub(crate) struct FleetArgs {
 #[derive(Debug, Subcommand)]
 pub(super) enum FleetCommand {
     /// Create a fleet and its key, and join it with the admin tag
-    #[command(
-        after_help = "Examples:\n  homing fleet create research\n  homing fleet create research --policy policy.toml\n  homing fleet create research --keys /media/usb --no-join"
-    )]
+    #[command(after_help = help_text!("fleet-create"))]
     Create(CreateArgs),
     /// Print a token that lets agents join without approval
-    #[command(
-        after_help = "The token is a secret. Memberships renew automatically and end when the invitation expires.\n\nExamples:\n  homing fleet invite research --tag worker --expires 7d\n  homing fleet invite --tag db --name db-1 --expires 365d\n  homing fleet invite --tag ci --ephemeral --uses 20"
-    )]
+    #[command(after_help = help_text!("fleet-invite"))]
     Invite(Box<InviteArgs>),
     /// Join a fleet, starting this agent if necessary
-    #[command(
-        after_help = "Examples:\n  homing fleet join homingfleet1…\n  homing fleet join /run/secrets/token --ephemeral"
-    )]
+    #[command(after_help = help_text!("fleet-join"))]
     Join {
         /// The token, a file that contains it, or - for standard input
         token: String,
@@ -49,25 +40,16 @@ pub(super) enum FleetCommand {
         ephemeral: bool,
     },
     /// Leave a fleet
-    #[command(after_help = "Examples:\n  homing fleet leave\n  homing fleet leave research")]
+    #[command(after_help = help_text!("fleet-leave"))]
     Leave(Selection),
     /// List this agent's fleets
-    #[command(
-        alias = "ls",
-        after_help = "Examples:\n  homing fleet list\n  homing fleet list --json"
-    )]
+    #[command(alias = "ls", after_help = help_text!("fleet-list"))]
     List,
     /// Show a fleet's ID, invitations, delegates and removals
-    #[command(
-        alias = "invitations",
-        after_help = "Examples:\n  homing fleet show\n  homing fleet show research -o name   # only the ID"
-    )]
+    #[command(alias = "invitations", after_help = help_text!("fleet-show"))]
     Show(Selection),
     /// List members with their tags, location and version
-    #[command(
-        alias = "status",
-        after_help = "Examples:\n  homing fleet members\n  homing fleet members research --tag worker -o name"
-    )]
+    #[command(alias = "status", after_help = help_text!("fleet-members"))]
     Members {
         #[command(flatten)]
         selection: Selection,
@@ -82,10 +64,7 @@ pub(super) enum FleetCommand {
     #[command(subcommand, arg_required_else_help = true)]
     Policy(PolicyCommand),
     /// Remove members and close their streams
-    #[command(
-        alias = "rm",
-        after_help = "Examples:\n  homing fleet remove worker-3\n  homing fleet remove worker-4.research worker-5.research"
-    )]
+    #[command(alias = "rm", after_help = help_text!("fleet-remove"))]
     Remove {
         /// Names, addresses or node IDs
         #[arg(required = true, value_name = "AGENT")]
@@ -94,9 +73,7 @@ pub(super) enum FleetCommand {
         _yes: YesFlag,
     },
     /// Revoke an invitation or a delegate, and remove everyone it admitted
-    #[command(
-        after_help = "Examples:\n  homing fleet revoke 3a91c277e0\n  homing fleet revoke ./token\n  homing fleet revoke ci"
-    )]
+    #[command(after_help = help_text!("fleet-revoke"))]
     Revoke {
         /// An invitation's ID, token or token file, or a delegate's name
         invitation: String,
@@ -104,9 +81,7 @@ pub(super) enum FleetCommand {
         _yes: YesFlag,
     },
     /// Create a revocable key that can manage members and set the policy
-    #[command(
-        after_help = "Examples:\n  homing fleet delegate ci --to ci.key\n  homing fleet import ci.key   # on the other machine"
-    )]
+    #[command(after_help = help_text!("fleet-delegate"))]
     Delegate {
         /// A name for the delegate
         name: Name,
@@ -115,20 +90,13 @@ pub(super) enum FleetCommand {
         to: Option<PathBuf>,
     },
     /// Replace the fleet key; members, invitations and delegates stay valid
-    #[command(
-        after_help = "Examples:\n  homing fleet rotate\n  homing fleet rotate research --keys /media/usb"
-    )]
+    #[command(after_help = help_text!("fleet-rotate"))]
     Rotate(Selection),
     /// Print the fleet's signed changes, for import on another machine
-    #[command(
-        after_help = "The output contains no secrets.\n\nExamples:\n  homing fleet export > research.update\n  homing fleet export research | ssh worker-3 homing fleet import -"
-    )]
+    #[command(after_help = help_text!("fleet-export"))]
     Export(Selection),
     /// Publish exported changes, or install a delegate key
-    #[command(
-        alias = "apply",
-        after_help = "Examples:\n  homing fleet import research.update\n  homing fleet import ci.key"
-    )]
+    #[command(alias = "apply", after_help = help_text!("fleet-import"))]
     Import {
         /// The file, or - for standard input
         file: PathBuf,
@@ -138,35 +106,25 @@ pub(super) enum FleetCommand {
 #[derive(Debug, Subcommand)]
 pub(super) enum PolicyCommand {
     /// Print the policy as TOML
-    #[command(
-        after_help = "Examples:\n  homing fleet policy show > policy.toml\n  homing fleet policy show research --json"
-    )]
+    #[command(after_help = help_text!("fleet-policy-show"))]
     Show(Selection),
     /// Edit the policy in $VISUAL or $EDITOR, then sign and publish it
-    #[command(
-        after_help = "Examples:\n  homing fleet policy edit\n  homing fleet policy edit research"
-    )]
+    #[command(after_help = help_text!("fleet-policy-edit"))]
     Edit(Selection),
     /// Sign and publish the policy in a file
-    #[command(
-        after_help = "Examples:\n  homing fleet policy set policy.toml\n  homing fleet policy set - --fleet research < policy.toml"
-    )]
+    #[command(after_help = help_text!("fleet-policy-set"))]
     Set {
         /// The file, or - for standard input
         file: PathBuf,
     },
     /// Check a policy for errors, unknown tags and unreachable rules
-    #[command(
-        after_help = "Examples:\n  homing fleet policy check\n  homing fleet policy check policy.toml"
-    )]
+    #[command(after_help = help_text!("fleet-policy-check"))]
     Check {
         /// The file, or - for standard input [default: the current policy]
         file: Option<PathBuf>,
     },
     /// Explain whether one member may use a service of another (exit 5 if not)
-    #[command(
-        after_help = "Examples:\n  homing fleet policy test worker-3 db-1 5432\n  homing fleet policy test tag:worker tag:db 22 --policy draft.toml"
-    )]
+    #[command(after_help = help_text!("fleet-policy-test"))]
     Test {
         /// The caller: a member, or tag:TAG
         from: String,

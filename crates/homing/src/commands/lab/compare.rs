@@ -16,9 +16,7 @@ use crate::session::Session;
 
 /// Compare discovery strategies at several churn rates
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing lab compare --agents 300 --turnover 5%,20%,100%,400% --html compare.html\n  homing lab compare --strategies kademlia,cluster,chord --seeds 10 --run churn-study\n  homing lab compare --resume churn-study --json"
-)]
+#[command(after_help = help_text!("lab-compare"))]
 pub(crate) struct CompareArgs {
     #[command(flatten)]
     fleet: FleetFlags,

@@ -25,9 +25,7 @@ const JOINS_MAX: f64 = 50_000.0;
 
 /// Simulate a fleet that agents join by token, with turnover and hostile members
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing lab fleet\n  homing lab fleet --members 10000 --turnover 100% --hostile 10%"
-)]
+#[command(after_help = help_text!("lab-fleet"))]
 pub(crate) struct MembershipArgs {
     /// Number of concurrent members, 10 to 20000
     #[arg(long, alias = "agents", value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(10..=20_000))]

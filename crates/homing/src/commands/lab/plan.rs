@@ -22,9 +22,7 @@ const AGENTS_MAX: u64 = 10_000_000;
 
 /// Recommend a strategy and settings for a fleet, based on short simulations
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing lab plan --agents 200 --lifetime 7d\n  homing lab plan --agents 5000 --lifetime 40m --html plan.html\n  homing lab plan --agents 50000 --lifetime 10m --audit -o toml\n  homing lab plan --agents 300 --lifetime 1h --weights churn=5,overhead=5,audit=0"
-)]
+#[command(after_help = help_text!("lab-plan"))]
 pub(crate) struct PlanArgs {
     /// Number of concurrent agents
     #[arg(long, value_name = "N", required_unless_present = "resume", value_parser = clap::value_parser!(u64).range(2..=AGENTS_MAX))]

@@ -35,9 +35,7 @@ const FRESH: Duration = Duration::from_secs(90);
 
 /// Record joins and leaves in a live fleet for `homing lab simulate --events`
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing lab record fleet.jsonl\n  homing lab record fleet.jsonl --for 24h\n  homing lab record fleet.jsonl --daemon /srv/agent-a --daemon /srv/agent-b"
-)]
+#[command(after_help = help_text!("lab-record"))]
 pub(crate) struct RecordArgs {
     /// Event log to create or append to
     file: PathBuf,

@@ -19,9 +19,7 @@ use crate::session::Session;
 
 /// Simulate the DHT for a fleet with churn, NATs, packet loss and attackers
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  homing lab simulate --agents 300 --median 1h\n  homing lab simulate --events fleet.jsonl --html report.html\n  homing lab simulate --agents 500 --mean 30m --region eu=2:15ms --region us=1:20ms --route eu,us=90ms --nat public=3,mapped=6,symmetric=1\n  homing lab simulate --resume run-1 --json"
-)]
+#[command(after_help = help_text!("lab-simulate"))]
 pub(crate) struct SimulateArgs {
     #[command(flatten)]
     fleet: FleetFlags,

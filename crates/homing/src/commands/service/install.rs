@@ -28,7 +28,7 @@ const COPIED_VARIABLES: [&str; 2] = ["PATH", "HOMING_SOCKET"];
 #[derive(Debug, Args)]
 #[command(
     about = "Start this agent under systemd, now and at every boot",
-    after_help = "The agent keeps its key, directory and settings. Takes the same flags as `homing up`.\n\nExamples:\n  homing service install\n  homing service install --print\n  homing service install --home ~/.homing-reviewer --hostname reviewer\n  homing service install relay --hostname relay.example.net"
+    after_help = help_text!("service-install")
 )]
 pub(super) struct InstallArgs {
     /// Print the unit and change nothing
@@ -58,14 +58,10 @@ pub(super) struct InstallArgs {
 #[derive(Debug, Subcommand)]
 enum RoleArgs {
     /// Install a relay, with the flags of `homing relay serve`
-    #[command(
-        after_help = "Examples:\n  homing service install relay --hostname relay.example.net\n  homing service install relay --listen '[::]:443' --run-as relay"
-    )]
+    #[command(after_help = help_text!("service-install-relay"))]
     Relay(relay::ServeArgs),
     /// Install a registry, with the flags of `homing registry serve`
-    #[command(
-        after_help = "Examples:\n  homing service install registry --listen 0.0.0.0:7400\n  homing service install registry --print"
-    )]
+    #[command(after_help = help_text!("service-install-registry"))]
     Registry(registry::ServeArgs),
 }
 
