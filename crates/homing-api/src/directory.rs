@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::events::Event;
 use crate::network::NetworkFacts;
-use crate::peers::{Path, PeerStatus, PeerSummary};
+use crate::peers::{Path, PeerStatus, PeerSummary, WithPresence};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::trust::TrustState;
@@ -93,12 +93,12 @@ pub struct KnownAgent {
 
 /// The response to `GET /v1/agents/{peer}`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct AgentDetails {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AgentDetails"))]
+pub struct AgentDetails<P = PeerStatus> {
     /// The schema tag, `homing.agent/v1`.
     pub schema: Schema<AgentDetails>,
     /// The path, trust and traffic.
-    pub status: PeerStatus,
+    pub status: P,
     /// The fleets that it shares with this agent.
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub fleets: Vec<Name>,
@@ -116,6 +116,9 @@ pub struct AgentDetails {
     /// Its recent connections, paths and moves, oldest first.
     pub history: Vec<Event>,
 }
+
+/// [`AgentDetails`] with the agent's presence, as the daemon sends them.
+pub type FullAgentDetails = AgentDetails<WithPresence<PeerStatus>>;
 
 /// The response to `GET /v1/history`.
 #[derive(Clone, Debug, Serialize, Deserialize)]

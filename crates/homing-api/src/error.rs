@@ -3,7 +3,7 @@
 //!
 //! ```json
 //! {"schema":"homing.error/v1","code":"peer_offline","message":"gpu-7 is not answering",
-//!  "why":"last seen 4 minutes ago","hint":"homing wait online gpu-7","retryable":true,"exit":7}
+//!  "why":"last seen 4m ago","hint":"homing wait online gpu-7","retryable":true,"exit":7}
 //! ```
 //! Codes are stable, because scripts match on them. An unknown code is read as [`Code::Internal`]
 //! and keeps the sender's exit code.

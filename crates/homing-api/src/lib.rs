@@ -43,6 +43,7 @@ pub mod sse;
 pub mod stamp;
 pub mod streams;
 pub mod trust;
+pub mod words;
 
 pub use client::Client;
 pub use error::{ApiError, Code};

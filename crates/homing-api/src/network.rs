@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::RelayLink;
-use crate::peers::{Path, PeerSummary};
+use crate::peers::{Path, PeerSummary, WithPresence};
 use crate::schema::{Schema, described};
 
 /// Measured properties of a node's network; `null` means unknown.
@@ -22,8 +22,8 @@ pub struct NetworkFacts {
 
 /// The response to `GET /v1/netcheck[?peer=]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Netcheck {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Netcheck"))]
+pub struct Netcheck<P = PeerDiagnosis> {
     /// The schema tag, `homing.netcheck/v1`.
     pub schema: Schema<Netcheck>,
     /// This node's network.
@@ -39,8 +39,11 @@ pub struct Netcheck {
     /// Relays, nearest first.
     pub relays: Vec<RelayLink>,
     /// The diagnosis of the path to one peer.
-    pub peer: Option<PeerDiagnosis>,
+    pub peer: Option<P>,
 }
+
+/// A [`Netcheck`] with the peer's presence, as the daemon sends it.
+pub type FullNetcheck = Netcheck<WithPresence<PeerDiagnosis>>;
 
 /// The diagnosis of the path to one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use crate::agent::{HealthItem, TunFacts};
 use crate::cards::CardFacts;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
-use crate::trust::TrustFacts;
+use crate::trust::{TrustFacts, TrustState};
 
 /// The identity of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,17 +80,106 @@ pub struct Path {
 }
 
 impl Path {
+    /// The reason code of a direct path that port prediction or a hop-limited punch has found.
+    pub const PORT_PREDICTION: &str = "port_prediction";
+
     /// Creates a path without a reason.
     #[must_use]
     pub fn new(kind: PathKind, remote: Option<String>) -> Self {
         Self { kind, remote, reason: None, reason_text: None }
     }
+
+    /// Returns whether the path was found by fallback NAT traversal.
+    #[must_use]
+    pub fn is_predicted(&self) -> bool {
+        self.reason.as_deref() == Some(Self::PORT_PREDICTION)
+    }
 }
+
+/// Whether a peer is there, and how it is reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Presence {
+    /// There is a direct path.
+    Direct,
+    /// There is a path through a relay.
+    Relayed,
+    /// A link is being established.
+    Connecting,
+    /// It is a fleet member that is running, and is connected only when needed.
+    Idle,
+    /// It is trusted, but neither this agent nor a neighbour in its fleet has a link to it.
+    Offline,
+    /// It is not trusted, so the lack of a link does not show whether it is running.
+    #[serde(other)]
+    Unlinked,
+}
+
+impl Presence {
+    /// Decides a peer's presence. `online` is whether its fleet reports it to be connected.
+    #[must_use]
+    pub fn of(path: Option<&Path>, online: bool, trust: TrustState) -> Self {
+        match path.map_or(PathKind::Offline, |path| path.kind) {
+            PathKind::Offline if online => Self::Idle,
+            PathKind::Offline if trust != TrustState::Mutual => Self::Unlinked,
+            kind => kind.into(),
+        }
+    }
+}
+
+impl From<PathKind> for Presence {
+    fn from(kind: PathKind) -> Self {
+        match kind {
+            PathKind::Direct => Self::Direct,
+            PathKind::Relay => Self::Relayed,
+            PathKind::Connecting => Self::Connecting,
+            PathKind::Offline => Self::Offline,
+        }
+    }
+}
+
+/// A description of a peer, including its `presence` field.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{T}", description = ""))]
+#[non_exhaustive]
+pub struct WithPresence<T> {
+    /// The other fields.
+    #[serde(flatten)]
+    pub rest: T,
+    /// Whether the peer is there, which `path` cannot tell without a link. Older daemons omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub presence: Option<Presence>,
+}
+
+impl<T> WithPresence<T> {
+    /// Adds the presence to a description.
+    pub fn new(rest: T, presence: Presence) -> Self {
+        Self { rest, presence: Some(presence) }
+    }
+
+    /// Converts the description, and keeps the presence.
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> WithPresence<U> {
+        WithPresence { rest: convert(self.rest), presence: self.presence }
+    }
+}
+
+impl<T> std::ops::Deref for WithPresence<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.rest
+    }
+}
+
+/// A [`Status`] with each peer's presence, as the daemon sends it.
+pub type FullStatus = Status<WithPresence<PeerStatus>>;
 
 /// The response to `GET /v1/status[?peer=]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Status {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Status"))]
+pub struct Status<P = PeerStatus> {
     /// The schema tag, `homing.status/v1`.
     pub schema: Schema<Status>,
     /// This agent.
@@ -98,7 +187,7 @@ pub struct Status {
     /// Whether this agent is reachable.
     pub online: bool,
     /// Peers with a link or a trust relationship; only the requested one if `peer` was given.
-    pub peers: Vec<PeerStatus>,
+    pub peers: Vec<P>,
     /// The current health conditions.
     pub health: Vec<HealthItem>,
     /// The network interface, when there is one.

@@ -2,13 +2,42 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use homing_base::Wall;
-use homing_base::time::Timestamp;
+use homing_base::time::{Timestamp, TimestampError, parse_duration};
+
+use crate::error::{ApiError, Code};
 
 /// A wall-clock time; text form `2026-11-21T03:00:00.000Z`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamp(pub Wall);
+
+impl Stamp {
+    /// Reads the wall clock, clamped to 1970.
+    #[must_use]
+    pub fn now() -> Self {
+        Self(Wall(0).after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()))
+    }
+
+    /// Parses a date, or a duration that is counted back from now. A bare number is a duration.
+    ///
+    /// # Errors
+    /// `usage` if the text is neither.
+    pub fn parse_since(text: &str) -> Result<Self, ApiError> {
+        let problem = match (parse_duration(text), text.parse::<Timestamp>()) {
+            (Ok(age), _) => {
+                return Ok(Self(Wall(Self::now().0.0.saturating_sub(Wall(0).after(age).0))));
+            }
+            (_, Ok(date)) => return Ok(Self(date.wall)),
+            (Err(error), Err(TimestampError::Format)) => {
+                format!("{error}; a date such as 2026-11-21 also works")
+            }
+            (_, Err(error)) => error.to_string(),
+        };
+        Err(ApiError::new(Code::Usage, problem))
+    }
+}
 
 impl From<Wall> for Stamp {
     fn from(wall: Wall) -> Self {
@@ -59,6 +88,14 @@ mod tests {
             assert_eq!(stamp.to_string().parse(), Ok(stamp));
         }
         assert_eq!("2026-11-21T03:00:00Z".parse(), Ok(Stamp(Wall(1_795_230_000_000))));
+    }
+
+    #[test]
+    fn since_accepts_a_date_or_an_age() {
+        let since = Stamp::parse_since;
+        assert_eq!(since("2026-11-21 04:00+01:00"), Ok(Stamp(Wall(1_795_230_000_000))));
+        assert_eq!(crate::words::age(since("2 days").unwrap()), "2d");
+        assert!(since("01/02/2026").unwrap_err().message.contains("ambiguous"));
     }
 
     #[test]

@@ -17,7 +17,6 @@ use crate::limits::{LINK_LIFETIME, PORTS_MAX, REQUEST_TIMEOUT};
 use crate::port::Port;
 use crate::server::{self, Connection, Entrance};
 use crate::session::{Role, Session, hash, secret};
-use crate::ui::format;
 
 /// The web console of one daemon.
 pub struct Console {
@@ -77,7 +76,7 @@ impl Console {
             schema: Schema::new(),
             read_only: session.role == Role::Viewer,
             url: ports[&key].link(session),
-            expires: Stamp(format::now().after(LINK_LIFETIME)),
+            expires: Stamp(Stamp::now().0.after(LINK_LIFETIME)),
             agent,
         })
     }

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use clap::{ArgMatches, FromArgMatches};
 use homing_api::{ApiError, Code, HOMING};
+use homing_base::time::parse_duration;
 
 use crate::args::Global;
 use crate::commands::start::StartArgs;
 use crate::commands::timeout::Scope;
 use crate::output::Format;
-use crate::render::time::parse_duration;
 
 /// Global options that a later occurrence overrides, so that a wrapper script can set a default.
 const OVERRIDABLE: [&str; 3] = ["color", "output", "timeout"];
@@ -179,4 +179,21 @@ fn flag_for(key: &str) -> String {
         other => other,
     };
     format!("--{flag}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_read_as_people_write_them() {
+        let cases =
+            [("500ms", 500), ("10s", 10_000), ("1.5m", 90_000), ("2h", 7_200_000), ("7", 7_000)];
+        for (text, ms) in cases {
+            assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        for text in ["", "m", "5x", "-3s", "1e9999s"] {
+            assert!(parse_duration(text).is_err(), "{text}");
+        }
+    }
 }

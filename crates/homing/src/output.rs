@@ -91,6 +91,11 @@ impl Output {
         print(&format!("{text}\n"));
     }
 
+    /// Returns the mark of a change, or says that there was nothing to change.
+    pub(crate) fn mark(&self, changed: bool) -> String {
+        if changed { self.good("✓") } else { "unchanged:".to_owned() }
+    }
+
     /// Colours the mark of success green if colour is enabled. A command has only one such mark.
     pub(crate) fn good(&self, mark: &str) -> String {
         if !self.color {
@@ -201,9 +206,9 @@ mod tests {
     #[test]
     fn an_error_says_what_why_what_to_try_and_its_code() {
         let error = ApiError::new(Code::PeerOffline, "gpu-7 is not answering")
-            .why("last seen 4 minutes ago")
+            .why("last seen 4m ago")
             .hint("homing wait online gpu-7");
-        let expected = "error: gpu-7 is not answering\n  why: last seen 4 minutes ago\n  \
+        let expected = "error: gpu-7 is not answering\n  why: last seen 4m ago\n  \
                         try: homing wait online gpu-7\n  code: peer_offline (exit 7)";
         assert_eq!(lines(&error), expected);
     }

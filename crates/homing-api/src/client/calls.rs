@@ -15,10 +15,11 @@ use crate::error::ApiError;
 use crate::exposures::{ExposeRequest, Exposed, Services, UnexposeRequest};
 use crate::find::{FindRequest, Found};
 use crate::gossip::GossipStats;
-use crate::network::{Doctor, Netcheck};
+use crate::network::{Doctor, FullNetcheck, Netcheck};
 use crate::operations as op;
 use crate::peers::{
-    AddPeerRequest, AliasRequest, Aliases, PingRequest, Pong, Resolution, ResolveRequest, Status,
+    AddPeerRequest, AliasRequest, Aliases, FullStatus, PingRequest, Pong, Resolution,
+    ResolveRequest, Status,
 };
 use crate::streams::{ListenRequest, StreamOutcome};
 use crate::trust::{
@@ -39,6 +40,11 @@ impl Client {
 
     /// Returns the status of all peers, or of one.
     pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
+        self.fetch(&with_query(op::STATUS, &[("peer", peer)])).await
+    }
+
+    /// Works like [`Client::status`] and includes each peer's presence.
+    pub async fn full_status(&self, peer: Option<&str>) -> Result<FullStatus, ApiError> {
         self.fetch(&with_query(op::STATUS, &[("peer", peer)])).await
     }
 
@@ -226,6 +232,11 @@ impl Client {
 
     /// Checks NAT behaviour and connectivity.
     pub async fn netcheck(&self, peer: Option<&str>) -> Result<Netcheck, ApiError> {
+        self.fetch(&with_query(op::NETCHECK, &[("peer", peer)])).await
+    }
+
+    /// Works like [`Client::netcheck`] and includes the peer's presence.
+    pub async fn full_netcheck(&self, peer: Option<&str>) -> Result<FullNetcheck, ApiError> {
         self.fetch(&with_query(op::NETCHECK, &[("peer", peer)])).await
     }
 

@@ -15,7 +15,7 @@ pub(super) fn all() -> Vec<Signature> {
         get("version", op::VERSION).json::<agent::Version>(),
         get("openapi", op::OPENAPI).json::<Map<String, Value>>(),
         get("info", op::INFO).json::<agent::Info>(),
-        get("status", op::STATUS).json::<peers::Status>(),
+        get("status", op::STATUS).json::<peers::FullStatus>(),
         post("ping", op::PING).body::<peers::PingRequest>().json::<peers::Pong>(),
         post("handshake", op::HANDSHAKE)
             .body::<trust::HandshakeRequest>()
@@ -151,7 +151,7 @@ pub(super) fn all() -> Vec<Signature> {
             .json::<agent::Done>(),
         get("config", op::CONFIG).json::<agent::ConfigView>(),
         get("agents", op::AGENTS).json::<directory::AgentList>(),
-        get("agent", op::AGENT).json::<directory::AgentDetails>(),
+        get("agent", op::AGENT).json::<directory::FullAgentDetails>(),
         get("history", op::HISTORY).json::<directory::History>(),
         post("open_console", op::CONSOLE)
             .body::<console::OpenConsole>()
@@ -161,7 +161,7 @@ pub(super) fn all() -> Vec<Signature> {
         post("start_lab_plan", op::LAB_PLAN_START)
             .body::<lab::PlanRequest>()
             .json::<lab::PlanRun>(),
-        get("netcheck", op::NETCHECK).json::<network::Netcheck>(),
+        get("netcheck", op::NETCHECK).json::<network::FullNetcheck>(),
         get("doctor", op::DOCTOR).json::<network::Doctor>(),
         get("metrics", op::METRICS),
         get("events", op::EVENTS).event::<events::Event>("*"),

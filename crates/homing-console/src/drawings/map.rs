@@ -20,7 +20,7 @@ pub(crate) fn draw(me: &str, agents: &[KnownAgent]) -> Markup {
         @for ms in [1_000, 100, 10, 1] { (centre.dot("zone", radius(f64::from(ms)) as i32)) }
         @for (index, (agent, kind)) in linked.iter().enumerate() {
             @let turn = (index as f64 + 0.5) / linked.len() as f64;
-            g.(peers::path_status(*kind).0) {
+            g.(peers::tone((*kind).into())) {
                 title { (agent.peer.label()) }
                 (spoke(turn, agent.rtt_ms.map_or(RIM, radius), *kind))
                 @if linked.len() <= LABELS_MAX {
@@ -35,7 +35,7 @@ pub(crate) fn draw(me: &str, agents: &[KnownAgent]) -> Markup {
         (Tone::Info, me),
         (Tone::Good, "Direct"),
         (Tone::Warn, "Relayed (dashed)"),
-        (Tone::Quiet, "Away"),
+        (Tone::Quiet, "No link"),
     ];
     figure("Peers by path and round-trip time", "-300 -200 600 400", shapes, &key)
 }

@@ -1,10 +1,10 @@
 //! Periods and moments on a time axis, in one lane per kind.
 
+use homing_api::words::relative;
 use homing_base::Wall;
 use maud::{Markup, html};
 
 use crate::ui::Tone;
-use crate::ui::format::relative;
 
 /// The height of a lane in pixels. Widths are percentages, so text keeps its size on any screen.
 const LANE: usize = 26;
@@ -41,7 +41,7 @@ pub(crate) fn draw(label: &str, marks: &[Mark<'_>], end: Wall) -> Markup {
             }
         }
         @for (half, anchor) in [(0, "start"), (1, "middle"), (2, "end")] {
-            text.note.(anchor) x={ (half * 50) "%" } y=(height + LANE / 2) { (relative(start.after(span / 2 * half))) }
+            text.note.(anchor) x={ (half * 50) "%" } y=(height + LANE / 2) { (relative(start.after(span / 2 * half).into())) }
         }
     } } }
 }

@@ -1,10 +1,10 @@
 //! One agent: its path from both ends, identity, services, access and history.
 
-use homing_api::directory::AgentDetails;
+use homing_api::directory::FullAgentDetails;
 use homing_api::events::Event;
-use homing_api::peers::{PathKind, PeerStatus};
+use homing_api::peers::{PathKind, PeerStatus, Presence};
 use homing_api::trust::TrustState;
-use homing_api::{ApiError, operations as op};
+use homing_api::{ApiError, Stamp, operations as op, words};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -18,14 +18,15 @@ use crate::visit::{Screen, Visit};
 
 pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError> {
     let source = op::AGENT.replace("{peer}", peer);
-    let agent: AgentDetails = visit.fetch(&source).await?;
+    let agent: FullAgentDetails = visit.fetch(&source).await?;
     let peer = &agent.status.peer;
+    let presence = agent.status.presence.unwrap_or(agent.status.path.kind.into());
     let evidence = attestation::of_peer(visit, peer.node_id).await?;
     let body = html! { div.columns {
         div.stack {
-            (card("Path", both_ends(visit, &agent)))
+            (card("Path", both_ends(visit, &agent, presence)))
             (card("Paths and moves", html! {
-                (timeline::draw("Paths and moves over time", &marks(&agent.history, agent.status.path.kind), format::now()))
+                (timeline::draw("Paths and moves over time", &marks(&agent.history, agent.status.path.kind), Stamp::now().0))
                 (peers::events(&agent.history, PAGE_ROWS))
             }))
             @if let Some(document) = &agent.card { (card("Agent card", agent_card(document))) }
@@ -37,26 +38,21 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
             (card("Access", access(visit, &agent)))
         }
     } };
-    Ok(Screen::new(&peer.label(), &summary(&agent.status), body)
+    Ok(Screen::new(&peer.label(), &summary(&agent.status, presence), body)
         .source(&format!("homing netcheck {}", peer.address), &source)
         .source(&format!("homing resolve {}", peer.address), ""))
 }
 
-fn summary(status: &PeerStatus) -> String {
-    let rtt = format::millis(status.rtt_ms);
-    match (status.path.kind, &status.why) {
-        (PathKind::Direct, _) => format!("Connected directly, with a round trip of {rtt}."),
-        (PathKind::Relay, Some(why)) => format!("Relayed, with a round trip of {rtt}: {why}."),
-        (PathKind::Relay, None) => format!("Relayed, with a round trip of {rtt}."),
-        (PathKind::Connecting, _) => "Connecting.".to_owned(),
-        (PathKind::Offline, Some(why)) if status.last_seen.is_some() => {
-            format!("Not connected: {why}.")
-        }
-        (PathKind::Offline, _) => "There is no link to this agent.".to_owned(),
-    }
+fn summary(status: &PeerStatus, presence: Presence) -> String {
+    let state = format::capitalize(words::presence(presence));
+    let rtt = status.rtt_ms.map(|ms| format!(", with a round trip of {}", words::millis(ms)));
+    // An agent that is only known by its record has never been dialled, so nothing has failed.
+    let is_tried = presence != Presence::Unlinked || status.last_seen.is_some();
+    let why = status.why.as_ref().filter(|_| is_tried).map(|why| format!(": {why}"));
+    format!("{state}{}{}.", rtt.unwrap_or_default(), why.unwrap_or_default())
 }
 
-fn both_ends(visit: &Visit, agent: &AgentDetails) -> Markup {
+fn both_ends(visit: &Visit, agent: &FullAgentDetails, presence: Presence) -> Markup {
     let status = &agent.status;
     let ours = status.path.reason_text.as_deref().filter(|_| status.last_seen.is_some());
     let theirs =
@@ -69,9 +65,9 @@ fn both_ends(visit: &Visit, agent: &AgentDetails) -> Markup {
         @let (tone, text) = peers::network(network);
         tr { (cells(&[&html! { p.name { (name) } (ui::badge(tone, text)) }, &untrusted(reason.unwrap_or("not reported"))])) }
     } };
-    let (received, sent) = (format::bytes(status.received_bytes), format::bytes(status.sent_bytes));
+    let (received, sent) = (words::bytes(status.received_bytes), words::bytes(status.sent_bytes));
     html! {
-        (path::draw(&visit.label(), &visit.info.network, agent))
+        (path::draw(&visit.label(), &visit.info.network, agent, presence))
         (ui::table("Both ends", &["Seen from", "Reason"], rows, html! {}))
         @if let Some(hint) = &status.hint { (ui::callout(Tone::Info, "What to try", html! { p { (ui::hint(hint)) } })) }
         (ui::facts(&[
@@ -85,29 +81,30 @@ fn both_ends(visit: &Visit, agent: &AgentDetails) -> Markup {
 /// Converts events to the periods spent on each kind of path and the times of moves.
 fn marks(history: &[Event], current: PathKind) -> Vec<Mark<'static>> {
     let (mut marks, mut end) = (Vec::new(), None);
+    let lane = |presence| (peers::tone(presence), words::presence(presence));
     for event in history.iter().rev() {
         let start = event.at.0;
         let is_direct = event.detail.get("path").is_some_and(|path| path["kind"] == "direct");
         let (tone, lane) = match event.kind.as_str() {
-            "path_changed" if is_direct => peers::path_status(PathKind::Direct),
-            "path_changed" => peers::path_status(PathKind::Relay),
-            "peer_disconnected" => peers::path_status(PathKind::Offline),
+            "path_changed" if is_direct => lane(Presence::Direct),
+            "path_changed" => lane(Presence::Relayed),
+            "peer_disconnected" => lane(Presence::Unlinked),
             // This event omits the path, so the path is known only if it has not changed since.
-            "peer_connected" if end.is_none() => peers::path_status(current),
-            "peer_connected" => (Tone::Info, "Linked"),
+            "peer_connected" if end.is_none() => lane(current.into()),
+            "peer_connected" => (Tone::Info, "linked"),
             "peer_moved" => {
-                marks.push(Mark { lane: "Moved", tone: Tone::Info, start, end: None });
+                marks.push(Mark { lane: "moved", tone: Tone::Info, start, end: None });
                 continue;
             }
             _ => continue,
         };
-        let until = end.replace(start).unwrap_or_else(format::now);
+        let until = end.replace(start).unwrap_or(Stamp::now().0);
         marks.push(Mark { lane, tone, start, end: Some(until) });
     }
     marks
 }
 
-fn identity(agent: &AgentDetails) -> Markup {
+fn identity(agent: &FullAgentDetails) -> Markup {
     let status = &agent.status;
     let (address, node_id) = (status.peer.address.to_string(), status.peer.node_id.to_string());
     html! { div.stack data-claims {
@@ -125,7 +122,7 @@ fn identity(agent: &AgentDetails) -> Markup {
     } }
 }
 
-fn services(visit: &Visit, agent: &AgentDetails) -> Markup {
+fn services(visit: &Visit, agent: &FullAgentDetails) -> Markup {
     let address = agent.status.peer.address;
     let rows = html! { @for service in &agent.services {
         @let target = match &visit.info.gateway {
@@ -149,8 +146,8 @@ fn agent_card(document: &Value) -> Markup {
     }
 }
 
-fn access(visit: &Visit, agent: &AgentDetails) -> Markup {
-    let PeerStatus { peer, trust, .. } = &agent.status;
+fn access(visit: &Visit, agent: &FullAgentDetails) -> Markup {
+    let PeerStatus { peer, trust, .. } = &agent.status.rest;
     let (id, name) = (peer.node_id.to_string(), peer.label());
     let values = [("peer", id.as_str()), ("name", name.as_str())];
     html! {

@@ -2,12 +2,14 @@
 
 use homing_api::client::with_query;
 use homing_api::directory::{AgentCounts, AgentList, KnownAgent};
+use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
+use homing_api::words::{self, count, number};
 use homing_api::{ApiError, operations as op};
 use maud::{Markup, html};
 
 use crate::limits::PAGE_ROWS;
-use crate::ui::format::{self, NONE, number};
+use crate::ui::format::{self, NONE};
 use crate::ui::{self, Tone, forms, peers};
 use crate::visit::{Screen, Visit};
 
@@ -40,9 +42,9 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     } };
     let AgentCounts { all, relayed, away, untrusted, outdated, .. } = list.counts;
     let [relayed, away, untrusted, outdated] = [relayed, away, untrusted, outdated].map(number);
-    let all = format::count(all, "agent", "agents");
+    let all = count(all, "agent");
     let summary = format!(
-        "{all}: {relayed} relayed, {away} away, {untrusted} untrusted, {outdated} outdated."
+        "{all}: {relayed} relayed, {away} offline, {untrusted} untrusted, {outdated} outdated."
     );
     Ok(Screen::new("Agents", &summary, body)
         .source("homing status", op::STATUS)
@@ -54,7 +56,7 @@ fn filters(visit: &Visit, counts: &AgentCounts) -> Markup {
         ("", "All", counts.all),
         ("direct", "Direct", counts.direct),
         ("relayed", "Relayed", counts.relayed),
-        ("away", "Away", counts.away),
+        ("away", "Offline", counts.away),
         ("untrusted", "Untrusted", counts.untrusted),
         ("outdated", "Outdated", counts.outdated),
     ];
@@ -91,12 +93,12 @@ fn row(agent: &KnownAgent) -> Markup {
         Some(fleet) if agent.trust == TrustState::Mutual => ui::badge(Tone::Info, fleet.as_str()),
         _ => peers::trust(agent.trust),
     };
-    let version = agent.software.as_deref().unwrap_or(NONE).trim_start_matches("homing ");
+    let version = agent.software.as_deref().map_or(NONE, words::version);
     let labels: Vec<_> =
         agent.services.iter().map(ToString::to_string).chain(agent.tags.clone()).collect();
     ui::cells(&[
         &peers::link(&agent.peer),
-        &peers::path(agent.path.as_ref(), agent.online, agent.trust == TrustState::Mutual),
+        &peers::presence(Presence::of(agent.path.as_ref(), agent.online, agent.trust)),
         &trust,
         &format::millis(agent.rtt_ms),
         &ui::identifier(&agent.peer.address.to_string()),

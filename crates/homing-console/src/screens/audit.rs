@@ -2,13 +2,15 @@
 
 use homing_api::audit::{AuditEntry, AuditLog};
 use homing_api::client::with_query;
+use homing_api::fleets::{FleetList, FleetMembers};
 use homing_api::references::ReferenceList;
 use homing_api::trust::TrustList;
-use homing_api::{ApiError, Code, Stamp, operations as op};
+use homing_api::words::count;
+use homing_api::{ApiError, Stamp, operations as op};
 use homing_base::Wall;
-use homing_base::time::{Timestamp, parse_duration};
 use maud::{Markup, html};
 
+use super::fleets;
 use crate::drawings::timeline::{self, Mark};
 use crate::ui::format::{self, abbreviate, capitalize, untrusted};
 use crate::ui::proofs::{self, signed, signed_as};
@@ -34,6 +36,14 @@ impl Names {
         for entry in visit.fetch::<TrustList>(op::TRUST).await?.entries {
             names.push((entry.peer.node_id.to_string(), entry.peer.label()));
         }
+        for fleet in visit.fetch::<FleetList>(op::FLEETS).await?.fleets {
+            let list =
+                visit.fetch::<FleetMembers>(&fleets::source(op::FLEET_MEMBERS, &fleet)).await;
+            for member in list.into_iter().flat_map(|list| list.members) {
+                names
+                    .extend(member.membership.full_name().map(|n| (member.node_id.to_string(), n)));
+            }
+        }
         for reference in visit.fetch::<ReferenceList>(op::REFERENCES).await?.references {
             names.extend(reference.ipns.map(|ipns| (ipns, reference.reference)));
         }
@@ -52,7 +62,8 @@ impl Names {
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let names = Names::load(visit).await?;
-    let since = visit.query.optional("since").map(since).transpose()?;
+    let since = visit.query.optional("since").map(Stamp::parse_since).transpose()?;
+    let since = since.map(|since| since.to_string());
     let filters = [
         ("kind", visit.query.optional("kind")),
         ("subject", visit.query.optional("subject")),
@@ -79,7 +90,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         Some(format!(" --{name} {}", format::argument(value?)))
     };
     let flags: String = filters.into_iter().filter_map(flag).collect();
-    let size = format::count(log.size as usize, "signed entry", "signed entries");
+    let size = count(log.size, "signed entry");
     Ok(Screen::new(
         "Audit",
         &format!("The log has {size}. Your browser checks each proof itself."),
@@ -88,20 +99,6 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     .source(&format!("homing audit log{flags}"), &path)
     .source("homing audit verify", "")
     .source("homing audit anchor status", ""))
-}
-
-/// Converts an age or a date to a timestamp.
-fn since(text: &str) -> Result<String, ApiError> {
-    let ago = |age| Wall(format::now().0.saturating_sub(Wall(0).after(age).0));
-    let time =
-        parse_duration(text).map(ago).or_else(|_| text.parse().map(|date: Timestamp| date.wall));
-    let invalid = |_| {
-        ApiError::new(
-            Code::Usage,
-            "the start time must be an age such as 24h or a date such as 2026-11-21",
-        )
-    };
-    time.map(|time| Stamp(time).to_string()).map_err(invalid)
 }
 
 fn toolbar(visit: &Visit) -> Markup {

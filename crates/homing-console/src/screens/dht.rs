@@ -1,6 +1,7 @@
 //! The DHT's health, its keyspace and traced lookups.
 
 use homing_api::dht::{DhtLookup, DhtPeer, DhtPeers, DhtStats};
+use homing_api::words::{count, number};
 use homing_api::{ApiError, operations as op};
 use homing_base::NodeId;
 use maud::{Markup, html};
@@ -8,7 +9,7 @@ use serde_json::json;
 
 use crate::backend::parse;
 use crate::drawings::ring;
-use crate::ui::format::{self, NONE, count, millis, number};
+use crate::ui::format::{self, NONE, millis};
 use crate::ui::{self, Tone, card, cells, empty, forms};
 use crate::visit::{Screen, Visit};
 
@@ -67,20 +68,15 @@ fn summary(stats: &DhtStats) -> &'static str {
 }
 
 fn figures(stats: &DhtStats) -> Markup {
-    let size =
-        stats.size_estimate.map_or(NONE.to_owned(), |size| format!("≈ {}", number(size as usize)));
+    let size = stats.size_estimate.map_or(NONE.to_owned(), |size| format!("≈ {}", number(size)));
     ui::tiles(&[
         ("Contacts", &stats.brief.contacts, &format!("{} suspect", stats.suspects)),
         ("Network size", &size, &format!("{} mode, k = {}", stats.mode, stats.k)),
-        (
-            "Records held",
-            &number(stats.values as usize),
-            &format!("as a {}", stats.brief.role.as_str()),
-        ),
+        ("Records held", &number(stats.values), &format!("as a {}", stats.brief.role.as_str())),
         (
             "Timeouts",
             &stats.traffic.timeouts,
-            &format!("in {}", count(stats.traffic.requests as usize, "request", "requests")),
+            &format!("in {}", count(stats.traffic.requests, "request")),
         ),
     ])
 }
@@ -116,14 +112,14 @@ fn steps(lookup: &DhtLookup) -> Markup {
     } };
     let (tone, title) = match lookup.values.len() {
         0 => (Tone::Warn, "No record found".to_owned()),
-        found => (Tone::Good, format!("Found {}", count(found, "record", "records"))),
+        found => (Tone::Good, format!("Found {}", count(found, "record"))),
     };
     html! {
         (ui::callout(tone, &title, html! {
             @for value in &lookup.values { p { (value.peer.label()) " " (ui::identifier(&value.peer.address.to_string())) } }
             p {
-                (count(lookup.requests as usize, "request", "requests")) " in " (millis(Some(lookup.elapsed_ms))) "; "
-                (count(lookup.replicas as usize, "replica", "replicas")) " answered."
+                (count(lookup.requests, "request")) " in " (millis(Some(lookup.elapsed_ms))) "; "
+                (count(lookup.replicas, "replica")) " answered."
             }
         }))
         (ui::table("Lookup steps", &["Step", "Asked", "Hop", "Shared bits", "Answered after"], rows, html! {}))

@@ -2,12 +2,13 @@
 
 use homing_api::client::with_query;
 use homing_api::fleets::{Fleet, FleetMember, FleetMembers, FleetPolicy};
-use homing_api::operations as op;
-use homing_api::peers::PeerSummary;
+use homing_api::peers::{PeerSummary, Presence};
+use homing_api::trust::TrustState;
+use homing_api::{operations as op, words};
 use maud::{Markup, html};
 
 use crate::limits::PAGE_ROWS;
-use crate::ui::format::{capitalize, count, time};
+use crate::ui::format::{capitalize, time};
 use crate::ui::{self, Tone, cells, forms, peers};
 use crate::visit::Visit;
 
@@ -24,8 +25,8 @@ pub(super) async fn render(visit: &Visit, fleet: &Fleet) -> Markup {
         &format!("Fleet {}", fleet.name),
         html! {
             p.inline {
-                (ui::badge(tone, &capitalize(&fleet.state.replace('_', " "))))
-                span { (count(fleet.members as usize, "member", "members")) }
+                (ui::badge(tone, &capitalize(words::membership(&fleet.state))))
+                span { (words::count(fleet.members, "member")) }
                 (ui::identifier(&fleet.id))
                 @if !fleet.can_sign { span.muted { "Removing members requires the fleet's key." } }
             }
@@ -53,11 +54,13 @@ fn row(visit: &Visit, fleet: &Fleet, member: &FleetMember) -> Markup {
     let peer = PeerSummary { name: membership.name.clone(), address: *address, node_id: *node_id };
     let (id, name) = (node_id.to_string(), peer.label());
     let values = [("fleet", fleet.id.as_str()), ("peer", &id), ("name", &name)];
+    let presence = Presence::of(member.path.as_ref(), member.online, TrustState::Mutual);
+    let presence = peers::presence(presence);
     let remove = forms::confirm("Remove", &name, "It loses access to every member.");
     cells(&[
         &html! { @if member.is_self { span.name { (name) } } @else { (peers::link(&peer)) } },
         &ui::tags(&membership.tags),
-        &html! { @if member.is_self { (ui::badge(Tone::Info, "This agent")) } @else { (peers::path(member.path.as_ref(), member.online, true)) } },
+        &html! { @if member.is_self { (ui::badge(Tone::Info, "This agent")) } @else { (presence) } },
         &ui::identifier(&address.to_string()),
         &time(membership.since),
         &time(membership.expires),

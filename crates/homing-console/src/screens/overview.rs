@@ -6,13 +6,14 @@ use homing_api::agent::{HealthItem, Severity};
 use homing_api::directory::{AgentList, History};
 use homing_api::references::{ReferenceList, ReferenceState};
 use homing_api::trust::{TrustList, TrustState};
+use homing_api::words::{count_as, number};
 use homing_api::{ApiError, Stamp, operations as op};
 use maud::{Markup, html};
 
 use super::{references, requests};
 use crate::drawings::map;
 use crate::limits::PAGE_ROWS;
-use crate::ui::format::{self, count, number};
+use crate::ui::format;
 use crate::ui::{self, Tone, card, cells, empty, peers};
 use crate::visit::{Screen, Visit};
 
@@ -30,7 +31,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             ("Agents", &number(list.counts.all), &link("", "known to this node")),
             ("Direct", &number(list.counts.direct), &link("?filter=direct", "peer to peer")),
             ("Relayed", &number(list.counts.relayed), &link("?filter=relayed", "through a relay")),
-            ("Away", &number(list.counts.away), &link("?filter=away", "trusted, not connected")),
+            ("Offline", &number(list.counts.away), &link("?filter=away", "trusted, not reachable")),
         ]))
         @if !visit.pending.is_empty() { (requests::render(visit)) }
         div #activity .columns {
@@ -53,11 +54,13 @@ fn summary(visit: &Visit) -> String {
     let health = match visit.info.health.iter().filter(|i| i.severity != Severity::Info).count() {
         0 if visit.info.online => format!("{} is online and healthy", visit.label()),
         0 => format!("{} is not reachable yet", visit.label()),
-        n => count(n, "problem needs attention", "problems need attention"),
+        n => count_as(n, "problem needs attention", "problems need attention"),
     };
     match visit.pending.len() {
         0 => format!("{health}. No requests are waiting."),
-        n => format!("{health}. {} waiting for approval.", count(n, "request is", "requests are")),
+        n => {
+            format!("{health}. {} waiting for approval.", count_as(n, "request is", "requests are"))
+        }
     }
 }
 
@@ -79,11 +82,11 @@ async fn expiring(visit: &Visit) -> Result<Markup, ApiError> {
     }
     for reference in visit.fetch::<ReferenceList>(op::REFERENCES).await?.references {
         if matches!(reference.state, ReferenceState::Expiring | ReferenceState::Expired) {
-            let end = format::now().after(Duration::from_secs(reference.remaining_s));
+            let end = Stamp::now().0.after(Duration::from_secs(reference.remaining_s));
             items.push((Stamp(end), "Reference", references::link(&reference)));
         }
     }
-    items.retain(|(end, ..)| end.0 < format::now().after(SOON));
+    items.retain(|(end, ..)| end.0 < Stamp::now().0.after(SOON));
     items.sort_by_key(|(end, ..)| *end);
     let rows = html! { @for (end, kind, name) in items.iter().take(PAGE_ROWS) {
         tr { (cells(&[name, kind, &format::time(*end)])) }

@@ -5,12 +5,13 @@ use homing_api::content::ContentList;
 use homing_api::references::{
     Reference, ReferenceHistory, ReferenceList, ReferenceState, ReferenceVersion,
 };
-use homing_api::{ApiError, Code, operations as op};
+use homing_api::words::{bytes, count, duration};
+use homing_api::{ApiError, Code, Stamp, operations as op};
 use maud::{Markup, html};
 
 use crate::drawings::timeline::{self, Mark};
 use crate::limits::PAGE_ROWS;
-use crate::ui::format::{self, NONE, bytes, count, time, time_or};
+use crate::ui::format::{self, NONE, time, time_or};
 use crate::ui::{self, Tone, card, cells, empty, forms, identifier, peers, proofs};
 use crate::visit::{Screen, Visit};
 
@@ -44,9 +45,9 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     };
     let summary = format!(
         "{}, {} at risk. {} stored.",
-        count(references.len(), "reference", "references"),
+        count(references.len(), "reference"),
         references.iter().filter(|r| matches!(tone(r), Tone::Warn | Tone::Bad)).count(),
-        count(content.items.len(), "file", "files"),
+        count(content.items.len(), "file"),
     );
     Ok(Screen::new("References and content", &summary, body)
         .source("homing ref list", op::REFERENCES)
@@ -82,10 +83,7 @@ pub(super) async fn render_one(visit: &Visit, name: &str) -> Result<Screen, ApiE
         }
         (card("History", history(&versions)))
     };
-    let summary = format!(
-        "It stays resolvable for {} without a renewal.",
-        format::duration(reference.remaining_s)
-    );
+    let summary = format!("It stays resolvable for {} without a renewal.", time_left(reference));
     Ok(Screen::new(name, &summary, body)
         .source(&format!("homing resolve {}", format::argument(name)), &export(reference)))
 }
@@ -160,13 +158,17 @@ fn state(reference: &Reference) -> Markup {
 fn keepers(reference: &Reference) -> Markup {
     html! {
         @for keeper in &reference.keepers { p { (peers::link(&keeper.peer)) @if keeper.holds_until.is_none() { " (unconfirmed)" } } }
-        (count(reference.replicas.unwrap_or(0) as usize, "DHT node", "DHT nodes"))
+        (count(reference.replicas.unwrap_or(0), "DHT node"))
     }
 }
 
 fn remaining(reference: &Reference) -> Markup {
     let share = reference.remaining_s as f64 / reference.lifetime_s.max(1) as f64;
-    html! { span.gauge { (ui::bar(tone(reference), share)) (format::duration(reference.remaining_s)) } }
+    html! { span.gauge { (ui::bar(tone(reference), share)) (time_left(reference)) } }
+}
+
+fn time_left(reference: &Reference) -> String {
+    duration(std::time::Duration::from_secs(reference.remaining_s))
 }
 
 fn renew(visit: &Visit, reference: &Reference) -> Markup {
@@ -190,7 +192,7 @@ fn history(versions: &[ReferenceVersion]) -> Markup {
         td { a href={ "/audit?subject=" (version.ipns) } { (version.sequence) } }
     } } };
     html! {
-        (timeline::draw("Versions over time", &marks, format::now()))
+        (timeline::draw("Versions over time", &marks, Stamp::now().0))
         (ui::table("Versions", &["Published", "Value", "Sequence"], rows, empty("Only the owner keeps the history.", "")))
     }
 }

@@ -1,11 +1,12 @@
 //! Every setting with its value and origin.
 
 use homing_api::agent::{ConfigValue, ConfigView, Origin};
+use homing_api::words::count_as;
 use homing_api::{ApiError, operations as op};
 use maud::{Markup, html};
 use serde_json::Value;
 
-use crate::ui::{self, Tone, card, format, forms};
+use crate::ui::{self, Tone, card, forms};
 use crate::visit::{Screen, Visit};
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
@@ -20,7 +21,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         (table(visit, "Configured", &changed))
         (table(visit, "Defaults", &defaults))
     };
-    let count = format::count(changed.len(), "setting is", "settings are");
+    let count = count_as(changed.len(), "setting is", "settings are");
     let summary = format!(
         "{count} configured. Flags override the environment, which overrides {}.",
         config.file

@@ -2,12 +2,13 @@
 
 use homing_api::fleets::FleetList;
 use homing_api::trust::{TrustEntry, TrustList, TrustState};
+use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
 use maud::{Markup, html};
 
 use super::{attestation, fleets, requests};
 use crate::limits::PAGE_ROWS;
-use crate::ui::format::{NONE, count, time, time_or, untrusted};
+use crate::ui::format::{NONE, time, time_or, untrusted};
 use crate::ui::{self, card, empty, peers};
 use crate::visit::{Screen, Visit};
 
@@ -30,13 +31,9 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let summary = format!(
         "{} has {}, {} and {}.",
         visit.label(),
-        count(
-            entries.iter().filter(|entry| is_trusted(entry)).count(),
-            "trusted peer",
-            "trusted peers"
-        ),
-        count(joined.len(), "fleet", "fleets"),
-        count(visit.pending.len(), "pending request", "pending requests"),
+        count(entries.iter().filter(|entry| is_trusted(entry)).count(), "trusted peer"),
+        count(joined.len(), "fleet"),
+        count(visit.pending.len(), "pending request"),
     );
     let screen = Screen::new("Trust and fleets", &summary, body)
         .source("homing pending", op::PENDING)

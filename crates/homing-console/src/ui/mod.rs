@@ -7,11 +7,12 @@ pub(crate) mod peers;
 pub(crate) mod proofs;
 
 use homing_api::ApiError;
+use homing_api::words::number;
 use maud::{Markup, Render, html};
 
 use crate::limits::PAGE_ROWS;
 use crate::visit::Visit;
-use format::{abbreviate, capitalize, number, untrusted};
+use format::{abbreviate, capitalize, untrusted};
 
 /// The colour of a status. It always accompanies a word or a shape.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,51 +2,41 @@
 
 use homing_api::events::Event;
 use homing_api::network::NetworkFacts;
-use homing_api::peers::{Path, PathKind, PeerSummary};
+use homing_api::peers::{PeerSummary, Presence};
 use homing_api::trust::TrustState;
+use homing_api::words;
 use homing_base::Service;
 use maud::{Markup, html};
 
-use super::format::{time, untrusted};
+use super::format::{capitalize, time, untrusted};
 use super::{Tone, badge, cells, empty, table};
 
 pub(crate) fn link(peer: &PeerSummary) -> Markup {
     html! { a.name href={ "/agents/" (peer.node_id) } { (peer.label()) } }
 }
 
-pub(crate) fn path_status(kind: PathKind) -> (Tone, &'static str) {
-    match kind {
-        PathKind::Direct => (Tone::Good, "Direct"),
-        PathKind::Relay => (Tone::Warn, "Relayed"),
-        PathKind::Connecting => (Tone::Info, "Connecting"),
-        PathKind::Offline => (Tone::Quiet, "Away"),
+pub(crate) fn tone(presence: Presence) -> Tone {
+    match presence {
+        Presence::Direct => Tone::Good,
+        Presence::Relayed => Tone::Warn,
+        Presence::Connecting | Presence::Idle => Tone::Info,
+        _ => Tone::Quiet,
     }
 }
 
-pub(crate) fn path(path: Option<&Path>, online: bool, trusted: bool) -> Markup {
-    let (tone, text) = match path {
-        Some(path) if path.kind != PathKind::Offline => path_status(path.kind),
-        // Members of a fleet connect only on demand.
-        _ if online => (Tone::Info, "Online"),
-        _ if trusted => path_status(PathKind::Offline),
-        _ => (Tone::Quiet, "No link"),
-    };
-    badge(tone, text)
+pub(crate) fn presence(presence: Presence) -> Markup {
+    badge(tone(presence), &capitalize(words::presence(presence)))
 }
 
 pub(crate) fn trust(state: TrustState) -> Markup {
-    let (tone, text) = match state {
-        TrustState::None => (Tone::Quiet, "Untrusted"),
-        TrustState::Requested => (Tone::Info, "Requested"),
-        TrustState::Pending => (Tone::Warn, "Pending"),
-        TrustState::Mutual => (Tone::Good, "Trusted"),
-        TrustState::Expired => (Tone::Bad, "Expired"),
-        TrustState::RejectedByUs => (Tone::Quiet, "Rejected"),
-        TrustState::RejectedByPeer => (Tone::Bad, "Rejected us"),
-        TrustState::RevokedByUs => (Tone::Quiet, "Revoked"),
-        TrustState::RevokedByPeer => (Tone::Bad, "Revoked us"),
+    let tone = match state {
+        TrustState::None | TrustState::RejectedByUs | TrustState::RevokedByUs => Tone::Quiet,
+        TrustState::Requested => Tone::Info,
+        TrustState::Pending => Tone::Warn,
+        TrustState::Mutual => Tone::Good,
+        TrustState::Expired | TrustState::RejectedByPeer | TrustState::RevokedByPeer => Tone::Bad,
     };
-    badge(tone, text)
+    badge(tone, &capitalize(words::trust_state(state)))
 }
 
 /// Lists services, where `None` means all.

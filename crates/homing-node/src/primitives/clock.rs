@@ -3,7 +3,7 @@
 //! Deadlines use `CLOCK_BOOTTIME`, which counts while the machine is suspended: an agent that slept
 //! for an hour must see the hour, or it would trust links that died long ago.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use homing_base::{Mono, Now, Wall};
 use nix::time::{ClockId, clock_gettime};
@@ -45,8 +45,7 @@ impl Clock {
 /// Reads the wall clock, clamped to 1970.
 #[must_use]
 pub fn wall() -> Wall {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Wall::default().after(elapsed)
+    homing_api::Stamp::now().0
 }
 
 /// Returns the time since boot, for health conditions that expire.
@@ -60,18 +59,6 @@ pub fn since_boot() -> Mono {
 pub(crate) fn awake_since_boot() -> Mono {
     let time = clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from);
     Mono::default().after(time.expect("Linux has a monotonic clock"))
-}
-
-/// Formats a duration, such as `41 s` or `3 hours`.
-pub(crate) fn span(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    let (number, unit) = match seconds {
-        0..=99 => return format!("{seconds} s"),
-        100..=5_999 => (seconds / 60, "minute"),
-        6_000..=172_799 => (seconds / 3_600, "hour"),
-        _ => (seconds / 86_400, "day"),
-    };
-    format!("{number} {unit}{}", if number == 1 { "" } else { "s" })
 }
 
 fn boot_time() -> Duration {

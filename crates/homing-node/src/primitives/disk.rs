@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+pub use homing_api::words::bytes as size_text;
 use homing_api::{ApiError, Code};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
@@ -66,18 +67,6 @@ pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.as_file().sync_all()?;
     file.persist(path).map_err(|error| error.error)?;
     std::fs::File::open(dir)?.sync_all()
-}
-
-/// Formats a size as `512 bytes` or `38.1 MiB`.
-#[must_use]
-pub fn size_text(bytes: u64) -> String {
-    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
-    match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {
-        Some((shift, unit)) => {
-            format!("{} {unit}", (bytes as f64 * 10.0 / (1_u64 << shift) as f64).round() / 10.0)
-        }
-        None => format!("{bytes} bytes"),
-    }
 }
 
 /// Works like [`replace_file`] and describes a failure for the user.

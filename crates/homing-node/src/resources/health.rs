@@ -365,7 +365,7 @@ impl Health {
 /// Describes the offset from a peer's signature, which may be hours old.
 fn skew_text(offset_ms: Option<i64>) -> String {
     let Some(ms) = offset_ms else { return "this clock is ahead of a peer's".to_owned() };
-    let offset = clock::span(Duration::from_millis(ms.unsigned_abs()));
+    let offset = homing_api::words::duration(Duration::from_millis(ms.unsigned_abs()));
     if ms > 0 {
         format!("this clock is up to {offset} ahead of a peer's")
     } else {

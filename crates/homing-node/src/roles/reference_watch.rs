@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use homing_api::references::ReferenceState;
+use homing_api::words;
 use homing_base::{Mono, Now, Wall};
 use homing_core::Agent;
 use homing_core::io::ReferenceView;
@@ -43,10 +44,9 @@ impl ReferenceWatch {
 }
 
 fn list(views: &[&ReferenceView], now: Now) -> String {
-    let describe = |view: &&ReferenceView| match view.remaining(now.wall).as_secs() {
-        0 => view.key.to_string(),
-        seconds if seconds < 7_200 => format!("{} for another {} min", view.key, seconds / 60),
-        seconds => format!("{} for another {} h", view.key, seconds / 3_600),
+    let describe = |view: &&ReferenceView| match view.remaining(now.wall) {
+        rest if rest.as_secs() == 0 => view.key.to_string(),
+        rest => format!("{} for another {}", view.key, words::duration(rest)),
     };
     let mut text: Vec<_> = views.iter().take(NAMED_MAX).map(describe).collect();
     if views.len() > NAMED_MAX {

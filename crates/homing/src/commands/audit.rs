@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_audit::{Reader, ReviewError, Source, export, review};
-use homing_base::Wall;
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::note::KeyType;
 use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof, UnverifiedEntry};
@@ -22,7 +21,6 @@ use homing_node::audit_error::{broken, io_code, read_error};
 
 use super::{OK, Outcome};
 use crate::output::{self, Format};
-use crate::render::time;
 use crate::session::Session;
 use view::{EntryView, ReviewView, VerifiedView};
 
@@ -94,8 +92,8 @@ struct LogArgs {
     #[arg(long, value_name = "KIND", value_parser = clap::builder::PossibleValuesParser::new(Fact::KINDS))]
     kind: Option<String>,
     /// Show only entries newer than this, such as 30m, 7d or 2026-11-21 (UTC)
-    #[arg(long, value_name = "TIME", value_parser = time::parse_since)]
-    since: Option<Wall>,
+    #[arg(long, value_name = "TIME", value_parser = Stamp::parse_since)]
+    since: Option<Stamp>,
     /// Keep printing new entries as they are logged
     #[arg(long, short)]
     follow: bool,
@@ -141,16 +139,13 @@ fn reader(session: &Session) -> Result<Reader, ApiError> {
 /// Lists all entries about a subject, and fails if there are none.
 async fn history(session: &Session, subject: &str) -> Outcome {
     let wanted = subjects::of(session, subject).await?;
-    let mut reader = reader(session)?;
     let mut found = Vec::new();
-    for n in 0..reader.size().div_ceil(TILE_WIDTH) {
-        let block = reader.block(n).map_err(|error| read_error(&error))?;
-        for (index, bytes) in (n * TILE_WIDTH..).zip(&block) {
-            let view = EntryView::read(index, bytes)
-                .map_err(|error| broken(format!("entry {index}: {error}")))?;
-            found.extend(subjects::holds(&wanted, &view.subject).then_some(view));
-        }
-    }
+    scan(
+        &mut reader(session)?,
+        &mut 0,
+        |view| subjects::holds(&wanted, &view.subject),
+        |view| found.push(view),
+    )?;
     if found.is_empty() {
         let why =
             "peer and reference names need a running daemon; node IDs and IPNS names always work";
@@ -164,41 +159,45 @@ async fn history(session: &Session, subject: &str) -> Outcome {
 
 async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome {
     let mut reader = reader(session)?;
-    let since = args.since;
-    let mut next =
-        since.map_or(Ok(0), |since| reader.count_before(since)).map_err(|e| read_error(&e))?;
+    let first = args.since.map_or(Ok(0), |since| reader.count_before(since.0));
+    let mut next = first.map_err(|error| read_error(&error))?;
+    let wanted = |view: &EntryView| {
+        args.kind.as_ref().is_none_or(|kind| view.kind() == kind)
+            && (args.subject.is_none() || subjects::holds(subjects, &view.subject))
+            && args.since.is_none_or(|since| view.time >= since)
+    };
     let mut found = Vec::new();
+    if !args.follow {
+        scan(&mut reader, &mut next, wanted, |view| found.push(view))?;
+        view::list(session, found);
+        return Ok(OK);
+    }
     loop {
-        while next < reader.size() {
-            let block = reader.block(next / TILE_WIDTH).map_err(|error| read_error(&error))?;
-            let skip = usize::try_from(next % TILE_WIDTH).unwrap_or_default();
-            for bytes in block.iter().skip(skip) {
-                let view = EntryView::read(next, bytes)
-                    .map_err(|error| broken(format!("entry {next}: {error}")))?;
-                next += 1;
-                if !wanted(args, subjects, since, &view) {
-                    continue;
-                }
-                match args.follow {
-                    true => print_entry(session, &view),
-                    false => found.push(view),
-                }
-            }
-        }
-        if !args.follow {
-            break;
-        }
+        scan(&mut reader, &mut next, wanted, |view| print_entry(session, &view))?;
         tokio::time::sleep(FOLLOW).await;
         reader.refresh().map_err(|error| read_error(&error))?;
     }
-    view::list(session, found);
-    Ok(OK)
 }
 
-fn wanted(args: &LogArgs, subjects: &[String], since: Option<Wall>, view: &EntryView) -> bool {
-    args.kind.as_ref().is_none_or(|kind| view.kind() == kind)
-        && (args.subject.is_none() || subjects::holds(subjects, &view.subject))
-        && since.is_none_or(|since| view.wall() >= since)
+/// Passes the `wanted` entries from `next` on to `take`, and advances `next` to the end.
+fn scan(
+    reader: &mut Reader,
+    next: &mut u64,
+    wanted: impl Fn(&EntryView) -> bool,
+    mut take: impl FnMut(EntryView),
+) -> Result<(), ApiError> {
+    while *next < reader.size() {
+        let block = reader.block(*next / TILE_WIDTH).map_err(|error| read_error(&error))?;
+        for bytes in block.iter().skip((*next % TILE_WIDTH) as usize) {
+            let view = EntryView::read(*next, bytes)
+                .map_err(|error| broken(format!("entry {next}: {error}")))?;
+            *next += 1;
+            if wanted(&view) {
+                take(view);
+            }
+        }
+    }
+    Ok(())
 }
 
 fn print_entry(session: &Session, view: &EntryView) {

@@ -185,38 +185,32 @@ fn list(session: &Session) -> Outcome {
 }
 
 fn table(listing: &Listing) -> String {
-    if let Some(width) = output::width() {
-        return terminal_table(listing, width);
-    }
-    let mut table = Table::new(&["KEY", "VALUE", "FROM", "DESCRIPTION"]);
-    for entry in &listing.values {
-        let value = plain(&entry.value);
-        let row = [entry.key.to_owned(), value, entry.origin.clone(), entry.about.to_owned()];
-        table.row(row.into());
-    }
-    table.render()
-}
-
-/// Puts each description on its own line and shortens values that do not fit, such as tickets.
-fn terminal_table(listing: &Listing, width: usize) -> String {
+    let table = Table::of(&listing.values).column("KEY", |entry| entry.key);
+    let Some(width) = output::width() else {
+        let table = table.column("VALUE", |e| plain(&e.value)).column("FROM", |e| &e.origin);
+        return table.column("DESCRIPTION", |entry| entry.about).render();
+    };
+    // A terminal gets each description on its own line, and long values such as tickets are cut.
     let keys = listing.values.iter().map(|entry| entry.key.len()).max().unwrap_or(0);
     let room = width.saturating_sub(keys + "    default".len()).max(16);
-    let mut table = Table::new(&["KEY", "VALUE", "FROM"]);
-    for entry in &listing.values {
-        let mut value = plain(&entry.value);
-        let mut note = entry.about.to_owned();
-        let (origin, variable) = entry.origin.split_once(' ').unwrap_or((&entry.origin, ""));
-        if !variable.is_empty() {
-            note.push_str(&format!("; set by {variable}"));
+    let shortened = |entry: &Entry| {
+        let value = plain(&entry.value);
+        (value.chars().count() > room).then(|| format!("{value:.*}…", room - 1))
+    };
+    let note = |entry: &Entry| {
+        let mut parts = vec![entry.about.to_owned()];
+        parts
+            .extend(entry.origin.split_once(' ').map(|(_, variable)| format!("set by {variable}")));
+        if shortened(entry).is_some() {
+            parts.push(format!("full value: {HOMING} config get {}", entry.key));
         }
-        if value.chars().count() > room {
-            value = value.chars().take(room - 1).chain(['…']).collect();
-            note.push_str(&format!("; full value: {HOMING} config get {}", entry.key));
-        }
-        table.row(vec![entry.key.to_owned(), value, origin.to_owned()]);
-        table.note(note);
-    }
-    table.render()
+        [parts.join("; ")]
+    };
+    table
+        .column("VALUE", |entry| shortened(entry).unwrap_or_else(|| plain(&entry.value)))
+        .list("FROM", |entry| entry.origin.split(' ').next())
+        .notes(note)
+        .render()
 }
 
 fn one(session: &Session, key: &str) -> Outcome {

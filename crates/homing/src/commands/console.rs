@@ -9,7 +9,7 @@ use homing_api::operations as op;
 
 use super::{OK, Outcome};
 use crate::output;
-use crate::render::time;
+use crate::render::words;
 use crate::session::Session;
 
 /// Open the web console in a browser
@@ -43,7 +43,7 @@ pub(crate) async fn run(session: &Session, args: ConsoleArgs) -> Outcome {
         return Ok(OK);
     }
     let access = if link.read_only { "read-only console" } else { "console" };
-    let (agent, left) = (link.agent.label(), time::left(link.expires));
+    let (agent, left) = (link.agent.label(), words::left(link.expires));
     output::inform(&format!("this link opens the {access} of {agent} once ({left})"));
     if !args.no_open && !start_browser(&link.url) {
         let address = link.url.split('/').nth(2).unwrap_or_default();

@@ -7,7 +7,7 @@ use homing_api::{ApiError, Code};
 use homing_base::ContentId;
 
 use super::{OK, Outcome};
-use crate::render::{Table, time};
+use crate::render::{Table, words};
 use crate::session::Session;
 
 /// Store files by hash and serve them to trusted peers
@@ -48,14 +48,9 @@ pub(crate) async fn run(session: &Session, args: ContentArgs) -> Outcome {
 
 async fn add(session: &Session, file: &Path) -> Outcome {
     let added = session.client()?.add_content(absolute_path(file)?).await?;
-    session.out.result(
-        &added,
-        || vec![added.cid.to_string()],
-        || {
-            let unchanged = if added.changed { "" } else { ", unchanged" };
-            format!("{}  {} bytes{unchanged}\n", added.cid, added.size_bytes)
-        },
-    );
+    let unchanged = if added.changed { "" } else { ", unchanged" };
+    let text = || format!("{}  {} bytes{unchanged}\n", added.cid, added.size_bytes);
+    session.out.result(&added, || vec![added.cid.to_string()], text);
     Ok(OK)
 }
 
@@ -63,15 +58,11 @@ async fn list(session: &Session) -> Outcome {
     let list = session.client()?.content().await?;
     let names = || list.items.iter().map(|item| item.cid.to_string()).collect();
     session.out.result(&list, names, || {
-        let mut table = Table::new(&["CID", "BYTES", "STATE", "AGE"]);
-        for item in &list.items {
-            table.row(vec![
-                item.cid.to_string(),
-                item.size_bytes.to_string(),
-                if item.whole { "complete" } else { "partial" }.to_owned(),
-                time::age(item.since),
-            ]);
-        }
+        let table = Table::of(&list.items)
+            .column("CID", |item| item.cid)
+            .column("BYTES", |item| item.size_bytes)
+            .column("STATE", |item| if item.whole { "complete" } else { "partial" })
+            .column("AGE", |item| words::age(item.since));
         format!("{}{} of {} bytes\n", table.render(), list.used_bytes, list.max_bytes)
     });
     Ok(OK)
@@ -80,14 +71,8 @@ async fn list(session: &Session) -> Outcome {
 async fn remove(session: &Session, cids: &[ContentId]) -> Outcome {
     for cid in cids {
         let done = session.client()?.remove_content(*cid).await?;
-        session.out.result(
-            &done,
-            || vec![cid.to_string()],
-            || match done.changed {
-                true => format!("{cid} removed\n"),
-                false => format!("{cid} is not stored, unchanged\n"),
-            },
-        );
+        let outcome = if done.changed { "removed" } else { "is not stored, unchanged" };
+        session.out.result(&done, || vec![cid.to_string()], || format!("{cid} {outcome}\n"));
     }
     Ok(OK)
 }

@@ -10,7 +10,7 @@ use homing_api::{Code, HOMING};
 
 use super::{OK, Outcome};
 use crate::output;
-use crate::render::{Table, fields, fields_in, time, words};
+use crate::render::{Table, fields, fields_in, traffic, words};
 use crate::session::Session;
 
 /// Allows for a lookup that has to wait for several unresponsive nodes.
@@ -56,25 +56,16 @@ async fn peers(session: &Session) -> Outcome {
 }
 
 fn peers_text(peers: &DhtPeers) -> String {
-    if peers.peers.is_empty() {
-        return format!("no contacts yet; join a network with `{HOMING} up --peer TICKET`\n");
-    }
-    let mut table = Table::new(&["ID", "NAME", "ENDPOINT", "BUCKET", "RTT", "SEEN", "STATE"]);
-    peers.peers.iter().for_each(|peer| table.row(peer_row(peer)));
-    table.render()
-}
-
-fn peer_row(peer: &DhtPeer) -> Vec<String> {
-    let relay = if peer.relayed { "relay " } else { "" };
-    vec![
-        peer.peer.node_id.fmt_short(),
-        peer.peer.name.as_ref().map(ToString::to_string).unwrap_or_default(),
-        peer.place.as_ref().map(|place| format!("{relay}{place}")).unwrap_or_default(),
-        peer.bucket.to_string(),
-        peer.rtt_ms.map(time::millis).unwrap_or_default(),
-        time::ago(peer.heard),
-        state(peer),
-    ]
+    let relay = |peer: &DhtPeer| if peer.relayed { "relay " } else { "" };
+    Table::of(&peers.peers)
+        .column("ID", |p| p.peer.node_id.fmt_short())
+        .list("NAME", |p| &p.peer.name)
+        .list("ENDPOINT", |p| p.place.as_ref().map(|place| format!("{}{place}", relay(p))))
+        .column("BUCKET", |p| p.bucket)
+        .list("RTT", |p| p.rtt_ms.map(words::millis))
+        .column("SEEN", |p| words::ago(p.heard))
+        .column("STATE", state)
+        .render_or(&format!("no contacts yet; join a network with `{HOMING} up --peer TICKET`\n"))
 }
 
 /// Formats a peer's state, such as `good, leafset, linked` or `suspect (1 unanswered)`.
@@ -101,38 +92,19 @@ async fn lookup(session: &Session, key: &str) -> Outcome {
 }
 
 fn lookup_text(found: &DhtLookup) -> String {
-    let mut text = String::new();
-    if !found.steps.is_empty() {
-        let mut table = Table::new(&["HOP", "NODE", "TIME", "REPLY"]);
-        for step in &found.steps {
-            let answer = if step.answered { "yes" } else { "timed out" };
-            table.row(vec![
-                step.hop.to_string(),
-                step.peer.label(),
-                time::millis(step.at_ms),
-                answer.to_owned(),
-            ]);
-        }
-        text = table.render() + "\n";
-    }
+    let steps = Table::of(&found.steps)
+        .column("HOP", |step| step.hop)
+        .column("NODE", |step| step.peer.label())
+        .column("TIME", |step| words::millis(step.at_ms))
+        .column("REPLY", |step| if step.answered { "yes" } else { "timed out" });
+    let mut text = if found.steps.is_empty() { String::new() } else { steps.render() + "\n" };
     for value in &found.values {
-        let left = match value.withdrawn {
-            true => "withdrawn".to_owned(),
-            false => time::left(value.expires),
-        };
-        let (peer, sequence) = (&value.peer, value.sequence);
+        let left = if value.withdrawn { "withdrawn".into() } else { words::left(value.expires) };
+        let (peer, signed) = (&value.peer, words::ago(value.issued));
         let name = peer.name.as_ref().map(|n| format!("{n} ")).unwrap_or_default();
-        text.push_str(&format!("{name}{}\n", peer.address));
-        text.push_str(&fields_in(
-            PRICE_WIDTH,
-            &[
-                ("node ID", peer.node_id.to_string()),
-                (
-                    "record",
-                    format!("sequence {sequence}, signed {}, {left}", time::ago(value.issued)),
-                ),
-            ],
-        ));
+        let record = format!("sequence {}, signed {signed}, {left}", value.sequence);
+        let pairs = [("node ID", peer.node_id.to_string()), ("record", record)];
+        text += &format!("{name}{}\n{}", peer.address, fields_in(PRICE_WIDTH, &pairs));
     }
     if found.values.is_empty() {
         text.push_str(&format!("no record found for key {}\n", found.target));
@@ -145,17 +117,17 @@ const PRICE_WIDTH: usize = 8;
 
 /// Formats a lookup's cost and replica count.
 fn price(found: &DhtLookup) -> String {
-    let plural = |n: u32, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let unanswered = match found.timeouts {
         0 => String::new(),
         n => format!(" ({n} unanswered)"),
     };
-    let (hops, messages) = (plural(found.hops, "hop"), plural(found.requests, "message"));
-    let elapsed = time::millis(found.elapsed_ms);
+    let (hops, messages) =
+        (words::count(found.hops, "hop"), words::count(found.requests, "message"));
+    let elapsed = words::millis(found.elapsed_ms);
     let replicas = match (found.values.is_empty(), found.requests) {
         (true, _) => format!("not stored on any of {} nodes", found.nodes.len()),
         (false, 0) => "stored locally".to_owned(),
-        (false, _) => format!("returned by {}", plural(found.replicas, "node")),
+        (false, _) => format!("returned by {}", words::count(found.replicas, "node")),
     };
     fields_in(
         PRICE_WIDTH,
@@ -174,7 +146,9 @@ async fn stats(session: &Session) -> Outcome {
 }
 
 fn stats_text(stats: &DhtStats) -> String {
-    let (brief, traffic) = (&stats.brief, &stats.traffic);
+    let (brief, counts) = (&stats.brief, &stats.traffic);
+    let received = traffic(counts.received_messages, "in", counts.received_bytes);
+    let sent = traffic(counts.sent_messages, "out", counts.sent_bytes);
     let size = stats.size_estimate.map_or_else(|| "not known yet".into(), |n| format!("about {n}"));
     let joined = if brief.joined { "" } else { ", not in the network yet" };
     fields(&[
@@ -183,22 +157,16 @@ fn stats_text(stats: &DhtStats) -> String {
         ("contacts", format!("{}, {} unresponsive", brief.contacts, stats.suspects)),
         ("links", format!("{} used only by the DHT", stats.links)),
         ("nodes", format!("{size}, mean uptime {}", seconds(stats.session_estimate_s as f64))),
-        ("stored", format!("{} records, {} bytes", stats.values, words::bytes(stats.values_bytes))),
+        ("stored", format!("{} records, {}", stats.values, words::bytes(stats.values_bytes))),
         ("settling", convergence_time(&stats.convergence)),
         ("intervals", intervals(&stats.intervals)),
-        (
-            "messages",
-            words::messages(
-                (traffic.received_messages, traffic.received_bytes),
-                (traffic.sent_messages, traffic.sent_bytes),
-            ),
-        ),
-        ("requests", format!("{} sent, {} unanswered", traffic.requests, traffic.timeouts)),
+        ("messages", format!("{received}, {sent}")),
+        ("requests", format!("{} sent, {} unanswered", counts.requests, counts.timeouts)),
         (
             "refused",
             format!(
                 "{} invalid values, {} over limits, {} unsolicited replies",
-                traffic.unverified, traffic.shed, traffic.unsolicited,
+                counts.unverified, counts.shed, counts.unsolicited,
             ),
         ),
     ])
@@ -216,7 +184,7 @@ fn form(stats: &DhtStats) -> String {
 }
 
 fn seconds(seconds: f64) -> String {
-    time::short(Duration::from_secs_f64(seconds.clamp(0.0, 1e9)))
+    words::duration(Duration::from_secs_f64(seconds.clamp(0.0, 1e9)))
 }
 
 fn intervals(every: &DhtIntervals) -> String {

@@ -8,13 +8,13 @@ use homing_api::network::{Check, Doctor, Outcome as Verdict};
 use homing_api::{ApiError, HOMING, Schema};
 use homing_base::Now;
 use homing_node::config::outbound;
-use homing_node::disk::{Disk, size_text};
+use homing_node::disk::Disk;
 use homing_node::home::Home;
 use homing_node::store::{self, Store};
 use homing_node::{clock, health, identity_file};
 
 use super::{OK, Outcome, config, info};
-use crate::render::Table;
+use crate::render::{Table, words};
 use crate::session::{Session, api_error};
 
 const RESTORE: &str = "restore it from a backup; peers can restore trust, but not messages";
@@ -48,23 +48,22 @@ pub(crate) async fn run(session: &Session, _: &DoctorArgs) -> Outcome {
 }
 
 fn text(doctor: &Doctor) -> String {
-    let mut table = Table::new(&["CHECK", "RESULT", "DETAILS"]);
     let inactive = |check: &Check| {
         check.outcome == Verdict::Ok && health::ITEMS.iter().any(|item| item.code == check.name)
     };
-    for check in doctor.checks.iter().filter(|check| !inactive(check)) {
-        let result = match check.outcome {
+    Table::of(doctor.checks.iter().filter(|check| !inactive(check)))
+        .column("CHECK", |check| &check.name)
+        .column("RESULT", |check| match check.outcome {
             Verdict::Ok => "ok",
             Verdict::Warn => "warn",
             Verdict::Fail => "FAIL",
-        };
-        table.row(vec![check.name.clone(), result.to_owned(), check.detail.clone()]);
-        let hint = check.hint.as_ref().filter(|h| !check.detail.contains(*h));
-        if let Some(hint) = hint {
-            table.note(format!("try: {hint}"));
-        }
-    }
-    table.render()
+        })
+        .column("DETAILS", |check| &check.detail)
+        .notes(|check| {
+            let hint = check.hint.as_ref().filter(|h| !check.detail.contains(*h));
+            hint.map(|hint| format!("try: {hint}"))
+        })
+        .render()
 }
 
 /// Converts an error to a failed check.
@@ -136,7 +135,7 @@ fn disk(home: &Home) -> Check {
     let Some(disk) = Disk::of(home.dir()) else {
         return Check::new("disk", Verdict::Warn, "cannot determine the free space");
     };
-    let (free, reserve) = (size_text(disk.free_bytes), size_text(disk.reserve_bytes));
+    let (free, reserve) = (words::bytes(disk.free_bytes), words::bytes(disk.reserve_bytes));
     let fail = |detail: String| Check::new("disk", Verdict::Fail, detail);
     if disk.read_only {
         fail("the file system is read-only".into()).hint("remount it read-write")

@@ -13,7 +13,7 @@ use super::attest::require::RequireArgs;
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome, card};
 use crate::output;
-use crate::render::{Table, time};
+use crate::render::{Table, words, yes_no};
 use crate::session::Session;
 
 /// The default ports of common servers that do not speak HTTP.
@@ -159,7 +159,7 @@ async fn hold(session: &Session, request: &ExposeRequest, require: &RequireArgs)
 
 async fn show(session: &Session, exposed: &Exposed) {
     let service = &exposed.service;
-    let mark = if exposed.changed { session.out.good("✓") } else { "unchanged:".to_owned() };
+    let mark = session.out.mark(exposed.changed);
     let names = || vec![service.name.to_string()];
     session.out.result(exposed, names, || {
         format!("{mark} {} exposes {} to trusted peers\n", service.name, service.target)
@@ -207,27 +207,17 @@ fn is_known_not_http(service: &ServiceView) -> bool {
 }
 
 fn table(services: &Services, attestation: &AttestationStatus) -> String {
-    let mut table = Table::new(&["NAME", "TARGET", "PROTOCOL", "LISTED", "STREAMS", "SINCE"]);
-    for service in &services.services {
-        table.row(vec![
-            service.name.to_string(),
-            service.target.to_string(),
-            protocol(service).to_owned(),
-            if service.listed { "yes" } else { "no" }.to_owned(),
-            service.streams.to_string(),
-            time::ago(service.since),
-        ]);
-        if let Some(error) = &service.error {
-            table.note(format!("not exposed: {error}"));
-        }
-        if let Some(requirement) = attestation.requirement_of(&service.name) {
-            table.note(format!("requires {requirement}"));
-        }
-        if !service.kept {
-            table.note("temporary: exposed with --foreground".to_owned());
-        }
-    }
-    if table.is_empty() { "nothing is exposed\n".to_owned() } else { table.render() }
+    Table::of(&services.services)
+        .column("NAME", |s| &s.name)
+        .column("TARGET", |s| &s.target)
+        .column("PROTOCOL", protocol)
+        .column("LISTED", |s| yes_no(s.listed))
+        .column("STREAMS", |s| s.streams)
+        .column("SINCE", |s| words::ago(s.since))
+        .notes(|s| s.error.as_ref().map(|error| format!("not exposed: {error}")))
+        .notes(|s| attestation.requirement_of(&s.name).map(|r| format!("requires {r}")))
+        .notes(|s| (!s.kept).then_some("temporary: exposed with --foreground"))
+        .render_or("nothing is exposed\n")
 }
 
 fn protocol(service: &ServiceView) -> &'static str {

@@ -7,7 +7,7 @@ use homing_api::find::{FindRequest, Found};
 
 use super::{OK, Outcome};
 use crate::output;
-use crate::render::table::Table;
+use crate::render::Table;
 use crate::session::Session;
 
 /// The longest wait that a registry accepts for a federated search.
@@ -60,20 +60,17 @@ pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
 }
 
 fn text(found: &Found) -> String {
-    let mut table = Table::new(&["SCORE", "NAME", "ADDRESS", "TITLE", "TAGS"]);
-    for hit in &found.hits {
-        let name = hit.name.as_ref().map(ToString::to_string).unwrap_or_default();
-        let score = format!("{:.2}", hit.score);
-        let tags = hit.tags.join(" ");
-        table.row(vec![score, name, hit.address.to_string(), hit.title.clone(), tags]);
-        if !hit.matched.is_empty() {
-            table.note(format!("{} · from {}", hit.matched.join(", "), hit.origin));
-        }
-    }
-    let mut text = match table.is_empty() {
-        true => "no matching agents found\n".to_owned(),
-        false => table.render(),
-    };
+    let mut text = Table::of(&found.hits)
+        .column("SCORE", |hit| format!("{:.2}", hit.score))
+        .list("NAME", |hit| &hit.name)
+        .column("ADDRESS", |hit| hit.address)
+        .column("TITLE", |hit| &hit.title)
+        .column("TAGS", |hit| hit.tags.join(" "))
+        .notes(|hit| {
+            let note = || format!("{} · from {}", hit.matched.join(", "), hit.origin);
+            (!hit.matched.is_empty()).then(note)
+        })
+        .render_or("no matching agents found\n");
     for asked in found.asked.iter().filter(|asked| asked.state != "answered") {
         let why = asked.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         text.push_str(&format!("{} did not answer ({}{why})\n", asked.peer, asked.state));

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use homing_api::gossip::GossipStats;
 
 use super::{OK, Outcome};
-use crate::render::{fields, time, words};
+use crate::render::{fields, traffic, words};
 use crate::session::Session;
 
 /// Inspect the gossip protocol that spreads agent records
@@ -38,11 +38,13 @@ fn stats_text(stats: &GossipStats) -> String {
     if !stats.enabled {
         return "gossip is disabled on this node (gossip.enabled = false)\n".to_owned();
     }
-    let (records, rounds, traffic) = (&stats.records, &stats.reconciliations, &stats.traffic);
+    let (records, rounds, counts) = (&stats.records, &stats.reconciliations, &stats.traffic);
+    let received = traffic(counts.received_messages, "in", counts.received_bytes);
+    let sent = traffic(counts.sent_messages, "out", counts.sent_bytes);
     fields(&[
         ("peers", format!("{}, {} receiving pushes", stats.peers, stats.peers_eager)),
         ("stored", holding(stats)),
-        ("changed", stats.changed.map_or_else(|| "not since startup".into(), time::ago)),
+        ("changed", stats.changed.map_or_else(|| "not since startup".into(), words::ago)),
         ("sent", format!("{} records pushed, {} resent", records.pushed, records.resent)),
         ("received", format!("{} records, {} duplicates", records.heard, records.duplicates)),
         (
@@ -52,18 +54,12 @@ fn stats_text(stats: &GossipStats) -> String {
                 rounds.begun, rounds.timed, rounds.differences
             ),
         ),
-        (
-            "messages",
-            words::messages(
-                (traffic.received_messages, traffic.received_bytes),
-                (traffic.sent_messages, traffic.sent_bytes),
-            ),
-        ),
+        ("messages", format!("{received}, {sent}")),
         (
             "refused",
             format!(
                 "{} forged, {} stale, {} mistimed, {} over limits, {} ignored",
-                records.forged, records.stale, records.untimely, traffic.shed, traffic.ignored
+                records.forged, records.stale, records.untimely, counts.shed, counts.ignored
             ),
         ),
     ])
@@ -75,5 +71,5 @@ fn holding(stats: &GossipStats) -> String {
         0 => String::new(),
         bits => format!("; the table is full and keeps IDs that share {bits} bits with this one"),
     };
-    format!("{} records, {} bytes{part}", stats.entries, words::bytes(stats.entries_bytes))
+    format!("{} records, {}{part}", stats.entries, words::bytes(stats.entries_bytes))
 }

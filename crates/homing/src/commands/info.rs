@@ -10,7 +10,7 @@ use homing_node::home::Home;
 
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
-use crate::render::{fields, time, words};
+use crate::render::{fields, words};
 use crate::session::Session;
 
 /// Show this agent's address, name and reachability
@@ -101,7 +101,7 @@ pub(crate) fn reachable(info: &Info) -> String {
         info.direct.first().map(|a| format!("direct udp {a}")).into_iter().collect();
     for link in info.relays.iter().filter(|l| l.connected) {
         let latency =
-            link.latency_ms.map(|ms| format!(" {}", time::millis(ms))).unwrap_or_default();
+            link.latency_ms.map(|ms| format!(" {}", words::millis(ms))).unwrap_or_default();
         ways.push(format!("relay {}{latency}", link.label));
     }
     match (info.online, ways.is_empty()) {

@@ -1,7 +1,6 @@
 //! `homing name`: lists peer names and manages aliases.
 
 use clap::{Args, Subcommand};
-use homing_api::agent::Done;
 use homing_api::peers::{AliasKind, AliasRequest, Aliases};
 use homing_base::Name;
 
@@ -46,35 +45,25 @@ pub(crate) async fn run(session: &Session, args: NameArgs) -> Outcome {
         NameCommand::Alias { name, peer, .. } => {
             let request = AliasRequest { name, peer };
             let done = session.client()?.set_alias(&request).await?;
-            session.out.result(&done, Vec::new, || changed(&done, &request));
+            let (mark, name) = (session.out.mark(done.changed), &request.name);
+            session.out.result(&done, Vec::new, || match &request.peer {
+                Some(peer) => format!("{mark} {name} is an alias for {peer}\n"),
+                None => format!("{mark} {name} is not an alias\n"),
+            });
         }
     }
     Ok(OK)
 }
 
 fn text(aliases: &Aliases) -> String {
-    let mut table = Table::new(&["NAME", "ADDRESS", "NODE ID", "FROM"]);
-    for entry in &aliases.names {
-        let from = match entry.kind {
+    Table::of(&aliases.names)
+        .column("NAME", |entry| &entry.name)
+        .column("ADDRESS", |entry| entry.peer.address)
+        .column("NODE ID", |entry| entry.peer.node_id.fmt_short())
+        .column("FROM", |entry| match entry.kind {
             AliasKind::Alias => "alias",
             AliasKind::Pin => "first use",
             AliasKind::Claim => "trusted peer",
-        };
-        let peer = &entry.peer;
-        table.row(vec![
-            entry.name.to_string(),
-            peer.address.to_string(),
-            peer.node_id.fmt_short(),
-            from.to_owned(),
-        ]);
-    }
-    if table.is_empty() { "no names yet\n".to_owned() } else { table.render() }
-}
-
-fn changed(done: &Done, request: &AliasRequest) -> String {
-    let mark = if done.changed { "✓" } else { "unchanged:" };
-    match &request.peer {
-        Some(peer) => format!("{mark} {} is an alias for {peer}\n", request.name),
-        None => format!("{mark} {} is not an alias\n", request.name),
-    }
+        })
+        .render_or("no names yet\n")
 }

@@ -8,12 +8,13 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::peers::{Path, PathKind, PeerSummary, Pong};
 use homing_api::{ApiError, Client, Code, HOMING};
+use homing_base::time::parse_duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{OK, Outcome};
 use crate::output;
-use crate::render::{time, words};
+use crate::render::words;
 use crate::session::Session;
 
 /// Measure the round-trip time to a trusted peer
@@ -26,7 +27,7 @@ pub(crate) struct PingArgs {
     #[arg(long, short, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
     /// Time between pings
-    #[arg(long, short, default_value = "1s", value_parser = time::parse_duration)]
+    #[arg(long, short, default_value = "1s", value_parser = parse_duration)]
     interval: Duration,
     /// Stop at the first reply over a direct path, or after --count pings
     #[arg(long)]
@@ -148,8 +149,7 @@ impl Run<'_> {
                 let peer = &pong.peer;
                 output::show(&format!("PING {} ({})\n", peer.label(), peer.address.fmt_short()));
             }
-            let line =
-                format!("seq={seq} {} {}\n", time::millis(pong.rtt_ms), words::via(&pong.path));
+            let line = format!("seq={seq} {} {}\n", words::millis(pong.rtt_ms), via(&pong.path));
             output::show(&line);
         }
         if pong.path.kind == PathKind::Direct && self.direct_after.is_none() {
@@ -218,6 +218,12 @@ impl Run<'_> {
         }
         Ok(OK)
     }
+}
+
+/// Formats the path of a reply, such as `via relay eu-1`.
+pub(super) fn via(path: &Path) -> String {
+    let via = if path.kind == PathKind::Relay { "via " } else { "" };
+    format!("{via}{}", words::path(path))
 }
 
 fn summary(report: &Report) -> String {

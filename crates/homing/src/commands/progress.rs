@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use homing_node::disk::size_text;
+use homing_api::words::bytes;
 use tokio::time::Instant;
 
 use crate::output;
@@ -13,7 +13,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A progress line that is erased when dropped.
 pub(super) struct Progress {
-    /// The latest progress, such as `40% (4 MiB of 10 MiB)`.
+    /// The latest progress, such as `40% (4.0 MB of 10.0 MB)`.
     pub(super) text: Option<String>,
     logged: Instant,
     terminal: bool,
@@ -26,7 +26,7 @@ impl Progress {
 
     pub(super) fn show(&mut self, done: u64, total: u64) {
         let percent = done.saturating_mul(100).checked_div(total).unwrap_or(100);
-        let text = format!("{percent}% ({} of {})", size_text(done), size_text(total));
+        let text = format!("{percent}% ({} of {})", bytes(done), bytes(total));
         if self.text.as_ref() == Some(&text) {
             return;
         }

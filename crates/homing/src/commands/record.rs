@@ -10,6 +10,7 @@ use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::limits::{RECORD_BYTES_MAX, RECORD_LIFETIME_MAX};
 use homing_base::record::CardRef;
+use homing_base::time::parse_duration;
 use homing_base::{
     Address, AgentRecord, IdentityKey, InstanceId, Mono, Name, NodeId, Now, PublicKey, Record, Seq,
     Service, UnverifiedRecord, Wall,
@@ -24,7 +25,7 @@ use sha2::{Digest, Sha256};
 use super::card::{hex, location, read, read_text, save};
 use super::{OK, Outcome, key};
 use crate::output;
-use crate::render::{fields, time};
+use crate::render::{fields, listed};
 use crate::session::Session;
 
 /// Create, inspect and withdraw signed records without a daemon
@@ -67,7 +68,7 @@ enum RecordCommand {
         #[arg(long)]
         name: Option<Name>,
         /// How long the proof is valid
-        #[arg(long, default_value = "2160h", value_parser = time::parse_duration, value_name = "DURATION")]
+        #[arg(long, default_value = "2160h", value_parser = parse_duration, value_name = "DURATION")]
         lifetime: Duration,
     },
 }
@@ -99,7 +100,7 @@ struct NewArgs {
     #[arg(long, requires = "card", value_parser = location)]
     url: Option<String>,
     /// How long the record is valid
-    #[arg(long, default_value = "24h", value_parser = time::parse_duration, value_name = "DURATION")]
+    #[arg(long, default_value = "24h", value_parser = parse_duration, value_name = "DURATION")]
     lifetime: Duration,
     /// Use a sequence number above this value (to replace a future-dated record)
     #[arg(long, default_value_t = 0, value_name = "SEQUENCE")]
@@ -304,8 +305,6 @@ impl RecordView {
     }
 
     fn text(&self) -> String {
-        let list =
-            |list: Vec<String>| if list.is_empty() { "–".to_owned() } else { list.join(", ") };
         let state = match (self.withdrawn, self.valid) {
             (true, _) => "withdrawn",
             (false, true) => "✓ signature  ✓ valid",
@@ -315,14 +314,14 @@ impl RecordView {
         fields(&[
             ("node ID", self.node_id.to_string()),
             ("address", self.address.to_string()),
-            ("name", list(self.name.iter().map(ToString::to_string).collect())),
+            ("name", listed(&self.name)),
             ("state", state.to_owned()),
             ("sequence", self.sequence.to_string()),
             ("expires", self.expires.to_string()),
-            ("tags", list(self.tags.clone())),
-            ("services", list(self.services.iter().map(ToString::to_string).collect())),
-            ("card", list(card.into_iter().collect())),
-            ("evidence", list(self.attestation.iter().cloned().collect())),
+            ("tags", listed(&self.tags)),
+            ("services", listed(&self.services)),
+            ("card", listed(card)),
+            ("evidence", listed(&self.attestation)),
             ("bytes", self.bytes.to_string()),
         ])
     }

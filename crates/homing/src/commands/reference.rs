@@ -10,7 +10,7 @@ use homing_api::{ApiError, Code, HOMING};
 use super::content::absolute_path;
 use super::{OK, Outcome};
 use crate::options::whole_seconds;
-use crate::render::{Table, fields, time};
+use crate::render::{Table, fields, listed, words};
 use crate::session::Session;
 
 /// Create or update a reference: a signed name that points to content
@@ -183,21 +183,20 @@ fn resolved(found: &ReferenceResolution) -> String {
     if !peers.is_empty() {
         by.push(format!("confirmed by {}", peers.join(", ")));
     }
-    by.push(time::millis(found.elapsed_ms));
+    by.push(words::millis(found.elapsed_ms));
     fields(&[
         ("value", found.value.clone()),
         ("IPNS name", found.ipns.clone()),
         ("owner", owner),
         ("sequence", found.sequence.to_string()),
-        ("valid", format!("✓ signature, {}", time::left(found.expires))),
+        ("valid", format!("✓ signature, {}", words::left(found.expires))),
         ("found", by.join(", ")),
     ])
 }
 
 fn show(session: &Session, reference: &Reference) {
-    let dash = || "–".to_owned();
     let keeper = |k: &homing_api::references::Keeper| match k.holds_until {
-        Some(until) => format!("{} ({})", k.peer.label(), time::left(until)),
+        Some(until) => format!("{} ({})", k.peer.label(), words::left(until)),
         None if !k.trusted => {
             let peer = k.peer.label();
             format!("{peer} (skipped because it is not trusted: {HOMING} handshake {peer})")
@@ -209,10 +208,10 @@ fn show(session: &Session, reference: &Reference) {
     let text = || {
         fields(&[
             ("reference", reference.reference.clone()),
-            ("value", reference.value.clone().unwrap_or_else(dash)),
-            ("IPNS name", reference.ipns.clone().unwrap_or_else(dash)),
-            ("sequence", reference.sequence.map_or_else(dash, |s| s.to_string())),
-            ("valid", reference.expires.map_or_else(dash, time::left)),
+            ("value", listed(&reference.value)),
+            ("IPNS name", listed(&reference.ipns)),
+            ("sequence", listed(reference.sequence)),
+            ("valid", listed(reference.expires.map(words::left))),
             ("kept by", if keepers.is_empty() { away.to_owned() } else { keepers.join(", ") }),
         ])
     };
@@ -223,39 +222,37 @@ async fn list(session: &Session) -> Outcome {
     let list = session.client()?.references().await?;
     let names = || list.references.iter().map(|r| r.reference.clone()).collect();
     let text = || {
-        let mut table = Table::new(&["REFERENCE", "STATE", "LEFT", "SEQUENCE", "VALUE", "KEPT BY"]);
-        for r in &list.references {
-            let held = r.keepers.iter().filter(|k| k.holds_until.is_some()).count();
-            let kept = match (r.own, r.replicas) {
-                (false, _) => "this agent".to_owned(),
-                (true, Some(n)) => format!("{held} keepers, {n} replicas"),
-                (true, None) => format!("{held} keepers"),
-            };
-            table.row(vec![
-                r.reference.clone(),
-                r.state.as_str().to_owned(),
-                time::short(Duration::from_secs(r.remaining_s)),
-                r.sequence.map(|s| s.to_string()).unwrap_or_default(),
-                r.value.clone().unwrap_or_default(),
-                kept,
-            ]);
-        }
-        if table.is_empty() { "no references\n".to_owned() } else { table.render() }
+        Table::of(&list.references)
+            .column("REFERENCE", |r| &r.reference)
+            .column("STATE", |r| r.state.as_str())
+            .column("LEFT", |r| words::duration(Duration::from_secs(r.remaining_s)))
+            .list("SEQUENCE", |r| r.sequence)
+            .list("VALUE", |r| &r.value)
+            .column("KEPT BY", kept_by)
+            .render_or("no references\n")
     };
     session.out.result(&list, names, text);
     Ok(OK)
+}
+
+fn kept_by(reference: &Reference) -> String {
+    let held = reference.keepers.iter().filter(|k| k.holds_until.is_some()).count();
+    match (reference.own, reference.replicas) {
+        (false, _) => "this agent".to_owned(),
+        (true, Some(n)) => format!("{held} keepers, {n} replicas"),
+        (true, None) => format!("{held} keepers"),
+    }
 }
 
 async fn history(session: &Session, name: &str) -> Outcome {
     let history = session.client()?.reference_history(name).await?;
     let values = || history.versions.iter().map(|v| v.value.clone()).collect();
     let text = || {
-        let mut table = Table::new(&["SEQUENCE", "PUBLISHED", "VALUE"]);
-        for v in &history.versions {
-            let value = if v.withdrawn { "withdrawn".to_owned() } else { v.value.clone() };
-            table.row(vec![v.sequence.to_string(), v.published.to_string(), value]);
-        }
-        table.render()
+        Table::of(&history.versions)
+            .column("SEQUENCE", |v| v.sequence)
+            .column("PUBLISHED", |v| v.published)
+            .column("VALUE", |v| if v.withdrawn { "withdrawn" } else { &v.value })
+            .render()
     };
     session.out.result(&history, values, text);
     Ok(OK)

@@ -168,10 +168,7 @@ fn admits(ready: &Ready) -> String {
         .map(|fleet| format!("members of fleet {}", fleet.fmt_short()))
         .collect();
     if groups.is_empty() || !ready.allowed.is_empty() {
-        groups.push(format!(
-            "{} on the allow-list",
-            words::count(ready.allowed.len() as u64, "agent")
-        ));
+        groups.push(format!("{} on the allow-list", words::count(ready.allowed.len(), "agent")));
     }
     groups.join(" and ")
 }

@@ -5,7 +5,7 @@ use homing_api::attestation::AttestedResolution;
 
 use super::attest::view::digest_line;
 use super::{OK, Outcome};
-use crate::render::{fields, time};
+use crate::render::{fields, identity, listed, words};
 use crate::session::Session;
 
 /// Look up an agent's verified record or a reference's value
@@ -17,10 +17,7 @@ pub(crate) struct ResolveArgs {
 }
 
 pub(crate) async fn run(session: &Session, args: &ResolveArgs) -> Outcome {
-    if is_reference(&args.what) {
-        return super::reference::resolve(session, &args.what).await;
-    }
-    if is_own_reference(session, &args.what).await? {
+    if is_reference(&args.what) || is_own_reference(session, &args.what).await? {
         return super::reference::resolve(session, &args.what).await;
     }
     let found =
@@ -44,34 +41,20 @@ fn is_reference(what: &str) -> bool {
 }
 
 fn text(AttestedResolution { resolution: found, attestation }: &AttestedResolution) -> String {
-    let join = |list: Vec<String>| if list.is_empty() { "–".to_owned() } else { list.join(", ") };
-    let valid = found.expires.0.since(homing_node::clock::wall());
-    let shown = found.replicas.map(|n| match n {
-        1 => " (returned by 1 node)".to_owned(),
-        n => format!(" (returned by {n} nodes)"),
-    });
-    let by = found
-        .answered_by
-        .as_ref()
-        .map(|p| format!(" ({})", p.label()))
-        .or(shown)
-        .unwrap_or_default();
-    let spent: Vec<_> =
-        found.spent.iter().map(|l| format!("{} {}", l.layer, time::millis(l.elapsed_ms))).collect();
-    let mut pairs = vec![
-        ("name", found.peer.name.as_ref().map_or_else(|| "–".to_owned(), ToString::to_string)),
-        ("address", found.peer.address.to_string()),
-        ("node ID", found.peer.node_id.to_string()),
-        ("signed by", format!("{}  ✓ signature  ✓ valid {}", found.public_key, time::short(valid))),
+    let valid = words::duration(found.expires.0.since(homing_node::clock::wall()));
+    let replicas = found.replicas.map(|n| format!(" (returned by {})", words::count(n, "node")));
+    let by = found.answered_by.as_ref().map(|p| format!(" ({})", p.label())).or(replicas);
+    let (by, age) = (by.unwrap_or_default(), words::age(found.issued));
+    let spent = found.spent.iter().map(|l| format!("{} {}", l.layer, words::millis(l.elapsed_ms)));
+    let mut pairs = identity(&found.peer);
+    pairs.extend([
+        ("signed by", format!("{}  ✓ signature  ✓ valid {valid}", found.public_key)),
         ("sequence", found.sequence.to_string()),
-        ("relays", join(found.relays.iter().map(ToString::to_string).collect())),
-        ("direct", join(found.direct.iter().map(ToString::to_string).collect())),
-        ("services", join(found.services.iter().map(ToString::to_string).collect())),
-        (
-            "found",
-            format!("{}{by}, {} old · {}", found.layer, time::age(found.issued), spent.join(", ")),
-        ),
-    ];
+        ("relays", listed(&found.relays)),
+        ("direct", listed(&found.direct)),
+        ("services", listed(&found.services)),
+        ("found", format!("{}{by}, {age} old · {}", found.layer, listed(spent))),
+    ]);
     pairs.extend(attestation.iter().map(|d| ("evidence", digest_line(d, &found.peer.label()))));
     fields(&pairs)
 }

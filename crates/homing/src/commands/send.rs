@@ -8,12 +8,13 @@ use homing_api::exact_json::{ExactJson, WithExactJson};
 use homing_api::messages::{DeliveryState, OutboxMessage, SendRequest};
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::MessageId;
+use homing_base::time::parse_duration;
 
 use super::content::absolute_path;
 use super::progress::{Progress, cancelled};
 use super::{OK, Outcome};
 use crate::output;
-use crate::render::{Table, time};
+use crate::render::{Table, words};
 use crate::session::Session;
 
 /// The maximum body size; larger data must be sent as a file.
@@ -37,7 +38,7 @@ pub(crate) struct SendArgs {
     #[arg(long, value_name = "FILE")]
     file: Option<std::path::PathBuf>,
     /// Stop trying to deliver after this long [default: 7d]
-    #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     expires: Option<Duration>,
     /// Wait until the peer confirms delivery
     #[arg(long, short)]
@@ -184,21 +185,16 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
     let list = client.outbox().await?;
     let names = || list.messages.iter().map(|m| m.id.to_string()).collect();
     session.out.result(&list, names, || {
-        let mut table = Table::new(&["ID", "TO", "KIND", "BYTES", "STATE", "AGE"]);
-        for message in &list.messages {
-            table.row(vec![
-                message.id.to_string(),
-                message.to.label(),
-                message.kind.map_or("", homing_api::messages::BodyKind::as_str).to_owned(),
-                message.size_bytes.to_string(),
-                message.state.as_str().to_owned(),
-                message.created.map(time::age).unwrap_or_default(),
-            ]);
-            if matches!(message.state, DeliveryState::Refused | DeliveryState::Fetching) {
-                table.note(explanation(message));
-            }
-        }
-        if table.is_empty() { "the outbox is empty\n".to_owned() } else { table.render() }
+        let is_stuck = |state| matches!(state, DeliveryState::Refused | DeliveryState::Fetching);
+        Table::of(&list.messages)
+            .column("ID", |m| m.id)
+            .column("TO", |m| m.to.label())
+            .list("KIND", |m| m.kind.map(homing_api::messages::BodyKind::as_str))
+            .column("BYTES", |m| m.size_bytes)
+            .column("STATE", |m| m.state.as_str())
+            .list("AGE", |m| m.created.map(words::age))
+            .notes(|m| is_stuck(m.state).then(|| explanation(m)))
+            .render_or("the outbox is empty\n")
     });
     mention_condition(session, "message_failed").await;
     Ok(OK)

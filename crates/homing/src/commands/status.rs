@@ -5,15 +5,18 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::agent::TunFacts;
 use homing_api::attestation::PeerAttestation;
-use homing_api::peers::{PathKind, PeerStatus, Status};
+use homing_api::peers::{FullStatus, PathKind, PeerStatus, Presence, WithPresence};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, HOMING};
+use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::output::{self, Format};
-use crate::render::{Table, fields, time, words};
+use crate::render::{Table, fields, identity, listed, words};
 use crate::session::Session;
+
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Show the path, latency and trust state of each peer
 #[derive(Debug, Args)]
@@ -35,7 +38,8 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
         return super::fleet::members::run(session, fleet, &[], args.watch).await;
     }
     if args.watch {
-        return watch(session, args).await;
+        let fetch = async || overview(session, args).await;
+        return watch(session, WATCH_INTERVAL, fetch, signature, |s| show(session, args, s)).await;
     }
     let status = overview(session, args).await?;
     show(session, args, &status);
@@ -52,10 +56,10 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
 }
 
 /// The peers, and this agent's verdicts on their evidence.
-type Overview = WithAttestation<Status, Vec<PeerAttestation>>;
+type Overview = WithAttestation<FullStatus, Vec<PeerAttestation>>;
 
 async fn overview(session: &Session, args: &StatusArgs) -> Result<Overview, ApiError> {
-    let output = session.client()?.status(args.peer.as_deref()).await?;
+    let output = session.client()?.full_status(args.peer.as_deref()).await?;
     let mut verdicts = view::fetch(session).await.peers;
     verdicts.retain(|verdict| output.peers.iter().any(|p| p.peer.node_id == verdict.peer.node_id));
     Ok(Overview { output, attestation: Some(verdicts).filter(|list| !list.is_empty()) })
@@ -75,30 +79,32 @@ fn show(session: &Session, args: &StatusArgs, overview: &Overview) {
     });
 }
 
-async fn watch(session: &Session, args: &StatusArgs) -> Outcome {
-    let started = tokio::time::Instant::now();
-    let mut shown = String::new();
+/// Calls `show` with each result of `fetch` whose `signature` has changed, until the timeout.
+pub(super) async fn watch<T: Serialize, S: PartialEq>(
+    session: &Session,
+    interval: Duration,
+    fetch: impl AsyncFn() -> Result<T, ApiError>,
+    signature: impl Fn(&T) -> S,
+    show: impl Fn(&T),
+) -> Outcome {
+    let (started, mut shown) = (tokio::time::Instant::now(), None);
     loop {
-        let status = overview(session, args).await?;
-        let now = signature(&status);
-        if now != shown {
-            match session.out.format.is_json() {
-                true => session.out.line(&status),
-                false => show(session, args, &status),
-            }
-            shown = now;
+        let value = fetch().await?;
+        if shown.replace(signature(&value)) != shown {
+            if session.out.format.is_json() { session.out.line(&value) } else { show(&value) }
         }
-        if session.timeout.is_some_and(|t| started.elapsed() >= t) {
+        let left = session.timeout.unwrap_or(Duration::MAX).saturating_sub(started.elapsed());
+        if left.is_zero() {
             return Ok(OK);
         }
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::time::sleep(interval.min(left)).await;
     }
 }
 
 /// Summarises the status for change detection, ignoring counters and times.
 fn signature(overview: &Overview) -> String {
     let status = &overview.output;
-    let peer = |p: &PeerStatus| {
+    let peer = |p: &WithPresence<PeerStatus>| {
         format!("{}{:?}{:?}{:?}{:?}", p.peer.node_id, p.path, p.trust, p.why, p.instance)
             + &verdict(overview, p).unwrap_or_default()
     };
@@ -108,25 +114,23 @@ fn signature(overview: &Overview) -> String {
 
 fn table(overview: &Overview) -> String {
     let status = &overview.output;
-    let headings = ["NAME", "ADDRESS", "PATH", "RTT", "LAST", "TRUST", "RX/TX", "VERSION"];
-    let mut table = Table::new(&headings).optional(&["RX/TX", "RTT"]);
     let (dht_only, known): (Vec<_>, Vec<_>) = status.peers.iter().partition(|p| only_dht(p));
-    for peer in known {
-        table.row(row(peer));
-        verdict(overview, peer).iter().for_each(|line| table.note(format!("attestation {line}")));
-        if let Some(why) = &peer.why {
-            table.note(format!("why: {why}"));
-            if let Some(hint) = &peer.hint {
-                table.note(format!("try: {hint}"));
-            }
-        }
-    }
-    let mut text = match table.is_empty() {
-        true => format!("no peers yet; to add one: {HOMING} handshake PEER\n"),
-        false => table.render(),
-    };
+    let mut text = Table::of(known)
+        .column("NAME", |p| p.peer.label())
+        .column("ADDRESS", |p| p.peer.address.fmt_short())
+        .column("PATH", |p| words::path_or(&p.path, p.presence))
+        .list("RTT", |p| p.rtt_ms.map(words::millis))
+        .column("LAST", |p| last_seen(p))
+        .column("TRUST", |p| words::trust(&p.trust))
+        .list("RX/TX", |p| traffic(p))
+        .list("VERSION", |p| p.software.as_deref().map(words::version))
+        .optional(&["RX/TX", "RTT"])
+        .notes(|p| verdict(overview, p).map(|line| format!("attestation {line}")))
+        .notes(|p| problem(p).map(|why| format!("why: {why}")))
+        .notes(|p| p.hint.as_ref().map(|hint| format!("try: {hint}")))
+        .render_or(&format!("no peers yet; to add one: {HOMING} handshake PEER\n"));
     if !dht_only.is_empty() {
-        let nodes = words::count(dht_only.len() as u64, "node");
+        let nodes = words::count(dht_only.len(), "node");
         text.push_str(&format!("and {nodes} in the DHT: {HOMING} dht peers\n"));
     }
     if !status.online {
@@ -164,54 +168,40 @@ fn only_dht(peer: &PeerStatus) -> bool {
     peer.dht && peer.trust.state == TrustState::None
 }
 
-fn row(peer: &PeerStatus) -> Vec<String> {
-    let live = matches!(peer.path.kind, PathKind::Direct | PathKind::Relay);
-    let last = match (live, peer.last_seen) {
-        (true, _) => "now".to_owned(),
-        (false, Some(at)) => time::ago(at),
-        (false, None) => "never".to_owned(),
-    };
-    let traffic = match peer.received_bytes + peer.sent_bytes {
-        0 => String::new(),
-        _ => format!("{}/{}", words::bytes(peer.received_bytes), words::bytes(peer.sent_bytes)),
-    };
-    vec![
-        peer.peer.label(),
-        peer.peer.address.fmt_short(),
-        words::path(&peer.path),
-        peer.rtt_ms.filter(|_| live).map(time::millis).unwrap_or_default(),
-        last,
-        words::trust(&peer.trust),
-        traffic,
-        words::version(peer.software.as_deref()),
-    ]
+fn last_seen(peer: &PeerStatus) -> String {
+    match (peer.path.kind, peer.last_seen) {
+        (PathKind::Direct | PathKind::Relay, _) => "now".to_owned(),
+        (_, seen) => seen.map_or("never".to_owned(), words::ago),
+    }
 }
 
-fn one(peer: &PeerStatus, verdict: Option<String>) -> String {
-    let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "–".into());
-    let seen = peer.last_seen.map_or_else(|| "never".to_owned(), time::ago);
-    let mut pairs = vec![
-        ("name", peer.peer.name.as_ref().map_or_else(|| "–".to_owned(), ToString::to_string)),
-        ("address", peer.peer.address.to_string()),
-        ("node ID", peer.peer.node_id.to_string()),
-        ("path", words::path(&peer.path)),
-        ("RTT", peer.rtt_ms.map_or_else(|| "–".to_owned(), time::millis)),
-        ("last seen", seen),
+fn traffic(peer: &PeerStatus) -> Option<String> {
+    let (received, sent) = (peer.received_bytes, peer.sent_bytes);
+    (received + sent > 0).then(|| format!("{}/{}", words::bytes(received), words::bytes(sent)))
+}
+
+/// Returns why the path is not direct, unless the peer is merely idle.
+fn problem(peer: &WithPresence<PeerStatus>) -> Option<&str> {
+    peer.why.as_deref().filter(|_| peer.presence != Some(Presence::Idle))
+}
+
+fn one(peer: &WithPresence<PeerStatus>, verdict: Option<String>) -> String {
+    let mut pairs = identity(&peer.peer);
+    pairs.extend([
+        ("path", words::path_or(&peer.path, peer.presence)),
+        ("RTT", listed(peer.rtt_ms.map(words::millis))),
+        ("last seen", last_seen(peer)),
         ("trust", words::trust(&peer.trust)),
         ("streams", peer.streams.to_string()),
         ("received", words::bytes(peer.received_bytes)),
         ("sent", words::bytes(peer.sent_bytes)),
-        ("record", peer.sequence.map_or_else(|| "–".to_owned(), |s| format!("sequence {s}"))),
-        ("software", text(&peer.software)),
-    ];
+        ("record", listed(peer.sequence.map(|s| format!("sequence {s}")))),
+        ("software", listed(&peer.software)),
+    ]);
     pairs.extend(verdict.map(|line| ("attestation", line)));
-    if let Some(why) = &peer.why {
-        let code = peer.why_code.as_ref().map(|code| format!(" ({code})")).unwrap_or_default();
-        pairs.push(("why", format!("{why}{code}")));
-    }
-    if let Some(hint) = &peer.hint {
-        pairs.push(("try", hint.clone()));
-    }
+    let code = problem(peer).and(peer.why_code.as_ref()).map(|code| format!(" ({code})"));
+    pairs.extend(peer.why.clone().map(|why| ("why", why + &code.unwrap_or_default())));
+    pairs.extend(peer.hint.as_ref().map(|hint| ("try", hint.clone())));
     fields(&pairs)
 }
 

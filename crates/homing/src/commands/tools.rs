@@ -6,13 +6,14 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use homing_api::client::EventStream;
 use homing_api::exact_json::ExactJson;
-use homing_api::network::Netcheck;
+use homing_api::network::FullNetcheck;
 use homing_api::operations::Kind;
+use homing_api::peers::Presence;
 use homing_api::{ApiError, Code, HOMING, OPERATIONS};
 use serde_json::{Value, json};
 
 use super::{OK, Outcome};
-use crate::render::{Table, fields_in, time, words};
+use crate::render::{Table, fields_in, listed, words, yes_no};
 use crate::session::Session;
 use crate::{help, output};
 
@@ -77,7 +78,7 @@ enum Part {
 }
 
 pub(crate) async fn netcheck(session: &Session, args: &NetcheckArgs) -> Outcome {
-    let check = session.client()?.netcheck(args.peer.as_deref()).await?;
+    let check = session.client()?.full_netcheck(args.peer.as_deref()).await?;
     session.out.result(&check, Vec::new, || netcheck_text(&check));
     Ok(OK)
 }
@@ -85,51 +86,34 @@ pub(crate) async fn netcheck(session: &Session, args: &NetcheckArgs) -> Outcome 
 /// The longest label of a netcheck: `UDP over IPv4`.
 const NETCHECK_WIDTH: usize = 13;
 
-fn netcheck_text(check: &Netcheck) -> String {
-    let yes = |fact: Option<bool>| match fact {
-        Some(true) => "yes",
-        Some(false) => "no",
-        None => "unknown",
-    };
-    let direct: Vec<_> = check.direct.iter().map(ToString::to_string).collect();
+fn netcheck_text(check: &FullNetcheck) -> String {
     let mut pairs = vec![
-        ("UDP over IPv4", yes(check.network.udp_v4).to_owned()),
-        ("UDP over IPv6", yes(check.network.udp_v6).to_owned()),
+        ("UDP over IPv4", check.network.udp_v4.map_or("unknown", yes_no).to_owned()),
+        ("UDP over IPv6", check.network.udp_v6.map_or("unknown", yes_no).to_owned()),
         ("NAT", check.nat.clone()),
-        ("public IPv4", check.global_v4.map_or_else(|| "–".to_owned(), |a| a.to_string())),
-        ("addresses", direct.join(", ")),
+        ("public IPv4", listed(check.global_v4)),
     ];
-    if let Some(v6) = check.global_v6 {
-        pairs.insert(4, ("public IPv6", v6.to_string()));
-    }
-    let mut text = fields_in(NETCHECK_WIDTH, &pairs);
-    let mut relays = Table::new(&["RELAY", "STATE", "RTT"]);
-    for link in &check.relays {
-        let state = match (&link.error, link.connected) {
-            (Some(error), _) => error.clone(),
-            (None, true) => if link.home { "home" } else { "connected" }.to_owned(),
-            (None, false) => "not connected".to_owned(),
-        };
-        let rtt = link.latency_ms.map(time::millis).unwrap_or_default();
-        relays.row(vec![link.label.clone(), state, rtt]);
-    }
-    if !relays.is_empty() {
-        text.push_str(&relays.render());
-    }
-    if let Some(peer) = &check.peer {
-        let dash = || "–".to_owned();
-        text.push_str(&format!("path to {}\n", peer.peer.label()));
-        text.push_str(&fields_in(
-            NETCHECK_WIDTH,
-            &[
-                ("path", words::path(&peer.path)),
-                ("reason", peer.path.reason.clone().or(peer.why_code.clone()).unwrap_or_else(dash)),
-                ("why", peer.path.reason_text.clone().or(peer.why.clone()).unwrap_or_else(dash)),
-                ("try", peer.hint.clone().unwrap_or_else(dash)),
-            ],
-        ));
-    }
-    text
+    pairs.extend(check.global_v6.map(|v6| ("public IPv6", v6.to_string())));
+    pairs.push(("addresses", listed(&check.direct)));
+    let relays = Table::of(&check.relays)
+        .column("RELAY", |link| &link.label)
+        .column("STATE", |link| match (&link.error, link.connected) {
+            (Some(error), _) => error.as_str(),
+            (None, true) if link.home => "home",
+            (None, true) => "connected",
+            (None, false) => "not connected",
+        })
+        .list("RTT", |link| link.latency_ms.map(words::millis));
+    let text = fields_in(NETCHECK_WIDTH, &pairs) + &relays.render_or("");
+    let Some(peer) = &check.peer else { return text };
+    let code = peer.path.reason.as_ref().or(peer.why_code.as_ref());
+    let pairs = [
+        ("path", words::path_or(&peer.path, peer.presence)),
+        ("reason", listed(code.filter(|_| peer.presence != Some(Presence::Idle)))),
+        ("why", listed(peer.path.reason_text.as_ref().or(peer.why.as_ref()))),
+        ("try", listed(&peer.hint)),
+    ];
+    format!("{text}path to {}\n{}", peer.peer.label(), fields_in(NETCHECK_WIDTH, &pairs))
 }
 
 pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
@@ -319,53 +303,45 @@ fn names(part: Part) -> Vec<String> {
         Part::Operations => OPERATIONS.iter().map(|o| format!("{} {}", o.method, o.path)).collect(),
         Part::Errors => Code::ALL.iter().map(ToString::to_string).collect(),
         Part::Commands => {
-            command_rows(&help::command(), "homing").iter().map(|row| row[0].clone()).collect()
+            command_rows(&help::command(), "homing").into_iter().map(|row| row.0).collect()
         }
     }
 }
 
 fn table(part: Part) -> String {
-    let (headings, rows): (&[&'static str], Vec<Vec<String>>) = match part {
-        Part::Operations => (&["METHOD", "PATH", "RESPONSE", "DESCRIPTION"], operation_rows()),
-        Part::Errors => (&["CODE", "EXIT", "HTTP", "RETRY", "MEANING"], error_rows()),
+    match part {
+        Part::Operations => Table::of(OPERATIONS)
+            .column("METHOD", |o| o.method)
+            .column("PATH", |o| o.path)
+            .column("RESPONSE", |o| o.response)
+            .column("DESCRIPTION", |o| o.summary)
+            .render(),
+        Part::Errors => Table::of(Code::ALL)
+            .column("CODE", |code| code)
+            .column("EXIT", |code| code.exit())
+            .column("HTTP", |code| code.http_status())
+            .column("RETRY", |code| yes_no(code.retryable()))
+            .column("MEANING", |code| code.meaning())
+            .render(),
         Part::Commands => {
             let mut rows = command_rows(&help::command(), "homing");
             for (alias, command) in aliases() {
                 let alias = format!("homing {alias}");
-                if !rows.iter().any(|row| row[0] == alias) {
-                    rows.push(vec![alias, format!("Same as `homing {command}`")]);
+                if !rows.iter().any(|row| row.0 == alias) {
+                    rows.push((alias, format!("Same as `homing {command}`")));
                 }
             }
-            (&["COMMAND", "DESCRIPTION"], rows)
+            Table::of(&rows).column("COMMAND", |r| &r.0).column("DESCRIPTION", |r| &r.1).render()
         }
-    };
-    let mut table = Table::new(headings);
-    rows.into_iter().for_each(|row| table.row(row));
-    table.render()
+    }
 }
 
-fn operation_rows() -> Vec<Vec<String>> {
-    let row = |o: &homing_api::Operation| {
-        [o.method, o.path, o.response, o.summary].map(str::to_owned).to_vec()
-    };
-    OPERATIONS.iter().map(row).collect()
-}
-
-fn error_rows() -> Vec<Vec<String>> {
-    let retry = |c: &Code| if c.retryable() { "yes" } else { "no" }.to_owned();
-    let row = |c: &Code| {
-        let (exit, http) = (c.exit().to_string(), c.http_status().to_string());
-        vec![c.to_string(), exit, http, retry(c), c.meaning().to_owned()]
-    };
-    Code::ALL.iter().map(row).collect()
-}
-
-fn command_rows(command: &clap::Command, path: &str) -> Vec<Vec<String>> {
+fn command_rows(command: &clap::Command, path: &str) -> Vec<(String, String)> {
     let mut rows = Vec::new();
     for sub in command.get_subcommands().filter(|c| !c.is_hide_set()) {
         let path = format!("{path} {}", sub.get_name());
         let about = sub.get_about().map(ToString::to_string).unwrap_or_default();
-        rows.push(vec![path.clone(), about]);
+        rows.push((path.clone(), about));
         rows.extend(command_rows(sub, &path));
     }
     rows

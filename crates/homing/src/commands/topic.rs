@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use homing_base::Topic;
 
 use super::{OK, Outcome, recv};
-use crate::render::Table;
+use crate::render::{Table, words, yes_no};
 use crate::session::Session;
 
 /// Publish events or subscribe to them
@@ -79,8 +79,7 @@ async fn publish(session: &Session, topic: Topic, text: String) -> Outcome {
     let published = session.client()?.publish(topic.clone(), text).await?;
     session.out.result(&published, Vec::new, || match published.peers {
         0 => format!("no subscriber of {topic} can receive the event\n"),
-        1 => "queued for 1 peer\n".to_owned(),
-        n => format!("queued for {n} peers\n"),
+        n => format!("queued for {}\n", words::count(n, "peer")),
     });
     Ok(OK)
 }
@@ -90,13 +89,11 @@ async fn list(session: &Session) -> Outcome {
     let all = || topics.subscriptions.iter().chain(&topics.subscribers);
     let names = || all().map(|s| s.topic.to_string()).collect();
     session.out.result(&topics, names, || {
-        let mut table = Table::new(&["TOPIC", "SUBSCRIBER", "PERSISTENT"]);
-        for subscription in all() {
-            let who = subscription.peer.as_ref().map_or("this agent".to_owned(), |p| p.label());
-            let kept = if subscription.keep { "yes" } else { "no" };
-            table.row(vec![subscription.topic.to_string(), who, kept.to_owned()]);
-        }
-        if table.is_empty() { "no topics\n".to_owned() } else { table.render() }
+        Table::of(all())
+            .column("TOPIC", |s| &s.topic)
+            .column("SUBSCRIBER", |s| s.peer.as_ref().map_or("this agent".into(), |p| p.label()))
+            .column("PERSISTENT", |s| yes_no(s.keep))
+            .render_or("no topics\n")
     });
     Ok(OK)
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use homing_api::attestation::ConditionalApproval;
+use homing_api::peers::PeerSummary;
 use homing_api::trust::{
     ApproveRequest, HandshakeRequest, Pending, StatementFacts, TrustChange, TrustEntry, TrustList,
     TrustState,
 };
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::Service;
 use tokio::time::Instant;
 
@@ -18,7 +19,7 @@ use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::options::whole_seconds;
 use crate::output;
-use crate::render::{Table, fields, time, words};
+use crate::render::{Table, fields, identity, words, yes_no};
 use crate::session::Session;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
@@ -265,22 +266,25 @@ async fn unique_label(session: &Session, pending: &Pending) -> Result<String, Ap
 }
 
 fn pending_text(pending: &Pending) -> String {
-    let headings =
-        ["NAME", "ADDRESS", "NODE ID", "ASKS FOR", "EXPIRES", "REASON", "AGE", "SEEN BEFORE"];
-    let mut table = Table::new(&headings);
-    for request in &pending.requests {
-        table.row(vec![
-            request.peer.name.as_ref().map(ToString::to_string).unwrap_or_default(),
-            request.peer.address.fmt_short(),
-            request.peer.node_id.fmt_short(),
-            words::services(&request.services),
-            request.expires.map_or_else(|| "never".to_owned(), time::left),
-            request.reason.clone().unwrap_or_default(),
-            time::age(request.asked),
-            if request.seen_before { "yes" } else { "no" }.to_owned(),
-        ]);
-    }
-    if table.is_empty() { "no pending requests\n".to_owned() } else { table.render() }
+    peer_table(&pending.requests, |r| &r.peer)
+        .column("ASKS FOR", |r| words::scope(r.services.as_deref()))
+        .column("EXPIRES", |r| expiry(r.expires))
+        .list("REASON", |r| &r.reason)
+        .column("AGE", |r| words::age(r.asked))
+        .column("SEEN BEFORE", |r| yes_no(r.seen_before))
+        .render_or("no pending requests\n")
+}
+
+/// Starts a table with the columns that identify a peer.
+fn peer_table<T>(items: &[T], peer: fn(&T) -> &PeerSummary) -> Table<'_, T> {
+    Table::of(items)
+        .list("NAME", |item| &peer(item).name)
+        .column("ADDRESS", |item| peer(item).address.fmt_short())
+        .column("NODE ID", |item| peer(item).node_id.fmt_short())
+}
+
+fn expiry(end: Option<Stamp>) -> String {
+    end.map_or("never".to_owned(), words::left)
 }
 
 pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
@@ -293,15 +297,11 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
         let request = ConditionalApproval { approval, require: args.require.for_approval()? };
         let change = session.client()?.approve_if(&request).await?;
         let entry = session.client()?.trust_show(&change.peer.node_id.to_string()).await?.entry;
-        let allowed = words::services(&entry.trust.allowed);
+        let allowed = words::scope(entry.trust.allowed.as_deref());
         print_change(session, &change, |c| {
             let (name, id) = (c.peer.label(), c.peer.node_id.fmt_short());
-            match c.delivered {
-                true => format!("{name} ({id}) is trusted (allowed: {allowed})"),
-                false => format!(
-                    "{name} ({id}) is trusted (allowed: {allowed}); it will be notified when it is online"
-                ),
-            }
+            let later = if c.delivered { "" } else { "; it will be notified when it is online" };
+            format!("{name} ({id}) is trusted (allowed: {allowed}){later}")
         });
         if args.require.is_given() {
             report_verdict(session, &change.peer).await;
@@ -342,7 +342,7 @@ fn confirm(question: &str) -> Result<(), ApiError> {
 
 fn print_change(session: &Session, change: &TrustChange, text: impl Fn(&TrustChange) -> String) {
     let names = || vec![change.peer.node_id.to_string()];
-    let mark = if change.changed { session.out.good("✓") } else { "unchanged:".to_owned() };
+    let mark = session.out.mark(change.changed);
     session.out.result(change, names, || format!("{mark} {}\n", text(change)));
 }
 
@@ -355,21 +355,12 @@ async fn list(session: &Session) -> Outcome {
 }
 
 fn list_text(list: &TrustList) -> String {
-    let headings =
-        ["NAME", "ADDRESS", "NODE ID", "TRUST", "MAY USE HERE", "MAY USE THERE", "EXPIRES"];
-    let mut table = Table::new(&headings);
-    for entry in &list.entries {
-        table.row(vec![
-            entry.peer.name.as_ref().map(ToString::to_string).unwrap_or_default(),
-            entry.peer.address.fmt_short(),
-            entry.peer.node_id.fmt_short(),
-            words::trust_state(entry.trust.state).to_owned(),
-            words::services(&entry.trust.allowed),
-            words::services(&entry.trust.allowed_by_peer),
-            entry.trust.expires.map_or_else(|| "never".to_owned(), time::left),
-        ]);
-    }
-    if table.is_empty() { "no trusted peers yet\n".to_owned() } else { table.render() }
+    peer_table(&list.entries, |e| &e.peer)
+        .column("TRUST", |e| words::trust_state(e.trust.state))
+        .column("MAY USE HERE", |e| words::scope(e.trust.allowed.as_deref()))
+        .column("MAY USE THERE", |e| words::scope(e.trust.allowed_by_peer.as_deref()))
+        .column("EXPIRES", |e| expiry(e.trust.expires))
+        .render_or("no trusted peers yet\n")
 }
 
 async fn show(session: &Session, peer: &str) -> Outcome {
@@ -385,23 +376,20 @@ async fn show(session: &Session, peer: &str) -> Outcome {
 }
 
 fn entry_text(entry: &TrustEntry) -> String {
-    let name = entry.peer.name.as_ref().map_or_else(|| "–".to_owned(), ToString::to_string);
-    fields(&[
-        ("name", name),
-        ("address", entry.peer.address.to_string()),
-        ("node ID", entry.peer.node_id.to_string()),
+    let trust = vec![
         ("trust", words::trust(&entry.trust)),
         ("we signed", statement(&entry.ours)),
         ("it signed", statement(&entry.theirs)),
-    ])
+    ];
+    fields(&[identity(&entry.peer), trust].concat())
 }
 
 fn statement(facts: &Option<StatementFacts>) -> String {
     let Some(facts) = facts else { return "nothing".into() };
-    let until = facts.expires.map(|e| format!(", {}", time::left(e))).unwrap_or_default();
+    let until = facts.expires.map(|e| format!(", {}", words::left(e))).unwrap_or_default();
     let reason = facts.reason.as_ref().map(|r| format!(", \"{r}\"")).unwrap_or_default();
-    let services = words::services(&facts.services);
-    format!("{} for {services}, {}{until}{reason}", facts.kind, time::ago(facts.issued))
+    let services = words::scope(facts.services.as_deref());
+    format!("{} for {services}, {}{until}{reason}", facts.kind, words::ago(facts.issued))
 }
 
 fn given(services: &[Service]) -> Option<Vec<Service>> {

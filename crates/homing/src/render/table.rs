@@ -3,58 +3,91 @@
 //! A table that is too wide wraps its widest cells, and then leaves out its optional columns. If
 //! that is not enough, each row becomes a block of labelled lines. No cell is truncated.
 
+use std::fmt::Display;
+
+use super::listed;
 use super::wrap::{columns, phrases, wrap};
 
 const GAP: &str = "  ";
 /// Wrapping cells narrower than this would make them hard to read.
 const WRAPPED_COLUMNS_MIN: usize = 14;
 
-/// A table with headings, columns two spaces apart and notes below their rows.
-#[derive(Clone, Debug)]
-pub(crate) struct Table {
+/// A table with one row per item, columns two spaces apart and notes below their rows.
+pub(crate) struct Table<'a, T> {
+    items: Vec<&'a T>,
+    grid: Grid,
+}
+
+impl<'a, T> Table<'a, T> {
+    pub(crate) fn of(items: impl IntoIterator<Item = &'a T>) -> Self {
+        let items: Vec<_> = items.into_iter().collect();
+        let rows = vec![Row::default(); items.len()];
+        Self { items, grid: Grid { headings: Vec::new(), optional: &[], rows } }
+    }
+
+    /// Adds a column; an empty cell is shown as `–`.
+    pub(crate) fn column<C: Display>(
+        mut self,
+        heading: &'static str,
+        cell: impl Fn(&'a T) -> C,
+    ) -> Self {
+        self.grid.headings.push(heading);
+        for (row, item) in self.grid.rows.iter_mut().zip(&self.items) {
+            row.cells.push(one_line(or_dash(&cell(item).to_string())));
+        }
+        self
+    }
+
+    /// Adds a column whose cells hold an `Option` or a list.
+    pub(crate) fn list<L>(self, heading: &'static str, cell: impl Fn(&'a T) -> L) -> Self
+    where
+        L: IntoIterator<Item: Display>,
+    {
+        self.column(heading, |item| listed(cell(item)))
+    }
+
+    /// Adds indented notes under each row.
+    pub(crate) fn notes<N>(mut self, notes: impl Fn(&'a T) -> N) -> Self
+    where
+        N: IntoIterator<Item: AsRef<str>>,
+    {
+        for (row, item) in self.grid.rows.iter_mut().zip(&self.items) {
+            row.notes.extend(notes(item).into_iter().map(|note| one_line(note.as_ref())));
+        }
+        self
+    }
+
+    /// Names the columns that a narrow terminal may leave out, least useful first.
+    pub(crate) fn optional(mut self, optional: &'static [&'static str]) -> Self {
+        self.grid.optional = optional;
+        self
+    }
+
+    pub(crate) fn render(&self) -> String {
+        self.grid.render_within(crate::output::width())
+    }
+
+    /// Renders the table, or returns `otherwise` if it has no rows.
+    pub(crate) fn render_or(&self, otherwise: &str) -> String {
+        if self.items.is_empty() { otherwise.to_owned() } else { self.render() }
+    }
+}
+
+/// The text of a table.
+#[derive(Clone)]
+struct Grid {
     headings: Vec<&'static str>,
     optional: &'static [&'static str],
     rows: Vec<Row>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Default)]
 struct Row {
     cells: Vec<String>,
     notes: Vec<String>,
 }
 
-impl Table {
-    pub(crate) fn new(headings: &[&'static str]) -> Self {
-        Self { headings: headings.to_vec(), optional: &[], rows: Vec::new() }
-    }
-
-    /// Names the columns that a narrow terminal may leave out, least useful first.
-    pub(crate) fn optional(self, optional: &'static [&'static str]) -> Self {
-        Self { optional, ..self }
-    }
-
-    /// Adds a row; an empty cell is shown as `–`.
-    pub(crate) fn row(&mut self, cells: Vec<String>) {
-        debug_assert_eq!(cells.len(), self.headings.len());
-        let shown = |c: String| if c.is_empty() { "–".to_owned() } else { one_line(&c) };
-        self.rows.push(Row { cells: cells.into_iter().map(shown).collect(), notes: Vec::new() });
-    }
-
-    /// Adds an indented note under the last row.
-    pub(crate) fn note(&mut self, text: String) {
-        if let Some(row) = self.rows.last_mut() {
-            row.notes.push(one_line(&text));
-        }
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.rows.is_empty()
-    }
-
-    pub(crate) fn render(&self) -> String {
-        self.render_within(crate::output::width())
-    }
-
+impl Grid {
     fn render_within(&self, limit: Option<usize>) -> String {
         self.columns_within(limit).unwrap_or_else(|| wrap(&self.blocks(), limit))
     }
@@ -141,7 +174,7 @@ fn cell_lines(cell: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// Formats indented `label  value` lines with the values aligned.
+/// Formats indented `label  value` lines with the values aligned; an empty one is shown as `–`.
 pub(crate) fn fields(pairs: &[(&str, String)]) -> String {
     let width = pairs.iter().map(|(label, _)| label.chars().count()).max().unwrap_or(0);
     fields_in(width, pairs)
@@ -151,9 +184,13 @@ pub(crate) fn fields(pairs: &[(&str, String)]) -> String {
 pub(crate) fn fields_in(width: usize, pairs: &[(&str, String)]) -> String {
     let next_line = format!("\n  {}  ", pad("", width));
     let line = |(label, value): &(&str, String)| {
-        format!("  {}  {}\n", pad(label, width), value.replace('\n', &next_line))
+        format!("  {}  {}\n", pad(label, width), or_dash(value).replace('\n', &next_line))
     };
     pairs.iter().map(line).collect()
+}
+
+fn or_dash(text: &str) -> &str {
+    if text.is_empty() { "–" } else { text }
 }
 
 /// Escapes a cell before it is measured, and keeps it from imitating further rows.
@@ -169,12 +206,15 @@ fn pad(text: &str, width: usize) -> String {
 mod tests {
     use super::*;
 
+    fn table<'a>(headings: &[&'static str], rows: &'a [Vec<&str>]) -> Table<'a, Vec<&'a str>> {
+        let columns = headings.iter().enumerate();
+        columns.fold(Table::of(rows), |table, (i, heading)| table.column(heading, |row| row[i]))
+    }
+
     #[test]
     fn columns_are_aligned_and_lines_have_no_trailing_spaces() {
-        let mut table = Table::new(&["NAME", "PATH"]);
-        table.row(vec!["agent-b".into(), "relay".into()]);
-        table.note("why: udp is blocked".into());
-        table.row(vec!["é".into(), String::new()]);
+        let rows = [vec!["agent-b", "relay", "why: udp is blocked"], vec!["é", ""]];
+        let table = table(&["NAME", "PATH"], &rows).notes(|row| row.get(2)).grid;
         let expected =
             "NAME     PATH\nagent-b  relay\n         └ why: udp is blocked\né        –\n";
         assert_eq!(table.render_within(None), expected);
@@ -182,8 +222,8 @@ mod tests {
 
     #[test]
     fn a_wide_table_wraps_and_then_becomes_blocks() {
-        let mut table = Table::new(&["NAME", "REASON"]);
-        table.row(vec!["a-long-agent-name".into(), "nightly reports for sales".into()]);
+        let rows = [vec!["a-long-agent-name", "nightly reports for sales"]];
+        let table = table(&["NAME", "REASON"], &rows).grid;
         let wrapped = "NAME               REASON\na-long-agent-name  nightly reports\n                   for sales\n";
         assert_eq!(table.render_within(Some(35)), wrapped);
         let blocks =
@@ -193,8 +233,8 @@ mod tests {
 
     #[test]
     fn optional_columns_are_left_out_before_rows_become_blocks() {
-        let mut table = Table::new(&["NAME", "RTT", "RX", "VERSION"]).optional(&["RX", "RTT"]);
-        table.row(["a", "1", "2", "3"].map(String::from).into());
+        let rows = [vec!["a", "1", "2", "3"]];
+        let table = table(&["NAME", "RTT", "RX", "VERSION"], &rows).optional(&["RX", "RTT"]).grid;
         let first_line = |limit| table.render_within(Some(limit)).lines().next().map(String::from);
         assert_eq!(first_line(22).unwrap(), "NAME  RTT  RX  VERSION");
         assert_eq!(first_line(21).unwrap(), "NAME  RTT  VERSION");
@@ -204,8 +244,7 @@ mod tests {
 
     #[test]
     fn a_cell_cannot_imitate_a_row_or_reorder_its_neighbours() {
-        let mut table = Table::new(&["A", "B"]);
-        table.row(vec!["x\ny\u{202e}".into(), "z".into()]);
+        let table = table(&["A", "B"], &[vec!["x\ny\u{202e}", "z"]]).grid;
         assert_eq!(table.render_within(None), "A          B\nx y\\u202e  z\n");
     }
 

@@ -212,7 +212,7 @@ fn transfers_up_and_doctor_report_missing_space() {
     let cid = a.json(&["content", "add", &file])["cid"].as_str().unwrap().to_owned();
     fill(&b, 512);
     let refused = b.failure(&["fetch", &cid]);
-    assert!(refused["why"].as_str().unwrap().contains("819.2 KiB must stay free"), "{refused}");
+    assert!(refused["why"].as_str().unwrap().contains("838.9 kB must stay free"), "{refused}");
 
     let sending = converse_with(&mut a.command(&["send", "b", "--file", &file, "--wait"]));
     until("the sender learns why", || a.run(&["outbox"]).stdout.contains("disk_full"));

@@ -6,7 +6,7 @@ use axum::extract::{Path, Query, State};
 use axum::routing::{get, post};
 use homing_api::agent::Done;
 use homing_api::console::ConsoleLink;
-use homing_api::directory::{AgentDetails, AgentList, AgentQuery, History};
+use homing_api::directory::{AgentList, AgentQuery, FullAgentDetails, History};
 use homing_api::lab::PlanRun;
 use homing_api::operations as op;
 
@@ -39,8 +39,8 @@ async fn agents(
     json(s.node.agents(&valid(query)?).await)
 }
 
-async fn agent(State(s): AppState, Path(peer): Path<String>) -> Answer<AgentDetails> {
-    json(s.node.agent_details(&peer).await)
+async fn agent(State(s): AppState, Path(peer): Path<String>) -> Answer<FullAgentDetails> {
+    json(s.node.agent_details_as(&peer, |full| full).await)
 }
 
 async fn history(State(s): AppState) -> Answer<History> {

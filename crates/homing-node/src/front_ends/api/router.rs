@@ -121,8 +121,8 @@ async fn info(State(s): AppState) -> Answer<agent::Info> {
 async fn status(
     State(s): AppState,
     query: Result<Query<PeerQuery>, QueryRejection>,
-) -> Answer<peers::Status> {
-    json(s.node.status(parameters(query)?.peer.as_deref()).await)
+) -> Answer<peers::FullStatus> {
+    json(s.node.status_as(parameters(query)?.peer.as_deref(), |full| full).await)
 }
 
 async fn ping(State(s): AppState, headers: HeaderMap, bytes: Body) -> Answer<peers::Pong> {
@@ -220,8 +220,8 @@ async fn config(State(s): AppState) -> Answer<agent::ConfigView> {
 async fn netcheck(
     State(s): AppState,
     query: Result<Query<PeerQuery>, QueryRejection>,
-) -> Answer<network::Netcheck> {
-    json(s.node.netcheck(parameters(query)?.peer.as_deref()).await)
+) -> Answer<network::FullNetcheck> {
+    json(s.node.netcheck_as(parameters(query)?.peer.as_deref(), |full| full).await)
 }
 
 async fn doctor(State(s): AppState) -> Answer<network::Doctor> {

@@ -5,7 +5,7 @@ use homing_api::audit::{
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_audit::Reader;
-use homing_base::{Wall, with_causes};
+use homing_base::{NodeId, Wall, with_causes};
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::{ConsistencyProof, Fact, ProofBundle, SignedEntry, UnverifiedEntry};
 use serde::Serialize;
@@ -107,7 +107,11 @@ impl Node {
         let agents = agents.filter_map(|(name, id)| Some((name?.to_string(), id.to_string())));
         let references = self.references().await?.references.into_iter();
         let mut names = agents.chain(references.filter_map(|r| Some((r.reference, r.ipns?))));
-        Ok(names.find(|(name, _)| name == subject).map_or_else(|| subject.to_owned(), |(_, id)| id))
+        Ok(match names.find(|(name, _)| name == subject) {
+            Some((_, id)) => id,
+            None if subject.parse::<NodeId>().is_ok() => subject.to_owned(),
+            None => self.view(subject).await.map_or(subject.into(), |p| p.node_id.to_string()),
+        })
     }
 
     async fn read_audit<T: Send + 'static>(

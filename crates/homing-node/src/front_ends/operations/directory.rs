@@ -1,7 +1,7 @@
 //! Lists every known agent, and describes one in detail.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use homing_api::directory::{
     AgentCounts, AgentDetails, AgentList, AgentQuery, History, KnownAgent,
 };
 use homing_api::fleets::FleetMember;
-use homing_api::peers::{PathKind, PeerSummary};
+use homing_api::peers::{PathKind, PeerStatus, PeerSummary, WithPresence};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{Address, NodeId, Record, Service};
@@ -22,8 +22,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::status_of;
 use crate::VERSION;
 use crate::composers::node::Node;
-use crate::handles::agent::peer_ref;
-use crate::handles::problem;
 use crate::resources::transport::paths::{self, PathConditions};
 use crate::roles::fleet::member_cache::Members;
 
@@ -94,8 +92,12 @@ impl Node {
                 known.insert(id, unconnected(id, Some(record)));
             }
         }
+        let members = self.cached_members().await;
+        let online: BTreeSet<_> =
+            members.iter().filter(|(m, _)| m.online).map(|(m, _)| m.node_id).collect();
         for view in self.views().await? {
-            let status = status_of(&self.shared, &view, self.now());
+            let idle = online.contains(&view.node_id);
+            let status = status_of(&self.shared, &view, self.now(), idle).rest;
             let listed = unconnected(view.node_id, view.record.as_ref());
             let agent = KnownAgent {
                 peer: status.peer,
@@ -110,7 +112,7 @@ impl Node {
             };
             known.insert(view.node_id, agent);
         }
-        for (member, record) in self.cached_members().await.iter() {
+        for (member, record) in members.iter() {
             let listed = || unconnected(member.node_id, record.as_ref());
             add_membership(known.entry(member.node_id).or_insert_with(listed), member);
         }
@@ -138,16 +140,26 @@ impl Node {
     /// # Errors
     /// `not_found`, `ambiguous_name`.
     pub async fn agent_details(&self, peer: &str) -> Result<AgentDetails, ApiError> {
+        self.agent_details_as(peer, |status| status.rest).await
+    }
+
+    /// Works like [`Node::agent_details`], and lets `select` keep or drop the agent's presence.
+    pub(crate) async fn agent_details_as<P>(
+        &self,
+        peer: &str,
+        select: fn(WithPresence<PeerStatus>) -> P,
+    ) -> Result<AgentDetails<P>, ApiError> {
         let members = self.cached_members().await;
         let view = self.known_agent(peer, &members).await?;
-        let status = status_of(&self.shared, &view, self.now());
+        let idle = self.idle(std::slice::from_ref(&view)).await?.contains(&view.node_id);
+        let status = status_of(&self.shared, &view, self.now(), idle);
         let card = tokio::time::timeout(CARD_TIMEOUT, self.fetch_card(&view)).await;
         let memberships = members.iter().filter(|(member, _)| member.node_id == view.node_id);
         let fleets = memberships.map(|(member, _)| member.membership.fleet.clone()).collect();
         Ok(AgentDetails {
             schema: Schema::new(),
             their_why: self.their_why(&view).filter(|_| status.path.kind == PathKind::Relay),
-            status,
+            status: select(status),
             fleets,
             their_network: view.network.map(paths::facts_of),
             services: view.record.iter().flat_map(|record| record.services.clone()).collect(),
@@ -165,18 +177,11 @@ impl Node {
 
     /// Finds a peer, or an agent that is known only by its record.
     async fn known_agent(&self, what: &str, members: &Members) -> Result<PeerView, ApiError> {
-        let (now, reference) = (self.now(), peer_ref(what)?);
-        let found = self.query(move |agent| {
-            agent.resolve_locally(now, &reference).map(|id| {
-                let mut view = agent.peer(now, id);
-                view.record = view.record.take().or_else(|| agent.gossiped(&id).cloned());
-                view
-            })
-        });
-        let mut view =
-            found.await?.map_err(|failure| problem::of_failure(what, &failure, now.wall))?;
+        let (id, now) = (self.identify(what).await?, self.now());
+        let found = self.query(move |agent| (agent.peer(now, id), agent.gossiped(&id).cloned()));
+        let (mut view, gossiped) = found.await?;
         let member = members.iter().find(|(member, _)| member.node_id == view.node_id);
-        view.record = view.record.take().or_else(|| member?.1.clone());
+        view.record = view.record.take().or(gossiped).or_else(|| member?.1.clone());
         view.name = view.name.take().or_else(|| view.record.as_ref()?.name.clone());
         if view.record.is_some() || member.is_some() { Ok(view) } else { self.view(what).await }
     }

@@ -11,9 +11,9 @@ use homing_api::fleets::{
 };
 use homing_api::peers::Path;
 use homing_api::{ApiError, Schema, Stamp};
-use homing_base::Address;
 use homing_base::fleet::{FleetError, FleetId};
-use homing_core::io::{FleetCommand, FleetView, RosterEntry};
+use homing_base::{Address, NodeId};
+use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry};
 use homing_core::{Answer, Command};
 
 use crate::composers::node::Node;
@@ -182,11 +182,7 @@ impl Node {
     pub(super) async fn roster(&self, fleet: &FleetView) -> Result<Vec<RosterEntry>, ApiError> {
         let (mut entries, mut after) = (Vec::new(), None);
         for _ in 0..MEMBERS_MAX {
-            let command = Command::Fleet(FleetCommand::Roster { fleet: fleet.ledger.id(), after });
-            let page = match self.command(fleet.ledger.name().as_str(), command).await? {
-                Answer::Roster(page) => *page,
-                other => return Err(unexpected(&other)),
-            };
+            let page = self.roster_page(fleet.ledger.id(), after).await?;
             entries.extend(page.entries);
             if page.next <= after || entries.len() >= MEMBERS_MAX {
                 break;
@@ -194,6 +190,18 @@ impl Node {
             after = page.next;
         }
         Ok(entries)
+    }
+
+    pub(super) async fn roster_page(
+        &self,
+        fleet: FleetId,
+        after: Option<NodeId>,
+    ) -> Result<Roster, ApiError> {
+        let command = Command::Fleet(FleetCommand::Roster { fleet, after });
+        match self.command("the fleet", command).await? {
+            Answer::Roster(page) => Ok(*page),
+            other => Err(unexpected(&other)),
+        }
     }
 
     pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {

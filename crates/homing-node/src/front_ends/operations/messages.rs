@@ -286,14 +286,10 @@ impl Node {
         Ok(WithExactJson { rest, json })
     }
 
-    /// Resolves `--from` using local knowledge only.
+    /// Resolves `--from`.
     async fn sender(&self, from: Option<&str>) -> Result<Option<NodeId>, ApiError> {
         let Some(text) = from else { return Ok(None) };
-        let reference = peer_ref(text)?;
-        let now = self.now();
-        let found = self.query(move |agent| agent.resolve_locally(now, &reference)).await?;
-        let now = self.now().wall;
-        found.map(Some).map_err(|failure| crate::handles::problem::of_failure(text, &failure, now))
+        self.identify(text).await.map(Some)
     }
 }
 

@@ -10,6 +10,7 @@ mod directory;
 mod find;
 mod fleets;
 mod gossip;
+mod lookup;
 mod messages;
 mod metrics;
 mod network;
@@ -19,7 +20,7 @@ mod services;
 mod trust;
 
 use homing_api::network::NetworkFacts;
-use homing_api::peers::{Path, PathKind, PeerStatus, PeerSummary};
+use homing_api::peers::{Path, PathKind, PeerStatus, PeerSummary, Presence, WithPresence};
 use homing_api::trust::TrustFacts;
 use homing_api::{HOMING, Stamp};
 use homing_base::statement::SignedStatement;
@@ -51,15 +52,16 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
     }
 }
 
-/// Returns a peer's full status, with the reason for its path.
-fn status_of(shared: &Shared, peer: &PeerView, now: Now) -> PeerStatus {
+/// Returns a peer's full status, with the reason for its path. `idle` comes from [`Node::idle`].
+fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> WithPresence<PeerStatus> {
     let best = paths::best(peer, &shared.transport);
-    let path = explained(shared, peer, now, best.path);
-    let reason = reason(shared, peer, now);
+    let reason = reason(shared, peer, now, idle);
+    let path = explained(best.path, reason.clone());
+    let presence = Presence::of(Some(&path), idle, state_of(peer.trust.state));
     let (streams, received_bytes, sent_bytes) = shared.streams.traffic(peer.node_id);
     let record = peer.record.as_ref();
     let heard = best.link.map(|_| now.wall);
-    PeerStatus {
+    let status = PeerStatus {
         peer: summary_of(peer),
         path,
         rtt_ms: best.rtt.map(millis),
@@ -77,30 +79,31 @@ fn status_of(shared: &Shared, peer: &PeerView, now: Now) -> PeerStatus {
         relays: record.map(|r| r.relays.clone()).unwrap_or_default(),
         software: peer.software.clone(),
         dht: false,
-    }
+    };
+    WithPresence::new(status, presence)
 }
 
 /// Adds the reason to a path.
-fn explained(shared: &Shared, peer: &PeerView, now: Now, path: Path) -> Path {
+fn explained(path: Path, reason: Option<Reason>) -> Path {
     let reason = match path.kind {
-        PathKind::Direct if paths::is_predicted(&path) => Some(Reason::predicted()),
+        PathKind::Direct if path.is_predicted() => Some(Reason::predicted()),
         PathKind::Direct => Some(Reason::direct()),
-        _ => reason(shared, peer, now),
+        _ => reason,
     };
     let (reason, reason_text) = reason.map(|r| (r.code.to_owned(), r.text)).unzip();
     Path { reason, reason_text, ..path }
 }
 
 /// Explains why trust has ended or the path is not direct.
-fn reason(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
+fn reason(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Option<Reason> {
     // No direct path is expected with relay nodes and unrelated peers.
     let is_related = peer.trust.state != TrustState::None;
-    let reason = reason_if_asked(shared, peer, now);
+    let reason = reason_if_asked(shared, peer, now, idle);
     reason.filter(|reason| is_related || reason.code == OFFLINE)
 }
 
 /// Explains an indirect path, even for an unrelated peer.
-fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
+fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Option<Reason> {
     let best = paths::best(peer, &shared.transport);
     let label = summary_of(peer).label();
     // A link can outlive trust, for example because the DHT uses it.
@@ -109,6 +112,10 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason>
     }
     match best.path.kind {
         PathKind::Direct => None,
+        PathKind::Offline if idle => {
+            let text = "it is running; fleet members connect on demand".to_owned();
+            Some(Reason { code: OFFLINE, text, hint: None })
+        }
         PathKind::Offline => {
             let mut reason = why_offline(peer, &label, now.wall);
             if shared.transport.relays().is_empty() {
@@ -127,7 +134,7 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason>
     }
 }
 
-/// The reason code for a disconnected peer.
+/// The reason code for a peer without a link, whatever its presence.
 const OFFLINE: &str = "offline";
 
 fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
@@ -138,7 +145,10 @@ fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
             format!("its record expired at {}", record.expires)
         }
         Some(_) if peer.trust.state == TrustState::Mutual && peer.trust.ours.is_none() => {
-            "it is not connected; fleet members connect on demand".to_owned()
+            "it is connected neither to this agent nor to its neighbours in the fleet".to_owned()
+        }
+        Some(_) if peer.trust.state == TrustState::Pending => {
+            "no link is kept until its request is approved".to_owned()
         }
         Some(_) => "it does not respond at the addresses in its record".to_owned(),
     };

@@ -3,13 +3,12 @@
 use std::net::{IpAddr, SocketAddr};
 
 use homing_api::network::{Check, Doctor, Netcheck, Outcome, PeerDiagnosis};
-use homing_api::peers::PathKind;
+use homing_api::peers::{PathKind, WithPresence};
 use homing_api::{ApiError, HOMING, Schema};
 use homing_core::message::Network;
 
-use super::{explained, network_of, reason_if_asked};
+use super::{network_of, reason_if_asked, status_of};
 use crate::composers::node::Node;
-use crate::resources::events::summary_of;
 use crate::resources::health::{ITEMS, advice};
 use crate::resources::transport::paths;
 
@@ -19,8 +18,17 @@ impl Node {
     /// # Errors
     /// `not_found`, `ambiguous_name`.
     pub async fn netcheck(&self, peer: Option<&str>) -> Result<Netcheck, ApiError> {
+        self.netcheck_as(peer, |diagnosis| diagnosis.rest).await
+    }
+
+    /// Works like [`Node::netcheck`], and lets `select` keep or drop the peer's presence.
+    pub(crate) async fn netcheck_as<P>(
+        &self,
+        peer: Option<&str>,
+        select: fn(WithPresence<PeerDiagnosis>) -> P,
+    ) -> Result<Netcheck<P>, ApiError> {
         let diagnosis = match peer {
-            Some(peer) => Some(self.diagnosis(peer).await?),
+            Some(peer) => Some(select(self.diagnosis(peer).await?)),
             None => None,
         };
         let facts = self.shared.transport.facts();
@@ -37,25 +45,26 @@ impl Node {
         })
     }
 
-    async fn diagnosis(&self, peer: &str) -> Result<PeerDiagnosis, ApiError> {
-        let (view, now) = (self.view(peer).await?, self.now());
-        let reason = reason_if_asked(&self.shared, &view, now);
-        let path = paths::best(&view, &self.shared.transport).path;
-        let path = explained(&self.shared, &view, now, path);
+    async fn diagnosis(&self, peer: &str) -> Result<WithPresence<PeerDiagnosis>, ApiError> {
+        let view = self.view(peer).await?;
+        let idle = self.idle(std::slice::from_ref(&view)).await?.contains(&view.node_id);
+        let reason = reason_if_asked(&self.shared, &view, self.now(), idle);
+        let status = status_of(&self.shared, &view, self.now(), idle);
+        let path = &status.path;
         let direct = match path.kind {
             PathKind::Direct => path.remote.as_deref().and_then(|a| a.parse().ok()),
             _ => None,
         };
         let published = view.record.iter().flat_map(|record| record.direct.iter().copied());
-        Ok(PeerDiagnosis {
-            peer: summary_of(&view),
-            path,
+        Ok(status.map(|status| PeerDiagnosis {
+            peer: status.peer,
+            path: status.path,
             why: reason.as_ref().map(|r| r.text.clone()),
             why_code: reason.as_ref().map(|r| r.code.to_owned()),
             hint: reason.and_then(|r| r.hint),
             their_network: view.network.map(paths::facts_of),
             candidates: direct.into_iter().chain(published).collect(),
-        })
+        }))
     }
 
     /// Reports the result of every health check.

@@ -9,7 +9,7 @@ use homing_api::attestation::AttestedResolution;
 use homing_api::cards::CardFacts;
 use homing_api::peers::{
     AddPeerRequest, AliasEntry, AliasKind, AliasRequest, Aliases, LayerTime, Path, PathKind,
-    PeerStatus, PingRequest, Pong, Resolution, ResolveRequest, Status,
+    PeerStatus, PingRequest, Pong, Resolution, ResolveRequest, Status, WithPresence,
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{Address, Name, NodeId};
@@ -17,7 +17,7 @@ use homing_core::io::{Layer, Resolution as Resolved, TrustState};
 use homing_core::view::{DhtView, PeerView};
 use homing_core::{Answer, Command};
 
-use super::{explained, millis, status_of};
+use super::{explained, millis, reason, status_of};
 use crate::composers::node::Node;
 use crate::handles::agent::{peer_ref, unexpected};
 use crate::handles::attestation::wait::{CallLimit, EXTENSION, is_timeout};
@@ -34,17 +34,28 @@ impl Node {
     /// # Errors
     /// `not_found`, `ambiguous_name`.
     pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
+        self.status_as(peer, |status| status.rest).await
+    }
+
+    /// Works like [`Node::status`], and lets `select` keep or drop each peer's presence.
+    pub(crate) async fn status_as<P>(
+        &self,
+        peer: Option<&str>,
+        select: fn(WithPresence<PeerStatus>) -> P,
+    ) -> Result<Status<P>, ApiError> {
         self.fleet_monitor().refresh().await?;
         let views = match peer {
             Some(peer) => vec![self.view(peer).await?],
             None => self.views().await?,
         };
+        let idle = self.idle(&views).await?;
         let (now, shared) = (self.now(), &self.shared);
         let in_table: BTreeSet<NodeId> =
             self.query(move |agent| agent.dht_view(now).map(ids)).await?.unwrap_or_default();
-        let status = |view: &PeerView| PeerStatus {
-            dht: in_table.contains(&view.node_id),
-            ..status_of(shared, view, now)
+        let status = |view: &PeerView| {
+            let mut status = status_of(shared, view, now, idle.contains(&view.node_id));
+            status.rest.dht = in_table.contains(&view.node_id);
+            select(status)
         };
         Ok(Status {
             schema: Schema::new(),
@@ -84,7 +95,7 @@ impl Node {
                 let view = self.query(move |agent| agent.peer(now, peer)).await?;
                 let path = self.shared.transport.path(link).map(|view| paths::of_view(&view));
                 let path = path.unwrap_or(Path::new(PathKind::Connecting, None));
-                let path = explained(&self.shared, &view, now, path);
+                let path = explained(path, reason(&self.shared, &view, now, false));
                 Ok(Pong {
                     schema: Schema::new(),
                     peer: summary_of(&view),

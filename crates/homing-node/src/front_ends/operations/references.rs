@@ -353,9 +353,7 @@ impl Node {
         if let homing_core::io::PeerRef::NodeId(id) = peer {
             return Ok(id);
         }
-        let known = peer.clone();
-        let now = self.now();
-        if let Ok(id) = self.query(move |agent| agent.resolve_locally(now, &known)).await? {
+        if let Some(id) = self.shared.agent.holder(text).await {
             return Ok(id);
         }
         let command = Command::Resolve { peer, timeout: OWNER_LOOKUP_TIMEOUT };

@@ -7,27 +7,23 @@ use homing_api::trust::{
     ApproveRequest, HandshakeRequest, Pending, PendingRequest, StatementFacts, TrustChange,
     TrustEntry, TrustList, TrustShow,
 };
-use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp, words};
 use homing_base::attestation::Requirement;
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Scope, StatementKind};
-use homing_core::io::{PeerRef, TrustState};
+use homing_core::io::TrustState;
 use homing_core::view::PeerView;
 use homing_core::{Answer, Command};
 
 use super::{state_of, trust_facts};
 use crate::composers::node::Node;
 use crate::handles::agent::{peer_ref, unexpected};
-use crate::handles::memberships::shared_memberships;
-use crate::handles::problem;
 use crate::resources::events::summary_of;
 
 /// How long an answer waits for the peer's confirmation, when the peer is connected.
 const DELIVERY_WAIT: Duration = Duration::from_millis(400);
 const DELIVERY_POLL: Duration = Duration::from_millis(20);
 const TRUST_POLL: Duration = Duration::from_millis(100);
-/// The timeout for looking up a fleet member.
-const MEMBER_LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Grants trust to a peer and requests it in return.
@@ -92,6 +88,8 @@ impl Node {
     /// # Errors
     /// `not_found`.
     pub async fn revoke(&self, peer: &str) -> Result<TrustChange, ApiError> {
+        // This makes a member known that has not been needed yet; the command reports any failure.
+        let _ = self.identify(peer).await;
         self.trust_command(peer, Command::Revoke { peer: peer_ref(peer)? }).await
     }
 
@@ -172,62 +170,10 @@ impl Node {
             Err(_) => {
                 let state = self.view(peer).await?.trust.state;
                 Err(ApiError::new(Code::Timeout, format!("trust with {peer} is not mutual yet"))
-                    .why(format!("current state: {}", words(state)))
+                    .why(format!("trust: {}", words::trust_state(state_of(state))))
                     .hint(format!("{HOMING} trust show {peer}")))
             }
         }
-    }
-
-    /// Returns every peer.
-    pub(super) async fn views(&self) -> Result<Vec<PeerView>, ApiError> {
-        let now = self.now();
-        self.query(move |agent| agent.peers(now)).await
-    }
-
-    /// Finds one peer from local knowledge, or by asking its fleet.
-    pub(super) async fn view(&self, what: &str) -> Result<PeerView, ApiError> {
-        let (now, reference) = (self.now(), peer_ref(what)?);
-        if let PeerRef::Member(_) = reference {
-            // Members are not known until they are needed.
-            let lookup = Command::Resolve { peer: reference.clone(), timeout: MEMBER_LOOKUP_MAX };
-            let _ = self.shared.agent.raw_command(lookup).await?;
-        }
-        let found = self
-            .query(move |agent| {
-                agent.resolve_locally(now, &reference).map(|peer| {
-                    let is_member = || {
-                        peer != agent.node_id() && !shared_memberships(agent, now, peer).is_empty()
-                    };
-                    agent
-                        .listed_peer(now, peer)
-                        .or_else(|| is_member().then(|| agent.peer(now, peer)))
-                })
-            })
-            .await?;
-        let error = match found {
-            Ok(Some(view)) => return Ok(view),
-            Ok(None) => ApiError::new(Code::NotFound, format!("{what} is not a known peer"))
-                .hint(format!("{HOMING} resolve {what}")),
-            Err(failure) => problem::of_failure(what, &failure, now.wall),
-        };
-        match error.code {
-            Code::NotFound => Err(self.shared.dialer.with_nearest_name(what, error).await?),
-            _ => Err(error),
-        }
-    }
-}
-
-fn words(state: TrustState) -> &'static str {
-    match state {
-        TrustState::None => "no request sent",
-        TrustState::Requested => "asked, no answer yet",
-        TrustState::Pending => "waiting for your approval",
-        TrustState::Mutual => "mutual",
-        TrustState::Expired => "expired",
-        TrustState::RejectedByUs => "rejected here",
-        TrustState::RejectedByPeer => "rejected by the peer",
-        TrustState::RevokedByUs => "revoked here",
-        TrustState::RevokedByPeer => "revoked by the peer",
     }
 }
 

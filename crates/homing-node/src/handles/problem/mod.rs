@@ -4,14 +4,13 @@
 
 pub(crate) mod fleet;
 
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::{InstanceId, Service, Wall, with_causes};
 use homing_core::Failure;
 use homing_core::io::{FleetCause, TrustState};
 use homing_core::message::Refusal;
 
 use crate::handles::problem::fleet::is_untimely;
-use crate::primitives::clock::span;
 use crate::primitives::text_file::SAVE_AS_UTF_8;
 use crate::resources::config::{ConfigError, Origin};
 use crate::resources::home::HomeError;
@@ -245,7 +244,7 @@ pub(crate) fn of_refusal(what: &str, refusal: Refusal) -> ApiError {
 
 fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> ApiError {
     let seen = match last_seen {
-        Some(at) => format!("last seen {} ago", span(now.since(at))),
+        Some(at) => format!("last seen {} ago", words::duration(now.since(at))),
         None => "this agent has no record of connecting to it".to_owned(),
     };
     let why = match tried {
@@ -267,8 +266,8 @@ pub(crate) fn timeout_too_short(what: &str) -> ApiError {
 pub(crate) fn silent(what: &str, within: std::time::Duration) -> ApiError {
     ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
         .why(format!(
-            "it neither accepted nor refused the stream within {:.1} s",
-            within.as_secs_f32()
+            "it neither accepted nor refused the stream within {}",
+            words::seconds(within)
         ))
         .hint(format!("{HOMING} wait online {what} --timeout 10m"))
 }

@@ -7,7 +7,7 @@ pub(crate) mod history;
 use homing_api::events::Event as ApiEvent;
 use homing_api::peers::PeerSummary;
 use homing_api::trust::TrustState as ApiTrustState;
-use homing_api::{Schema, Stamp};
+use homing_api::{Schema, Stamp, words};
 use homing_base::{Address, NodeId, Now, RelayRef};
 use homing_core::Agent;
 use homing_core::io::{Event, FleetChange, FleetEvent, MessageEvent, ReferenceEvent, TrustState};
@@ -75,11 +75,7 @@ impl Events {
     pub(crate) fn path(&self, peer: &PeerView, path: &PathView) {
         let path = crate::resources::transport::paths::of_view(path);
         let peer = summary_of(peer);
-        let message = format!(
-            "{} is now reached {}",
-            peer.label(),
-            crate::resources::transport::paths::words(&path)
-        );
+        let message = format!("the path to {} is now {}", peer.label(), words::path(&path));
         self.publish("path_changed", Some(peer), message, json!({"path": path}));
     }
 
@@ -143,9 +139,8 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
             json!({"sequence": sequence.0}),
         ),
         Event::TrustChanged { peer, from, to } => {
-            let (from, to) = (json!(state_of(*from)), json!(state_of(*to)));
-            let text =
-                |p: &str| format!("trust with {p} is now {}", to.as_str().unwrap_or("unknown"));
+            let (from, to) = (state_of(*from), state_of(*to));
+            let text = |p: &str| format!("trust with {p} is now {}", words::trust_state(to));
             about("trust_changed", peer, &text, json!({"from": from, "to": to}))
         }
         Event::TrustRestored { peer } => {
@@ -285,10 +280,15 @@ fn describe_general(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Even
     }
 }
 
+/// Describes a peer, or a fellow member even if it is not in use.
+pub(crate) fn known_peer(agent: &Agent, peer: NodeId, now: Now) -> Option<PeerView> {
+    let member = || Some(agent.peer(now, peer)).filter(|v| v.trust.state == TrustState::Mutual);
+    agent.listed_peer(now, peer).or_else(member)
+}
+
 /// Looks up a peer's name and address.
 pub(crate) fn summary(agent: &Agent, peer: NodeId, now: Now) -> PeerSummary {
-    let view = agent.listed_peer(now, peer);
-    match view {
+    match known_peer(agent, peer, now) {
         Some(view) => summary_of(&view),
         None => PeerSummary { name: None, address: Address::of(&peer), node_id: peer },
     }

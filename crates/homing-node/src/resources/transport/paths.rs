@@ -65,28 +65,6 @@ pub(crate) fn of_view(view: &PathView) -> Path {
     }
 }
 
-/// Describes a path, for example `directly at 203.0.113.7:41641`.
-pub(crate) fn words(path: &Path) -> String {
-    let remote = path.remote.as_deref().unwrap_or("an unknown address");
-    match path.kind {
-        PathKind::Direct if is_predicted(path) => {
-            format!("directly at {remote}, by port prediction")
-        }
-        PathKind::Direct => format!("directly at {remote}"),
-        PathKind::Relay => format!("through relay {remote}"),
-        PathKind::Connecting => "once the connection is established".into(),
-        PathKind::Offline => "not at all".into(),
-    }
-}
-
-/// Returns whether the path was found by fallback NAT traversal.
-pub(crate) fn is_predicted(path: &Path) -> bool {
-    path.reason.as_deref() == Some(PORT_PREDICTION)
-}
-
-/// The reason code for a path found by port prediction or a hop-limited punch.
-const PORT_PREDICTION: &str = "port_prediction";
-
 /// The explanation for a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
@@ -107,7 +85,7 @@ impl Reason {
 
     pub(crate) fn predicted() -> Self {
         let text = "traffic flows directly, through a port found by probing the NAT";
-        Self::new(PORT_PREDICTION, text, None)
+        Self::new(Path::PORT_PREDICTION, text, None)
     }
 }
 

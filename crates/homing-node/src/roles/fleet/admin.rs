@@ -5,6 +5,7 @@ use std::time::Duration;
 use homing_api::fleets::{
     ApplyUpdate, CreateFleet, Fleet, FleetChange, FleetList, FleetMember, JoinFleet, RemoveMember,
 };
+use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
 use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
@@ -119,11 +120,13 @@ impl<'a> Admin<'a> {
         let mut ledger = self.ledger_for(fleet, agents).await?;
         self.keyring.merge(&mut ledger)?;
         let members = self.members(&ledger).await?;
-        let node_id = |agent: &String| match peer_ref(agent)? {
-            PeerRef::NodeId(id) => Ok(id),
-            _ => self.find(ledger.name(), &members, agent).map(|member| member.node_id),
-        };
-        let removed = agents.iter().map(node_id).collect::<Result<Vec<_>, _>>()?;
+        let mut removed = Vec::new();
+        for agent in agents {
+            removed.push(match peer_ref(agent)? {
+                PeerRef::NodeId(id) => id,
+                _ => self.find(ledger.name(), &members, agent).await?.node_id,
+            });
+        }
         // A removal covers only the invitations that were issued before it.
         let newest = ledger.invitations().map(|(notice, _)| notice.issued()).max();
         let is_new =
@@ -195,8 +198,8 @@ impl<'a> Admin<'a> {
         }
     }
 
-    /// Finds a member by its name, address, node ID or a unique prefix of the node ID.
-    pub(super) fn find<'m>(
+    /// Finds a member by its name, alias, address, node ID or a unique prefix of the node ID.
+    pub(super) async fn find<'m>(
         &self,
         fleet: &Name,
         members: &'m [FleetMember],
@@ -208,8 +211,18 @@ impl<'a> Admin<'a> {
             PeerRef::NodeId(id) => members.iter().find(|m| m.node_id == id),
             PeerRef::Address(address) => members.iter().find(|m| m.address == address),
             PeerRef::Member(name) => named(&name.member).filter(|_| name.fleet == *fleet),
-            PeerRef::Name(name) => only(members.iter().filter(|m| has_prefix(m.node_id, &name)))
-                .or_else(|| named(&name)),
+            PeerRef::Name(name) => {
+                let by_prefix = only(members.iter().filter(|m| has_prefix(m.node_id, &name)));
+                match (by_prefix.or_else(|| named(&name)), self.alias(&name).await?) {
+                    // What is signed cannot be taken back, so the alias does not win silently.
+                    (Some(member), Some(id)) if member.node_id != id => {
+                        let message = format!("{name} is both a member and another agent's alias");
+                        return Err(ApiError::new(Code::AmbiguousName, message)
+                            .hint(format!("use {name}.{fleet} or a node ID")));
+                    }
+                    (member, id) => member.or(members.iter().find(|m| Some(m.node_id) == id)),
+                }
+            }
         };
         found.ok_or_else(|| {
             let error =
@@ -226,6 +239,14 @@ impl<'a> Admin<'a> {
                     .hint(format!("use the full node ID, or start the daemon: {HOMING} up")),
             }
         })
+    }
+
+    /// Returns the agent that has this alias in the running daemon.
+    async fn alias(&self, name: &Name) -> Result<Option<NodeId>, ApiError> {
+        let Some(daemon) = self.daemon else { return Ok(None) };
+        let mut names = daemon.names().await?.into_iter();
+        let found = names.find(|entry| entry.kind == AliasKind::Alias && entry.name == *name);
+        Ok(found.map(|entry| entry.peer.node_id))
     }
 
     pub(super) async fn publish(&self, ledger: &Ledger) -> Result<FleetChange, ApiError> {

@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use homing_api::agent::Info;
 use homing_api::fleets::{ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetMembers, JoinFleet};
+use homing_api::peers::AliasEntry;
 use homing_api::{ApiError, Client};
 
 /// A running agent, in this process or behind the local API.
@@ -18,6 +19,10 @@ pub trait Daemon: Sync {
     async fn apply(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError>;
     /// Joins a fleet.
     async fn join(&self, request: &JoinFleet) -> Result<Fleet, ApiError>;
+    /// Lists its local names for peers.
+    async fn names(&self) -> Result<Vec<AliasEntry>, ApiError> {
+        Ok(Vec::new())
+    }
 }
 
 /// Implements [`Daemon`] for a type that has the methods of the local API.
@@ -43,6 +48,10 @@ macro_rules! implement_daemon {
 
             async fn join(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
                 self.join_fleet(request).await
+            }
+
+            async fn names(&self) -> Result<Vec<homing_api::peers::AliasEntry>, ApiError> {
+                Ok(self.aliases().await?.names)
             }
         }
     };

@@ -52,8 +52,8 @@ impl Admin<'_> {
             None => current(&ledger)?.1.clone(),
         };
         let members = self.members(&ledger).await?;
-        let caller = self.subject(ledger.name(), &members, from)?;
-        let callee = self.subject(ledger.name(), &members, to)?;
+        let caller = self.subject(ledger.name(), &members, from).await?;
+        let callee = self.subject(ledger.name(), &members, to).await?;
         let verdict = policy.decide(caller.party(), callee.party(), service);
         Ok(PolicyVerdict {
             schema: Schema::new(),
@@ -67,7 +67,7 @@ impl Admin<'_> {
         })
     }
 
-    fn subject(
+    async fn subject(
         &self,
         fleet: &Name,
         members: &[FleetMember],
@@ -83,7 +83,7 @@ impl Admin<'_> {
                 offers: None,
             });
         }
-        let FleetMember { node_id, membership, .. } = self.find(fleet, members, text).map_err(|e| {
+        let FleetMember { node_id, membership, .. } = self.find(fleet, members, text).await.map_err(|e| {
             e.hint(format!("test a tag instead, such as tag:worker, or list the members: {HOMING} fleet members {fleet}"))
         })?.clone();
         Ok(Subject {

@@ -91,11 +91,9 @@ fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Op
     let text = || {
         let name = card.map(|c| format!(" ({})", c.name())).unwrap_or_default();
         let name: String = name.chars().filter(|c| !c.is_control()).collect();
-        if offered.changed {
-            format!("{} {}: {}{name}\n", session.out.good("✓"), service.name, service.target)
-        } else {
-            format!("unchanged: {} already points to {}{name}\n", service.name, service.target)
-        }
+        let verb = if offered.changed { ":" } else { " already points to" };
+        let mark = session.out.mark(offered.changed);
+        format!("{mark} {}{verb} {}{name}\n", service.name, service.target)
     };
     session.out.result(&offered, || vec![service.name.to_string()], text);
     if !session.out.format.is_json() {

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use clap::Args;
-use homing_api::{ApiError, Code, Described, HOMING};
+use homing_api::{ApiError, Code, Described, HOMING, Stamp};
 use homing_attest::collateral::Cache;
 use homing_attest::{Evidence, Platform};
-use homing_base::{NodeId, Wall};
+use homing_base::NodeId;
 use homing_core::audit::NoteKey;
 use homing_node::attestation::bundle::{Bundle, VerifiedBundle};
 use serde::Serialize;
@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::caveats::Finding;
 use super::require::RequireArgs;
 use crate::commands::{OK, Outcome};
-use crate::render::{fields, time};
+use crate::render::fields;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -24,8 +24,8 @@ pub(crate) struct BundleArgs {
     #[arg(long, value_name = "NODE_ID")]
     agent: Option<NodeId>,
     /// Verify as of this time instead of now: a date, or an age such as 2h
-    #[arg(long, value_name = "TIME", value_parser = time::parse_since)]
-    at: Option<Wall>,
+    #[arg(long, value_name = "TIME", value_parser = Stamp::parse_since)]
+    at: Option<Stamp>,
     /// Fail on an unknown TPM key, advisories or a mere software statement
     #[arg(long)]
     strict: bool,
@@ -61,7 +61,7 @@ impl BundleArgs {
         };
         let bundle: Bundle = serde_json::from_str(json).map_err(|e| rejected(e.to_string()))?;
         let cached = Cache::in_home(session.home.dir()).load().unwrap_or_default();
-        let now = self.at.unwrap_or_else(homing_node::clock::wall);
+        let now = self.at.unwrap_or_else(Stamp::now).0;
         let required = self.require.requirement()?;
         let verified = bundle.verify(now, required.as_ref(), cached.clone()).map_err(|why| {
             if bundle.is_out_of_date(now) {

@@ -127,8 +127,7 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
         })?
         .map_err(cache_error)?;
     if !report.failures.is_empty() {
-        let message =
-            format!("{} could not be refreshed", count(report.failures.len() as u64, "item"));
+        let message = format!("{} could not be refreshed", count(report.failures.len(), "item"));
         return Err(ApiError::new(Code::NoRoute, message).why(report.failures.join("; ")).hint(
             format!(
                 "check the attest.*_url settings, or use: {HOMING} attest collateral import FILE"
@@ -161,18 +160,13 @@ fn show(session: &Session, collateral: &Collateral, action: &str) {
     let listing = Listing { schema: "homing.collateral_list/v1", items };
     let ids = || listing.items.iter().map(|row| row.item.id.clone()).collect();
     session.out.result(&listing, ids, || {
-        let mut table = Table::new(&["KIND", "SUBJECT", "UNTIL", "STATE"]);
-        for Row { item, state } in &listing.items {
-            let date = format!("{:.10}", item.valid_until.to_string());
-            table.row(vec![
-                item.kind.to_string(),
-                item.subject.clone(),
-                date,
-                state.replace('_', " "),
-            ]);
-        }
-        let rows = if table.is_empty() { String::new() } else { table.render() };
-        format!("{rows}{} {action}\n", count(listing.items.len() as u64, "item"))
+        let rows = Table::of(&listing.items)
+            .column("KIND", |row| row.item.kind)
+            .column("SUBJECT", |row| &row.item.subject)
+            .column("UNTIL", |row| format!("{:.10}", row.item.valid_until.to_string()))
+            .column("STATE", |row| row.state.replace('_', " "))
+            .render_or("");
+        format!("{rows}{} {action}\n", count(listing.items.len(), "item"))
     });
 }
 

@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::caveats::mark;
 use super::collateral::{cache, cache_error, parse_file, read_collateral};
 use crate::commands::{OK, Outcome};
-use crate::render::{fields, time};
+use crate::render::{fields, words};
 use crate::session::Session;
 
 /// Verify a raw TDX, SGX, SEV-SNP, Nitro or NVIDIA report offline
@@ -253,7 +253,7 @@ impl Verification {
             "size",
             format!("{evidence_bytes} bytes, plus {collateral_bytes} of collateral"),
         ));
-        rows.push(("time", time::millis(self.elapsed_ms)));
+        rows.push(("time", words::millis(self.elapsed_ms)));
         let root = if self.custom_root { " under a custom root" } else { "" };
         format!(
             "{mark} {platform} evidence {}{root}\n{}",

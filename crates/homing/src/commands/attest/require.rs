@@ -9,10 +9,10 @@ use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_base::attestation::{Requirement, RequirementError};
+use homing_base::time::parse_duration;
 
 use crate::commands::{OK, Outcome};
 use crate::output;
-use crate::render::time;
 use crate::session::Session;
 
 /// How long `approve` waits for the first verdict, since the peer may be offline.
@@ -29,7 +29,7 @@ pub(crate) struct RequireArgs {
     #[arg(long, value_name = "[NAME=]HEX", requires = "require")]
     measurement: Vec<String>,
     /// Reject evidence older than this, from 5s to 1h [default: 10m]
-    #[arg(long, value_name = "DURATION", requires = "require", value_parser = time::parse_duration)]
+    #[arg(long, value_name = "DURATION", requires = "require", value_parser = parse_duration)]
     max_age: Option<Duration>,
     /// Accept a platform with open security advisories
     #[arg(long, requires = "require")]
@@ -129,7 +129,7 @@ pub(super) async fn run(session: &Session, service: Service, args: &RequireArgs)
     }
     let request = ServiceRequirement { service, require: args.requirement()? };
     let done = session.client()?.require_evidence(&request).await?;
-    let mark = if done.changed { session.out.good("✓") } else { "unchanged:".to_owned() };
+    let mark = session.out.mark(done.changed);
     let evidence = request.require.map_or_else(|| "no evidence".to_owned(), |r| r.to_string());
     session
         .out

@@ -5,7 +5,7 @@ use homing_api::attestation::{AttestationStatus, OwnEvidence, PeerAttestation, u
 use homing_base::attestation::{Claims, EvidenceKind};
 use serde::Serialize;
 
-use crate::render::{Table, fields, time};
+use crate::render::{Table, fields, words};
 use crate::session::Session;
 
 /// Another command's JSON output with an `attestation` field.
@@ -38,7 +38,7 @@ pub(crate) fn own_line(own: &OwnEvidence) -> String {
         kind => kind.as_str(),
     };
     let kinds: Vec<_> = own.kinds.iter().map(name).collect();
-    format!("{}, produced {}", kinds.join(", "), time::ago(own.issued))
+    format!("{}, produced {}", kinds.join(", "), words::ago(own.issued))
 }
 
 /// Describes the digest in a record, which by itself proves nothing.
@@ -83,18 +83,14 @@ pub(super) fn measurements(evidence: &[Claims]) -> String {
 pub(super) fn status(status: &AttestationStatus) -> String {
     let none = || format!("this agent publishes no evidence; to start: {HOMING} attest\n");
     let mut text = status.own.as_ref().map_or_else(none, own);
-    let mut table = Table::new(&["PEER", "STATE", "CHECKED", "EXPIRES"]);
-    for verdict in &status.peers {
-        table.row(vec![
-            verdict.peer.label(),
-            verdict.state.as_str().to_owned(),
-            verdict.checked.map(time::ago).unwrap_or_default(),
-            verdict.expires.map(time::left).unwrap_or_default(),
-        ]);
-        table.note(verdict.reason.clone());
-        verdict.required.iter().for_each(|required| table.note(format!("requires {required}")));
-    }
-    if !table.is_empty() {
+    let table = Table::of(&status.peers)
+        .column("PEER", |v| v.peer.label())
+        .column("STATE", |v| v.state.as_str())
+        .list("CHECKED", |v| v.checked.map(words::ago))
+        .list("EXPIRES", |v| v.expires.map(words::left))
+        .notes(|v| [&v.reason])
+        .notes(|v| v.required.iter().map(|required| format!("requires {required}")));
+    if !status.peers.is_empty() {
         text += &format!("\n{}", table.render());
     }
     for entry in &status.services {

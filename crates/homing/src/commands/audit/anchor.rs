@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use homing_anchor::{AnchorError, Evidence, Journal, JournalStats, Point, VerifiedAnchor};
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_audit::Reader;
+use homing_base::time::parse_duration;
 use homing_base::{Wall, with_causes};
 use homing_core::audit::bundle::{Anchor, Verified};
 use homing_core::audit::{Checkpoint, Fact, ProofBundle};
@@ -18,7 +19,7 @@ use serde::Serialize;
 use super::{broken, deploy, read_error, reader};
 use crate::commands::config::resolved;
 use crate::commands::{OK, Outcome};
-use crate::render::{fields, time, words};
+use crate::render::{fields, words};
 use crate::session::Session;
 
 const NOT_ANCHORED: &str = "the audit log could not be anchored";
@@ -36,7 +37,7 @@ pub(super) enum AnchorCommand {
     #[command(after_help = help_text!("audit-anchor-now"))]
     Now {
         /// Wait up to this long for the anchors to become final; exit with 6 on timeout
-        #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         wait: Option<Duration>,
     },
     /// Deploy the anchor contract and print its address

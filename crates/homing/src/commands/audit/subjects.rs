@@ -30,9 +30,9 @@ async fn named(client: &Client, text: &str) -> Result<Vec<String>, ApiError> {
     let matching =
         peers.filter(|peer| peer.name.as_ref().is_some_and(|name| name.as_str() == text));
     found.extend(matching.map(|peer| peer.node_id.to_string()));
-    if text.parse::<homing_base::fleet::MemberName>().is_ok() {
-        let member = client.resolve(text, std::time::Duration::from_secs(2)).await;
-        found.extend(member.map(|member| member.peer.node_id.to_string()));
+    if text.parse::<homing_base::NodeId>().is_err() {
+        let peers = client.status(Some(text)).await.into_iter().flat_map(|status| status.peers);
+        found.extend(peers.map(|status| status.peer.node_id.to_string()));
     }
     let references = client.references().await?.references;
     let matching = references.into_iter().filter(|r| r.own && r.reference == text);

@@ -11,22 +11,19 @@ use homing_core::audit::{Cosignature, EntryError, Fact, Hash, NoteKey, ProofBund
 use serde::Serialize;
 
 use super::anchor::AnchorView;
-use crate::render::table::Table;
-use crate::render::{fields, words};
+use crate::render::{Table, fields, words};
 use crate::session::Session;
 
 #[derive(Debug, Serialize)]
 pub(super) struct EntryView {
     schema: &'static str,
     pub(super) index: u64,
-    time: Stamp,
+    pub(super) time: Stamp,
     pub(super) subject: String,
     author: NodeId,
     sequence: u64,
     leaf: Hash,
     fact: Fact,
-    #[serde(skip)]
-    wall: Wall,
 }
 
 impl EntryView {
@@ -44,16 +41,11 @@ impl EntryView {
             sequence: entry.sequence,
             leaf: entry.leaf(),
             fact: entry.fact.clone(),
-            wall: entry.time,
         }
     }
 
     pub(super) fn kind(&self) -> &'static str {
         self.fact.kind()
-    }
-
-    pub(super) fn wall(&self) -> Wall {
-        self.wall
     }
 
     /// Shortens the subject if it is a node ID.
@@ -64,20 +56,16 @@ impl EntryView {
         }
     }
 
-    fn cells(&self) -> Vec<String> {
-        let (index, time) = (self.index.to_string(), self.wall.to_string());
-        vec![index, time, self.kind().into(), self.short_subject(), self.what()]
-    }
-
     /// Formats the entry as one line, for `--follow`.
     pub(super) fn line(&self) -> String {
-        self.cells().join("  ")
+        let Self { index, time, .. } = self;
+        format!("{index}  {time}  {}  {}  {}", self.kind(), self.short_subject(), self.what())
     }
 
     fn what(&self) -> String {
         match &self.fact {
             Fact::Record(change) if change.withdrawn == Some(true) => "withdrawn".into(),
-            Fact::Record(change) => format!("endpoints {}", short(&change.new)),
+            Fact::Record(change) => format!("endpoints {:.10}", change.new.to_string()),
             Fact::Reference(update) => {
                 let before = update.previous.as_deref().unwrap_or("nothing");
                 format!("{before} → {}", update.value)
@@ -89,10 +77,6 @@ impl EntryView {
             Fact::Role(change) => if change.on { "on" } else { "off" }.into(),
         }
     }
-}
-
-fn short(hash: &Hash) -> String {
-    hash.to_string().chars().take(10).collect()
 }
 
 #[derive(Debug, Serialize)]
@@ -113,12 +97,13 @@ pub(super) fn list(session: &Session, entries: Vec<EntryView>) {
 }
 
 fn table(entries: &[EntryView]) -> String {
-    if entries.is_empty() {
-        return "no entries\n".into();
-    }
-    let mut table = Table::new(&["ENTRY", "TIME", "KIND", "SUBJECT", "CHANGE"]);
-    entries.iter().for_each(|entry| table.row(entry.cells()));
-    table.render()
+    Table::of(entries)
+        .column("ENTRY", |entry| entry.index)
+        .column("TIME", |entry| entry.time)
+        .column("KIND", EntryView::kind)
+        .column("SUBJECT", EntryView::short_subject)
+        .column("CHANGE", EntryView::what)
+        .render_or("no entries\n")
 }
 
 /// The result of `audit verify`.
@@ -210,7 +195,7 @@ impl ProvenView {
     pub(super) fn text(&self) -> String {
         fields(&[
             ("proof", format!("of entry {}, {}", self.index, self.file)),
-            ("cosigned by", words::count(self.witnesses as u64, "peer")),
+            ("cosigned by", words::count(self.witnesses, "peer")),
             ("anchors", self.anchors.to_string()),
         ])
     }
@@ -281,7 +266,7 @@ impl VerifiedView {
             ("change", format!("{}: {}", entry.kind(), entry.what())),
             ("subject", entry.subject.clone()),
             ("signed by", entry.author.to_string()),
-            ("at", format!("{} by its own clock", entry.wall)),
+            ("at", format!("{} by its own clock", entry.time)),
             ("log", format!("{} of {}", self.origin, self.owner)),
             ("cosigned by", cosigned),
             ("anchored", anchored),

@@ -150,8 +150,8 @@ fn lint_text(name: &str, found: &Lint) -> String {
     let line = |kind: &str, p: &Problem| format!("{kind}  {}: {}\n", location(p), p.message);
     let mut text: String = found.errors.iter().map(|p| line("error  ", p)).collect();
     text.extend(found.warnings.iter().map(|p| line("warning", p)));
-    let errors = words::count(found.errors.len() as u64, "error");
-    let warnings = words::count(found.warnings.len() as u64, "warning");
+    let errors = words::count(found.errors.len(), "error");
+    let warnings = words::count(found.warnings.len(), "warning");
     let mark = if found.errors.is_empty() { "✓" } else { "✗" };
     text + &format!("{mark} {name}: {errors}, {warnings}\n")
 }
@@ -187,7 +187,7 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     }
     let remarks = found.warnings.iter().filter(|problem| problem.pointer != "/signatures").count();
     if remarks > 0 {
-        let (remarks, file) = (words::count(remarks as u64, "warning"), file.display());
+        let (remarks, file) = (words::count(remarks, "warning"), file.display());
         inform(&format!("note: the card has {remarks}: homing card lint {file}"));
     }
     if args.url.is_some() && !args.unsigned {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::sandbox::{Sandbox, free_udp_pair, internal_error};
 use super::{Printer, Report};
-use crate::render::{time, words};
+use crate::render::words;
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_millis(1_800);
@@ -76,7 +76,7 @@ async fn start_agent(
         client.info().await.map(|info| info.online.then_some(info))
     })
     .await?;
-    let took = time::millis(began.elapsed().as_secs_f64() * 1_000.0);
+    let took = words::millis(began.elapsed().as_secs_f64() * 1_000.0);
     let ip = listen.split(':').next().unwrap_or(listen);
     to.inform(&format!("$ homing daemon start --hostname {name}        (on {ip}, {took})"));
     to.inform(&format!("  address  {}", info.address));
@@ -182,7 +182,7 @@ async fn until<T>(
 }
 
 fn report_ping(to: &Printer, pong: &Pong) {
-    let (rtt, via) = (time::millis(pong.rtt_ms), words::via(&pong.path));
+    let (rtt, via) = (words::millis(pong.rtt_ms), crate::commands::ping::via(&pong.path));
     to.inform(&format!("$ homing ping my-agent\n  {rtt} {via}"));
 }
 

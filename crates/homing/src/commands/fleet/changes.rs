@@ -71,7 +71,7 @@ pub(super) async fn revoke(context: &Context<'_>, mut invitation: String) -> Out
     }
     let request = RevokeInvitation { fleet: context.fleet.clone(), invitation };
     let change = context.admin.revoke(&request).await?;
-    let members = words::count(change.removed.len() as u64, "known member");
+    let members = words::count(change.removed.len(), "known member");
     report(context, &change, &format!("revoked, which removes {members}"));
     let ledger =
         context.admin.ledger(context.fleet.as_deref().or(Some(change.fleet.as_str()))).await?;
@@ -125,7 +125,7 @@ pub(super) async fn import(context: &Context<'_>, file: &Path) -> Outcome {
 /// Prints a change, with a note if the fleet has not received it.
 pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
     let (out, fleet) = (context.session.out, &change.fleet);
-    let mark = if change.changed { out.good("✓") } else { "unchanged:".to_owned() };
+    let mark = out.mark(change.changed);
     let names = || change.removed.iter().map(ToString::to_string).collect();
     out.result(change, names, || format!("{mark} fleet {fleet}: {what}\n"));
     if !change.published {

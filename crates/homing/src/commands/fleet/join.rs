@@ -31,9 +31,7 @@ pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -
 pub(super) async fn leave(context: &Context<'_>) -> Outcome {
     let session = context.session;
     let done = session.client()?.leave_fleet(&LeaveFleet { fleet: context.fleet.clone() }).await?;
-    session.out.result(&done, Vec::new, || match done.changed {
-        true => format!("{} left the fleet\n", session.out.good("✓")),
-        false => "unchanged: this agent is not a member\n".to_owned(),
-    });
+    let what = if done.changed { "left the fleet" } else { "this agent is not a member" };
+    session.out.result(&done, Vec::new, || format!("{} {what}\n", session.out.mark(done.changed)));
     Ok(OK)
 }

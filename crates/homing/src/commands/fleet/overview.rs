@@ -1,11 +1,11 @@
 //! `homing fleet list` and `homing fleet show`.
 
 use homing_api::HOMING;
-use homing_api::fleets::{Fleet, FleetDetails, InvitationStatus};
+use homing_api::fleets::{FleetDetails, InvitationStatus};
 
 use super::Context;
 use crate::commands::{OK, Outcome, join_flags};
-use crate::render::{Table, fields, time};
+use crate::render::{Table, fields, words};
 
 pub(super) async fn list(context: &Context<'_>) -> Outcome {
     let joined = match context.daemon {
@@ -22,28 +22,17 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
     }
     let names = || list.fleets.iter().map(|fleet| fleet.name.to_string()).collect();
     context.session.out.result(&list, names, || {
-        let mut table =
-            Table::new(&["FLEET", "ID", "STATE", "THIS AGENT", "EXPIRES", "MEMBERS", "KEY"]);
-        list.fleets.iter().for_each(|fleet| table.row(fleet_row(fleet)));
-        match table.is_empty() {
-            true => format!("no fleets yet; to create one: {HOMING} fleet create NAME\n"),
-            false => table.render(),
-        }
+        Table::of(&list.fleets)
+            .column("FLEET", |f| &f.name)
+            .column("ID", |f| format!("{:.10}", f.id))
+            .column("STATE", |f| words::membership(&f.state))
+            .list("THIS AGENT", |f| f.membership.as_ref().map(join_flags::describe))
+            .list("EXPIRES", |f| f.membership.as_ref().map(|own| words::left(own.renewable_until)))
+            .column("MEMBERS", |f| f.members)
+            .list("KEY", |f| f.can_sign.then_some("here"))
+            .render_or(&format!("no fleets yet; to create one: {HOMING} fleet create NAME\n"))
     });
     Ok(OK)
-}
-
-fn fleet_row(fleet: &Fleet) -> Vec<String> {
-    let own = fleet.membership.as_ref();
-    vec![
-        fleet.name.to_string(),
-        format!("{:.10}", fleet.id),
-        fleet.state.replace("not_member", "not a member"),
-        own.map(join_flags::describe).unwrap_or_default(),
-        own.map(|own| time::left(own.renewable_until)).unwrap_or_default(),
-        fleet.members.to_string(),
-        if fleet.can_sign { "here" } else { "" }.to_owned(),
-    ]
 }
 
 pub(super) async fn show(context: &Context<'_>) -> Outcome {
@@ -59,28 +48,24 @@ fn text(details: &FleetDetails) -> String {
     }
     pairs.extend(details.delegates.iter().map(|delegate| ("delegate", delegate.name.to_string())));
     pairs.extend(details.removals.iter().map(|removal| {
-        ("removed", format!("{}, {}", removal.node_id.fmt_short(), time::ago(removal.at)))
+        ("removed", format!("{}, {}", removal.node_id.fmt_short(), words::ago(removal.at)))
     }));
-    let mut table = Table::new(&["INVITATION", "TAGS", "NAME", "USES", "STATE"]);
-    details.invitations.iter().for_each(|status| table.row(invitation_row(status)));
-    match table.is_empty() {
-        true => fields(&pairs),
-        false => format!("{}\n{}", fields(&pairs), table.render()),
-    }
+    let table = Table::of(&details.invitations)
+        .column("INVITATION", |s| format!("{:.10}", s.invitation.id))
+        .column("TAGS", |s| s.invitation.tags.join(","))
+        .list("NAME", |s| &s.invitation.name)
+        .column("USES", uses)
+        .column("STATE", |s| {
+            if s.revoked { "revoked".into() } else { words::left(s.invitation.expires) }
+        });
+    let gap = if details.invitations.is_empty() { "" } else { "\n" };
+    fields(&pairs) + gap + &table.render_or("")
 }
 
-fn invitation_row(status: &InvitationStatus) -> Vec<String> {
-    let invitation = &status.invitation;
-    let uses = match (status.used, invitation.uses) {
+fn uses(status: &InvitationStatus) -> String {
+    match (status.used, status.invitation.uses) {
         (_, None) => "unlimited".to_owned(),
         (None, Some(limit)) => format!("up to {limit}"),
         (Some(used), Some(limit)) => format!("{used} of {limit}"),
-    };
-    vec![
-        format!("{:.10}", invitation.id),
-        invitation.tags.join(","),
-        invitation.name.clone().unwrap_or_default(),
-        uses,
-        if status.revoked { "revoked".to_owned() } else { time::left(invitation.expires) },
-    ]
+    }
 }

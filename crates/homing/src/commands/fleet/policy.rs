@@ -122,7 +122,7 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
 }
 
 fn summary(policy: &Policy) -> String {
-    format!("{}, default {}", words::count(policy.rules.len() as u64, "rule"), policy.default)
+    format!("{}, default {}", words::count(policy.rules.len(), "rule"), policy.default)
 }
 
 async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {

@@ -110,9 +110,9 @@ fn simulate(scenario: Scenario, stop: &AtomicBool) -> Option<Report> {
 }
 
 fn render(fleet: &Report, baseline: &Report) -> String {
-    let mut table = Table::new(&["MEASURE", "FLEET", "BASELINE"]);
+    let mut rows = Vec::new();
     let mut row = |label: &str, cell: &dyn Fn(&Report) -> String| {
-        table.row(vec![label.to_owned(), cell(fleet), cell(baseline)]);
+        rows.push([label.to_owned(), cell(fleet), cell(baseline)]);
     };
     row("members", &|r| r.members.to_string());
     row("relays", &|r| r.relays.to_string());
@@ -130,5 +130,7 @@ fn render(fleet: &Report, baseline: &Report) -> String {
     row("largest member state", &|r| words::bytes(r.state_bytes_max as u64));
     row("state per relay", &|r| words::bytes(r.state_bytes_per_relay as u64));
     row("memory per member (estimated)", &|r| words::bytes(r.memory_bytes_per_member as u64));
+    let table = Table::of(&rows).column("MEASURE", |row| &row[0]);
+    let table = table.column("FLEET", |row| &row[1]).column("BASELINE", |row| &row[2]);
     table.render() + "\nThese figures cover the fleet protocol, without links, gossip or the DHT.\n"
 }

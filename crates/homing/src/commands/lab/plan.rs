@@ -165,8 +165,8 @@ fn matrix(advice: &Advice) -> (Vec<&'static str>, Vec<Vec<String>>) {
 
 fn text(advice: &Advice) -> String {
     let (head, lines) = matrix(advice);
-    let mut table = Table::new(&head);
-    lines.into_iter().for_each(|line| table.row(line));
+    let columns = head.into_iter().enumerate();
+    let table = columns.fold(Table::of(&lines), |table, (i, head)| table.column(head, |l| &l[i]));
     let mut text = format!("{}\n\n{}\n", advice.sentence(), table.render());
     for step in &advice.steps {
         text.push_str(&format!("- {step}\n"));

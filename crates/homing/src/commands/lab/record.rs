@@ -43,18 +43,18 @@ pub(crate) struct RecordArgs {
     #[arg(long, value_name = "HOME")]
     daemon: Vec<PathBuf>,
     /// Stop after this long [default: until Ctrl-C]
-    #[arg(long = "for", value_name = "DURATION", value_parser = crate::render::time::parse_duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = homing_base::time::parse_duration)]
     length: Option<Duration>,
     /// Interval between polls of the routing tables
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = poll_interval)]
     every: Duration,
     /// Count an agent as gone after this long without contact
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::render::time::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = homing_base::time::parse_duration)]
     patience: Duration,
 }
 
 fn poll_interval(text: &str) -> Result<Duration, String> {
-    let interval = crate::render::time::parse_duration(text).map_err(|e| e.to_string())?;
+    let interval = homing_base::time::parse_duration(text).map_err(|e| e.to_string())?;
     if interval < POLL_INTERVAL_MIN {
         return Err(format!("must be at least {POLL_INTERVAL_MIN:?}"));
     }

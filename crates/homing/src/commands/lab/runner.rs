@@ -17,7 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::super::{OK, Outcome};
 use crate::output;
-use crate::render::{Table, time};
+use crate::render::{Table, words};
 use crate::session::Session;
 
 /// Exit status after SIGTERM: 128 plus the signal number.
@@ -260,7 +260,7 @@ fn show(progress: Progress) {
     let Progress { done, all, share, left } = progress;
     let filled = (share * 24.0) as usize;
     let bar: String = (0..24).map(|i| if i < filled { '█' } else { '░' }).collect();
-    let left = left.map(|l| format!(" · {} left", time::short(l))).unwrap_or_default();
+    let left = left.map(|l| format!(" · {} left", words::duration(l))).unwrap_or_default();
     output::show_progress(&format!("{bar} {:3.0} %  {done} of {all} trials{left}", 100.0 * share));
 }
 
@@ -289,15 +289,9 @@ pub(super) fn table(rows: &[Row]) -> String {
         }
     }
     let render = |part: &Vec<usize>| {
-        let mut table = Table::new(&part.iter().map(|&i| COLUMNS[i]).collect::<Vec<_>>());
-        rows.iter().for_each(|row| table.row(part.iter().map(|&i| row[i].clone()).collect()));
-        table.render()
+        part.iter().fold(Table::of(&rows), |t, &i| t.column(COLUMNS[i], |row| &row[i])).render()
     };
     parts.iter().map(render).collect::<Vec<_>>().join("\n")
-}
-
-pub(super) fn seconds(duration: Duration) -> String {
-    format!("{:.1} s", duration.as_secs_f64())
 }
 
 /// Converts a scenario error into a user-facing error with a hint.

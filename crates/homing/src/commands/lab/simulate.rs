@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::super::Outcome;
 use super::fleet::FleetFlags;
-use super::runner::{RunFlags, RunResults, seconds, table};
+use super::runner::{RunFlags, RunResults, table};
 use crate::output;
 use crate::session::Session;
 
@@ -78,7 +78,7 @@ fn text(done: &RunResults, rows: &[Row]) -> String {
             job.seed,
             figures.trace,
             figures.simulator_events,
-            seconds(Duration::from_secs_f64(trial.cpu_seconds.max(0.0))),
+            homing_api::words::seconds(Duration::from_secs_f64(trial.cpu_seconds.max(0.0))),
             trial.speed(),
             trial.memory_peak_bytes / 1_000_000
         ));

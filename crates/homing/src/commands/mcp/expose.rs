@@ -66,13 +66,9 @@ async fn connection_error(url: &str) -> Option<std::io::Error> {
 fn report(session: &Session, exposed: &Exposed) {
     let service = &exposed.service;
     let name = &service.name;
-    let text = || {
-        if exposed.changed {
-            format!("{} {name}: {}\n", session.out.good("✓"), service.target)
-        } else {
-            format!("unchanged: {name} already points to {}\n", service.target)
-        }
-    };
+    let verb = if exposed.changed { ":" } else { " already points to" };
+    let text =
+        || format!("{} {name}{verb} {}\n", session.out.mark(exposed.changed), service.target);
     session.out.result(exposed, || vec![name.to_string()], text);
     if !session.out.format.is_json() {
         let server =

@@ -112,7 +112,7 @@ impl Agent {
         annotations(title = "Peers", read_only_hint = true, open_world_hint = false)
     )]
     async fn status(&self, Parameters(of): Parameters<MaybePeer>) -> CallToolResult {
-        answer(self.client.status(of.peer.as_deref()).await)
+        answer(self.client.full_status(of.peer.as_deref()).await)
     }
 
     #[tool(
@@ -184,7 +184,7 @@ impl Agent {
         annotations(title = "Network check", read_only_hint = true, open_world_hint = true)
     )]
     async fn netcheck(&self, Parameters(of): Parameters<MaybePeer>) -> CallToolResult {
-        answer(self.client.netcheck(of.peer.as_deref()).await)
+        answer(self.client.full_netcheck(of.peer.as_deref()).await)
     }
 
     #[tool(
@@ -217,17 +217,10 @@ impl Agent {
         )
     )]
     async fn handshake(&self, Parameters(what): Parameters<Handshake>) -> CallToolResult {
-        let services = match services(what.services) {
-            Ok(services) => services,
-            Err(error) => return answer::<()>(Err(error)),
-        };
-        let request = HandshakeRequest {
-            peer: what.peer,
-            reason: what.reason,
-            services,
-            lifetime_s: what.lifetime_s,
-        };
-        answer(self.client.handshake(&request).await)
+        let Handshake { peer, reason, services: names, lifetime_s } = what;
+        let request =
+            services(names).map(|services| HandshakeRequest { peer, reason, services, lifetime_s });
+        answer(async { self.client.handshake(&request?).await }.await)
     }
 
     #[tool(
@@ -241,12 +234,9 @@ impl Agent {
         )
     )]
     async fn approve(&self, Parameters(what): Parameters<Approve>) -> CallToolResult {
-        let services = match services(what.services) {
-            Ok(services) => services,
-            Err(error) => return answer::<()>(Err(error)),
-        };
-        let request = ApproveRequest { peer: what.peer, services, lifetime_s: what.lifetime_s };
-        answer(self.client.approve(&request).await)
+        let Approve { peer, services: names, lifetime_s } = what;
+        let request = services(names).map(|services| ApproveRequest { peer, services, lifetime_s });
+        answer(async { self.client.approve(&request?).await }.await)
     }
 
     #[tool(
@@ -302,11 +292,8 @@ impl Agent {
         )
     )]
     async fn unexpose(&self, Parameters(what): Parameters<Unexpose>) -> CallToolResult {
-        let rm = async |name| self.client.unexpose(&UnexposeRequest { name }).await;
-        match service(&what.name) {
-            Ok(name) => answer(rm(name).await),
-            Err(error) => answer::<()>(Err(error)),
-        }
+        let request = service(&what.name).map(|name| UnexposeRequest { name });
+        answer(async { self.client.unexpose(&request?).await }.await)
     }
 }
 

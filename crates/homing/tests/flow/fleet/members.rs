@@ -72,6 +72,33 @@ fn a_member_moves_with_its_key_and_a_lost_one_is_replaced_by_token() {
 }
 
 #[test]
+fn a_member_without_a_link_is_idle_until_it_stops() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let mut db = member("db-1", &invite(admin, &[]));
+    until_members(admin, 2);
+    // Nothing here contacts the member, so there is no link, or one that soon closes.
+    let until_presence = |presence: &str| {
+        admin.until_json(&["status", "db-1"], |status| status["peers"][0]["presence"] == presence)
+    };
+    let until_shown = |command: &[&str], words: [&str; 2]| {
+        until("the state is shown", || {
+            let text = admin.run(command).stdout;
+            let has_words = |line: &str| words.iter().all(|w| line.split(' ').any(|x| x == *w));
+            if text.lines().any(has_words) { Ok(()) } else { Err(text) }
+        });
+    };
+    assert_eq!(until_presence("idle")["peers"][0]["path"]["kind"], "offline", "a released value");
+    until_shown(&["status", "db-1.research"], ["path", "idle"]);
+    until_shown(&["netcheck", "db-1"], ["path", "idle"]);
+    until_shown(&["fleet", "members"], ["db-1", "idle"]);
+    admin.until_json(&["api", "/v1/agents/db-1"], |agent| agent["status"]["presence"] == "idle");
+
+    db.kill();
+    until_presence("offline");
+    until_shown(&["fleet", "members"], ["db-1", "offline"]);
+}
+
+#[test]
 fn members_that_leave_or_are_ephemeral_disappear() {
     let Fleet { admin, .. } = &Fleet::new();
     let token = invite(admin, &[]);

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use homing_testing::until;
 use serde_json::{Value, json};
 
-use super::{Fleet, LOOPBACK, invite, member, ping, text};
+use super::{Fleet, LOOPBACK, invite, member, ping, text, until_members};
 use crate::flow::dns::dig;
 use crate::flow::expose::{Web, seen};
 use crate::support::{Home, agent, listening};
@@ -68,6 +68,25 @@ fn a_member_name_works_everywhere_and_services_see_the_callers_tags() {
         };
         assert_eq!(found.trim(), admin.json(&["info"])["address"]);
     }
+}
+
+#[test]
+fn commands_that_contact_nobody_accept_every_name_of_a_member() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let db = member("db-1", &invite(admin, &[]));
+    until_members(admin, 2);
+    admin.until_ok(&["name", "alias", "store", "db-1.research"]);
+    for name in ["db-1", "db-1.research", "store"] {
+        assert_eq!(admin.until_ok(&["trust", "show", name])["node_id"], db.node_id());
+        admin.until_ok(&["audit", "history", name]);
+        let log = admin.until_ok(&["api", &format!("/v1/audit?subject={name}")]);
+        assert_eq!(log["entries"][0]["subject"], db.node_id(), "{name}");
+        admin.until_ok(&["fleet", "policy", "test", "laptop", name, "web"]);
+    }
+
+    admin.until_ok(&["name", "alias", "laptop", "db-1.research"]);
+    assert_eq!(admin.failure(&["fleet", "remove", "laptop"])["code"], "ambiguous_name");
+    assert_eq!(admin.until_ok(&["fleet", "remove", "store"])["removed"], json!([db.node_id()]));
 }
 
 #[test]
