@@ -57,6 +57,17 @@ impl Session {
         })
     }
 
+    /// Ends a command that has succeeded by printing its result, as [`Output::result`] does.
+    pub(crate) fn finish<T: serde::Serialize>(
+        &self,
+        value: &T,
+        names: impl FnOnce() -> Vec<String>,
+        text: impl FnOnce() -> String,
+    ) -> Result<u8, ApiError> {
+        self.out.result(value, names, text);
+        Ok(0)
+    }
+
     /// Returns whether `--home` or `HOMING_HOME` selects the home directory.
     pub(crate) fn names_home(&self) -> bool {
         self.home_given || std::env::var_os("HOMING_HOME").is_some_and(|dir| !dir.is_empty())

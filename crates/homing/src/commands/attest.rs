@@ -18,7 +18,7 @@ use homing_node::clock;
 use serde_json::json;
 
 use super::card::save;
-use super::{OK, Outcome, config};
+use super::{Outcome, config};
 use crate::output;
 use crate::session::Session;
 use caveats::Finding;
@@ -113,8 +113,7 @@ async fn status(session: &Session) -> Outcome {
     let status = session.client()?.attestation().await?;
     let verified = status.peers.iter().filter(|peer| peer.state == VerdictState::Verified);
     let names = || verified.map(|verdict| verdict.peer.node_id.to_string()).collect();
-    session.out.result(&status, names, || view::status(&status));
-    Ok(OK)
+    session.finish(&status, names, || view::status(&status))
 }
 
 /// Asks the devices from this process, so that it works without a daemon.
@@ -126,11 +125,10 @@ async fn measure(session: &Session) -> Outcome {
         "schema": "homing.measurements/v1", "claims": found.claims, "invalid": found.invalid,
     });
     let kinds = || found.claims.iter().map(|claims| claims.kind.to_string()).collect();
-    session.out.result(&result, kinds, || {
+    session.finish(&result, kinds, || {
         let invalid = found.invalid.values().map(|reason| format!("warning: {reason}\n"));
         view::measurements(&found.claims) + &invalid.collect::<String>()
-    });
-    Ok(OK)
+    })
 }
 
 async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
@@ -148,7 +146,7 @@ async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
         .await?;
     export(args, published.bundle.take())?;
     let (own, mark) = (published.own.as_ref(), session.out.good("✓"));
-    session.out.result(
+    session.finish(
         &published,
         || own.iter().map(|own| own.digest.clone()).collect(),
         || match own {
@@ -158,8 +156,7 @@ async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
             }
             None => format!("{mark} evidence withdrawn\n"),
         },
-    );
-    Ok(OK)
+    )
 }
 
 async fn check(session: &Session, peer: &str, args: &AttestArgs) -> Outcome {
@@ -177,12 +174,11 @@ async fn check(session: &Session, peer: &str, args: &AttestArgs) -> Outcome {
             .hint("ask its owner to check its devices and measurements: homing attest --dry-run"));
     }
     let names = || vec![verdict.peer.node_id.to_string()];
-    session.out.result(&checked, names, || {
+    session.finish(&checked, names, || {
         let finding = Finding::new(&verdict.claims, &verdict.required);
         finding.text(session, &format!("{}: ", verdict.peer.label()))
             + &view::measurements(&verdict.claims)
-    });
-    Ok(OK)
+    })
 }
 
 fn export(args: &AttestArgs, bundle: Option<String>) -> Result<(), ApiError> {

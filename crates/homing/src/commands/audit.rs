@@ -22,7 +22,7 @@ use homing_node::audit_error::{broken, io_code, read_error};
 use super::{OK, Outcome};
 use crate::output::{self, Format};
 use crate::session::Session;
-use view::{EntryView, ReviewView, VerifiedView};
+use view::{EntryView, VerifiedView};
 
 /// How often `-f` looks for new entries.
 const FOLLOW: Duration = Duration::from_millis(200);
@@ -230,9 +230,7 @@ fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcom
             .hint("pass a checkpoint of the same log to --seen"),
         other => broken(other.to_string()),
     })?;
-    let view = ReviewView::new(&reviewed, dir, begun.elapsed());
-    session.out.result(&view, || vec![view.root.clone()], || view.text());
-    Ok(OK)
+    view::review(session, &reviewed, dir, begun.elapsed())
 }
 
 fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
@@ -248,8 +246,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
                 let text = format!("cannot write {}: {error}", path.display());
                 ApiError::new(io_code(&error, Code::PermissionDenied), text)
             })?;
-            let view = view::ProvenView::new(id, path, &bundle);
-            session.out.result(&view, || vec![view.file.clone()], || view.text());
+            view::proof(session, id, path, &bundle);
             output::inform(&format!("check it: {HOMING} verify {}", path.display()));
         }
     }
@@ -259,9 +256,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
 fn export_log(session: &Session, dir: &Path) -> Outcome {
     let mut reader = reader(session)?;
     let exported = export(&mut reader, dir).map_err(|error| read_error(&error))?;
-    let view = view::ExportView::new(&exported, dir, reader.key());
-    session.out.result(&view, || vec![view.dir.clone()], || view.text());
-    Ok(OK)
+    view::export(session, &exported, dir, reader.key())
 }
 
 /// Runs `homing verify`.
@@ -285,8 +280,7 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
     let witnessed: Result<Vec<_>, _> =
         args.witness.iter().map(|key| cosignature(&bundle, key)).collect();
     let view = VerifiedView::new(&verified, anchors, witnessed?);
-    session.out.result(&view, || vec![view.entry.subject.clone()], || view.text());
-    Ok(OK)
+    session.finish(&view, || vec![view.entry.subject.clone()], || view.text())
 }
 
 /// Returns the verified cosignature by `key`, which the auditor requires.

@@ -180,8 +180,7 @@ fn list(session: &Session) -> Outcome {
     let file = session.home.config().display().to_string();
     let listing = Listing { schema: "homing.config_list/v1", file, values };
     let names = || listing.values.iter().map(|e| e.key.to_owned()).collect();
-    session.out.result(&listing, names, || table(&listing));
-    Ok(OK)
+    session.finish(&listing, names, || table(&listing))
 }
 
 fn table(listing: &Listing) -> String {
@@ -296,8 +295,7 @@ async fn validate(session: &Session) -> Outcome {
         true => format!("✓ {} is valid\n", facts.file),
         false => format!("✓ {} does not exist; the other settings are valid\n", facts.file),
     };
-    session.out.result(&facts, || vec![facts.file.clone()], || text);
-    Ok(OK)
+    session.finish(&facts, || vec![facts.file.clone()], || text)
 }
 
 fn facts(session: &Session, valid: Option<bool>, changed: Option<bool>) -> FileFacts {

@@ -50,22 +50,20 @@ async fn add(session: &Session, file: &Path) -> Outcome {
     let added = session.client()?.add_content(absolute_path(file)?).await?;
     let unchanged = if added.changed { "" } else { ", unchanged" };
     let text = || format!("{}  {} bytes{unchanged}\n", added.cid, added.size_bytes);
-    session.out.result(&added, || vec![added.cid.to_string()], text);
-    Ok(OK)
+    session.finish(&added, || vec![added.cid.to_string()], text)
 }
 
 async fn list(session: &Session) -> Outcome {
     let list = session.client()?.content().await?;
     let names = || list.items.iter().map(|item| item.cid.to_string()).collect();
-    session.out.result(&list, names, || {
+    session.finish(&list, names, || {
         let table = Table::of(&list.items)
             .column("CID", |item| item.cid)
             .column("BYTES", |item| item.size_bytes)
             .column("STATE", |item| if item.whole { "complete" } else { "partial" })
             .column("AGE", |item| words::age(item.since));
         format!("{}{} of {} bytes\n", table.render(), list.used_bytes, list.max_bytes)
-    });
-    Ok(OK)
+    })
 }
 
 async fn remove(session: &Session, cids: &[ContentId]) -> Outcome {

@@ -90,8 +90,7 @@ pub(crate) async fn stop(session: &Session, _: &StopArgs) -> Outcome {
     };
     let text =
         if changed { "✓ daemon stopped\n" } else { "unchanged: the daemon is not running\n" };
-    session.out.result(&state, Vec::new, || text.to_owned());
-    Ok(OK)
+    session.finish(&state, Vec::new, || text.to_owned())
 }
 
 /// Stops the daemon, waits for it to exit, and returns whether one was running.
@@ -165,8 +164,7 @@ async fn status(session: &Session, check: bool) -> Outcome {
         info,
     };
     let names = || state.info.iter().map(|info| info.node_id.to_string()).collect();
-    session.out.result(&state, names, || text);
-    Ok(OK)
+    session.finish(&state, names, || text)
 }
 
 async fn logs(session: &Session, follow: bool, lines: usize) -> Outcome {

@@ -20,7 +20,7 @@ use homing_node::{clock, text_file};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::{OK, Outcome, key};
+use super::{Outcome, key};
 use crate::session::{Session, api_error};
 
 const SCHEMA: &str = "homing.delegation/v1";
@@ -81,8 +81,7 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
             written.file
         )
     };
-    session.out.result(&written, || vec![written.file.clone()], text);
-    Ok(OK)
+    session.finish(&written, || vec![written.file.clone()], text)
 }
 
 /// Publishes on the owner's behalf.
@@ -123,8 +122,7 @@ pub(super) async fn publish(
             signed.record.value_text()
         )
     };
-    session.out.result(&done, || vec![signed.record.name().to_string()], text);
-    Ok(OK)
+    session.finish(&done, || vec![signed.record.name().to_string()], text)
 }
 
 /// Returns a sequence above the latest one, or the same sequence if the value is unchanged.

@@ -51,8 +51,7 @@ pub(crate) async fn run(session: &Session, args: DhtArgs) -> Outcome {
 async fn peers(session: &Session) -> Outcome {
     let peers = session.client()?.dht_peers().await?;
     let names = || peers.peers.iter().map(|p| p.peer.node_id.to_string()).collect();
-    session.out.result(&peers, names, || peers_text(&peers));
-    Ok(OK)
+    session.finish(&peers, names, || peers_text(&peers))
 }
 
 fn peers_text(peers: &DhtPeers) -> String {
@@ -137,12 +136,7 @@ fn price(found: &DhtLookup) -> String {
 
 async fn stats(session: &Session) -> Outcome {
     let stats = session.client()?.dht_stats().await?;
-    session.out.result(
-        &stats,
-        || vec![stats.brief.role.as_str().to_owned()],
-        || stats_text(&stats),
-    );
-    Ok(OK)
+    session.finish(&stats, || vec![stats.brief.role.as_str().to_owned()], || stats_text(&stats))
 }
 
 fn stats_text(stats: &DhtStats) -> String {

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use homing_api::{ApiError, Code, HOMING};
 use serde::Serialize;
 
-use super::{OK, Outcome, config};
+use super::{Outcome, config};
 use crate::output;
 use crate::session::Session;
 
@@ -75,8 +75,7 @@ pub(crate) async fn run(session: &Session, args: DnsArgs) -> Outcome {
     let DnsCommand::Setup(SetupArgs { resolver, .. }) = args.command;
     let setup = setup(resolver, listen(session).await?);
     let bare = || setup.files.iter().map(|f| f.text.trim_end().to_owned()).collect();
-    session.out.result(&setup, bare, || text(&setup));
-    Ok(OK)
+    session.finish(&setup, bare, || text(&setup))
 }
 
 /// Returns the running daemon's DNS address, or else the configured one.

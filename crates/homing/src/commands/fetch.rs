@@ -8,8 +8,8 @@ use homing_api::client::{FetchEvent, Fetching};
 use homing_api::content::{FetchRequest, Fetched};
 use homing_api::{ApiError, Code};
 
+use super::Outcome;
 use super::progress::{Progress, cancelled};
-use super::{OK, Outcome};
 use crate::args::OutputTarget;
 use crate::output;
 use crate::session::Session;
@@ -82,8 +82,7 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
             }
         }
     }
-    session.out.result(&fetched, || vec![fetched.path.clone()], || text(&fetched));
-    Ok(OK)
+    session.finish(&fetched, || vec![fetched.path.clone()], || text(&fetched))
 }
 
 fn text(fetched: &Fetched) -> String {

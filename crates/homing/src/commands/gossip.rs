@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use homing_api::gossip::GossipStats;
 
-use super::{OK, Outcome};
+use super::Outcome;
 use crate::render::{fields, traffic, words};
 use crate::session::Session;
 
@@ -30,8 +30,7 @@ pub(crate) async fn run(session: &Session, args: GossipArgs) -> Outcome {
 
 async fn stats(session: &Session) -> Outcome {
     let stats = session.client()?.gossip_stats().await?;
-    session.out.result(&stats, || vec![stats.entries.to_string()], || stats_text(&stats));
-    Ok(OK)
+    session.finish(&stats, || vec![stats.entries.to_string()], || stats_text(&stats))
 }
 
 fn stats_text(stats: &GossipStats) -> String {

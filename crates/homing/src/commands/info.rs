@@ -35,8 +35,7 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
     let evidence = own.iter().map(|own| ("evidence", view::own_line(own)));
     let text = || fields(&[details(&info), evidence.collect()].concat()) + &health(&info);
     let all = WithAttestation { output: &info, attestation: own.as_ref() };
-    session.out.result(&all, || vec![info.node_id.to_string()], text);
-    Ok(OK)
+    session.finish(&all, || vec![info.node_id.to_string()], text)
 }
 
 fn no_ticket() -> ApiError {

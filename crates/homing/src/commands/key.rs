@@ -9,7 +9,7 @@ use homing_node::identity_file::{self, IdentityFileError};
 use homing_node::store::Store;
 use serde::Serialize;
 
-use super::{OK, Outcome, info};
+use super::{Outcome, info};
 use crate::output;
 use crate::render::fields;
 use crate::session::{Session, api_error};
@@ -135,8 +135,7 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
         "unchanged: the identity already exists\n"
     };
     let text = || format!("{head}{}", facts.text());
-    session.out.result(&facts, || vec![facts.node_id.to_string()], text);
-    Ok(OK)
+    session.finish(&facts, || vec![facts.node_id.to_string()], text)
 }
 
 fn show(session: &Session, path: &Path, head: &str) -> Outcome {
@@ -145,8 +144,7 @@ fn show(session: &Session, path: &Path, head: &str) -> Outcome {
         output::inform(&format!("warning: {warning}"));
     }
     let text = || format!("{head}{}", facts.text());
-    session.out.result(&facts, || vec![facts.node_id.to_string()], text);
-    Ok(OK)
+    session.finish(&facts, || vec![facts.node_id.to_string()], text)
 }
 
 fn load(path: &Path) -> Result<IdentityKey, ApiError> {

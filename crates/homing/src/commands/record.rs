@@ -195,8 +195,7 @@ async fn heartbeat(session: &Session, args: &SignArgs) -> Outcome {
     let made = serde_json::json!({
         "schema": "homing.heartbeat/v1", "node_id": key.node_id(), "file": file,
     });
-    session.out.result(&made, || vec![file.clone()], || format!("✓ {file}\n"));
-    Ok(OK)
+    session.finish(&made, || vec![file.clone()], || format!("✓ {file}\n"))
 }
 
 async fn vouch(
@@ -217,8 +216,7 @@ async fn vouch(
         "schema": "homing.owner_proof/v1", "owner": key.node_id(), "agent": agent,
         "expires": Stamp(expires), "owner_proof": text,
     });
-    session.out.result(&made, || vec![text.clone()], || format!("{text}\n"));
-    Ok(OK)
+    session.finish(&made, || vec![text.clone()], || format!("{text}\n"))
 }
 
 fn show(session: &Session, file: &Path) -> Outcome {
@@ -239,8 +237,7 @@ fn deliver(session: &Session, record: &Record, to: Option<&Path>) -> Outcome {
     let Some(file) = to else { return raw(record.bytes()) };
     save(file, record.bytes())?;
     let view = RecordView::of(record, Some(file.display().to_string()));
-    session.out.result(&view, || vec![view.node_id.to_string()], || view.text());
-    Ok(OK)
+    session.finish(&view, || vec![view.node_id.to_string()], || view.text())
 }
 
 fn raw(bytes: &[u8]) -> Outcome {

@@ -143,8 +143,7 @@ pub(crate) async fn run(session: &Session, args: RefArgs) -> Outcome {
             let reference = client.withdraw_reference(&name).await?;
             let text =
                 || format!("{name} is withdrawn; publishing it again gives it a new IPNS name\n");
-            session.out.result(&reference, || vec![name.clone()], text);
-            Ok(OK)
+            session.finish(&reference, || vec![name.clone()], text)
         }
         RefCommand::Export { reference, to } => export(session, &reference, to).await,
         RefCommand::Delegate { name, to } => super::delegation::delegate(session, &name, &to).await,
@@ -155,8 +154,7 @@ pub(crate) async fn run(session: &Session, args: RefArgs) -> Outcome {
                 (true, true) => format!("{reference} is no longer kept\n"),
                 (true, false) => format!("{reference} was not kept\n"),
             };
-            session.out.result(&done, || vec![reference.clone()], || text);
-            Ok(OK)
+            session.finish(&done, || vec![reference.clone()], || text)
         }
     }
 }
@@ -166,8 +164,7 @@ pub(crate) async fn resolve(session: &Session, what: &str) -> Outcome {
     let timeout_ms = u64::try_from(session.answer_timeout().as_millis()).unwrap_or(u64::MAX);
     let request = ResolveReference { reference: what.to_owned(), timeout_ms };
     let found = session.client()?.resolve_reference(&request).await?;
-    session.out.result(&found, || vec![found.value.clone()], || resolved(&found));
-    Ok(OK)
+    session.finish(&found, || vec![found.value.clone()], || resolved(&found))
 }
 
 fn resolved(found: &ReferenceResolution) -> String {
@@ -231,8 +228,7 @@ async fn list(session: &Session) -> Outcome {
             .column("KEPT BY", kept_by)
             .render_or("no references\n")
     };
-    session.out.result(&list, names, text);
-    Ok(OK)
+    session.finish(&list, names, text)
 }
 
 fn kept_by(reference: &Reference) -> String {
@@ -254,8 +250,7 @@ async fn history(session: &Session, name: &str) -> Outcome {
             .column("VALUE", |v| if v.withdrawn { "withdrawn" } else { &v.value })
             .render()
     };
-    session.out.result(&history, values, text);
-    Ok(OK)
+    session.finish(&history, values, text)
 }
 
 async fn export(session: &Session, reference: &str, to: Option<PathBuf>) -> Outcome {
@@ -269,8 +264,7 @@ async fn export(session: &Session, reference: &str, to: Option<PathBuf>) -> Outc
         Some(path) => format!("{}\n", path.display()),
         None => fields(&[("IPNS name", record.ipns.clone()), ("record", record.record.clone())]),
     };
-    session.out.result(&record, || vec![record.record.clone()], text);
-    Ok(OK)
+    session.finish(&record, || vec![record.record.clone()], text)
 }
 
 fn write_new(path: &std::path::Path, bytes: &[u8]) -> Result<(), ApiError> {

@@ -3,8 +3,8 @@
 use clap::Args;
 use homing_api::attestation::AttestedResolution;
 
+use super::Outcome;
 use super::attest::view::digest_line;
-use super::{OK, Outcome};
 use crate::render::{fields, identity, listed, words};
 use crate::session::Session;
 
@@ -22,8 +22,7 @@ pub(crate) async fn run(session: &Session, args: &ResolveArgs) -> Outcome {
     }
     let found =
         session.client()?.resolve_with_evidence(&args.what, session.answer_timeout()).await?;
-    session.out.result(&found, || vec![found.resolution.peer.node_id.to_string()], || text(&found));
-    Ok(OK)
+    session.finish(&found, || vec![found.resolution.peer.node_id.to_string()], || text(&found))
 }
 
 /// Returns whether a bare name is one of this agent's references, which take precedence.

@@ -107,11 +107,10 @@ async fn remove(session: &Session, target: &Target) -> Outcome {
         target.unit.uninstall(&files).await?;
     }
     let report = Report::read(target, Some(changed)).await;
-    session.out.result(&report, Vec::new, || match changed {
+    session.finish(&report, Vec::new, || match changed {
         true => format!("✓ removed {}; the key and data remain in {}\n", report.unit, report.home),
         false => format!("unchanged: no service is installed for {}\n", report.home),
-    });
-    Ok(OK)
+    })
 }
 
 impl Report {

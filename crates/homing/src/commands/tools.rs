@@ -79,8 +79,7 @@ enum Part {
 
 pub(crate) async fn netcheck(session: &Session, args: &NetcheckArgs) -> Outcome {
     let check = session.client()?.full_netcheck(args.peer.as_deref()).await?;
-    session.out.result(&check, Vec::new, || netcheck_text(&check));
-    Ok(OK)
+    session.finish(&check, Vec::new, || netcheck_text(&check))
 }
 
 /// The longest label of a netcheck: `UDP over IPv4`.

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use homing_base::Topic;
 
-use super::{OK, Outcome, recv};
+use super::{Outcome, recv};
 use crate::render::{Table, words, yes_no};
 use crate::session::Session;
 
@@ -69,31 +69,28 @@ pub(crate) async fn run(session: &Session, args: TopicArgs) -> Outcome {
                 true => format!("unsubscribed from {topic}\n"),
                 false => format!("no persistent subscription to {topic}\n"),
             };
-            session.out.result(&done, || vec![topic.to_string()], || text);
-            Ok(OK)
+            session.finish(&done, || vec![topic.to_string()], || text)
         }
     }
 }
 
 async fn publish(session: &Session, topic: Topic, text: String) -> Outcome {
     let published = session.client()?.publish(topic.clone(), text).await?;
-    session.out.result(&published, Vec::new, || match published.peers {
+    session.finish(&published, Vec::new, || match published.peers {
         0 => format!("no subscriber of {topic} can receive the event\n"),
         n => format!("queued for {}\n", words::count(n, "peer")),
-    });
-    Ok(OK)
+    })
 }
 
 async fn list(session: &Session) -> Outcome {
     let topics = session.client()?.topics().await?;
     let all = || topics.subscriptions.iter().chain(&topics.subscribers);
     let names = || all().map(|s| s.topic.to_string()).collect();
-    session.out.result(&topics, names, || {
+    session.finish(&topics, names, || {
         Table::of(all())
             .column("TOPIC", |s| &s.topic)
             .column("SUBSCRIBER", |s| s.peer.as_ref().map_or("this agent".into(), |p| p.label()))
             .column("PERSISTENT", |s| yes_no(s.keep))
             .render_or("no topics\n")
-    });
-    Ok(OK)
+    })
 }

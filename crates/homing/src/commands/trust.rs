@@ -350,8 +350,7 @@ async fn list(session: &Session) -> Outcome {
     let list = session.client()?.trust_list().await?;
     let trusted = list.entries.iter().filter(|e| e.trust.state == TrustState::Mutual);
     let names = || trusted.map(|e| e.peer.node_id.to_string()).collect();
-    session.out.result(&list, names, || list_text(&list));
-    Ok(OK)
+    session.finish(&list, names, || list_text(&list))
 }
 
 fn list_text(list: &TrustList) -> String {
@@ -369,10 +368,9 @@ async fn show(session: &Session, peer: &str) -> Outcome {
     let attestation = view::fetch(session).await;
     let verdict = attestation.verdict_on(shown.entry.peer.node_id);
     let all = WithAttestation { output: &shown, attestation: verdict };
-    session.out.result(&all, names, || {
+    session.finish(&all, names, || {
         entry_text(&shown.entry) + &verdict.map(view::conditions).unwrap_or_default()
-    });
-    Ok(OK)
+    })
 }
 
 fn entry_text(entry: &TrustEntry) -> String {

@@ -9,8 +9,8 @@ use homing_gateway::{Peer, Target};
 use homing_node::service_list;
 use serde::Serialize;
 
+use super::Outcome;
 use super::tunnel::check_protocol;
-use super::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
 
@@ -72,8 +72,7 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
         http_proxy: gateway.url,
     };
     let text = || format!("{}\n", urls.url);
-    session.out.result(&urls, || vec![urls.url.clone()], text);
-    Ok(OK)
+    session.finish(&urls, || vec![urls.url.clone()], text)
 }
 
 /// Asks the peer which services this agent may use. Returns `None` if it cannot be reached.

@@ -11,7 +11,7 @@ use homing_base::fleet::MemberName;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{OK, Outcome, launch, start, status, trust};
+use super::{Outcome, launch, start, status, trust};
 use crate::render::words;
 use crate::session::Session;
 
@@ -76,8 +76,7 @@ pub(crate) async fn run(session: &Session, args: &WaitArgs) -> Outcome {
         reached: true,
         elapsed_ms: started.elapsed().as_millis(),
     };
-    session.out.result(&waited, Vec::new, String::new);
-    Ok(OK)
+    session.finish(&waited, Vec::new, String::new)
 }
 
 async fn self_online(session: &Session) -> Result<(), ApiError> {

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::caveats::Finding;
 use super::require::RequireArgs;
-use crate::commands::{OK, Outcome};
+use crate::commands::Outcome;
 use crate::render::fields;
 use crate::session::Session;
 
@@ -84,12 +84,11 @@ impl BundleArgs {
             return Err(rejected(finding.caveats.join("; "))
                 .hint("state what you accept with --require and its options, or omit --strict"));
         }
-        session.out.result(
+        session.finish(
             &WithWarnings { verified: &verified, warnings: &finding.caveats },
             || vec![verified.node_id.to_string()],
             || finding.text(session, "") + &text(&verified),
-        );
-        Ok(OK)
+        )
     }
 }
 

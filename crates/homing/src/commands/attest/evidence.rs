@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::caveats::mark;
 use super::collateral::{cache, cache_error, parse_file, read_collateral};
-use crate::commands::{OK, Outcome};
+use crate::commands::Outcome;
 use crate::render::{fields, words};
 use crate::session::Session;
 
@@ -107,8 +107,7 @@ pub(super) fn verify(session: &Session, args: &EvidenceArgs) -> Outcome {
         elapsed_ms,
     };
     let names = || vec![platform.to_string()];
-    session.out.result(&verification, names, || verification.text(session));
-    Ok(OK)
+    session.finish(&verification, names, || verification.text(session))
 }
 
 /// Reads a report and determines its platform, unless that is given.

@@ -11,7 +11,7 @@ use homing_base::Service;
 use homing_base::attestation::{Requirement, RequirementError};
 use homing_base::time::parse_duration;
 
-use crate::commands::{OK, Outcome};
+use crate::commands::Outcome;
 use crate::output;
 use crate::session::Session;
 
@@ -131,8 +131,5 @@ pub(super) async fn run(session: &Session, service: Service, args: &RequireArgs)
     let done = session.client()?.require_evidence(&request).await?;
     let mark = session.out.mark(done.changed);
     let evidence = request.require.map_or_else(|| "no evidence".to_owned(), |r| r.to_string());
-    session
-        .out
-        .result(&done, Vec::new, || format!("{mark} {} requires {evidence}\n", request.service));
-    Ok(OK)
+    session.finish(&done, Vec::new, || format!("{mark} {} requires {evidence}\n", request.service))
 }

@@ -10,7 +10,7 @@ use homing_node::text_file;
 use serde_json::json;
 
 use crate::commands::card::save;
-use crate::commands::{OK, Outcome, key};
+use crate::commands::{Outcome, key};
 use crate::session::{Session, api_error};
 
 const FILE_BYTES_MAX: u64 = 4_096;
@@ -43,7 +43,7 @@ pub(super) async fn sign(session: &Session, args: &SignArgs) -> Outcome {
     let claims = [Software::verify(&signed).expect("just signed").claims()];
     let file = args.to.display().to_string();
     let view = json!({"schema": "homing.software_statement/v1", "file": file, "claims": claims});
-    session.out.result(
+    session.finish(
         &view,
         || vec![file.clone()],
         || {
@@ -52,8 +52,7 @@ pub(super) async fn sign(session: &Session, args: &SignArgs) -> Outcome {
                 super::view::measurements(&claims)
             )
         },
-    );
-    Ok(OK)
+    )
 }
 
 /// Reads a statement from a file, or signs one with this agent's key. Returns it in base64.

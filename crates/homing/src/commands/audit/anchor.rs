@@ -17,8 +17,8 @@ use homing_node::config::{self, AnchorConfig, AnchorKind};
 use serde::Serialize;
 
 use super::{broken, deploy, read_error, reader};
+use crate::commands::Outcome;
 use crate::commands::config::resolved;
-use crate::commands::{OK, Outcome};
 use crate::render::{fields, words};
 use crate::session::Session;
 
@@ -88,8 +88,7 @@ pub(super) async fn run(session: &Session, command: &AnchorCommand) -> Outcome {
         AnchorCommand::Status => None,
     };
     let view = StatusView::read(session, &config, held)?;
-    session.out.result(&view, || vec![view.anchored.to_string()], || view.text());
-    Ok(OK)
+    session.finish(&view, || vec![view.anchored.to_string()], || view.text())
 }
 
 fn configured(session: &Session) -> Result<AnchorConfig, ApiError> {

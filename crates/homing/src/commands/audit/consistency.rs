@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use homing_api::{ApiError, Code};
+use homing_api::audit::AuditConsistency;
+use homing_api::{ApiError, Code, Schema};
 use homing_core::audit::{Checkpoint, ConsistencyProof, NoteKey};
-use serde::Serialize;
 
 use super::{broken, input, read_error, reader};
-use crate::commands::{OK, Outcome};
+use crate::commands::Outcome;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -21,14 +21,6 @@ pub(super) struct ConsistencyArgs {
     /// The log's public key, from the `key` file of an export
     #[arg(long, value_name = "VKEY", requires = "check")]
     key: Option<NoteKey>,
-}
-
-#[derive(Serialize)]
-struct View {
-    schema: &'static str,
-    old: u64,
-    size: u64,
-    proof: String,
 }
 
 pub(super) fn run(session: &Session, args: &ConsistencyArgs) -> Outcome {
@@ -51,13 +43,12 @@ pub(super) fn run(session: &Session, args: &ConsistencyArgs) -> Outcome {
             return Err(broken(format!("the log is not consistent with {}", args.old)));
         }
     }
-    let view = View { schema: "homing.audit_consistency/v1", old, size, proof: proof.to_string() };
+    let view = AuditConsistency { schema: Schema::new(), old, size, proof: proof.to_string() };
     let text = || match args.check {
         Some(_) => format!("consistent: the log grew from {old} to {size} entries\n"),
         None => view.proof.clone(),
     };
-    session.out.result(&view, || vec![size.to_string()], text);
-    Ok(OK)
+    session.finish(&view, || vec![size.to_string()], text)
 }
 
 fn create(

@@ -38,44 +38,23 @@ async fn deployed(_: &Session, _: &AnchorConfig) -> Outcome {
 async fn deployed(session: &Session, config: &AnchorConfig) -> Outcome {
     let done = homing_node::anchoring::deploy(config).await;
     let done = done.map_err(|error| super::anchor::failed(&error))?;
-    let view = View {
-        schema: "homing.audit_contract/v1",
-        contract: hex(&done.contract),
-        chain_id: config.chain_id,
-        account: hex(&done.account),
-        transaction: hex(&done.transaction),
-        block: done.block,
-        gas: done.gas,
-    };
-    session.out.result(&view, || vec![view.contract.clone()], || view.text());
+    let (contract, account) = (hex(&done.contract), hex(&done.account));
+    let (transaction, block) = (hex(&done.transaction), done.block);
+    let result = serde_json::json!({
+        "schema": "homing.audit_contract/v1", "contract": contract, "chain_id": config.chain_id,
+        "account": account, "transaction": transaction, "block": block, "gas": done.gas,
+    });
+    let text = crate::render::fields(&[
+        ("contract", contract.clone()),
+        ("chain", config.chain_id.to_string()),
+        ("paid by", account),
+        ("transaction", format!("{transaction} in block {block}")),
+        ("gas", done.gas.to_string()),
+    ]);
+    session.out.result(&result, || vec![contract.clone()], || text);
     crate::output::inform(&format!(
-        "next: {HOMING} config set audit.anchor.contract {}, and {HOMING} config set audit.anchor.start_block {}",
-        view.contract, view.block
+        "next: {HOMING} config set audit.anchor.contract {contract}, \
+         and {HOMING} config set audit.anchor.start_block {block}"
     ));
     Ok(crate::commands::OK)
-}
-
-#[cfg(feature = "evm")]
-#[derive(Debug, serde::Serialize)]
-struct View {
-    schema: &'static str,
-    contract: String,
-    chain_id: u64,
-    account: String,
-    transaction: String,
-    block: u64,
-    gas: u64,
-}
-
-#[cfg(feature = "evm")]
-impl View {
-    fn text(&self) -> String {
-        crate::render::fields(&[
-            ("contract", self.contract.clone()),
-            ("chain", self.chain_id.to_string()),
-            ("paid by", self.account.clone()),
-            ("transaction", format!("{} in block {}", self.transaction, self.block)),
-            ("gas", self.gas.to_string()),
-        ])
-    }
 }

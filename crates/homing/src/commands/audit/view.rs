@@ -9,9 +9,11 @@ use homing_base::{NodeId, Wall};
 use homing_core::audit::bundle::Verified;
 use homing_core::audit::{Cosignature, EntryError, Fact, Hash, NoteKey, ProofBundle};
 use serde::Serialize;
+use serde_json::json;
 
 use super::anchor::AnchorView;
-use crate::render::{Table, fields, words};
+use crate::commands::Outcome;
+use crate::render::{Table, fields, listed, words};
 use crate::session::Session;
 
 #[derive(Debug, Serialize)]
@@ -106,99 +108,58 @@ fn table(entries: &[EntryView]) -> String {
         .render_or("no entries\n")
 }
 
-/// The result of `audit verify`.
-#[derive(Debug, Serialize)]
-pub(super) struct ReviewView {
-    schema: &'static str,
-    dir: String,
-    origin: String,
-    owner: NodeId,
-    entries: u64,
-    pub(super) root: String,
-    seconds: f64,
+/// Prints the result of `audit verify`.
+pub(super) fn review(
+    session: &Session,
+    log: &ReviewSummary,
+    dir: &Path,
+    took: Duration,
+) -> Outcome {
+    let (head, seconds) = (&log.head, (took.as_secs_f64() * 1_000.0).round() / 1_000.0);
+    let result = json!({
+        "schema": "homing.audit_review/v1", "dir": dir.display().to_string(), "origin": head.origin,
+        "owner": log.owner, "entries": head.size, "root": head.root.to_string(), "seconds": seconds,
+    });
+    let text = fields(&[
+        ("verified", format!("{} entries in {seconds} s", head.size)),
+        ("log", head.origin.clone()),
+        ("owner", log.owner.to_string()),
+        ("root", head.root.to_string()),
+    ]);
+    session.finish(&result, || vec![head.root.to_string()], || text)
 }
 
-impl ReviewView {
-    pub(super) fn new(reviewed: &ReviewSummary, dir: &Path, took: Duration) -> Self {
-        Self {
-            schema: "homing.audit_review/v1",
-            dir: dir.display().to_string(),
-            origin: reviewed.head.origin.clone(),
-            owner: reviewed.owner,
-            entries: reviewed.head.size,
-            root: reviewed.head.root.to_string(),
-            seconds: (took.as_secs_f64() * 1_000.0).round() / 1_000.0,
-        }
-    }
-
-    pub(super) fn text(&self) -> String {
-        fields(&[
-            ("verified", format!("{} entries in {} s", self.entries, self.seconds)),
-            ("log", self.origin.clone()),
-            ("owner", self.owner.to_string()),
-            ("root", self.root.clone()),
-        ])
-    }
+/// Prints the result of `audit export`.
+pub(super) fn export(
+    session: &Session,
+    done: &ExportSummary,
+    dir: &Path,
+    key: &NoteKey,
+) -> Outcome {
+    let (dir, key) = (dir.display().to_string(), key.to_string());
+    let result = json!({
+        "schema": "homing.audit_export/v1", "dir": dir, "key": key,
+        "entries": done.entries, "files": done.files,
+    });
+    let exported =
+        format!("{} entries, {} written", done.entries, words::count(done.files, "file"));
+    let text = fields(&[("exported", exported), ("to", dir.clone()), ("key", key)]);
+    session.finish(&result, || vec![dir], || text)
 }
 
-#[derive(Debug, Serialize)]
-pub(super) struct ExportView {
-    schema: &'static str,
-    pub(super) dir: String,
-    key: String,
-    entries: u64,
-    files: u64,
-}
-
-impl ExportView {
-    pub(super) fn new(exported: &ExportSummary, dir: &Path, key: &NoteKey) -> Self {
-        Self {
-            schema: "homing.audit_export/v1",
-            dir: dir.display().to_string(),
-            key: key.to_string(),
-            entries: exported.entries,
-            files: exported.files,
-        }
-    }
-
-    pub(super) fn text(&self) -> String {
-        let written = words::count(self.files, "file");
-        fields(&[
-            ("exported", format!("{} entries, {written} written", self.entries)),
-            ("to", self.dir.clone()),
-            ("key", self.key.clone()),
-        ])
-    }
-}
-
-/// The result of `audit prove --to`.
-#[derive(Debug, Serialize)]
-pub(super) struct ProvenView {
-    schema: &'static str,
-    index: u64,
-    pub(super) file: String,
-    witnesses: usize,
-    anchors: usize,
-}
-
-impl ProvenView {
-    pub(super) fn new(index: u64, file: &Path, bundle: &ProofBundle) -> Self {
-        Self {
-            schema: "homing.audit_proven/v1",
-            index,
-            file: file.display().to_string(),
-            witnesses: bundle.witnesses.len(),
-            anchors: bundle.anchors.len(),
-        }
-    }
-
-    pub(super) fn text(&self) -> String {
-        fields(&[
-            ("proof", format!("of entry {}, {}", self.index, self.file)),
-            ("cosigned by", words::count(self.witnesses, "peer")),
-            ("anchors", self.anchors.to_string()),
-        ])
-    }
+/// Prints the result of `audit prove --to`.
+pub(super) fn proof(session: &Session, index: u64, file: &Path, bundle: &ProofBundle) {
+    let (file, witnesses) = (file.display().to_string(), bundle.witnesses.len());
+    let result = json!({
+        "schema": "homing.audit_proven/v1", "index": index, "file": file,
+        "witnesses": witnesses, "anchors": bundle.anchors.len(),
+    });
+    let text = fields(&[
+        ("proof", format!("of entry {index}, {file}")),
+        ("cosigned by", words::count(witnesses, "peer")),
+        ("anchors", bundle.anchors.len().to_string()),
+    ]);
+    session.out.result(&result, || vec![file], || text);
 }
 
 /// The result of `verify`.
@@ -249,14 +210,11 @@ impl VerifiedView {
 
     pub(super) fn text(&self) -> String {
         let entry = &self.entry;
-        let cosigned = match self.cosigned.len() + self.witnessed.len() {
-            0 => "no verified witness; the owner could have shown others a different log".into(),
-            _ => {
-                let who = self.cosigned.iter().map(|c| c.witness.fmt_short());
-                let who = who.chain(self.witnessed.iter().map(|c| c.witness.clone()));
-                who.collect::<Vec<_>>().join(", ")
-            }
-        };
+        let who = self.cosigned.iter().map(|c| c.witness.fmt_short());
+        let mut cosigned = listed(who.chain(self.witnessed.iter().map(|c| c.witness.clone())));
+        if cosigned.is_empty() {
+            cosigned += "no verified witness; the owner could have shown others a different log";
+        }
         let anchored = match self.anchors.as_slice() {
             [] => "nowhere".into(),
             anchors => anchors.iter().map(AnchorView::text).collect::<Vec<_>>().join("; "),

@@ -137,8 +137,7 @@ pub(super) async fn get(
     let Some(file) = to else { return print_raw(&found.bytes) };
     save(file, &found.bytes)?;
     let made = CardFile::of(file, &found.bytes);
-    session.out.result(&made, || vec![made.file.clone()], || format!("✓ {}\n", made.file));
-    Ok(OK)
+    session.finish(&made, || vec![made.file.clone()], || format!("✓ {}\n", made.file))
 }
 
 /// Fetches a peer's card and checks it against the peer's record.

@@ -32,6 +32,5 @@ pub(super) async fn leave(context: &Context<'_>) -> Outcome {
     let session = context.session;
     let done = session.client()?.leave_fleet(&LeaveFleet { fleet: context.fleet.clone() }).await?;
     let what = if done.changed { "left the fleet" } else { "this agent is not a member" };
-    session.out.result(&done, Vec::new, || format!("{} {what}\n", session.out.mark(done.changed)));
-    Ok(OK)
+    session.finish(&done, Vec::new, || format!("{} {what}\n", session.out.mark(done.changed)))
 }

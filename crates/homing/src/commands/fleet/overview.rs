@@ -4,7 +4,7 @@ use homing_api::HOMING;
 use homing_api::fleets::{FleetDetails, InvitationStatus};
 
 use super::Context;
-use crate::commands::{OK, Outcome, join_flags};
+use crate::commands::{Outcome, join_flags};
 use crate::render::{Table, fields, words};
 
 pub(super) async fn list(context: &Context<'_>) -> Outcome {
@@ -21,7 +21,7 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
         list.fleets.retain(|fleet| fleet.id == id);
     }
     let names = || list.fleets.iter().map(|fleet| fleet.name.to_string()).collect();
-    context.session.out.result(&list, names, || {
+    context.session.finish(&list, names, || {
         Table::of(&list.fleets)
             .column("FLEET", |f| &f.name)
             .column("ID", |f| format!("{:.10}", f.id))
@@ -31,14 +31,12 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
             .column("MEMBERS", |f| f.members)
             .list("KEY", |f| f.can_sign.then_some("here"))
             .render_or(&format!("no fleets yet; to create one: {HOMING} fleet create NAME\n"))
-    });
-    Ok(OK)
+    })
 }
 
 pub(super) async fn show(context: &Context<'_>) -> Outcome {
     let details = context.admin.details(context.fleet.as_deref()).await?;
-    context.session.out.result(&details, || vec![details.id.clone()], || text(&details));
-    Ok(OK)
+    context.session.finish(&details, || vec![details.id.clone()], || text(&details))
 }
 
 fn text(details: &FleetDetails) -> String {

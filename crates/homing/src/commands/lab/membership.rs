@@ -11,7 +11,7 @@ use homing_sim::fleets::{self, Attack, Report, Scenario};
 use homing_sim::lab::Span;
 use serde_json::json;
 
-use super::super::{OK, Outcome};
+use super::super::Outcome;
 use super::compare::turnover;
 use super::runner::until_stopped;
 use crate::output;
@@ -90,8 +90,7 @@ pub(super) async fn run(session: &Session, args: &MembershipArgs) -> Outcome {
         return Err(ApiError { exit, ..error.hint("use fewer --members or a shorter --duration") });
     };
     let answer = json!({ "schema": "homing.lab_fleet/v1", "scenario": scenario, "fleet": fleet, "baseline": baseline });
-    session.out.result(&answer, Vec::new, || render(&fleet, &baseline));
-    Ok(OK)
+    session.finish(&answer, Vec::new, || render(&fleet, &baseline))
 }
 
 fn simulate(scenario: Scenario, stop: &AtomicBool) -> Option<Report> {

@@ -17,7 +17,7 @@ use homing_node::clock;
 use homing_node::home::Home;
 use serde_json::json;
 
-use super::super::{OK, Outcome};
+use super::super::Outcome;
 use super::roster::{Line, Roster};
 use super::runner::interrupted;
 use crate::output;
@@ -130,8 +130,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
             log.path.display()
         )
     };
-    session.out.result(&answer, || vec![log.path.display().to_string()], text);
-    Ok(OK)
+    session.finish(&answer, || vec![log.path.display().to_string()], text)
 }
 
 fn clients(session: &Session, args: &RecordArgs) -> Result<Vec<Client>, ApiError> {

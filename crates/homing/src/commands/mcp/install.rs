@@ -83,8 +83,7 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
         changed,
         backup: backup.map(|b| b.display().to_string()),
     };
-    session.out.result(&done, || vec![done.name.clone()], || text(session, &done));
-    Ok(OK)
+    session.finish(&done, || vec![done.name.clone()], || text(session, &done))
 }
 
 fn text(session: &Session, done: &Installed) -> String {
