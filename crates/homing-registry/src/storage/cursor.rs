@@ -40,6 +40,18 @@ impl List {
         Cursor(bytes)
     }
 
+    /// Cuts `items` down to a page, and returns the next page's cursor if there were more.
+    pub(crate) fn cut<T>(
+        &self,
+        items: &mut Vec<T>,
+        wanted: usize,
+        position: fn(&T) -> i64,
+    ) -> Option<Cursor> {
+        let has_more = items.len() > wanted;
+        items.truncate(wanted);
+        items.last().filter(|_| has_more).map(|last| self.cursor(position(last)))
+    }
+
     /// Decodes a position, rejecting cursors from other lists.
     pub(crate) fn position(&self, cursor: Option<&Cursor>) -> Result<Option<i64>, StorageError> {
         let Some(Cursor(bytes)) = cursor else { return Ok(None) };

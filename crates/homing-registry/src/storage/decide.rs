@@ -20,12 +20,15 @@ use crate::limits::SEQUENCE_MAX;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum IdentityState {
     Nothing,
-    /// The entity was swept; sequences up to `sequence` are rejected until `until`.
-    Floor {
-        sequence: Seq,
-        until: Wall,
-    },
+    Floor(Floor),
     Entity(Head),
+}
+
+/// What remains of a swept entity: sequences up to `sequence` are rejected until `until`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Floor {
+    pub(crate) sequence: Seq,
+    pub(crate) until: Wall,
 }
 
 /// The fields of the current record that a decision needs.
@@ -63,17 +66,14 @@ pub(crate) fn admit(now: Now, record: &Record) -> Result<(), StorageError> {
 /// Decides how to store a record that passed [`admit`].
 pub(crate) fn decide(now: Now, known: &IdentityState, record: &Record) -> Decision {
     let lives = record.issued.after(RECORD_LIFETIME_MAX);
-    let born = match record.is_withdrawn() {
-        true => ChangeKind::Withdrawn,
-        false => ChangeKind::Registered,
-    };
+    let born = if record.is_withdrawn() { ChangeKind::Withdrawn } else { ChangeKind::Registered };
     match known {
         IdentityState::Nothing => Decision::Replace { put: Put::Created, kind: born, until: lives },
-        IdentityState::Floor { sequence, until } if record.sequence <= *sequence => {
-            stale(*sequence, lives, *until)
+        IdentityState::Floor(floor) if record.sequence <= floor.sequence => {
+            stale(floor.sequence, lives, floor.until)
         }
-        IdentityState::Floor { until, .. } => {
-            Decision::Replace { put: Put::Created, kind: born, until: lives.max(*until) }
+        IdentityState::Floor(floor) => {
+            Decision::Replace { put: Put::Created, kind: born, until: lives.max(floor.until) }
         }
         IdentityState::Entity(head) => against(now, head, record, born, lives),
     }
@@ -84,10 +84,7 @@ fn against(now: Now, head: &Head, record: &Record, born: ChangeKind, lives: Wall
         return stale(head.sequence, lives, head.until);
     }
     let was_there = !head.withdrawn && head.expires > now.wall;
-    let kind = match was_there && born == ChangeKind::Registered {
-        true => ChangeKind::Updated,
-        false => born,
-    };
+    let kind = if was_there && born == ChangeKind::Registered { ChangeKind::Updated } else { born };
     let until = lives.max(head.until);
     if record.sequence > head.sequence {
         return Decision::Replace { put: Put::Updated, kind, until };

@@ -5,21 +5,27 @@
 //! searches an in-memory index; PostgreSQL uses its full-text index.
 //!
 //! ```text
-//! put ─► queue ─► one transaction for many ─► answers      decide (which record wins)
-//! search ─► words ─► index ─► candidates ─► rank ─► hits   the databases only store and fetch
+//! put ─► prepare ─► queue ─► one transaction for many: load ─► batch (decide) ─► save ─► answers
+//! search ─► words ─► index ─► candidates ─► rank ─► hits
 //! ```
+//! `batch` and `read` serve both backends, which only load, save and search.
 
+mod batch;
 mod browse;
 mod cursor;
+mod database;
 mod decide;
 mod index;
 pub mod postgres;
+mod prepare;
 mod rank;
+mod read;
 mod rows;
 pub mod sqlite;
 mod terms;
 mod verified;
 mod words;
+mod write;
 
 use async_trait::async_trait;
 use homing_base::{Address, Name, NodeId, Now, Record, RecordError, Seq, Wall};
@@ -31,6 +37,9 @@ use crate::listing::{EntityKind, Listing};
 pub use browse::{Browse, SortKey};
 pub use postgres::PostgresStorage;
 pub use sqlite::SqliteStorage;
+
+/// The result of a storage operation.
+pub type Outcome<T> = Result<T, StorageError>;
 
 /// A verified record with its listing and optional card.
 #[derive(Clone, Debug)]
@@ -257,7 +266,7 @@ pub trait Storage: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn put(&self, now: Now, registration: Registration) -> Result<Put, StorageError>;
+    async fn put(&self, now: Now, registration: Registration) -> Outcome<Put>;
 
     /// Stores registrations in batches of [`crate::limits::IMPORT_MAX`] and returns the results in
     /// order.
@@ -268,31 +277,25 @@ pub trait Storage: Send + Sync + 'static {
         &self,
         now: Now,
         registrations: Vec<Registration>,
-    ) -> Result<Vec<Result<Put, StorageError>>, StorageError> {
-        let mut answers = Vec::with_capacity(registrations.len());
-        for registration in registrations {
-            answers.push(self.put(now, registration).await);
-        }
-        Ok(answers)
-    }
+    ) -> Outcome<Vec<Outcome<Put>>>;
 
     /// Returns an entity regardless of its status.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn entity(&self, id: &NodeId) -> Result<Option<Entity>, StorageError>;
+    async fn entity(&self, id: &NodeId) -> Outcome<Option<Entity>>;
 
     /// Returns the entities with an address; more than one means a hash collision.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn by_address(&self, address: &Address) -> Result<Vec<Entity>, StorageError>;
+    async fn by_address(&self, address: &Address) -> Outcome<Vec<Entity>>;
 
     /// Returns up to 32 live entities that claim a name, oldest first.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn by_name(&self, now: Now, name: &Name) -> Result<Vec<Entity>, StorageError>;
+    async fn by_name(&self, now: Now, name: &Name) -> Outcome<Vec<Entity>>;
 
     /// Returns a page in registration order, which is stable under concurrent inserts.
     ///
@@ -304,7 +307,7 @@ pub trait Storage: Send + Sync + 'static {
         filter: &Filter,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Entity>, StorageError>;
+    ) -> Outcome<Page<Entity>>;
 
     /// Returns a page of entities in the requested order.
     ///
@@ -316,19 +319,19 @@ pub trait Storage: Send + Sync + 'static {
         browse: &Browse,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Entity>, StorageError>;
+    ) -> Outcome<Page<Entity>>;
 
     /// Returns summaries of those `ids` that are stored.
     ///
     /// # Errors
     /// [`StorageError`].
-    async fn summaries(&self, ids: Vec<NodeId>) -> Result<Vec<Summary>, StorageError>;
+    async fn summaries(&self, ids: Vec<NodeId>) -> Outcome<Vec<Summary>>;
 
     /// Lists records that were registered directly, tombstones included, after position `after`.
     ///
     /// # Errors
     /// [`StorageError`].
-    async fn registered(&self, after: i64, limit: u32) -> Result<Vec<Summary>, StorageError>;
+    async fn registered(&self, after: i64, limit: u32) -> Outcome<Vec<Summary>>;
 
     /// Returns the current and earlier versions, newest first.
     ///
@@ -339,72 +342,67 @@ pub trait Storage: Send + Sync + 'static {
         id: &NodeId,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Version>, StorageError>;
+    ) -> Outcome<Page<Version>>;
 
     /// Stores a card and its listing. Returns `false` if the record's digest no longer matches.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn set_card(
-        &self,
-        id: &NodeId,
-        card: StoredCard,
-        listing: Listing,
-    ) -> Result<bool, StorageError>;
+    async fn set_card(&self, id: &NodeId, card: StoredCard, listing: Listing) -> Outcome<bool>;
 
     /// Records a heartbeat. Returns `false` if it is stale or the entity is unknown.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Result<bool, StorageError>;
+    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Outcome<bool>;
 
     /// Finds entities.
     ///
     /// # Errors
     /// [`StorageError`].
-    async fn search(&self, now: Now, query: &Query) -> Result<Hits, StorageError>;
+    async fn search(&self, now: Now, query: &Query) -> Outcome<Hits>;
 
     /// Returns the `limit` most common categories of live entities.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn categories(&self, now: Now, limit: u32) -> Result<Vec<Count>, StorageError>;
+    async fn categories(&self, now: Now, limit: u32) -> Outcome<Vec<Count>>;
 
     /// Returns the `limit` most common tags of live entities.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn tags(&self, now: Now, limit: u32) -> Result<Vec<Count>, StorageError>;
+    async fn tags(&self, now: Now, limit: u32) -> Outcome<Vec<Count>>;
 
     /// Returns up to `limit` retained changes after number `after`, in order.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn changes(&self, after: u64, limit: u32) -> Result<Vec<Change>, StorageError>;
+    async fn changes(&self, after: u64, limit: u32) -> Outcome<Vec<Change>>;
 
     /// Returns the row counts.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn totals(&self, now: Now) -> Result<Totals, StorageError>;
+    async fn totals(&self, now: Now) -> Outcome<Totals>;
 
     /// Deletes expired entities and tombstones that are no longer needed.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn sweep(&self, now: Now) -> Result<SweepCounts, StorageError>;
+    async fn sweep(&self, now: Now) -> Outcome<SweepCounts>;
 
     /// Checks that the database responds.
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn ready(&self) -> Result<(), StorageError>;
+    async fn ready(&self) -> Outcome<()>;
 
     /// Checks that the database accepts writes. Polling it also detects recovery.
     ///
     /// # Errors
     /// The reason why writes fail.
-    async fn writable(&self) -> Result<(), StorageError>;
+    async fn writable(&self) -> Outcome<()>;
 }
 
 /// An error from a storage operation.

@@ -328,6 +328,7 @@ mod tests {
 
     use super::*;
     use crate::listing::Listing;
+    use crate::storage::prepare::SearchText;
 
     fn word(text: &str, frequency: u64) -> Word {
         Word { text: text.into(), prefix: false, frequency }

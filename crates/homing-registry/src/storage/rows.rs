@@ -1,37 +1,11 @@
 //! Column encodings shared by both backends.
 
 use homing_base::{Name, Seq, Wall};
-use sha2::{Digest, Sha256};
 
 use super::verified::damaged;
-use super::words::IndexedText;
 use super::{ChangeKind, StorageError};
 use crate::entity::Source;
 use crate::listing::Listing;
-
-/// An entity's index entry.
-pub(crate) struct Entry {
-    pub(crate) indexed: IndexedText,
-    /// A digest of all inputs to the index and the counts.
-    pub(crate) digest: Vec<u8>,
-}
-
-impl Entry {
-    pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
-        let indexed = IndexedText::of(listing, name);
-        let mut hasher = Sha256::new();
-        for column in [&indexed.strong, &indexed.weak, &indexed.facets, &listing.category] {
-            hasher.update(column);
-            hasher.update([0]);
-        }
-        hasher.update(&indexed.profile);
-        listing.tags.iter().for_each(|tag| {
-            hasher.update([0]);
-            hasher.update(tag);
-        });
-        Self { indexed, digest: hasher.finalize()[..16].to_vec() }
-    }
-}
 
 /// Returns the unique tags and category to count.
 pub(crate) fn counted(listing: &Listing) -> Vec<(char, String)> {
@@ -44,10 +18,6 @@ pub(crate) fn counted(listing: &Listing) -> Vec<(char, String)> {
     counted
 }
 
-pub(crate) fn listing_text(listing: &Listing) -> String {
-    serde_json::to_string(listing).expect("a listing is plain data")
-}
-
 pub(crate) fn listing_of(text: &str) -> Result<Listing, StorageError> {
     serde_json::from_str(text).map_err(|e| damaged(&format!("a stored listing is corrupt: {e}")))
 }
@@ -57,12 +27,16 @@ pub(crate) fn int(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
+pub(crate) fn unsigned(value: i64) -> u64 {
+    u64::try_from(value).unwrap_or(0)
+}
+
 pub(crate) fn wall(value: i64) -> Wall {
-    Wall(u64::try_from(value).unwrap_or(0))
+    Wall(unsigned(value))
 }
 
 pub(crate) fn seq(value: i64) -> Seq {
-    Seq(u64::try_from(value).unwrap_or(0))
+    Seq(unsigned(value))
 }
 
 pub(crate) fn source_number(source: Source) -> i16 {
@@ -106,11 +80,3 @@ pub(crate) fn name_of(text: Option<&str>) -> Result<Option<Name>, StorageError> 
     let name = text.map(str::parse).transpose();
     name.map_err(|e| damaged(&format!("a stored name is invalid: {e}")))
 }
-
-pub(crate) fn bytes32(bytes: &[u8]) -> Result<[u8; 32], StorageError> {
-    bytes.try_into().map_err(|_| damaged("a stored digest is not 32 bytes long"))
-}
-
-/// Selects the fields of a [`super::Summary`], in order.
-pub(crate) const SUMMARY: &str = "SELECT e.seq, e.node_id, e.digest,
-  (SELECT k.seq FROM cards k WHERE k.seq = e.seq) IS NOT NULL FROM entities e";

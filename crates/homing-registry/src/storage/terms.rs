@@ -9,6 +9,7 @@
 
 use sha2::{Digest, Sha256};
 
+use super::prepare::SearchText;
 use super::words::{self, ListingWords};
 use crate::listing::Listing;
 
@@ -32,9 +33,8 @@ pub(crate) enum Term<'t> {
     Facet(u64),
 }
 
-impl Terms {
-    /// Encodes the terms of a listing and its record's name.
-    pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
+impl SearchText for Terms {
+    fn of(listing: &Listing, name: Option<&str>) -> Self {
         let collected = ListingWords::of(listing, name);
         let words = collected.words();
         let mut bytes = Vec::with_capacity(1_024);
@@ -51,6 +51,13 @@ impl Terms {
         Self(bytes)
     }
 
+    fn hash(&self, category: &str, hasher: &mut Sha256) {
+        hasher.update(&self.0);
+        hasher.update(category);
+    }
+}
+
+impl Terms {
     /// Returns the listing's total word count.
     pub(crate) fn length(&self) -> u16 {
         self.number(0)
@@ -74,30 +81,9 @@ impl Terms {
     }
 }
 
-/// An entity's terms with a digest for detecting changes.
-#[derive(Clone, Debug)]
-pub(crate) struct Entry {
-    pub(crate) terms: Terms,
-    /// A digest of all inputs to the index and the counts.
-    pub(crate) digest: Vec<u8>,
-}
-
-impl Entry {
-    pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
-        let terms = Terms::of(listing, name);
-        let mut hasher = Sha256::new();
-        hasher.update(&terms.0);
-        hasher.update(&listing.category);
-        listing.tags.iter().for_each(|tag| {
-            hasher.update([0]);
-            hasher.update(tag);
-        });
-        Self { terms, digest: hasher.finalize()[..16].to_vec() }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::prepare::Entry;
     use super::super::words::field;
     use super::*;
 
@@ -143,8 +129,9 @@ mod tests {
     #[test]
     fn tags_with_the_same_terms_have_different_digests() {
         let with = |tag: &str| Listing { tags: vec![tag.into()], ..Listing::default() };
-        let (one, other) = (Entry::of(&with("Ab c"), None), Entry::of(&with("ab c"), None));
-        assert_eq!(one.terms, other.terms);
+        let (one, other) =
+            (Entry::<Terms>::of(&with("Ab c"), None), Entry::<Terms>::of(&with("ab c"), None));
+        assert_eq!(one.text, other.text);
         assert_ne!(one.digest, other.digest, "they are counted by their letters");
     }
 }

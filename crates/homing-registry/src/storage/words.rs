@@ -15,6 +15,7 @@ use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
 use super::Filter;
+use super::prepare::SearchText;
 use super::terms::Mark;
 use crate::entity::Entity;
 use crate::listing::{EntityKind, Listing};
@@ -127,9 +128,8 @@ pub(crate) struct IndexedText {
     pub(crate) profile: Vec<u8>,
 }
 
-impl IndexedText {
-    /// Tokenises a listing and its record's name.
-    pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
+impl SearchText for IndexedText {
+    fn of(listing: &Listing, name: Option<&str>) -> Self {
         let collected = ListingWords::of(listing, name);
         let mut indexed = Self::default();
         for word in &collected.found {
@@ -141,6 +141,14 @@ impl IndexedText {
             push(&mut indexed.facets, &facet.text());
         }
         indexed
+    }
+
+    fn hash(&self, category: &str, hasher: &mut Sha256) {
+        for column in [self.strong.as_str(), &self.weak, &self.facets, category] {
+            hasher.update(column);
+            hasher.update([0]);
+        }
+        hasher.update(&self.profile);
     }
 }
 

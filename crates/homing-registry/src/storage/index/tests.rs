@@ -9,6 +9,7 @@ use rand_core::{Rng, SeedableRng};
 use super::*;
 use crate::entity::Status;
 use crate::listing::Listing;
+use crate::storage::prepare::SearchText;
 use crate::storage::{Filter, Query};
 
 const WORDS: [&str; 12] =

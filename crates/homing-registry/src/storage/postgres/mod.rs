@@ -8,8 +8,6 @@
 //! order. The pool reconnects after a lost connection. CockroachDB and YugabyteDB are untested; see
 //! `schema`.
 
-mod batch;
-mod read;
 mod save;
 mod schema;
 mod search;
@@ -21,20 +19,22 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_base::{Address, Name, NodeId, Now, Wall};
-use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions, PgSslMode};
-use sqlx::{PgPool, Postgres, SqlSafeStr};
+use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions, PgRow, PgSslMode};
+use sqlx::{AssertSqlSafe, PgPool, Postgres, SqlSafeStr};
 
 pub use schema::SCHEMA_VERSION;
-use writer::{Answer, Work, Writer};
 
-use super::rows::{SUMMARY, int};
+use super::database::{Column, Database, FromRow, Param, Row};
+use super::read::LiveCounts;
+use super::rows::int;
 use super::verified::{VerifiedCache, damaged};
+use super::words::IndexedText;
+use super::write::{self, Answer, Work};
 use super::{
-    Browse, Change, Count, Cursor, Filter, Hits, Page, Put, Query, Registration, Storage,
-    StorageError, Summary, SweepCounts, Totals, Version,
+    Browse, Change, Count, Cursor, Filter, Hits, Outcome, Page, Put, Query, Registration, Storage,
+    StorageError, Summary, SweepCounts, Totals, Version, prepare, read,
 };
 use crate::entity::{Entity, StoredCard};
-use crate::limits::IMPORT_MAX;
 use crate::listing::Listing;
 
 /// Pool size per instance.
@@ -46,7 +46,7 @@ const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct PostgresStorage {
     pool: PgPool,
-    writer: Writer,
+    jobs: writer::Queue,
     verified: Arc<VerifiedCache>,
 }
 
@@ -56,33 +56,47 @@ impl PostgresStorage {
     /// # Errors
     /// [`StorageError::Database`] for an invalid URL or unreachable server, [`StorageError::Newer`]
     /// for an unsupported schema. Errors omit the URL, which may contain a password.
-    pub async fn connect(url: &str) -> Result<Self, StorageError> {
+    pub async fn connect(url: &str) -> Outcome<Self> {
         let pool = PgPoolOptions::new()
             .max_connections(CONNECTIONS_MAX)
             .acquire_timeout(ACQUIRE_TIMEOUT)
             .connect_with(options(url)?)
-            .await
-            .map_err(|e| failed(&e))?;
+            .await?;
         schema::prepare(&pool).await?;
         let verified = Arc::new(VerifiedCache::default());
-        let writer = Writer::start(pool.clone(), verified.clone());
-        Ok(Self { pool, writer, verified })
+        let jobs = writer::start(pool.clone(), verified.clone());
+        Ok(Self { pool, jobs, verified })
     }
 
     /// Checks that [`PostgresStorage::connect`] would succeed, without changing the database.
     ///
     /// # Errors
     /// As [`PostgresStorage::connect`].
-    pub async fn probe(url: &str) -> Result<(), StorageError> {
+    pub async fn probe(url: &str) -> Outcome<()> {
         let pool = PgPoolOptions::new().max_connections(1).acquire_timeout(ACQUIRE_TIMEOUT);
-        let pool = pool.connect_with(options(url)?).await.map_err(|e| failed(&e))?;
+        let pool = pool.connect_with(options(url)?).await?;
         let checked = schema::check(&pool).await;
         pool.close().await;
         checked
     }
+
+    /// Runs one statement in a transaction of its own.
+    async fn all(&self, query: Statement<'_>) -> Outcome<Vec<PgRow>> {
+        let mut transaction = self.pool.begin().await?;
+        let rows = query.fetch_all(&mut *transaction).await?;
+        transaction.commit().await?;
+        Ok(rows)
+    }
+
+    async fn counts(&self, now: Now, kind: char, limit: u32) -> Outcome<Vec<Count>> {
+        let expired = self.query(read::EXPIRED, vec![Param::Int(int(now.wall.0))]).await?;
+        let live = LiveCounts::new(kind, &expired, limit);
+        let params = vec![Param::Text(kind.to_string()), Param::Int(live.wanted())];
+        Ok(live.top(self.query(read::COUNTS, params).await?))
+    }
 }
 
-fn options(url: &str) -> Result<PgConnectOptions, StorageError> {
+fn options(url: &str) -> Outcome<PgConnectOptions> {
     let mut options = PgConnectOptions::from_str(url)
         .map_err(|_| damaged("invalid PostgreSQL URL; expected postgres://host/name"))?;
     let names_authority =
@@ -108,35 +122,54 @@ fn statement<'q>(sql: impl SqlSafeStr) -> Statement<'q> {
     sqlx::query(sql).persistent(false)
 }
 
-/// Classifies a failed `COMMIT`. Only a transaction conflict proves that it was rolled back.
-fn commit_failed(error: &sqlx::Error) -> StorageError {
-    match is_conflict(error) {
-        true => failed(error),
-        false => StorageError::Unconfirmed { what: error.to_string() },
+/// Wraps SQL assembled from constants. User input must be bound, never interpolated.
+fn dynamic_statement<'q>(sql: String) -> Statement<'q> {
+    statement(AssertSqlSafe(sql))
+}
+
+impl Row for PgRow {
+    fn column<T: Column>(&self, position: usize) -> Outcome<T> {
+        Ok(sqlx::Row::try_get(self, position)?)
     }
 }
 
-/// Classifies a PostgreSQL error.
-fn failed(error: &sqlx::Error) -> StorageError {
-    use sqlx::Error as E;
-    let code = match error {
-        E::Database(database) => database.code().map(|c| c.into_owned()),
-        _ => None,
-    };
-    let code = code.as_deref().unwrap_or("");
-    // 53100: disk full. 08: connection. 53: out of resources. 57: cancelled or restarting.
-    // 55P03: lock timeout. 25006: read-only, as during a failover.
-    if code == "53100" {
-        return StorageError::Full;
+fn decode<T: FromRow>(rows: &[PgRow], verified: &VerifiedCache) -> Outcome<Vec<T>> {
+    rows.iter().map(|row| T::from_row(row, verified)).collect()
+}
+
+/// Classifies a failed `COMMIT`. Only a transaction conflict proves that it was rolled back.
+fn commit_failed(error: sqlx::Error) -> StorageError {
+    if is_conflict(&error) {
+        error.into()
+    } else {
+        StorageError::Unconfirmed { what: error.to_string() }
     }
-    let lost = matches!(
-        error,
-        E::Io(_) | E::Tls(_) | E::PoolTimedOut | E::PoolClosed | E::WorkerCrashed | E::Protocol(_)
-    );
-    let passing = ["08", "53", "57", "55P03", "25006"].iter().any(|class| code.starts_with(class));
-    StorageError::Database {
-        what: error.to_string(),
-        retryable: lost || passing || is_conflict(error),
+}
+
+impl From<sqlx::Error> for StorageError {
+    fn from(error: sqlx::Error) -> Self {
+        use sqlx::Error as E;
+        let code = error.as_database_error().and_then(|e| e.code()).unwrap_or_default();
+        // 53100: disk full. 08: connection. 53: out of resources. 57: cancelled or restarting.
+        // 55P03: lock timeout. 25006: read-only, as during a failover.
+        if code == "53100" {
+            return Self::Full;
+        }
+        let lost = matches!(
+            error,
+            E::Io(_)
+                | E::Tls(_)
+                | E::PoolTimedOut
+                | E::PoolClosed
+                | E::WorkerCrashed
+                | E::Protocol(_)
+        );
+        let passing =
+            ["08", "53", "57", "55P03", "25006"].iter().any(|class| code.starts_with(class));
+        Self::Database {
+            what: error.to_string(),
+            retryable: lost || passing || is_conflict(&error),
+        }
     }
 }
 
@@ -146,48 +179,61 @@ fn is_conflict(error: &sqlx::Error) -> bool {
     code.is_some_and(|code| code == "40001" || code == "40P01")
 }
 
-fn unexpected() -> StorageError {
-    damaged("unexpected reply from the database writer")
+#[async_trait]
+impl Database for PostgresStorage {
+    type Text = IndexedText;
+
+    const NEXT_VERSION: &str = "SELECT versions + 1 FROM ledger";
+
+    async fn query<T: FromRow>(&self, sql: &str, params: Vec<Param>) -> Outcome<Vec<T>> {
+        let mut query = dynamic_statement(sql.to_owned());
+        for param in params {
+            query = match param {
+                Param::Int(number) => query.bind(number),
+                Param::Text(text) => query.bind(text),
+                Param::Bytes(bytes) => query.bind(bytes),
+            };
+        }
+        decode(&self.all(query).await?, &self.verified)
+    }
+
+    async fn write(&self, work: Work<IndexedText>) -> Outcome<Answer> {
+        write::queue(&self.jobs, work).await?.await
+    }
 }
 
 #[async_trait]
 impl Storage for PostgresStorage {
-    async fn put(&self, now: Now, registration: Registration) -> Result<Put, StorageError> {
-        match self.writer.write(Work::Put(now, Box::new(registration))).await? {
-            Answer::Put(put) => put,
-            _ => Err(unexpected()),
-        }
+    async fn put(&self, now: Now, registration: Registration) -> Outcome<Put> {
+        write::put(self, now, registration).await
     }
 
     async fn put_many(
         &self,
         now: Now,
         registrations: Vec<Registration>,
-    ) -> Result<Vec<Result<Put, StorageError>>, StorageError> {
+    ) -> Outcome<Vec<Outcome<Put>>> {
         let mut answers = Vec::with_capacity(registrations.len());
         let mut rest = registrations.into_iter();
         loop {
-            let part: Vec<_> = rest.by_ref().take(IMPORT_MAX).collect();
+            let part = prepare::next(&mut rest).await?;
             if part.is_empty() {
                 return Ok(answers);
             }
-            match self.writer.write(Work::Import(now, part)).await? {
-                Answer::Import(part) => answers.extend(part),
-                _ => return Err(unexpected()),
-            }
+            answers.extend(self.write(Work::Put(now, part)).await?.puts()?);
         }
     }
 
-    async fn entity(&self, id: &NodeId) -> Result<Option<Entity>, StorageError> {
+    async fn entity(&self, id: &NodeId) -> Outcome<Option<Entity>> {
         read::entity(self, id).await
     }
 
-    async fn by_address(&self, address: &Address) -> Result<Vec<Entity>, StorageError> {
-        read::by_prefix(self, address.prefix()).await
+    async fn by_address(&self, address: &Address) -> Outcome<Vec<Entity>> {
+        read::by_address(self, address).await
     }
 
-    async fn by_name(&self, now: Now, name: &Name) -> Result<Vec<Entity>, StorageError> {
-        read::by_name(self, now, name.as_str()).await
+    async fn by_name(&self, now: Now, name: &Name) -> Outcome<Vec<Entity>> {
+        read::by_name(self, now, name).await
     }
 
     async fn page(
@@ -196,7 +242,7 @@ impl Storage for PostgresStorage {
         filter: &Filter,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Entity>, StorageError> {
+    ) -> Outcome<Page<Entity>> {
         search::page(self, now, filter, after, limit).await
     }
 
@@ -206,19 +252,18 @@ impl Storage for PostgresStorage {
         browse: &Browse,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Entity>, StorageError> {
+    ) -> Outcome<Page<Entity>> {
         search::browse(self, now, browse, after, limit).await
     }
 
-    async fn summaries(&self, ids: Vec<NodeId>) -> Result<Vec<Summary>, StorageError> {
-        let ids: Vec<_> = ids.iter().map(|id| id.0.to_vec()).collect();
-        let query = read::dynamic_statement(format!("{SUMMARY} WHERE e.node_id = ANY($1)"));
-        read::summaries(self, query.bind(ids)).await
+    async fn summaries(&self, ids: Vec<NodeId>) -> Outcome<Vec<Summary>> {
+        let ids: Vec<_> = ids.iter().map(|id| id.0).collect();
+        let query = dynamic_statement(format!("{} WHERE e.node_id = ANY($1)", read::SUMMARY));
+        decode(&self.all(query.bind(ids)).await?, &self.verified)
     }
 
-    async fn registered(&self, after: i64, limit: u32) -> Result<Vec<Summary>, StorageError> {
-        let sql = format!("{SUMMARY} WHERE e.seq > $1 AND e.source = 0 ORDER BY e.seq LIMIT $2");
-        read::summaries(self, read::dynamic_statement(sql).bind(after).bind(i64::from(limit))).await
+    async fn registered(&self, after: i64, limit: u32) -> Outcome<Vec<Summary>> {
+        read::registered(self, after, limit).await
     }
 
     async fn history(
@@ -226,72 +271,53 @@ impl Storage for PostgresStorage {
         id: &NodeId,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Version>, StorageError> {
+    ) -> Outcome<Page<Version>> {
         read::history(self, id, after, limit).await
     }
 
-    async fn set_card(
-        &self,
-        id: &NodeId,
-        card: StoredCard,
-        listing: Listing,
-    ) -> Result<bool, StorageError> {
-        match self.writer.write(Work::Card(*id, card, Box::new(listing))).await? {
-            Answer::Kept(kept) => Ok(kept),
-            _ => Err(unexpected()),
-        }
+    async fn set_card(&self, id: &NodeId, card: StoredCard, listing: Listing) -> Outcome<bool> {
+        self.write(Work::Card(*id, card, Box::new(listing))).await?.kept()
     }
 
-    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Result<bool, StorageError> {
+    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Outcome<bool> {
         let sql = "UPDATE entities SET heartbeat = $2 WHERE node_id = $1 AND withdrawn = FALSE
             AND (heartbeat IS NULL OR heartbeat < $2)";
         let query = statement(sql).bind(id.0.to_vec()).bind(int(at.0));
-        let mut transaction = self.pool.begin().await.map_err(|e| failed(&e))?;
-        let done = query.execute(&mut *transaction).await.map_err(|e| failed(&e))?;
-        transaction.commit().await.map_err(|e| commit_failed(&e))?;
+        let mut transaction = self.pool.begin().await?;
+        let done = query.execute(&mut *transaction).await?;
+        transaction.commit().await.map_err(commit_failed)?;
         Ok(done.rows_affected() > 0)
     }
 
-    async fn search(&self, now: Now, query: &Query) -> Result<Hits, StorageError> {
+    async fn search(&self, now: Now, query: &Query) -> Outcome<Hits> {
         search::search(self, now, query).await
     }
 
-    async fn categories(&self, now: Now, limit: u32) -> Result<Vec<Count>, StorageError> {
-        read::counts(self, now, 'c', limit).await
+    async fn categories(&self, now: Now, limit: u32) -> Outcome<Vec<Count>> {
+        self.counts(now, 'c', limit).await
     }
 
-    async fn tags(&self, now: Now, limit: u32) -> Result<Vec<Count>, StorageError> {
-        read::counts(self, now, 't', limit).await
+    async fn tags(&self, now: Now, limit: u32) -> Outcome<Vec<Count>> {
+        self.counts(now, 't', limit).await
     }
 
-    async fn changes(&self, after: u64, limit: u32) -> Result<Vec<Change>, StorageError> {
+    async fn changes(&self, after: u64, limit: u32) -> Outcome<Vec<Change>> {
         read::changes(self, after, limit).await
     }
 
-    async fn totals(&self, now: Now) -> Result<Totals, StorageError> {
+    async fn totals(&self, now: Now) -> Outcome<Totals> {
         read::totals(self, now).await
     }
 
-    async fn sweep(&self, now: Now) -> Result<SweepCounts, StorageError> {
-        let mut sum = SweepCounts::default();
-        loop {
-            let Answer::SweepCounts(swept, more) = self.writer.write(Work::Sweep(now)).await?
-            else {
-                return Err(unexpected());
-            };
-            sum.expired += swept.expired;
-            sum.tombstones += swept.tombstones;
-            if !more {
-                return Ok(sum);
-            }
-        }
+    async fn sweep(&self, now: Now) -> Outcome<SweepCounts> {
+        write::sweep(self, now).await
     }
 
-    async fn ready(&self) -> Result<(), StorageError> {
+    async fn ready(&self) -> Outcome<()> {
         self.all(statement("SELECT 1 FROM ledger")).await.map(drop)
     }
 
-    async fn writable(&self) -> Result<(), StorageError> {
+    async fn writable(&self) -> Outcome<()> {
         self.all(statement("UPDATE ledger SET known = known WHERE FALSE")).await.map(drop)
     }
 }

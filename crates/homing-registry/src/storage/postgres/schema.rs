@@ -7,7 +7,6 @@
 
 use sqlx::{Executor, PgConnection, PgPool, Row};
 
-use super::failed;
 use super::statement;
 use crate::storage::StorageError;
 
@@ -62,28 +61,27 @@ CREATE INDEX contents_by_title ON contents
 
 /// Brings the schema up to date, or refuses a newer one.
 pub(super) async fn prepare(pool: &PgPool) -> Result<(), StorageError> {
-    let mut transaction = pool.begin().await.map_err(|e| failed(&e))?;
+    let mut transaction = pool.begin().await?;
     let lock = statement("SELECT pg_advisory_xact_lock($1)").bind(LOCK);
-    lock.execute(&mut *transaction).await.map_err(|e| failed(&e))?;
+    lock.execute(&mut *transaction).await?;
     transaction
         .execute("CREATE TABLE IF NOT EXISTS homing_schema (version BIGINT PRIMARY KEY)")
-        .await
-        .map_err(|e| failed(&e))?;
+        .await?;
     let found = supported_version(&mut transaction).await?;
     for version in found..SCHEMA_VERSION {
         let position = usize::try_from(version).unwrap_or(0);
-        transaction.execute(MIGRATIONS[position]).await.map_err(|e| failed(&e))?;
+        transaction.execute(MIGRATIONS[position]).await?;
         let note = statement("INSERT INTO homing_schema (version) VALUES ($1)").bind(version + 1);
-        note.execute(&mut *transaction).await.map_err(|e| failed(&e))?;
+        note.execute(&mut *transaction).await?;
     }
-    transaction.commit().await.map_err(|e| failed(&e))
+    Ok(transaction.commit().await?)
 }
 
 /// Refuses a newer schema, and changes nothing.
 pub(super) async fn check(pool: &PgPool) -> Result<(), StorageError> {
-    let mut transaction = pool.begin().await.map_err(|e| failed(&e))?;
+    let mut transaction = pool.begin().await?;
     let exists = transaction.fetch_one("SELECT to_regclass('homing_schema') IS NOT NULL");
-    if exists.await.map_err(|e| failed(&e))?.get(0) {
+    if exists.await?.get(0) {
         supported_version(&mut transaction).await?;
     }
     Ok(())
@@ -91,7 +89,7 @@ pub(super) async fn check(pool: &PgPool) -> Result<(), StorageError> {
 
 async fn supported_version(connection: &mut PgConnection) -> Result<i64, StorageError> {
     let row = connection.fetch_one("SELECT coalesce(max(version), 0) FROM homing_schema");
-    let found: i64 = row.await.map_err(|e| failed(&e))?.get(0);
+    let found: i64 = row.await?.get(0);
     if found > SCHEMA_VERSION {
         return Err(StorageError::Newer { found, known: SCHEMA_VERSION });
     }

@@ -6,22 +6,22 @@
 use std::collections::BTreeSet;
 
 use homing_base::{NodeId, Now};
-use sqlx::Row;
 use sqlx::postgres::PgRow;
 
-use super::read::{column, dynamic_statement, entities_where};
-use super::statement;
-use super::{PostgresStorage, failed};
+use super::{PostgresStorage, decode, dynamic_statement, statement};
 use crate::entity::{Entity, HEARTBEAT_LIFE_MS, Status};
 use crate::limits::{HITS_MAX, OFFSET_MAX, PAGE_MAX};
 use crate::storage::browse::{Browse, Dialect};
 use crate::storage::cursor::List;
+use crate::storage::database::{FromRow, Row};
 use crate::storage::rank::{
     self, CANDIDATES_MAX, Candidate, Expression, FREQUENCY_MAX, Ranking, TOTAL_MAX, Term, Word,
 };
+use crate::storage::read::{COLUMNS, TABLES};
 use crate::storage::rows::{self, int};
+use crate::storage::verified::VerifiedCache;
 use crate::storage::words;
-use crate::storage::{Cursor, Filter, Hit, Hits, Page, Query, Score, StorageError};
+use crate::storage::{Cursor, Filter, Hit, Hits, Outcome, Page, Query, Score, StorageError};
 
 const MATCH_INDEXED: &str = "w.search @@ $1::tsquery";
 /// The same condition written as a function call, so that the planner cannot use the index.
@@ -33,7 +33,13 @@ const DIALECT: Dialect = Dialect {
     placeholder: |n| format!("${}", n + 5),
 };
 
-type Outcome<T> = Result<T, StorageError>;
+/// An entity with its row number and profile.
+impl FromRow for (i64, Entity, Vec<u8>) {
+    fn from_row(row: &impl Row, verified: &VerifiedCache) -> Outcome<Self> {
+        let profile = row.column::<Option<Vec<u8>>>(10)?.unwrap_or_default();
+        Ok((row.column(9)?, Entity::from_row(row, verified)?, profile))
+    }
+}
 
 /// Formats an expression as a `tsquery`.
 fn tsquery(expression: &Expression) -> String {
@@ -90,21 +96,22 @@ struct Search<'s> {
 }
 
 impl Search<'_> {
-    async fn rows(&self, sql: String, text: &str, limit: i64) -> Outcome<Vec<PgRow>> {
-        self.rows_with(sql, text, limit, &[]).await
+    /// Runs a query built with [`from`] that selects one integer per row.
+    async fn numbers(&self, sql: String, expression: &Expression, limit: i64) -> Outcome<Vec<i64>> {
+        self.rows(sql, expression, limit, &[]).await?.iter().map(|row| row.column(0)).collect()
     }
 
     /// Runs a query built with [`from`], binding `extra` as `$5` and up.
-    async fn rows_with(
+    async fn rows(
         &self,
         sql: String,
-        text: &str,
+        expression: &Expression,
         limit: i64,
         extra: &[String],
     ) -> Outcome<Vec<PgRow>> {
         let silent = int(self.now.wall.0.saturating_sub(HEARTBEAT_LIFE_MS));
         let bound = |sql| {
-            let query = dynamic_statement(sql).bind(text.to_owned()).bind(int(self.now.wall.0));
+            let query = dynamic_statement(sql).bind(tsquery(expression)).bind(int(self.now.wall.0));
             extra.iter().fold(query.bind(silent).bind(limit), |q, text| q.bind(text.clone()))
         };
         match self.store.all(bound(sql.clone())).await {
@@ -125,9 +132,7 @@ impl Search<'_> {
               (SELECT 1 FROM words w WHERE w.search @@ q.text::tsquery LIMIT $2) found)
             FROM UNNEST($1::text[]) WITH ORDINALITY AS q (text, n) ORDER BY q.n";
         let query = statement(sql).bind(texts).bind(int(FREQUENCY_MAX));
-        let rows = self.store.all(query).await?;
-        let count = |row: &PgRow| row.try_get::<i64, _>(0).map(i64::unsigned_abs);
-        rows.iter().map(|row| count(row).map_err(|e| failed(&e))).collect()
+        self.store.all(query).await?.iter().map(|row| row.column(0).map(rows::unsigned)).collect()
     }
 
     async fn weighted(&self, text: &str) -> Outcome<Vec<Word>> {
@@ -147,9 +152,7 @@ impl Search<'_> {
     async fn total(&self, expression: &Expression) -> Outcome<u64> {
         let from = from(expression, self.status);
         let sql = format!("SELECT count(*) FROM (SELECT 1 {from} LIMIT $4) found");
-        let rows = self.rows(sql, &tsquery(expression), int(TOTAL_MAX)).await?;
-        let count: i64 = rows[0].try_get(0).map_err(|e| failed(&e))?;
-        Ok(count.unsigned_abs())
+        Ok(rows::unsigned(self.numbers(sql, expression, int(TOTAL_MAX)).await?[0]))
     }
 
     /// Chooses AND, or OR if that matches nothing, and counts the matches.
@@ -198,27 +201,19 @@ impl Search<'_> {
              {} ORDER BY e.seq DESC LIMIT $4",
             from(expression, self.status)
         );
-        let rows = self.rows(sql, &tsquery(expression), CANDIDATES_MAX as i64).await?;
+        let rows = self.rows(sql, expression, CANDIDATES_MAX as i64, &[]).await?;
         rows.iter().map(|row| self.candidate(row)).collect()
     }
 
     fn candidate(&self, row: &PgRow) -> Outcome<Candidate> {
-        let read = || -> Result<_, sqlx::Error> {
-            let (withdrawn, expires): (bool, i64) = (row.try_get(4)?, row.try_get(5)?);
-            let id: &[u8] = row.try_get(1)?;
-            let candidate = Candidate {
-                seq: row.try_get(0)?,
-                node_id: NodeId([0; 32]),
-                issued: rows::wall(row.try_get(2)?),
-                heartbeat: row.try_get::<Option<i64>, _>(3)?.map(rows::wall),
-                live: !withdrawn && expires > int(self.now.wall.0),
-                profile: row.try_get::<Option<Vec<u8>>, _>(6)?.unwrap_or_default(),
-            };
-            Ok((id, candidate))
-        };
-        let (id, mut candidate) = read().map_err(|e| failed(&e))?;
-        candidate.node_id = NodeId(rows::bytes32(id)?);
-        Ok(candidate)
+        Ok(Candidate {
+            seq: row.column(0)?,
+            node_id: NodeId(row.column(1)?),
+            issued: rows::wall(row.column(2)?),
+            heartbeat: row.column::<Option<i64>>(3)?.map(rows::wall),
+            live: !row.column::<bool>(4)? && row.column::<i64>(5)? > int(self.now.wall.0),
+            profile: row.column::<Option<Vec<u8>>>(6)?.unwrap_or_default(),
+        })
     }
 
     /// Returns the matches after the ranked ones, in index order.
@@ -231,17 +226,17 @@ impl Search<'_> {
         let from = from(expression, self.status);
         let sql = format!("SELECT e.seq {from} ORDER BY e.seq DESC LIMIT $4");
         let limit = i64::from(OFFSET_MAX + HITS_MAX) + CANDIDATES_MAX as i64;
-        let rows = self.rows(sql, &tsquery(expression), limit).await?;
-        let all: Result<Vec<i64>, _> = rows.iter().map(|row| row.try_get(0)).collect();
+        let all = self.numbers(sql, expression, limit).await?;
         let ranked: BTreeSet<_> = ranked.iter().collect();
-        let others = all.map_err(|e| failed(&e))?.into_iter().filter(|s| !ranked.contains(s));
-        Ok(others.take(wanted).collect())
+        Ok(all.into_iter().filter(|seq| !ranked.contains(seq)).take(wanted).collect())
     }
 
     async fn entities(&self, seqs: &[i64]) -> Outcome<Vec<(i64, Entity, Vec<u8>)>> {
-        let query = entities_where("WHERE e.seq = ANY($1) ORDER BY e.seq").bind(seqs.to_vec());
-        let rows = self.store.all(query).await?;
-        rows.iter().map(|row| self.store.entity_of(row)).collect()
+        let sql = format!(
+            "SELECT {COLUMNS}, e.seq, w.profile FROM {TABLES} LEFT JOIN words w ON w.seq = e.seq
+             WHERE e.seq = ANY($1) ORDER BY e.seq"
+        );
+        decode(&self.store.all(dynamic_statement(sql).bind(seqs)).await?, &self.store.verified)
     }
 }
 
@@ -254,7 +249,9 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
         return Ok(Hits { hits: Vec::new(), total });
     }
     // A cheap upper bound is good enough for weighting.
-    let entities: i64 = column(&store.one(statement("SELECT entities FROM ledger")).await?, 0)?;
+    let entities: i64 =
+        store.all(statement("SELECT coalesce(max(entities), 0) FROM ledger")).await?[0]
+            .column(0)?;
     let ranking = Ranking::new(now, words, entities.unsigned_abs());
     let ranked = ranking.sort(search.candidates(&expression, total).await?);
     let (first, end) = rank::window(query);
@@ -296,12 +293,8 @@ pub(super) async fn page(
     let from = from(&expression, filter.status);
     // Interpolating an integer is safe.
     let sql = format!("SELECT e.seq {from} AND e.seq > {position} ORDER BY e.seq LIMIT $4");
-    let rows = search.rows(sql, &tsquery(&expression), wanted as i64 + 1).await?;
-    let seqs: Result<Vec<i64>, _> = rows.iter().map(|row| row.try_get(0)).collect();
-    let mut seqs = seqs.map_err(|e| failed(&e))?;
-    let more = seqs.len() > wanted;
-    seqs.truncate(wanted);
-    let next = seqs.last().filter(|_| more).map(|seq| list.cursor(*seq));
+    let mut seqs = search.numbers(sql, &expression, wanted as i64 + 1).await?;
+    let next = list.cut(&mut seqs, wanted, |seq| *seq);
     let items = search.entities(&seqs).await?.into_iter().map(|(_, entity, _)| entity).collect();
     Ok(Page { items, next })
 }
@@ -319,8 +312,8 @@ pub(super) async fn browse(
     let expression = Expression { facets: words::facet_groups(filter), ..Expression::default() };
     let from = from(&expression, filter.status).replacen("FROM", "FROM contents c,", 1);
     let sql = format!("SELECT {} {from} AND {} LIMIT $4", plan.columns, plan.tail);
-    let rows = search.rows_with(sql, &tsquery(&expression), plan.rows as i64, &plan.texts).await?;
-    let keys: Outcome<_> = rows.iter().map(|row| Ok((column(row, 0)?, column(row, 1)?))).collect();
+    let rows = search.rows(sql, &expression, plan.rows as i64, &plan.texts).await?;
+    let keys: Outcome<_> = rows.iter().map(|row| Ok((row.column(0)?, row.column(1)?))).collect();
     let (seqs, next) = plan.page(keys?);
     let mut found = search.entities(&seqs).await?;
     found.sort_by_cached_key(|(seq, ..)| seqs.iter().position(|s| s == seq));

@@ -7,68 +7,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::{NodeId, Now};
 use sqlx::{Connection, PgConnection, PgPool};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use super::batch::Batch;
-use super::{commit_failed, failed, is_conflict};
-use crate::entity::StoredCard;
-use crate::listing::Listing;
+use super::save::Tables;
+use super::{commit_failed, is_conflict};
+use crate::storage::StorageError;
 use crate::storage::verified::VerifiedCache;
-use crate::storage::{Put, Registration, StorageError, SweepCounts};
+use crate::storage::words::IndexedText;
+use crate::storage::write::{self, Answer, GROUP_MAX, QUEUE_MAX, Work};
 
-/// Queue capacity; callers block when it is full.
-const QUEUE_MAX: usize = 2_048;
-/// Maximum jobs per transaction.
-const GROUP_MAX: usize = 512;
 /// Maximum attempts after transaction conflicts.
 const TRIES_MAX: u32 = 6;
 /// Keeps a connection that went silent from blocking all later writes.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A write request.
-pub(super) enum Work {
-    Put(Now, Box<Registration>),
-    Import(Now, Vec<Registration>),
-    Card(NodeId, StoredCard, Box<Listing>),
-    Sweep(Now),
-}
+type Job = write::Job<Work<IndexedText>>;
+pub(super) type Queue = mpsc::Sender<Job>;
 
-/// The result of a write.
-pub(super) enum Answer {
-    Put(Result<Put, StorageError>),
-    Import(Vec<Result<Put, StorageError>>),
-    Kept(bool),
-    SweepCounts(SweepCounts, bool),
-}
-
-struct Job {
-    work: Work,
-    reply: oneshot::Sender<Result<Answer, StorageError>>,
-}
-
-/// A handle to the writer task, which ends when the last handle is dropped.
-#[derive(Clone, Debug)]
-pub(super) struct Writer(mpsc::Sender<Job>);
-
-impl Writer {
-    pub(super) fn start(pool: PgPool, verified: Arc<VerifiedCache>) -> Self {
-        let (jobs, queue) = mpsc::channel(QUEUE_MAX);
-        tokio::spawn(Worker { pool, verified }.run(queue));
-        Self(jobs)
-    }
-
-    /// Performs a write and waits until it is durable.
-    pub(super) async fn write(&self, work: Work) -> Result<Answer, StorageError> {
-        let (reply, answer) = oneshot::channel();
-        self.0.send(Job { work, reply }).await.map_err(|_| gone())?;
-        answer.await.map_err(|_| gone())?
-    }
-}
-
-fn gone() -> StorageError {
-    StorageError::Database { what: "the database writer has stopped".into(), retryable: false }
+/// Starts the writer task, which ends when its queue is dropped.
+pub(super) fn start(pool: PgPool, verified: Arc<VerifiedCache>) -> Queue {
+    let (jobs, queue) = mpsc::channel(QUEUE_MAX);
+    tokio::spawn(Worker { pool, verified }.run(queue));
+    jobs
 }
 
 struct Worker {
@@ -105,7 +66,7 @@ impl Worker {
     }
 
     async fn group(&self, jobs: &[Job]) -> Result<Vec<Answer>, StorageError> {
-        let mut connection = self.pool.acquire().await.map_err(|e| failed(&e))?;
+        let mut connection = self.pool.acquire().await?;
         let mut tries = 1;
         loop {
             let attempt = self.transaction(&mut connection, jobs);
@@ -135,16 +96,16 @@ impl Worker {
         jobs: &[Job],
     ) -> Result<Vec<Answer>, Failure> {
         let mut transaction = connection.begin().await?;
-        let mut batch = Batch::begin(&mut transaction, &self.verified).await?;
-        batch.load(jobs.iter().map(|job| &job.work)).await?;
+        let mut tables = Tables::lock(&mut transaction, &self.verified).await?;
+        let works: Vec<_> = jobs.iter().map(|job| &job.work).collect();
+        let batches: Vec<_> = works.chunk_by(|a, b| a.shares_batch() && b.shares_batch()).collect();
         let mut answers = Vec::with_capacity(jobs.len());
-        for job in jobs {
-            answers.push(batch.apply(&job.work).await?);
+        for batch in batches {
+            answers.extend(tables.apply(batch).await?);
         }
-        batch.save().await?;
-        transaction.commit().await.map_err(|error| match is_conflict(&error) {
-            true => Failure::from(error),
-            false => Failure::Error(commit_failed(&error)),
+        tables.finish().await?;
+        transaction.commit().await.map_err(|error| {
+            if is_conflict(&error) { Failure::from(error) } else { commit_failed(error).into() }
         })?;
         Ok(answers)
     }
@@ -170,10 +131,7 @@ pub(super) enum Failure {
 
 impl From<sqlx::Error> for Failure {
     fn from(error: sqlx::Error) -> Self {
-        match is_conflict(&error) {
-            true => Self::Conflict(failed(&error)),
-            false => Self::Error(failed(&error)),
-        }
+        if is_conflict(&error) { Self::Conflict(error.into()) } else { Self::Error(error.into()) }
     }
 }
 

@@ -13,15 +13,14 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 use std::thread::JoinHandle;
 
 use homing_base::NodeId;
-use rusqlite::{Connection, Transaction, params};
+use rusqlite::Connection;
 
-use super::batch::Outcome;
-use super::{failed, prepare, schema};
-use crate::storage::StorageError;
+use super::schema;
 use crate::storage::index::{Change, Index, IndexedEntity};
 use crate::storage::rows;
 use crate::storage::terms::Terms;
-use crate::storage::verified::{VerifiedCache, damaged};
+use crate::storage::verified::damaged;
+use crate::storage::{Outcome, StorageError};
 
 /// Maximum changes applied at once, because the write lock blocks searches.
 const APPLY_MAX: usize = 2_048;
@@ -94,7 +93,7 @@ impl Indexer {
         let connection = schema::open_reader(path)?;
         // Pin the snapshot now; later commits arrive through the channel.
         let snapshot = "BEGIN; SELECT count(*) FROM (SELECT 1 FROM entities LIMIT 1)";
-        connection.execute_batch(snapshot).map_err(|e| failed(&e))?;
+        connection.execute_batch(snapshot)?;
         let (commits, queue) = channel();
         let (ready, live) = (Arc::<Mutex<bool>>::default(), Arc::<SharedIndex>::default());
         let (gate, kept) = (ready.clone(), live.clone());
@@ -172,27 +171,23 @@ fn run(
 fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
     let sql = "SELECT seq, node_id, issued, expires, heartbeat, withdrawn, terms
                FROM entities ORDER BY seq";
-    let mut statement = connection.prepare(sql).map_err(|e| failed(&e))?;
-    let mut found = statement.query([]).map_err(|e| failed(&e))?;
+    let mut statement = connection.prepare(sql)?;
+    let mut found = statement.query([])?;
     let mut index = Index::default();
     let mut changes = Vec::new();
-    while let Some(row) = found.next().map_err(|e| failed(&e))? {
+    while let Some(row) = found.next()? {
         if closed.load(Ordering::Relaxed) {
             return Err(damaged("the registry was closed"));
         }
-        let read = || -> rusqlite::Result<_> {
-            let entity = IndexedEntity {
-                seq: row.get(0)?,
-                tie: IndexedEntity::tie(&NodeId(row.get(1)?)),
-                issued: rows::wall(row.get(2)?),
-                expires: rows::wall(row.get(3)?),
-                heartbeat: row.get::<_, Option<i64>>(4)?.map(rows::wall),
-                withdrawn: row.get(5)?,
-            };
-            Ok((entity, Terms(row.get(6)?)))
+        let entity = IndexedEntity {
+            seq: row.get(0)?,
+            tie: IndexedEntity::tie(&NodeId(row.get(1)?)),
+            issued: rows::wall(row.get(2)?),
+            expires: rows::wall(row.get(3)?),
+            heartbeat: row.get::<_, Option<i64>>(4)?.map(rows::wall),
+            withdrawn: row.get(5)?,
         };
-        let (entity, new) = read().map_err(|e| failed(&e))?;
-        let (seq, old) = (entity.seq, Terms::default());
+        let (seq, old, new) = (entity.seq, Terms::default(), Terms(row.get(6)?));
         changes.extend([Change::Row(entity), Change::Terms { seq, old, new }]);
         if changes.len() >= 2 * LOAD_MAX {
             index.apply_all(changes.drain(..));
@@ -200,24 +195,4 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
     }
     index.apply_all(changes.into_iter());
     Ok(index)
-}
-
-/// Recomputes every row's terms for the migration to schema 3.
-pub(super) fn rebuild_terms(transaction: &Transaction<'_>) -> Outcome<()> {
-    let verified = VerifiedCache::default();
-    let sql = "SELECT seq, record, listing FROM entities JOIN contents USING (seq) ORDER BY seq";
-    let mut statement = transaction.prepare(sql).map_err(|e| failed(&e))?;
-    let mut found = statement.query([]).map_err(|e| failed(&e))?;
-    let sql = "UPDATE entities SET indexed = ?2, terms = ?3 WHERE seq = ?1";
-    let mut update = transaction.prepare(sql).map_err(|e| failed(&e))?;
-    while let Some(row) = found.next().map_err(|e| failed(&e))? {
-        let read = || Ok((row.get(0)?, row.get(1)?, row.get(2)?));
-        let (seq, record, listing): (i64, Vec<u8>, String) = read().map_err(|e| failed(&e))?;
-        let record = verified.read(&record)?;
-        let entry = prepare::entry_of(&record, &rows::listing_of(&listing)?);
-        let (digest, terms) = entry.map(|entry| (entry.digest, entry.terms.0)).unzip();
-        let written = update.execute(params![seq, digest, terms.unwrap_or_default()]);
-        written.map_err(|e| failed(&e))?;
-    }
-    Ok(())
 }

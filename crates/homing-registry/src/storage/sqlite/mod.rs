@@ -7,14 +7,11 @@
 //! Transactions are crash-safe. The in-memory index ([`super::index`]) is rebuilt in the background
 //! when the file is opened.
 
-mod batch;
-mod finish;
 mod live;
-mod prepare;
-mod read;
+mod query;
+mod save;
 mod schema;
 mod search;
-mod sweep;
 mod writer;
 
 use std::path::{Path, PathBuf};
@@ -26,14 +23,16 @@ use rusqlite::{Connection, ErrorCode};
 use tokio::sync::Semaphore;
 
 use live::SharedIndex;
-use prepare::PreparedRow;
 pub use schema::SCHEMA_VERSION;
-use writer::{Answer, PendingWrite, Work, Writer};
+use writer::{Work, Writer};
 
+use super::database::{Database, FromRow, Param};
+use super::terms::Terms;
 use super::verified::{VerifiedCache, damaged};
+use super::write::{self, Answer};
 use super::{
-    Browse, Change, Count, Cursor, Filter, Hits, Page, Put, Query, Registration, Storage,
-    StorageError, Summary, SweepCounts, Totals, Version,
+    Browse, Change, Count, Cursor, Filter, Hits, Outcome, Page, Put, Query, Registration, Storage,
+    StorageError, Summary, SweepCounts, Totals, Version, prepare, read,
 };
 use crate::entity::{Entity, StoredCard};
 use crate::listing::Listing;
@@ -65,7 +64,7 @@ impl SqliteStorage {
     /// # Errors
     /// [`StorageError::Newer`] for an unsupported schema, [`StorageError::Database`] if the file
     /// cannot be opened or is not a database.
-    pub fn open(path: impl AsRef<Path>) -> Result<Self, StorageError> {
+    pub fn open(path: impl AsRef<Path>) -> Outcome<Self> {
         Self::open_with_pages_max(path, u32::MAX)
     }
 
@@ -74,7 +73,7 @@ impl SqliteStorage {
     ///
     /// # Errors
     /// See [`SqliteStorage::open`].
-    pub fn open_with_pages_max(path: impl AsRef<Path>, pages: u32) -> Result<Self, StorageError> {
+    pub fn open_with_pages_max(path: impl AsRef<Path>, pages: u32) -> Outcome<Self> {
         let path = path.as_ref();
         let verified = Arc::new(VerifiedCache::default());
         let readers = Arc::new(Readers {
@@ -91,11 +90,11 @@ impl SqliteStorage {
     ///
     /// # Errors
     /// [`StorageError::Database`] describes the damage.
-    pub async fn check(&self) -> Result<(), StorageError> {
+    pub async fn check(&self) -> Outcome<()> {
         let (path, live) = (self.readers.path.clone(), self.live.clone());
         let work = move || {
             let connection = schema::open_writer(&path)?;
-            read::check(&connection)?;
+            query::check(&connection)?;
             live.check(&connection)
         };
         tokio::task::spawn_blocking(work).await.map_err(|_| damaged("the check panicked"))?
@@ -103,8 +102,8 @@ impl SqliteStorage {
 
     async fn read<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Connection, &VerifiedCache) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, StorageError> {
+        work: impl FnOnce(&Connection, &VerifiedCache) -> Outcome<T> + Send + 'static,
+    ) -> Outcome<T> {
         let (readers, verified) = (self.readers.clone(), self.verified.clone());
         let permit = readers.free.clone().acquire_owned().await;
         let permit = permit.map_err(|_| damaged("the readers are closed"))?;
@@ -127,83 +126,88 @@ impl Readers {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    fn take(&self) -> Result<Connection, StorageError> {
+    fn take(&self) -> Outcome<Connection> {
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
         idle.map_or_else(|| schema::open_reader(&self.path), Ok)
     }
 }
 
-/// Classifies an SQLite error.
-fn failed(error: &rusqlite::Error) -> StorageError {
-    use ErrorCode::{
-        CannotOpen, DatabaseBusy, DatabaseLocked, DiskFull, ReadOnly, SystemIoFailure,
-    };
-    let code = error.sqlite_error_code();
-    // SQLite reports a full disk as an I/O error when it cannot grow the `-shm` file.
-    let extended = error.sqlite_error().map(|e| e.extended_code);
-    if code == Some(DiskFull) || extended == Some(rusqlite::ffi::SQLITE_IOERR_SHMSIZE) {
-        return StorageError::Full;
+impl From<rusqlite::Error> for StorageError {
+    fn from(error: rusqlite::Error) -> Self {
+        use ErrorCode::{
+            CannotOpen, DatabaseBusy, DatabaseLocked, DiskFull, ReadOnly, SystemIoFailure,
+        };
+        let code = error.sqlite_error_code();
+        // SQLite reports a full disk as an I/O error when it cannot grow the `-shm` file.
+        let extended = error.sqlite_error().map(|e| e.extended_code);
+        if code == Some(DiskFull) || extended == Some(rusqlite::ffi::SQLITE_IOERR_SHMSIZE) {
+            return Self::Full;
+        }
+        let retryable = matches!(
+            code,
+            Some(DatabaseBusy | DatabaseLocked | ReadOnly | SystemIoFailure | CannotOpen)
+        );
+        Self::Database { what: error.to_string(), retryable }
     }
-    let retryable = matches!(
-        code,
-        Some(DatabaseBusy | DatabaseLocked | ReadOnly | SystemIoFailure | CannotOpen)
-    );
-    StorageError::Database { what: error.to_string(), retryable }
 }
 
-fn unexpected() -> StorageError {
-    damaged("unexpected reply from the database writer")
+#[async_trait]
+impl Database for SqliteStorage {
+    type Text = Terms;
+
+    const NEXT_VERSION: &str =
+        "SELECT coalesce(max(seq), 0) + 1 FROM sqlite_sequence WHERE name = 'history'";
+
+    async fn query<T: FromRow>(&self, sql: &str, params: Vec<Param>) -> Outcome<Vec<T>> {
+        let (sql, params) = (sql.to_owned(), rusqlite::params_from_iter(params));
+        self.read(move |connection, verified| query::all(connection, verified, &sql, params)).await
+    }
+
+    async fn write(&self, work: write::Work<Terms>) -> Outcome<Answer> {
+        self.writer.queue(Work::Rows(work)).await?.await
+    }
 }
 
 #[async_trait]
 impl Storage for SqliteStorage {
-    async fn put(&self, now: Now, registration: Registration) -> Result<Put, StorageError> {
-        let prepared = Box::new(PreparedRow::of(registration));
-        match self.writer.write(Work::Put(now, prepared)).await? {
-            Answer::Put(put) => put,
-            _ => Err(unexpected()),
-        }
+    async fn put(&self, now: Now, registration: Registration) -> Outcome<Put> {
+        write::put(self, now, registration).await
     }
 
     async fn put_many(
         &self,
         now: Now,
         registrations: Vec<Registration>,
-    ) -> Result<Vec<Result<Put, StorageError>>, StorageError> {
+    ) -> Outcome<Vec<Outcome<Put>>> {
         let mut answers = Vec::with_capacity(registrations.len());
-        let mut rest = registrations.into_iter();
-        let mut written: Option<PendingWrite> = None;
+        let (mut rest, mut written) = (registrations.into_iter(), None);
         loop {
             // One part is prepared while another is written and a third is indexed.
             let part = prepare::next(&mut rest).await?;
-            let begun = match part.is_empty() {
-                true => None,
-                false => Some(self.writer.begin(Work::Import(now, part)).await?),
+            let before = if part.is_empty() {
+                written.take()
+            } else {
+                written.replace(self.writer.queue(Work::Rows(write::Work::Put(now, part))).await?)
             };
-            let more = begun.is_some();
-            if let Some(before) = std::mem::replace(&mut written, begun) {
-                let Answer::Import(part) = before.end().await? else { return Err(unexpected()) };
-                answers.extend(part);
+            if let Some(before) = before {
+                answers.extend(before.await?.puts()?);
             }
-            if !more {
+            if written.is_none() {
                 return Ok(answers);
             }
         }
     }
 
-    async fn entity(&self, id: &NodeId) -> Result<Option<Entity>, StorageError> {
-        let id = *id;
-        self.read(move |connection, verified| read::entity(connection, verified, &id)).await
+    async fn entity(&self, id: &NodeId) -> Outcome<Option<Entity>> {
+        read::entity(self, id).await
     }
 
-    async fn by_address(&self, address: &Address) -> Result<Vec<Entity>, StorageError> {
-        let prefix = address.prefix();
-        self.read(move |connection, verified| read::by_prefix(connection, verified, prefix)).await
+    async fn by_address(&self, address: &Address) -> Outcome<Vec<Entity>> {
+        read::by_address(self, address).await
     }
 
-    async fn by_name(&self, now: Now, name: &Name) -> Result<Vec<Entity>, StorageError> {
-        let name = name.to_string();
-        self.read(move |connection, verified| read::by_name(connection, verified, now, &name)).await
+    async fn by_name(&self, now: Now, name: &Name) -> Outcome<Vec<Entity>> {
+        read::by_name(self, now, name).await
     }
 
     async fn page(
@@ -212,7 +216,7 @@ impl Storage for SqliteStorage {
         filter: &Filter,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Entity>, StorageError> {
+    ) -> Outcome<Page<Entity>> {
         let (filter, after, live) = (filter.clone(), after.cloned(), self.live.clone());
         live.loaded().await;
         self.read(move |connection, verified| {
@@ -227,7 +231,7 @@ impl Storage for SqliteStorage {
         browse: &Browse,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Entity>, StorageError> {
+    ) -> Outcome<Page<Entity>> {
         let plan = browse.plan(&search::DIALECT, after, limit)?;
         let (filter, live) = (browse.filter.clone(), self.live.clone());
         live.loaded().await;
@@ -237,18 +241,18 @@ impl Storage for SqliteStorage {
         .await
     }
 
-    async fn summaries(&self, ids: Vec<NodeId>) -> Result<Vec<Summary>, StorageError> {
-        self.read(move |connection, _| {
+    async fn summaries(&self, ids: Vec<NodeId>) -> Outcome<Vec<Summary>> {
+        let sql = format!("{} WHERE e.node_id = $1", read::SUMMARY);
+        self.read(move |connection, verified| {
             let each =
-                ids.iter().map(|id| read::summaries(connection, "WHERE e.node_id = ?1", [id.0]));
-            Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
+                ids.iter().map(|id| query::all::<Summary>(connection, verified, &sql, [id.0]));
+            Ok(each.collect::<Outcome<Vec<_>>>()?.concat())
         })
         .await
     }
 
-    async fn registered(&self, after: i64, limit: u32) -> Result<Vec<Summary>, StorageError> {
-        let rest = "WHERE e.seq > ?1 AND e.source = 0 ORDER BY e.seq LIMIT ?2";
-        self.read(move |connection, _| read::summaries(connection, rest, (after, limit))).await
+    async fn registered(&self, after: i64, limit: u32) -> Outcome<Vec<Summary>> {
+        read::registered(self, after, limit).await
     }
 
     async fn history(
@@ -256,34 +260,19 @@ impl Storage for SqliteStorage {
         id: &NodeId,
         after: Option<&Cursor>,
         limit: u32,
-    ) -> Result<Page<Version>, StorageError> {
-        let (id, after) = (*id, after.cloned());
-        self.read(move |connection, verified| {
-            read::history(connection, verified, &id, after.as_ref(), limit)
-        })
-        .await
+    ) -> Outcome<Page<Version>> {
+        read::history(self, id, after, limit).await
     }
 
-    async fn set_card(
-        &self,
-        id: &NodeId,
-        card: StoredCard,
-        listing: Listing,
-    ) -> Result<bool, StorageError> {
-        match self.writer.write(Work::Card(*id, card, Box::new(listing))).await? {
-            Answer::Kept(kept) => Ok(kept),
-            _ => Err(unexpected()),
-        }
+    async fn set_card(&self, id: &NodeId, card: StoredCard, listing: Listing) -> Outcome<bool> {
+        self.write(write::Work::Card(*id, card, Box::new(listing))).await?.kept()
     }
 
-    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Result<bool, StorageError> {
-        match self.writer.write(Work::Heartbeat(*id, at)).await? {
-            Answer::Kept(kept) => Ok(kept),
-            _ => Err(unexpected()),
-        }
+    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Outcome<bool> {
+        self.writer.queue(Work::Heartbeat(*id, at)).await?.await?.kept()
     }
 
-    async fn search(&self, now: Now, query: &Query) -> Result<Hits, StorageError> {
+    async fn search(&self, now: Now, query: &Query) -> Outcome<Hits> {
         let (query, live) = (query.clone(), self.live.clone());
         live.loaded().await;
         self.read(move |connection, verified| {
@@ -292,45 +281,33 @@ impl Storage for SqliteStorage {
         .await
     }
 
-    async fn categories(&self, now: Now, limit: u32) -> Result<Vec<Count>, StorageError> {
-        self.read(move |connection, _| read::counts(connection, now, 'c', limit)).await
+    async fn categories(&self, now: Now, limit: u32) -> Outcome<Vec<Count>> {
+        self.read(move |connection, verified| query::counts(connection, verified, now, 'c', limit))
+            .await
     }
 
-    async fn tags(&self, now: Now, limit: u32) -> Result<Vec<Count>, StorageError> {
-        self.read(move |connection, _| read::counts(connection, now, 't', limit)).await
+    async fn tags(&self, now: Now, limit: u32) -> Outcome<Vec<Count>> {
+        self.read(move |connection, verified| query::counts(connection, verified, now, 't', limit))
+            .await
     }
 
-    async fn changes(&self, after: u64, limit: u32) -> Result<Vec<Change>, StorageError> {
-        self.read(move |connection, _| read::changes(connection, after, limit)).await
+    async fn changes(&self, after: u64, limit: u32) -> Outcome<Vec<Change>> {
+        read::changes(self, after, limit).await
     }
 
-    async fn totals(&self, now: Now) -> Result<Totals, StorageError> {
-        self.read(move |connection, _| read::totals(connection, now)).await
+    async fn totals(&self, now: Now) -> Outcome<Totals> {
+        read::totals(self, now).await
     }
 
-    async fn sweep(&self, now: Now) -> Result<SweepCounts, StorageError> {
-        let mut sum = SweepCounts::default();
-        loop {
-            let Answer::SweepCounts(swept, more) = self.writer.write(Work::Sweep(now)).await?
-            else {
-                return Err(unexpected());
-            };
-            sum.expired += swept.expired;
-            sum.tombstones += swept.tombstones;
-            if !more {
-                return Ok(sum);
-            }
-        }
+    async fn sweep(&self, now: Now) -> Outcome<SweepCounts> {
+        write::sweep(self, now).await
     }
 
-    async fn writable(&self) -> Result<(), StorageError> {
+    async fn writable(&self) -> Outcome<()> {
         self.writer.writable()
     }
 
-    async fn ready(&self) -> Result<(), StorageError> {
-        self.read(|connection, _| {
-            connection.query_row("SELECT 1", [], |_| Ok(())).map_err(|e| failed(&e))
-        })
-        .await
+    async fn ready(&self) -> Outcome<()> {
+        self.read(|connection, _| Ok(connection.query_row("SELECT 1", [], |_| Ok(()))?)).await
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rusqlite::{Connection, OpenFlags};
 
-use super::failed;
+use super::query;
 use crate::storage::StorageError;
 
 /// The schema that this version writes.
@@ -78,8 +78,8 @@ CREATE INDEX IF NOT EXISTS cards_by_fetch ON cards (fetched);
 
 /// Opens a connection for writing and brings the schema up to date.
 pub(super) fn open_writer(path: &Path) -> Result<Connection, StorageError> {
-    let mut connection = Connection::open(path).map_err(|e| failed(&e))?;
-    prepare_connection(&connection).map_err(|e| failed(&e))?;
+    let mut connection = Connection::open(path)?;
+    prepare_connection(&connection)?;
     migrate(&mut connection)?;
     Ok(connection)
 }
@@ -87,9 +87,9 @@ pub(super) fn open_writer(path: &Path) -> Result<Connection, StorageError> {
 /// Opens a read-only connection.
 pub(super) fn open_reader(path: &Path) -> Result<Connection, StorageError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let connection = Connection::open_with_flags(path, flags).map_err(|e| failed(&e))?;
-    connection.busy_timeout(BUSY_TIMEOUT).map_err(|e| failed(&e))?;
-    connection.pragma_update(None, "cache_size", -CACHE_KIB).map_err(|e| failed(&e))?;
+    let connection = Connection::open_with_flags(path, flags)?;
+    connection.busy_timeout(BUSY_TIMEOUT)?;
+    connection.pragma_update(None, "cache_size", -CACHE_KIB)?;
     connection.set_prepared_statement_cache_capacity(64);
     Ok(connection)
 }
@@ -105,9 +105,7 @@ fn prepare_connection(connection: &Connection) -> rusqlite::Result<()> {
 }
 
 fn migrate(connection: &mut Connection) -> Result<(), StorageError> {
-    let found: i64 = connection
-        .pragma_query_value(None, "user_version", |row| row.get(0))
-        .map_err(|e| failed(&e))?;
+    let found: i64 = connection.pragma_query_value(None, "user_version", |row| row.get(0))?;
     if found > SCHEMA_VERSION {
         return Err(StorageError::Newer { found, known: SCHEMA_VERSION });
     }
@@ -121,11 +119,22 @@ fn migrate(connection: &mut Connection) -> Result<(), StorageError> {
 fn step(connection: &mut Connection, version: i64) -> Result<(), StorageError> {
     let index = usize::try_from(version)
         .map_err(|_| StorageError::Newer { found: version, known: SCHEMA_VERSION })?;
-    let transaction = connection.transaction().map_err(|e| failed(&e))?;
-    transaction.execute_batch(MIGRATIONS[index]).map_err(|e| failed(&e))?;
+    let transaction = connection.transaction()?;
+    transaction.execute_batch(MIGRATIONS[index])?;
     if version == 2 {
-        super::live::rebuild_terms(&transaction)?;
+        rebuild_terms(&transaction)?;
     }
-    transaction.pragma_update(None, "user_version", version + 1).map_err(|e| failed(&e))?;
-    transaction.commit().map_err(|e| failed(&e))
+    transaction.pragma_update(None, "user_version", version + 1)?;
+    Ok(transaction.commit()?)
+}
+
+/// Recomputes every row's terms for the migration to schema 3.
+fn rebuild_terms(connection: &Connection) -> Result<(), StorageError> {
+    let mut update =
+        connection.prepare("UPDATE entities SET indexed = ?2, terms = ?3 WHERE seq = ?1")?;
+    query::each_entry(connection, |seq, entry| {
+        let (digest, terms) = entry.map(|entry| (entry.digest, entry.text.0)).unzip();
+        update.execute((seq, digest, terms.unwrap_or_default()))?;
+        Ok(())
+    })
 }

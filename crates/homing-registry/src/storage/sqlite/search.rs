@@ -5,16 +5,14 @@
 use homing_base::Now;
 use rusqlite::Connection;
 
-use super::read::{self, COLUMNS, RawRow, TABLES};
-use super::{SharedIndex, failed};
+use super::{SharedIndex, query};
 use crate::entity::{Entity, Status};
 use crate::limits::PAGE_MAX;
 use crate::storage::browse::{Dialect, Plan};
 use crate::storage::cursor::List;
+use crate::storage::read::entities_where;
 use crate::storage::verified::VerifiedCache;
-use crate::storage::{Cursor, Filter, Hit, Hits, Page, Query, StorageError};
-
-type Outcome<T> = Result<T, StorageError>;
+use crate::storage::{Cursor, Filter, Hit, Hits, Outcome, Page, Query};
 
 pub(super) fn search(
     connection: &Connection,
@@ -24,7 +22,7 @@ pub(super) fn search(
     query: &Query,
 ) -> Outcome<Hits> {
     let found = live.read()?.find(now, query);
-    let snapshot = connection.unchecked_transaction().map_err(|e| failed(&e))?;
+    let snapshot = connection.unchecked_transaction()?;
     let mut hits = Vec::with_capacity(found.hits.len());
     for (seq, mut score, marks) in found.hits {
         let Some(entity) = entity(&snapshot, verified, query.filter.status, seq)? else { continue };
@@ -48,10 +46,8 @@ pub(super) fn page(
     let position = list.position(after)?.unwrap_or(0);
     let wanted = limit.clamp(1, PAGE_MAX) as usize;
     let mut seqs = live.read()?.page(now, filter, position, wanted + 1);
-    let more = seqs.len() > wanted;
-    seqs.truncate(wanted);
-    let next = seqs.last().filter(|_| more).map(|seq| list.cursor(*seq));
-    let snapshot = connection.unchecked_transaction().map_err(|e| failed(&e))?;
+    let next = list.cut(&mut seqs, wanted, |seq| *seq);
+    let snapshot = connection.unchecked_transaction()?;
     let found = seqs.iter().map(|seq| entity(&snapshot, verified, filter.status, *seq));
     Ok(Page { items: found.filter_map(Result::transpose).collect::<Outcome<_>>()?, next })
 }
@@ -76,16 +72,15 @@ pub(super) fn browse(
     plan: &Plan,
 ) -> Outcome<Page<Entity>> {
     let matching = live.read()?.page(now, filter, 0, usize::MAX);
-    let snapshot = connection.unchecked_transaction().map_err(|e| failed(&e))?;
-    let mut statement = snapshot.prepare(&browse_sql(plan)).map_err(|e| failed(&e))?;
+    let snapshot = connection.unchecked_transaction()?;
+    let mut statement = snapshot.prepare(&browse_sql(plan))?;
     let rows = statement
         .query_map(rusqlite::params_from_iter(&plan.texts), |r| {
             Ok((r.get::<_, i64>(0)?, r.get(1)?))
-        })
-        .map_err(|e| failed(&e))?
+        })?
         .filter(|row| !matches!(row, Ok((seq, _)) if matching.binary_search(seq).is_err()))
         .take(plan.rows.min(matching.len()));
-    let (seqs, next) = plan.page(rows.collect::<Result<_, _>>().map_err(|e| failed(&e))?);
+    let (seqs, next) = plan.page(rows.collect::<rusqlite::Result<_>>()?);
     let found = seqs.iter().map(|seq| entity(&snapshot, verified, filter.status, *seq));
     Ok(Page { items: found.filter_map(Result::transpose).collect::<Outcome<_>>()?, next })
 }
@@ -96,9 +91,7 @@ fn entity(
     status: Option<Status>,
     seq: i64,
 ) -> Outcome<Option<Entity>> {
-    let sql = format!("SELECT {COLUMNS} FROM {TABLES} WHERE e.seq = ?1");
-    let Some(raw) = read::all(connection, &sql, [seq], RawRow::of)?.pop() else { return Ok(None) };
-    let entity = raw.entity(verified)?;
+    let found = query::all(connection, verified, &entities_where("WHERE e.seq = $1"), [seq])?.pop();
     let withdrawn = status == Some(Status::Withdrawn);
-    Ok((entity.record.is_withdrawn() == withdrawn).then_some(entity))
+    Ok(found.filter(|entity: &Entity| entity.record.is_withdrawn() == withdrawn))
 }

@@ -2,57 +2,40 @@
 //!
 //! Callers get their results once the commit is indexed. If a job fails, the transaction is rolled
 //! back and each job is retried separately. A temporary error fails the whole group and is reported
-//! until a probe succeeds. `batch` implements the jobs.
+//! until a probe succeeds. `save` runs the jobs.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use homing_base::{NodeId, Now, Wall};
+use homing_base::{NodeId, Wall};
 use rusqlite::{Connection, TransactionBehavior};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::batch::{Batch, Sizes};
 use super::live::{Indexer, SharedIndex};
-use super::prepare::PreparedRow;
-use super::{Readers, failed, schema};
-use crate::entity::StoredCard;
-use crate::listing::Listing;
+use super::save::Tables;
+use super::{Readers, schema};
 use crate::storage::index::Change;
-use crate::storage::verified::VerifiedCache;
-use crate::storage::{Put, StorageError, SweepCounts};
-
-/// Queue capacity; callers block when it is full.
-const QUEUE_MAX: usize = 2_048;
-/// Maximum jobs per transaction.
-const GROUP_MAX: usize = 512;
+use crate::storage::terms::Terms;
+use crate::storage::verified::{VerifiedCache, damaged};
+use crate::storage::write::{self, Answer, GROUP_MAX, QUEUE_MAX};
+use crate::storage::{Outcome, StorageError};
 
 /// A write request.
 pub(super) enum Work {
-    Put(Now, Box<PreparedRow>),
-    Import(Now, Vec<PreparedRow>),
-    Card(NodeId, StoredCard, Box<Listing>),
+    Rows(write::Work<Terms>),
     Heartbeat(NodeId, Wall),
-    Sweep(Now),
     /// Tests whether writes work, without changing any data.
     Probe,
 }
 
-/// The result of a write.
-pub(super) enum Answer {
-    Put(Result<Put, StorageError>),
-    Import(Vec<Result<Put, StorageError>>),
-    Kept(bool),
-    /// The flag is set if more rows are due.
-    SweepCounts(SweepCounts, bool),
+impl Work {
+    fn rows(&self) -> Option<&write::Work<Terms>> {
+        if let Self::Rows(work) = self { Some(work) } else { None }
+    }
 }
 
-type Reply = oneshot::Sender<Result<Answer, StorageError>>;
-
-struct Job {
-    work: Work,
-    reply: Reply,
-}
+type Job = write::Job<Work>;
 
 /// A handle to the writer thread. Dropping it drains the queue and joins the thread.
 #[derive(Debug)]
@@ -69,7 +52,8 @@ impl Writer {
         verified: Arc<VerifiedCache>,
     ) -> Result<(Self, Arc<SharedIndex>), StorageError> {
         let connection = connect(&readers.path, pages)?;
-        let sizes = Sizes::read(&connection)?;
+        let sql = "SELECT (SELECT count(*) FROM entities) + (SELECT count(*) FROM floors)";
+        let known = connection.query_row(sql, [], |row| row.get(0))?;
         let (jobs, queue) = mpsc::channel(QUEUE_MAX);
         let indexer = Indexer::start(&readers.path)?;
         let live = indexer.live();
@@ -78,7 +62,7 @@ impl Writer {
             connection: Some(connection),
             readers,
             pages,
-            sizes,
+            known,
             verified,
             indexer,
             outage: report,
@@ -86,7 +70,7 @@ impl Writer {
         let thread = std::thread::Builder::new()
             .name("registry-writer".into())
             .spawn(move || desk.run(queue))
-            .map_err(|e| gone(&format!("cannot start the writer thread: {e}")))?;
+            .map_err(|e| damaged(&format!("cannot start the writer thread: {e}")))?;
         Ok((Self { jobs: Some(jobs), thread: Some(thread), outage }, live))
     }
 
@@ -99,28 +83,9 @@ impl Writer {
         Err(error)
     }
 
-    /// Performs a write and waits until it is durable.
-    pub(super) async fn write(&self, work: Work) -> Result<Answer, StorageError> {
-        self.begin(work).await?.end().await
-    }
-
-    /// Queues a write without waiting for its result.
-    pub(super) async fn begin(&self, work: Work) -> Result<PendingWrite, StorageError> {
-        let (reply, answer) = oneshot::channel();
-        let jobs = self.jobs.as_ref().ok_or_else(|| gone("the writer is closed"))?;
-        jobs.send(Job { work, reply })
-            .await
-            .map_err(|_| gone("the database writer has stopped"))?;
-        Ok(PendingWrite(answer))
-    }
-}
-
-pub(super) struct PendingWrite(oneshot::Receiver<Result<Answer, StorageError>>);
-
-impl PendingWrite {
-    /// Waits until the write is durable.
-    pub(super) async fn end(self) -> Result<Answer, StorageError> {
-        self.0.await.map_err(|_| gone("the database writer has stopped"))?
+    /// Queues a write, and returns a future that resolves once it is durable.
+    pub(super) async fn queue(&self, work: Work) -> Outcome<impl Future<Output = Outcome<Answer>>> {
+        write::queue(self.jobs.as_ref().ok_or_else(|| damaged("the writer is closed"))?, work).await
     }
 }
 
@@ -134,13 +99,9 @@ impl Drop for Writer {
     }
 }
 
-fn gone(what: &str) -> StorageError {
-    StorageError::Database { what: what.to_owned(), retryable: false }
-}
-
 fn connect(path: &Path, pages: u32) -> Result<Connection, StorageError> {
     let connection = schema::open_writer(path)?;
-    connection.pragma_update(None, "max_page_count", pages).map_err(|e| failed(&e))?;
+    connection.pragma_update(None, "max_page_count", pages)?;
     Ok(connection)
 }
 
@@ -150,23 +111,20 @@ struct Worker {
     /// The latest temporary error, until a probe succeeds.
     outage: watch::Sender<Option<StorageError>>,
     connection: Option<Connection>,
-    sizes: Sizes,
+    /// The number of entities and floors.
+    known: i64,
     verified: Arc<VerifiedCache>,
     indexer: Indexer,
 }
 
 impl Worker {
     fn run(mut self, mut queue: mpsc::Receiver<Job>) {
-        while let Some(first) = queue.blocking_recv() {
-            let mut jobs = vec![first];
-            while jobs.len() < GROUP_MAX {
-                let Ok(job) = queue.try_recv() else { break };
-                jobs.push(job);
-            }
+        let mut jobs = Vec::new();
+        while queue.blocking_recv_many(&mut jobs, GROUP_MAX) > 0 {
             if jobs.iter().any(|job| matches!(job.work, Work::Probe)) {
                 self.close_if_read_only();
             }
-            self.group(jobs);
+            self.group(std::mem::take(&mut jobs));
         }
         // Best effort: a short WAL speeds up the next start.
         if let Some(connection) = &self.connection {
@@ -216,19 +174,28 @@ impl Worker {
 
     /// Applies the jobs atomically.
     fn transaction(&mut self, works: &[&Work]) -> Result<(Vec<Answer>, Vec<Change>), StorageError> {
-        let sizes = self.sizes.clone();
         let connection = match &mut self.connection {
             Some(connection) => connection,
             closed => closed.insert(connect(&self.readers.path, self.pages)?),
         };
-        let begun = connection.transaction_with_behavior(TransactionBehavior::Immediate);
-        let transaction = begun.map_err(|e| failed(&e))?;
-        let mut batch = Batch::new(&transaction, sizes, &self.verified);
-        let answers: Result<Vec<_>, _> = works.iter().map(|work| batch.apply(work)).collect();
-        let answers = answers?;
-        let (sizes, changes) = batch.finish()?;
-        transaction.commit().map_err(|e| failed(&e))?;
-        self.sizes = sizes;
-        Ok((answers, changes))
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let (verified, known) = (&*self.verified, self.known);
+        let mut tables = Tables { connection: &transaction, verified, known, updates: Vec::new() };
+        let mut answers = Vec::with_capacity(works.len());
+        let shares_batch = |work: &Work| work.rows().is_some_and(write::Work::shares_batch);
+        for run in works.chunk_by(|a, b| shares_batch(a) && shares_batch(b)) {
+            match run {
+                [Work::Heartbeat(id, at)] => answers.push(Answer::Kept(tables.heartbeat(id, *at)?)),
+                [Work::Probe] => answers.push(Answer::Kept(tables.probe()?)),
+                _ => {
+                    let batch: Vec<_> = run.iter().filter_map(|work| work.rows()).collect();
+                    answers.extend(tables.apply(&batch)?);
+                }
+            }
+        }
+        let Tables { known, updates, .. } = tables;
+        transaction.commit()?;
+        self.known = known;
+        Ok((answers, updates))
     }
 }
