@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use homing_core::audit::{EntryError, SignedEntry, UnverifiedEntry};
 
 use crate::error::LogError;
-use crate::job::{Job, Payload, Reply, VerifiedPayload, WriterJob};
+use crate::job::{Job, Payload, VerifiedPayload, WriterJob};
 use crate::limits::{BATCH_ENTRIES_MAX, BATCH_VERIFIED_MAX};
 
 /// The minimum number of signatures per thread.
@@ -47,58 +47,37 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 }
 
 /// Verifies a batch and rejects each request that contains an invalid entry.
-fn admit(batch: Vec<Job>) -> Vec<WriterJob> {
-    let mut unverified = Vec::new();
-    let mut calls = Vec::with_capacity(batch.len());
-    for job in batch {
-        match job {
-            Job::Append { what: Payload::Unverified(entries), reply } => {
-                calls.push((entries.len(), Call::Verify(reply)));
-                unverified.extend(entries);
-            }
-            other => calls.push((0, Call::Pass(other))),
+fn admit(mut batch: Vec<Job>) -> Vec<WriterJob> {
+    let (mut unverified, mut counts) = (Vec::new(), Vec::new());
+    for job in &mut batch {
+        if let Job::Append { what: Payload::Unverified(entries), .. } = job {
+            counts.push(entries.len());
+            unverified.append(entries);
         }
     }
-    let mut verified = verify_all(unverified).into_iter();
-    let mut admitted = Vec::with_capacity(calls.len());
-    for (count, call) in calls {
-        match call {
-            Call::Pass(job) => admitted.push(pass(job)),
-            Call::Verify(reply) => {
-                let entries: Vec<_> = verified.by_ref().take(count).collect();
-                match entries.into_iter().collect::<Result<Vec<_>, _>>() {
-                    Ok(entries) => {
-                        admitted.push(WriterJob::Append {
-                            what: VerifiedPayload::Verified(entries),
-                            reply,
-                        });
-                    }
-                    Err(error) => reply(Err(LogError::Entry(error))),
-                }
-            }
+    let (mut verified, mut counts) = (verify_all(unverified).into_iter(), counts.into_iter());
+    let mut verify = |payload: Payload| match payload {
+        Payload::Facts(facts) => Ok(VerifiedPayload::Facts(facts)),
+        Payload::Verified(entries) => Ok(VerifiedPayload::Verified(entries)),
+        Payload::Unverified(_) => {
+            // All of a request's results are taken, even after an error.
+            let results: Vec<_> = verified.by_ref().take(counts.next().unwrap_or(0)).collect();
+            results.into_iter().collect::<Result<_, _>>().map(VerifiedPayload::Verified)
+        }
+    };
+    let mut admitted = Vec::with_capacity(batch.len());
+    for job in batch {
+        match job {
+            Job::Append { what, reply } => match verify(what) {
+                Ok(what) => admitted.push(Job::Append { what, reply }),
+                Err(error) => reply(Err(LogError::Entry(error))),
+            },
+            Job::Release => admitted.push(Job::Release),
+            Job::Refuse(why) => admitted.push(Job::Refuse(why)),
+            Job::Stop => admitted.push(Job::Stop),
         }
     }
     admitted
-}
-
-enum Call {
-    Verify(Reply),
-    Pass(Job),
-}
-
-fn pass(job: Job) -> WriterJob {
-    match job {
-        Job::Append { what: Payload::Facts(facts), reply } => {
-            WriterJob::Append { what: VerifiedPayload::Facts(facts), reply }
-        }
-        Job::Append { what: Payload::Verified(entries), reply } => {
-            WriterJob::Append { what: VerifiedPayload::Verified(entries), reply }
-        }
-        Job::Append { what: Payload::Unverified(_), .. } => unreachable!("verified before"),
-        Job::Release => WriterJob::Release,
-        Job::Refuse(why) => WriterJob::Refuse(why),
-        Job::Stop => WriterJob::Stop,
-    }
 }
 
 /// Verifies signatures, strictly, on every core; the results are in order.

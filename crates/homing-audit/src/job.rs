@@ -32,20 +32,15 @@ impl Payload {
     }
 }
 
-pub(crate) enum Job {
-    Append { what: Payload, reply: Reply },
+pub(crate) enum Job<P = Payload> {
+    Append { what: P, reply: Reply },
     Release,
     Refuse(String),
     Stop,
 }
 
 /// A job that has passed admission.
-pub(crate) enum WriterJob {
-    Append { what: VerifiedPayload, reply: Reply },
-    Release,
-    Refuse(String),
-    Stop,
-}
+pub(crate) type WriterJob = Job<VerifiedPayload>;
 
 pub(crate) enum VerifiedPayload {
     Facts(Vec<TimedFact>),
