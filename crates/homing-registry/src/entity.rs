@@ -25,6 +25,18 @@ pub enum EntityKey {
     Name(Name),
 }
 
+impl EntityKey {
+    /// Returns whether the key is this node ID or its address. A name proves nothing.
+    #[must_use]
+    pub fn identifies(&self, id: &NodeId) -> bool {
+        match self {
+            Self::NodeId(own) => own == id,
+            Self::Address(address) => address.matches(id),
+            Self::Name(_) => false,
+        }
+    }
+}
+
 impl FromStr for EntityKey {
     type Err = LabelError;
 
@@ -53,6 +65,7 @@ pub enum Source {
 
 /// The current state of an entity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = StatusView))]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
     /// The record is valid, and the agent sent a recent heartbeat or has never sent one.

@@ -17,11 +17,12 @@ pub fn fleet_tag(fleet: FleetId) -> String {
     format!("{FLEET_TAG_PREFIX}{:.20}", fleet.to_string())
 }
 
-/// The type of an entity.
+/// Agent or service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = KindView))]
 #[serde(rename_all = "snake_case")]
 pub enum EntityKind {
-    /// An autonomous agent.
+    /// An agent.
     #[default]
     Agent,
     /// A non-autonomous service.
@@ -30,6 +31,7 @@ pub enum EntityKind {
 
 /// A skill from an agent card.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = SkillView))]
 pub struct Skill {
     /// The skill's ID.
     pub id: String,

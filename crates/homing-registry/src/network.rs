@@ -10,8 +10,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::entity::EntityKey;
 
-/// The lookup layer that found a record.
+/// The lookup layers, in the order in which they are tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = LayerView))]
 #[serde(rename_all = "snake_case")]
 pub enum Layer {
     /// Local storage.
@@ -22,6 +23,17 @@ pub enum Layer {
     Gossip,
     /// The DHT.
     Dht,
+}
+
+impl Layer {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Neighbours => "neighbours",
+            Self::Gossip => "gossip",
+            Self::Dht => "dht",
+        }
+    }
 }
 
 /// The verified result of a network lookup.

@@ -13,30 +13,20 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
+use crate::address_range::AddressRange;
+
 /// A network that the configuration permits although it is not public.
 ///
 /// Text: `10.0.0.0/8`, `fd00::/8`, one address, or one address and port: `127.0.0.1:8080`, `[::1]:80`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AllowedNetwork {
-    network: IpAddr,
-    prefix: u8,
+    range: AddressRange,
     port: Option<u16>,
 }
 
 impl AllowedNetwork {
     fn covers(&self, addr: SocketAddr) -> bool {
-        let same = match (self.network, addr.ip().to_canonical()) {
-            (IpAddr::V4(net), IpAddr::V4(ip)) => {
-                let mask = u32::MAX.checked_shl(32 - u32::from(self.prefix)).unwrap_or(0);
-                net.to_bits() & mask == ip.to_bits() & mask
-            }
-            (IpAddr::V6(net), IpAddr::V6(ip)) => {
-                let mask = u128::MAX.checked_shl(128 - u32::from(self.prefix)).unwrap_or(0);
-                net.to_bits() & mask == ip.to_bits() & mask
-            }
-            _ => false,
-        };
-        same && self.port.is_none_or(|port| port == addr.port())
+        self.range.contains(addr.ip()) && self.port.is_none_or(|port| port == addr.port())
     }
 }
 
@@ -44,30 +34,19 @@ impl FromStr for AllowedNetwork {
     type Err = NetworkParseError;
 
     fn from_str(text: &str) -> Result<Self, NetworkParseError> {
-        let error = || NetworkParseError(text.chars().take(64).collect());
-        let widest = |ip: IpAddr| if ip.is_ipv4() { 32 } else { 128 };
         if let Ok(addr) = text.parse::<SocketAddr>() {
-            let port = Some(addr.port());
-            return Ok(Self { network: addr.ip(), prefix: widest(addr.ip()), port });
+            return Ok(Self { range: addr.ip().into(), port: Some(addr.port()) });
         }
-        let (ip, prefix) = text.split_once('/').map_or((text, None), |(ip, p)| (ip, Some(p)));
-        let network: IpAddr = ip.parse().map_err(|_| error())?;
-        let prefix = match prefix {
-            None => widest(network),
-            Some(digits) => digits.parse().map_err(|_| error())?,
-        };
-        if prefix > widest(network) {
-            return Err(error());
-        }
-        Ok(Self { network, prefix, port: None })
+        let range = text.parse().map_err(|_| NetworkParseError(text.chars().take(64).collect()))?;
+        Ok(Self { range, port: None })
     }
 }
 
 impl fmt::Display for AllowedNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.port {
-            Some(port) => write!(f, "{}", SocketAddr::new(self.network, port)),
-            None => write!(f, "{}/{}", self.network, self.prefix),
+            Some(port) => write!(f, "{}", SocketAddr::new(self.range.base, port)),
+            None => write!(f, "{}/{}", self.range.base, self.range.bits),
         }
     }
 }

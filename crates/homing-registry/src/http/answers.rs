@@ -14,8 +14,8 @@ use axum::http::HeaderValue;
 use homing_base::{Name, NodeId, Now, Wall};
 use sha2::{Digest, Sha256};
 
-use super::views::{EntityView, MembershipView, StatusView};
-use crate::entity::{Entity, HEARTBEAT_LIFE_MS};
+use super::views::{EntityView, MembershipView};
+use crate::entity::{Entity, HEARTBEAT_LIFE_MS, Status};
 use crate::listing::FLEET_TAG_PREFIX;
 
 /// Maximum cached responses, about 2 kB each.
@@ -36,7 +36,7 @@ pub(super) struct RenderedEntity {
     pub(super) record_etag: HeaderValue,
     pub(super) issued: Wall,
     pub(super) expires: Wall,
-    pub(super) status: StatusView,
+    pub(super) status: Status,
     /// The earliest time at which the status can change without a write.
     valid_until: Wall,
 }
@@ -56,9 +56,9 @@ impl RenderedEntity {
             _ if entity.listing.tags.iter().any(|tag| tag.starts_with(FLEET_TAG_PREFIX)) => {
                 Wall(now.wall.0 + MEMBER_CACHE_MS).min(record.expires)
             }
-            StatusView::Active => record.expires.min(silent),
-            StatusView::Inactive => record.expires,
-            StatusView::Expired | StatusView::Withdrawn => Wall(u64::MAX),
+            Status::Active => record.expires.min(silent),
+            Status::Inactive => record.expires,
+            Status::Expired | Status::Withdrawn => Wall(u64::MAX),
         };
         Self {
             node_id: record.node_id(),

@@ -8,12 +8,11 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::entities::{fill_page, uncached};
-use super::problem::{Outcome, Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{self, NoParams, Params};
 use super::search::{self, SEARCH_BYTES_MAX, SearchBody};
 use super::views::EntityView;
@@ -133,13 +132,9 @@ fn entry(app: &App, view: &EntityView) -> CatalogEntry {
 }
 
 /// Handles `GET /.well-known/ai-catalog.json`.
-pub(super) async fn catalog(
-    State(app): State<App>,
-    _: Params<NoParams>,
-) -> Result<Response, Refusal> {
+pub(super) async fn catalog(State(app): State<App>, _: Params<NoParams>) -> Outcome {
     let now = clock::now();
-    let page = app.storage.page(now, &Filter::default(), None, CATALOG_MAX).await;
-    let page = page.map_err(Box::<Problem>::from)?;
+    let page = app.storage.page(now, &Filter::default(), None, CATALOG_MAX).await?;
     let registry = CatalogEntry {
         identifier: format!("urn:air:{}:registry:search", publisher(&app)),
         display_name: app.settings.title.clone(),
@@ -350,7 +345,7 @@ pub(super) async fn search(
     _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let time = app.settings.body_timeout;
     let asked: ArdSearch = request::json(&headers, body, SEARCH_BYTES_MAX, time).await?;
     let limit = request::page_limit(asked.page_size, 10, PAGE_MAX)?;
@@ -418,7 +413,7 @@ pub(super) struct ArdPage {
 pub(super) async fn agents(
     State(app): State<App>,
     Params(params): Params<AgentsParams>,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let limit = request::page_limit(params.page_size, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.page_token.as_deref())?;
     let mut browse = order(params.order_by.as_deref().unwrap_or_default())?;

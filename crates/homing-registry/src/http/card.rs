@@ -2,12 +2,12 @@
 
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use homing_api::Code;
 use homing_base::Record;
 
 use super::lookup;
-use super::problem::{Outcome, Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{self, NoParams, Params, Segments};
 use super::{App, clock, describe};
 use crate::entity::{Entity, Status, StoredCard};
@@ -20,7 +20,7 @@ pub(super) async fn read(
     _: Params<NoParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let entity = alive(&app, &id).await?;
     let card = match entity.card {
         Some(card) => card,
@@ -50,7 +50,7 @@ pub(super) async fn alive(app: &App, id: &str) -> Outcome<Entity> {
     let found = lookup::find(app, id, true).await?;
     let node_id = found.answer.node_id;
     let entity = app.storage.entity(&node_id).await?;
-    let entity = entity.ok_or_else(|| Box::new(Problem::not_found(id)))?;
+    let entity = entity.ok_or_else(|| Problem::not_found(id))?;
     match entity.status(clock::now()) {
         Status::Withdrawn => Err(Problem::withdrawn(&node_id).into()),
         Status::Expired => Err(Problem::not_found(id).into()),

@@ -6,7 +6,7 @@ use homing_base::Address;
 use serde::{Deserialize, Serialize};
 
 use super::entities::uncached;
-use super::problem::{Candidate, Problem, Refusal};
+use super::problem::{Candidate, Outcome, Problem};
 use super::request::{self, NoParams, Params, Segments};
 use super::{App, clock, lookup};
 use crate::entity::EntityKey;
@@ -30,21 +30,10 @@ pub(super) struct WordsView {
     /// Always `homing.words/v1`.
     schema: &'static str,
     /// Most frequent first.
-    items: Vec<WordView>,
-}
-
-/// A tag or category with its count.
-#[derive(Serialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Word"))]
-pub(super) struct WordView {
-    /// The tag or category.
-    name: String,
-    /// The number of active entities that use it.
-    count: u64,
+    items: Vec<Count>,
 }
 
 fn words(items: Vec<Count>) -> Response {
-    let items = items.into_iter().map(|c| WordView { name: c.name, count: c.count }).collect();
     uncached(&WordsView { schema: "homing.words/v1", items })
 }
 
@@ -52,20 +41,15 @@ fn words(items: Vec<Count>) -> Response {
 pub(super) async fn categories(
     State(app): State<App>,
     Params(params): Params<WordsParams>,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let limit = request::page_limit(params.limit, WORDS_DEFAULT, WORDS_MAX)?;
-    let items = app.storage.categories(clock::now(), limit).await;
-    Ok(words(items.map_err(Box::<Problem>::from)?))
+    Ok(words(app.storage.categories(clock::now(), limit).await?))
 }
 
 /// Handles `GET /v1/tags`.
-pub(super) async fn tags(
-    State(app): State<App>,
-    Params(params): Params<WordsParams>,
-) -> Result<Response, Refusal> {
+pub(super) async fn tags(State(app): State<App>, Params(params): Params<WordsParams>) -> Outcome {
     let limit = request::page_limit(params.limit, WORDS_DEFAULT, WORDS_MAX)?;
-    let items = app.storage.tags(clock::now(), limit).await;
-    Ok(words(items.map_err(Box::<Problem>::from)?))
+    Ok(words(app.storage.tags(clock::now(), limit).await?))
 }
 
 /// The claimants of a name.
@@ -87,11 +71,11 @@ pub(super) async fn name(
     State(app): State<App>,
     _: Params<NoParams>,
     Segments(text): Segments<String>,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let EntityKey::Name(name) = lookup::key(&text)? else {
         return Err(Problem::usage("this is a node ID or an address, not a name").into());
     };
-    let entities = app.storage.by_name(clock::now(), &name).await.map_err(Box::<Problem>::from)?;
+    let entities = app.storage.by_name(clock::now(), &name).await?;
     Ok(uncached(&NameView {
         schema: "homing.name/v1",
         name: name.to_string(),
@@ -119,10 +103,7 @@ pub(super) struct NetworkStatusView {
 }
 
 /// Handles `GET /v1/network/status`.
-pub(super) async fn network_status(
-    State(app): State<App>,
-    _: Params<NoParams>,
-) -> Result<Response, Refusal> {
+pub(super) async fn network_status(State(app): State<App>, _: Params<NoParams>) -> Outcome {
     let id = app.network.node_id();
     let peers = app.network.stats().await.peers;
     let registries = app.network.registries().await.len() + app.settings.peers.len();
@@ -170,10 +151,7 @@ impl From<NetworkPeer> for NetworkPeerView {
 }
 
 /// Handles `GET /v1/network/peers`.
-pub(super) async fn network_peers(
-    State(app): State<App>,
-    _: Params<NoParams>,
-) -> Result<Response, Refusal> {
+pub(super) async fn network_peers(State(app): State<App>, _: Params<NoParams>) -> Outcome {
     let peers = app.network.peers().await;
     let items = peers.into_iter().take(1_000).map(Into::into).collect();
     Ok(uncached(&NetworkPeersView { schema: "homing.network_peers/v1", items }))
@@ -210,11 +188,8 @@ pub(super) struct NetworkStatsView {
 }
 
 /// Handles `GET /v1/network/stats`.
-pub(super) async fn network_stats(
-    State(app): State<App>,
-    _: Params<NoParams>,
-) -> Result<Response, Refusal> {
-    let totals = app.storage.totals(clock::now()).await.map_err(Box::<Problem>::from)?;
+pub(super) async fn network_stats(State(app): State<App>, _: Params<NoParams>) -> Outcome {
+    let totals = app.storage.totals(clock::now()).await?;
     let stats = app.network.stats().await;
     Ok(uncached(&NetworkStatsView {
         schema: "homing.network_stats/v1",
@@ -258,7 +233,7 @@ pub(super) struct InfoView {
 }
 
 /// Handles `GET /v1/info`.
-pub(super) async fn info(State(app): State<App>, _: Params<NoParams>) -> Result<Response, Refusal> {
+pub(super) async fn info(State(app): State<App>, _: Params<NoParams>) -> Outcome {
     let id = app.network.node_id();
     Ok(uncached(&InfoView {
         schema: "homing.info/v1",

@@ -14,12 +14,13 @@ use serde::Deserialize;
 
 use super::answers::RenderedEntity;
 use super::lookup::{self, Found};
-use super::problem::{Outcome, Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{self, NoParams, Params, Segments};
-use super::views::{EntityPage, EntityView, FoundView, HistoryPage, KindView, StatusView};
+use super::views::{EntityPage, EntityView, FoundView, HistoryPage};
 use super::{App, Shared, card_queue, clock, describe, fleets};
-use crate::entity::{Entity, EntityKey, Source, StoredCard};
+use crate::entity::{Entity, EntityKey, Source, Status, StoredCard};
 use crate::limits::{CARD_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, PAGE_READS_MAX};
+use crate::listing::EntityKind;
 use crate::storage::{Browse, Cursor, Filter, Page, Put, Registration};
 
 /// The media type of signed objects (RFC 9052 §11.3.1).
@@ -102,10 +103,10 @@ pub(super) async fn register(
     _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let now = clock::now();
     let incoming = incoming(&app, now, &headers, body).await?;
-    Ok(keep(&app, now, incoming).await?)
+    keep(&app, now, incoming).await
 }
 
 /// Handles `PUT /v1/entities/{id}`.
@@ -115,11 +116,11 @@ pub(super) async fn replace(
     Segments(id): Segments<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let now = clock::now();
     let incoming = incoming(&app, now, &headers, body).await?;
     matches_path(&id, &incoming.record)?;
-    Ok(keep(&app, now, incoming).await?)
+    keep(&app, now, incoming).await
 }
 
 /// Handles `DELETE /v1/entities/{id}`.
@@ -129,7 +130,7 @@ pub(super) async fn withdraw(
     Segments(id): Segments<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let now = clock::now();
     let incoming = incoming(&app, now, &headers, body).await?;
     matches_path(&id, &incoming.record)?;
@@ -138,22 +139,19 @@ pub(super) async fn withdraw(
             .hint("sign a record with the withdrawn flag and a higher sequence")
             .into());
     }
-    Ok(keep(&app, now, incoming).await?)
+    keep(&app, now, incoming).await
 }
 
 /// Checks that the path is the record's node ID or address.
 fn matches_path(text: &str, record: &Record) -> Outcome<()> {
     let id = record.node_id();
-    let same = match lookup::key(text)? {
-        EntityKey::NodeId(asked) => asked == id,
-        EntityKey::Address(asked) => asked.matches(&id),
-        EntityKey::Name(name) => {
-            return Err(Problem::usage(format!("an entity cannot be changed by name ({name})"))
-                .hint("use the node ID or address in the path")
-                .into());
-        }
-    };
-    if same {
+    let key = lookup::key(text)?;
+    if let EntityKey::Name(name) = key {
+        return Err(Problem::usage(format!("an entity cannot be changed by name ({name})"))
+            .hint("use the node ID or address in the path")
+            .into());
+    }
+    if key.identifies(&id) {
         return Ok(());
     }
     let text: String = text.chars().take(80).collect();
@@ -230,19 +228,14 @@ async fn answer(app: &App, id: &NodeId, status: StatusCode) -> Outcome {
     let now = clock::now();
     let entity = app.storage.entity(id).await?;
     // A record that just expired may be swept between the write and this read.
-    let entity = entity.ok_or_else(|| Box::new(Problem::not_found(&id.to_string())))?;
+    let entity = entity.ok_or_else(|| Problem::not_found(&id.to_string()))?;
     let fleets = fleets::verified(&*app.network, &entity.record).await;
     let rendered = RenderedEntity::of(&entity, now, fleets);
     let mut json = rendered.json.to_vec();
     json.push(b'}');
-    let mut response = (status, json).into_response();
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(header::ETAG, rendered.json_etag);
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    let location = HeaderValue::try_from(format!("/v1/entities/{id}")).expect("hexadecimal digits");
-    headers.insert(header::LOCATION, location);
-    Ok(response)
+    let fields = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
+    let location = [(header::LOCATION, format!("/v1/entities/{id}"))];
+    Ok((status, fields, [(header::ETAG, rendered.json_etag)], location, json).into_response())
 }
 
 /// Parameters of `GET /v1/entities/{id}`.
@@ -262,7 +255,7 @@ pub(super) async fn read(
     Params(params): Params<ReadParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let raw = wants_raw(&headers)?;
     let found = lookup::find(&app, &id, !params.local).await?;
     Ok(found_response(&found, raw, &headers))
@@ -348,8 +341,8 @@ pub(super) struct ListParams {
     skills: Option<String>,
     protocols: Option<String>,
     #[serde(rename = "type")]
-    kind: Option<KindView>,
-    status: Option<StatusView>,
+    kind: Option<EntityKind>,
+    status: Option<Status>,
     owner: Option<String>,
     fleet: Option<String>,
 }
@@ -361,8 +354,8 @@ impl ListParams {
             tags: fleets::with_tag(request::words(self.tags.as_deref())?, self.fleet.as_deref())?,
             skills: request::words(self.skills.as_deref())?,
             protocols: request::words(self.protocols.as_deref())?,
-            kind: self.kind.map(Into::into),
-            status: self.status.map(Into::into),
+            kind: self.kind,
+            status: self.status,
             owner: self.owner.as_deref().map(owner).transpose()?,
             ..Filter::default()
         })
@@ -386,16 +379,12 @@ pub(super) fn owner(text: &str) -> Outcome<String> {
 }
 
 /// Handles `GET /v1/entities`.
-pub(super) async fn list(
-    State(app): State<App>,
-    Params(params): Params<ListParams>,
-) -> Result<Response, Refusal> {
+pub(super) async fn list(State(app): State<App>, Params(params): Params<ListParams>) -> Outcome {
     let limit = request::page_limit(params.limit, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.cursor.as_deref())?;
     let filter = params.filter()?;
     let now = clock::now();
-    let page = app.storage.page(now, &filter, cursor.as_ref(), limit).await;
-    let page = page.map_err(Box::<Problem>::from)?;
+    let page = app.storage.page(now, &filter, cursor.as_ref(), limit).await?;
     let mut items = Vec::new();
     for entity in &page.items {
         let fleets = fleets::verified(&*app.network, &entity.record).await;
@@ -438,10 +427,7 @@ pub(super) async fn fill_page<T>(
 
 /// Builds a JSON response that clients must revalidate.
 pub(super) fn uncached<T: serde::Serialize>(view: &T) -> Response {
-    let mut response = axum::Json(view).into_response();
-    let value = HeaderValue::from_static("no-cache");
-    response.headers_mut().insert(header::CACHE_CONTROL, value);
-    response
+    ([(header::CACHE_CONTROL, "no-cache")], axum::Json(view)).into_response()
 }
 
 /// Parameters of `GET /v1/entities/{id}/history`.
@@ -457,13 +443,12 @@ pub(super) async fn history(
     State(app): State<App>,
     Params(params): Params<HistoryParams>,
     Segments(id): Segments<String>,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let limit = request::page_limit(params.limit, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.cursor.as_deref())?;
     let entity = lookup::known(&app, &id, clock::now()).await?;
     let whose = entity.node_id();
-    let page = app.storage.history(&whose, cursor.as_ref(), limit).await;
-    let page = page.map_err(Box::<Problem>::from)?;
+    let page = app.storage.history(&whose, cursor.as_ref(), limit).await?;
     let view = HistoryPage {
         schema: "homing.history/v1",
         node_id: whose.to_string(),

@@ -17,12 +17,12 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::HeaderMap;
+use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 
-use super::problem::{Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::Params;
 use super::views::time;
 use super::{App, clock};
@@ -158,7 +158,7 @@ pub(super) async fn stream(
     State(app): State<App>,
     Params(params): Params<EventParams>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let asked = match headers.get("last-event-id") {
         None => params.after,
         Some(value) => {
@@ -175,7 +175,7 @@ pub(super) async fn stream(
     let place = Arc::clone(&app.subscribers).try_acquire_owned();
     let place = place.map_err(|_| Problem::busy("too many open event streams"))?;
     let newest = app.events.newest.subscribe();
-    let last = app.storage.totals(clock::now()).await.map_err(Box::<Problem>::from)?.changes;
+    let last = app.storage.totals(clock::now()).await?.changes;
     let (mut at, mut queue) = (asked.unwrap_or(last), VecDeque::new());
     if at > last || last - at > CHANGES_MAX {
         let data = format!("{{\"asked_after\":{at},\"continues_after\":{last}}}");

@@ -20,13 +20,13 @@ use serde::{Deserialize, Serialize};
 
 use super::exchange::{self, Peer};
 use super::problem::{Outcome, Problem};
-use super::search::{self, HitView, HitsView, MatchView, ScoreView, SearchBody};
-use super::views::{EntityMetadata, EntityView, SourceView, StatusView};
+use super::search::{self, HitView, HitsView, SearchBody};
+use super::views::{EntityMetadata, EntityView, SourceView};
 use super::{App, clock, describe};
-use crate::entity::StoredCard;
+use crate::entity::{Status, StoredCard};
 use crate::limits::HITS_MAX;
 use crate::listing::{EntityKind, Listing};
-use crate::storage::{Filter, Query};
+use crate::storage::{Filter, Match, Query, Score};
 
 /// Maximum registries queried per search.
 const PEERS_MAX: usize = 16;
@@ -92,7 +92,7 @@ struct VerifiedHit {
     record: Record,
     listing: Listing,
     card: Option<StoredCard>,
-    score: ScoreView,
+    score: Score,
 }
 
 /// Searches this registry and its peers.
@@ -237,7 +237,7 @@ fn contains(text: &str, word: &str) -> bool {
 }
 
 /// Scores a remote hit without index statistics. Returns `None` if no word matches.
-fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<ScoreView> {
+fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<Score> {
     let words: Vec<String> = query
         .text
         .to_lowercase()
@@ -266,7 +266,7 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
         } else {
             continue;
         };
-        matched.push(MatchView { word: word.clone(), field: field.into() });
+        matched.push(Match { word: word.clone(), field: field.into() });
     }
     if matched.is_empty() && !words.is_empty() {
         return None;
@@ -277,7 +277,7 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
     let freshness = (record.life_left(now).as_secs_f64() / life).clamp(0.0, 1.0);
     let exact = share(exact);
     let total = 0.6 * text + 0.2 * exact + 0.1 * freshness + 0.1;
-    Some(ScoreView { total, text, exact, freshness, active: 1.0, matched })
+    Some(Score { total, text, exact, freshness, active: 1.0, matched })
 }
 
 /// Adds a hit unless an equal or newer record is already present.
@@ -294,7 +294,7 @@ fn merge(
         return true;
     }
     let known = EntityMetadata {
-        status: StatusView::Active,
+        status: Status::Active,
         source: SourceView::Federation,
         registered: now.wall,
         updated: now.wall,

@@ -4,13 +4,12 @@
 //! shutdown in progress.
 
 use axum::extract::State;
-use axum::response::Response;
 use homing_api::Code;
 use serde::Serialize;
 
 use super::App;
 use super::entities::uncached;
-use super::problem::{Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{NoParams, Params};
 
 /// A successful health check.
@@ -26,15 +25,12 @@ pub(super) struct HealthView {
 const OK: HealthView = HealthView { schema: "homing.health/v1", status: "ok" };
 
 /// Handles `GET /healthz/live`.
-pub(super) async fn live(_: Params<NoParams>) -> Result<Response, Refusal> {
+pub(super) async fn live(_: Params<NoParams>) -> Outcome {
     Ok(uncached(&OK))
 }
 
 /// Handles `GET /healthz/ready` and `GET /health`.
-pub(super) async fn ready(
-    State(app): State<App>,
-    _: Params<NoParams>,
-) -> Result<Response, Refusal> {
+pub(super) async fn ready(State(app): State<App>, _: Params<NoParams>) -> Outcome {
     if app.events.is_stopping() {
         return Err(Problem::busy("it is shutting down").into());
     }

@@ -3,17 +3,16 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::Response;
 use homing_api::Code;
 use serde::Serialize;
 
 use super::entities::{BINARY, COSE, uncached};
 use super::lookup;
-use super::problem::{Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{self, NoParams, Params, Segments};
 use super::views::time;
 use super::{App, clock};
-use crate::entity::{EntityKey, HEARTBEAT_LIFE_MS, Status};
+use crate::entity::{HEARTBEAT_LIFE_MS, Status};
 use crate::limits::HEARTBEAT_BYTES_MAX;
 use crate::proof::Heartbeat;
 
@@ -39,37 +38,28 @@ pub(super) async fn beat(
     Segments(id): Segments<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let media = request::media_type(&headers);
     if media != COSE && media != BINARY {
-        return Err(request::wrong_media_type(&media, COSE).into());
+        return Err(request::wrong_media_type(&media, COSE));
     }
     let bytes = request::whole(body, HEARTBEAT_BYTES_MAX, app.settings.body_timeout).await?;
     let now = clock::now();
-    let heartbeat = Heartbeat::verify(&bytes, now).map_err(Box::<Problem>::from)?;
+    let heartbeat = Heartbeat::verify(&bytes, now)?;
     let signer = heartbeat.agent.node_id();
-    let same = match lookup::key(&id)? {
-        EntityKey::NodeId(asked) => asked == signer,
-        EntityKey::Address(asked) => asked.matches(&signer),
-        EntityKey::Name(_) => false,
-    };
-    if !same {
+    if !lookup::key(&id)?.identifies(&signer) {
         let detail = format!("the heartbeat was signed by {signer}");
         return Err(Problem::usage(detail).hint("use that node ID in the path").into());
     }
-    let entity = app.storage.entity(&signer).await.map_err(Box::<Problem>::from)?;
+    let entity = app.storage.entity(&signer).await?;
     match entity.map(|e| e.status(now)) {
         None | Some(Status::Expired) => return Err(Problem::not_found(&id).into()),
         Some(Status::Withdrawn) => return Err(Problem::withdrawn(&signer).into()),
         Some(Status::Active | Status::Inactive) => {}
     }
-    let kept = app.storage.heartbeat(&signer, heartbeat.issued).await;
-    if !kept.map_err(Box::<Problem>::from)? {
-        return Err(Problem::new(
-            Code::StaleSequence,
-            "this heartbeat or a later one was already received",
-        )
-        .into());
+    if !app.storage.heartbeat(&signer, heartbeat.issued).await? {
+        let detail = "this heartbeat or a later one was already received";
+        return Err(Problem::new(Code::StaleSequence, detail).into());
     }
     app.answers.forget(&signer, None);
     Ok(uncached(&HeartbeatView {

@@ -15,7 +15,7 @@ use homing_base::limits::IPNS_BYTES_MAX;
 use homing_base::{IpnsError, IpnsName, IpnsRecord};
 use sha2::{Digest, Sha256};
 
-use super::problem::{Outcome, Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{self, NoParams, Params, Segments};
 use super::{App, clock};
 use crate::limits::{REFERENCE_BODY_TIME, REFERENCE_LOOKUP_TIME};
@@ -31,7 +31,7 @@ pub(super) async fn read(
     _: Params<NoParams>,
     Segments(name): Segments<String>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     request::accepted(&headers, &[IPNS_RECORD])?;
     let name = name_of(&name)?;
     let Ok(_slot) = app.outside.try_acquire() else {
@@ -41,14 +41,7 @@ pub(super) async fn read(
     let Some(record) = found else {
         // IPIP-513: any other content type means "no record"; browsers log a 404 as an error.
         let fields = [(header::CACHE_CONTROL, "no-cache"), (header::VARY, "Accept")];
-        return Ok((
-            fields,
-            format!(
-                "no valid record found for {name}
-"
-            ),
-        )
-            .into_response());
+        return Ok((fields, format!("no valid record found for {name}\n")).into_response());
     };
     Ok(answer(&record, &headers))
 }
@@ -60,7 +53,7 @@ pub(super) async fn write(
     Segments(name): Segments<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let name = name_of(&name)?;
     let media = request::media_type(&headers);
     if media != IPNS_RECORD {

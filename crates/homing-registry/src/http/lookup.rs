@@ -15,9 +15,9 @@ use homing_base::{Address, Mono, Name, NodeId, Now, Record};
 
 use super::answers::RenderedEntity;
 use super::problem::{Candidate, Outcome, Problem};
-use super::views::{LayerView, SpentView, StatusView, time};
+use super::views::{SpentView, time};
 use super::{App, Shared, clock, describe, fleets};
-use crate::entity::{Entity, EntityKey, Source};
+use crate::entity::{Entity, EntityKey, Source, Status};
 use crate::network::{Layer, NetworkError};
 use crate::storage::{Put, Registration};
 
@@ -28,7 +28,7 @@ const MISSES_MAX: usize = 16_384;
 /// An entity with the layer that found it and the lookup times.
 pub(super) struct Found {
     pub(super) answer: Arc<RenderedEntity>,
-    pub(super) layer: LayerView,
+    pub(super) layer: Layer,
     pub(super) spent: Vec<SpentView>,
 }
 
@@ -142,7 +142,7 @@ pub(super) fn candidate(entity: &Entity) -> Candidate {
 /// Returns the cached response unless the entity is withdrawn.
 pub(super) fn rendered(app: &App, text: &str, began: Now) -> Option<Found> {
     let answer = app.answers.find(text, began)?;
-    finish(answer, LayerView::Local, vec![spent(LayerView::Local, began)]).ok()
+    finish(answer, Layer::Local, vec![spent(Layer::Local, began)]).ok()
 }
 
 /// Looks up `text` locally, then in the network if `outside` is set.
@@ -150,23 +150,18 @@ pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found>
     let began = clock::now();
     if let Some(answer) = app.answers.find(text, began) {
         app.metrics.answer_hit();
-        return finish(answer, LayerView::Local, vec![spent(LayerView::Local, began)]);
+        return finish(answer, Layer::Local, vec![spent(Layer::Local, began)]);
     }
     app.metrics.answer_miss();
     let key = key(text)?;
     let ticket = app.answers.ticket();
-    let mut taken = Vec::new();
-    if let Some(entity) = local(app, &key, began).await? {
-        let fleets = fleets::verified(&*app.network, &entity.record).await;
-        let answer = Arc::new(RenderedEntity::of(&entity, began, fleets));
-        taken.push(spent(LayerView::Local, began));
-        if answer.status != StatusView::Expired {
-            let name = if let EntityKey::Name(name) = &key { Some(name) } else { None };
-            app.answers.keep(ticket, text, name, &answer);
-            return finish(answer, LayerView::Local, taken);
-        }
+    let answer = unexpired(app, &key, began).await?;
+    let taken = vec![spent(Layer::Local, began)];
+    if let Some(answer) = answer {
+        let name = if let EntityKey::Name(name) = &key { Some(name) } else { None };
+        app.answers.keep(ticket, text, name, &answer);
+        return finish(answer, Layer::Local, taken);
     }
-    taken.extend(taken.is_empty().then(|| spent(LayerView::Local, began)));
     if !outside || app.flights.missed_recently(&key, began.mono) {
         return Err(Problem::not_found(text).into());
     }
@@ -190,14 +185,9 @@ async fn beyond(app: &App, text: &str, key: &EntityKey, taken: Vec<SpentView>) -
 }
 
 async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) -> Outcome<Found> {
-    let began = clock::now();
     // A concurrent lookup may have stored it.
-    if let Some(entity) = local(app, key, began).await? {
-        let fleets = fleets::verified(&*app.network, &entity.record).await;
-        let answer = Arc::new(RenderedEntity::of(&entity, began, fleets));
-        if answer.status != StatusView::Expired {
-            return finish(answer, LayerView::Local, taken);
-        }
+    if let Some(answer) = unexpired(app, key, clock::now()).await? {
+        return finish(answer, Layer::Local, taken);
     }
     let resolved = app.network.resolve(key, app.settings.resolve_timeout).await;
     let found = match resolved {
@@ -210,24 +200,22 @@ async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) 
         }
     };
     taken.extend(found.spent.iter().map(|(layer, time)| SpentView {
-        layer: (*layer).into(),
+        layer: *layer,
         us: u64::try_from(time.as_micros()).unwrap_or(u64::MAX),
     }));
     for record in found.records {
         remember(app, key, record, found.layer).await?;
     }
-    let now = clock::now();
-    match local(app, key, now).await? {
-        Some(entity) => {
-            let fleets = fleets::verified(&*app.network, &entity.record).await;
-            let answer = Arc::new(RenderedEntity::of(&entity, now, fleets));
-            if answer.status == StatusView::Expired {
-                return Err(Problem::not_found(text).into());
-            }
-            finish(answer, found.layer.into(), taken)
-        }
-        None => Err(Problem::not_found(text).into()),
-    }
+    let answer = unexpired(app, key, clock::now()).await?;
+    finish(answer.ok_or_else(|| Problem::not_found(text))?, found.layer, taken)
+}
+
+/// Renders the stored entity, unless its record has expired.
+async fn unexpired(app: &App, key: &EntityKey, now: Now) -> Outcome<Option<Arc<RenderedEntity>>> {
+    let entity = local(app, key, now).await?.filter(|entity| entity.status(now) != Status::Expired);
+    let Some(entity) = entity else { return Ok(None) };
+    let fleets = fleets::verified(&*app.network, &entity.record).await;
+    Ok(Some(Arc::new(RenderedEntity::of(&entity, now, fleets))))
 }
 
 /// Stores a record from the network if it matches the requested key.
@@ -235,9 +223,8 @@ async fn remember(app: &App, key: &EntityKey, record: Record, layer: Layer) -> O
     let now = clock::now();
     let id = record.node_id();
     let fits = match key {
-        EntityKey::NodeId(asked) => *asked == id,
-        EntityKey::Address(asked) => asked.matches(&id),
         EntityKey::Name(asked) => record.name.as_ref() == Some(asked),
+        key => key.identifies(&id),
     };
     if !fits || record.check_lifetime(now).is_err() {
         return Ok(());
@@ -252,14 +239,14 @@ async fn remember(app: &App, key: &EntityKey, record: Record, layer: Layer) -> O
     Ok(())
 }
 
-fn finish(answer: Arc<RenderedEntity>, layer: LayerView, taken: Vec<SpentView>) -> Outcome<Found> {
-    if answer.status == StatusView::Withdrawn {
+fn finish(answer: Arc<RenderedEntity>, layer: Layer, taken: Vec<SpentView>) -> Outcome<Found> {
+    if answer.status == Status::Withdrawn {
         return Err(Problem::withdrawn(&answer.node_id).into());
     }
     Ok(Found { answer, layer, spent: taken })
 }
 
-fn spent(layer: LayerView, began: Now) -> SpentView {
+fn spent(layer: Layer, began: Now) -> SpentView {
     let us = clock::mono().since(began.mono).as_micros();
     SpentView { layer, us: u64::try_from(us).unwrap_or(u64::MAX) }
 }

@@ -6,12 +6,11 @@
 //! `docs/reference/api/openapi.yaml` of 2025-12-01.
 
 use axum::extract::State;
-use axum::response::Response;
 use homing_base::{Address, NodeId, Record};
 use serde::{Deserialize, Serialize};
 
 use super::entities::{self, uncached};
-use super::problem::{Outcome, Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{self, Params, Segments};
 use super::views::time;
 use super::{App, clock};
@@ -198,10 +197,7 @@ pub(super) struct ServersParams {
 }
 
 /// Handles `GET /v0.1/servers`.
-pub(super) async fn list(
-    State(app): State<App>,
-    Params(params): Params<ServersParams>,
-) -> Result<Response, Refusal> {
+pub(super) async fn list(State(app): State<App>, Params(params): Params<ServersParams>) -> Outcome {
     let limit = request::page_limit(params.limit, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.cursor.as_deref())?;
     let since = params.updated_since.as_deref().map(|t| request::timestamp("updated_since", t));
@@ -260,7 +256,7 @@ pub(super) async fn versions(
     State(app): State<App>,
     Params(_): Params<ServerParams>,
     Segments(name): Segments<String>,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let servers = all_versions(&app, &name).await?;
     let metadata = ServerListMetadata { next_cursor: None, count: servers.len() as u64 };
     Ok(uncached(&ServerList { servers, metadata }))
@@ -271,7 +267,7 @@ pub(super) async fn one_version(
     State(app): State<App>,
     Params(_): Params<ServerParams>,
     Segments((name, asked)): Segments<(String, String)>,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     if asked == "latest" {
         return Ok(uncached(&named(&app, &name).await?.1));
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 
-use super::problem::Refusal;
+use super::problem::Outcome;
 use super::request::{NoParams, Params};
 use super::{App, clock, operations};
 use crate::storage::Put;
@@ -151,7 +151,7 @@ fn line(out: &mut String, name: &str, value: u64) {
 }
 
 /// Handles `GET /metrics`.
-pub(super) async fn read(State(app): State<App>, _: Params<NoParams>) -> Result<Response, Refusal> {
+pub(super) async fn read(State(app): State<App>, _: Params<NoParams>) -> Outcome {
     let totals = tokio::time::timeout(DATABASE_TIMEOUT, app.storage.totals(clock::now())).await;
     let totals = totals.ok().and_then(Result::ok);
     let mut out = app.metrics.text();

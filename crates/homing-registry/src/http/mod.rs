@@ -54,7 +54,8 @@ use tokio::sync::Semaphore;
 
 pub use self::exchange::REGISTRY_SERVICE;
 pub use self::serve::{serve, serve_peer};
-pub use self::settings::{AddressRange, AddressRangeError, Caller, Rate, Settings};
+pub use self::settings::{Caller, Rate, Settings};
+pub use crate::address_range::{AddressRange, AddressRangeError};
 use crate::cards::Fetcher;
 use crate::network::Network;
 use crate::storage::Storage;

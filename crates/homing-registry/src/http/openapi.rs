@@ -5,13 +5,13 @@
 
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::{HeaderValue, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::header;
+use axum::response::IntoResponse;
 use serde_json::{Map, Value, json};
 
 use super::App;
 use super::operations::{Answer, Operation, Param};
-use super::problem::{PROBLEM_JSON, Problem, Refusal};
+use super::problem::{Outcome, PROBLEM_JSON, Problem};
 use super::request::{NoParams, Params};
 
 const COMMITTED: &str = include_str!("../../../../spec/openapi/registry.json");
@@ -190,12 +190,9 @@ fn reason(status: u16) -> &'static str {
 }
 
 /// Handles `GET /openapi.json`.
-pub(super) async fn read(State(app): State<App>, _: Params<NoParams>) -> Result<Response, Refusal> {
-    let mut response = app.openapi.clone().into_response();
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    Ok(response)
+pub(super) async fn read(State(app): State<App>, _: Params<NoParams>) -> Outcome {
+    let fields = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-cache")];
+    Ok((fields, app.openapi.clone()).into_response())
 }
 
 #[cfg(test)]

@@ -3,16 +3,13 @@
 //! This relies on two signatures: the agent's record covers its card, and the card contains the
 //! owner's proof for that agent. Claimants without a valid proof are ignored.
 
-use std::sync::Arc;
-
 use axum::extract::State;
-use axum::response::Response;
 use homing_api::Code;
-use homing_base::{Name, NodeId, Now};
+use homing_base::{Name, Now};
 use serde::Serialize;
 
 use super::entities::uncached;
-use super::problem::{Outcome, Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{NoParams, Params, Segments};
 use super::views::{EntityView, time};
 use super::{App, card, clock, describe, lookup};
@@ -41,7 +38,7 @@ pub(super) async fn resolve(
     State(app): State<App>,
     _: Params<NoParams>,
     Segments((owner, agent)): Segments<(String, String)>,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let now = clock::now();
     let EntityKey::Name(name) = lookup::key(&agent)? else {
         let hint = "use GET /v1/entities/{id} instead";
@@ -50,12 +47,12 @@ pub(super) async fn resolve(
             .into());
     };
     let owner_key = owner_id(&app, &owner, now).await?;
-    let claimants = app.storage.by_name(now, &name).await.map_err(Box::<Problem>::from)?;
+    let claimants = app.storage.by_name(now, &name).await?;
     let unproven = claimants.len();
     let mut owned = Vec::new();
     for entity in claimants {
         if let Some((proof, bytes)) = proven(&app, &entity, now).await
-            && owner_key.matches(&proof)
+            && owner_key.identifies(&proof.owner.node_id())
         {
             owned.push((entity, proof, bytes));
         }
@@ -93,35 +90,14 @@ fn unowned(owner: &str, name: &Name, claimants: usize) -> Problem {
         .hint("have the owner sign a proof, add it to the agent's card and register again")
 }
 
-/// The owner given in the path.
-enum OwnerKey {
-    Exactly(NodeId),
-    Address(homing_base::Address),
-}
-
-impl OwnerKey {
-    fn matches(&self, proof: &OwnerProof) -> bool {
-        let id = proof.owner.node_id();
-        match self {
-            Self::Exactly(owner) => *owner == id,
-            Self::Address(address) => address.matches(&id),
-        }
-    }
-}
-
 /// Resolves the owner. An ID or address needs no record, but a name must be unambiguous.
-async fn owner_id(app: &App, text: &str, now: Now) -> Outcome<OwnerKey> {
-    match lookup::key(text)? {
-        EntityKey::NodeId(id) => Ok(OwnerKey::Exactly(id)),
-        EntityKey::Address(address) => Ok(OwnerKey::Address(address)),
-        key @ EntityKey::Name(_) => {
-            let owner = lookup::local(app, &key, now).await?;
-            let owner = owner.ok_or_else(|| {
-                Box::new(Problem::not_found(text).hint("specify the owner by node ID or address"))
-            })?;
-            Ok(OwnerKey::Exactly(owner.node_id()))
-        }
+async fn owner_id(app: &App, text: &str, now: Now) -> Outcome<EntityKey> {
+    let key = lookup::key(text)?;
+    if !matches!(key, EntityKey::Name(_)) {
+        return Ok(key);
     }
+    let unknown = || Problem::not_found(text).hint("specify the owner by node ID or address");
+    Ok(EntityKey::NodeId(lookup::local(app, &key, now).await?.ok_or_else(unknown)?.node_id()))
 }
 
 /// Extracts and verifies the owner proof in an agent's card.
@@ -129,7 +105,7 @@ async fn proven(app: &App, entity: &Entity, now: Now) -> Option<(OwnerProof, Vec
     entity.record.card.as_ref()?;
     let card = match &entity.card {
         Some(card) => card.clone(),
-        None => card::fetch_and_store(&Arc::clone(app), &entity.record).await.ok()?,
+        None => card::fetch_and_store(app, &entity.record).await.ok()?,
     };
     describe::valid_owner_proof(now, &entity.record, &card.bytes)
 }

@@ -75,7 +75,7 @@ pub(super) struct Candidate {
     pub(super) registered: String,
 }
 
-/// The result type of most handlers.
+/// The result of a handler. Boxing the problem keeps it small.
 pub(super) type Outcome<T = Response> = Result<T, Box<Problem>>;
 
 impl Problem {
@@ -200,25 +200,9 @@ impl IntoResponse for Problem {
     }
 }
 
-/// A boxed problem, which keeps handler results small.
-#[derive(Debug)]
-pub(super) struct Refusal(pub(super) Box<Problem>);
-
-impl IntoResponse for Refusal {
+impl IntoResponse for Box<Problem> {
     fn into_response(self) -> Response {
-        self.0.into_response()
-    }
-}
-
-impl From<Box<Problem>> for Refusal {
-    fn from(problem: Box<Problem>) -> Self {
-        Self(problem)
-    }
-}
-
-impl From<Problem> for Refusal {
-    fn from(problem: Problem) -> Self {
-        Self(Box::new(problem))
+        (*self).into_response()
     }
 }
 

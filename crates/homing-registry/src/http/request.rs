@@ -12,17 +12,16 @@ use homing_base::Wall;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::problem::{Outcome, Problem, Refusal};
-use crate::limits::PAGE_MAX;
+use super::problem::{Outcome, Problem};
 use crate::storage::Cursor;
 
 /// Query parameters; unknown ones are refused by `T`'s `deny_unknown_fields`.
 pub(super) struct Params<T>(pub(super) T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Params<T> {
-    type Rejection = Refusal;
+    type Rejection = Box<Problem>;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Outcome<Self> {
         let read = Query::<T>::from_request_parts(parts, state).await;
         read.map(|Query(params)| Self(params)).map_err(|e| {
             Problem::usage("a query parameter is unknown, repeated or malformed")
@@ -42,9 +41,9 @@ pub(super) struct NoParams {}
 pub(super) struct Segments<T>(pub(super) T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Segments<T> {
-    type Rejection = Refusal;
+    type Rejection = Box<Problem>;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Outcome<Self> {
         let read = Path::<T>::from_request_parts(parts, state).await;
         read.map(|Path(segments)| Self(segments))
             .map_err(|e| Problem::usage("invalid request path").why(e.body_text()).into())
@@ -134,8 +133,6 @@ pub(super) fn page_limit(asked: Option<i64>, default: u32, max: u32) -> Outcome<
         }
     }
 }
-
-const _: () = assert!(PAGE_MAX > 0);
 
 /// Decodes a cursor.
 pub(super) fn cursor(text: Option<&str>) -> Outcome<Option<Cursor>> {

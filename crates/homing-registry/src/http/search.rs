@@ -3,21 +3,21 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::Response;
 use data_encoding::BASE64URL_NOPAD;
 use serde::{Deserialize, Serialize};
 
 use super::entities::{self, uncached};
-use super::problem::{Outcome, Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{self, NoParams, Params};
-use super::views::{EntityView, KindView, StatusView};
+use super::views::EntityView;
 use super::{App, clock, federation, fleets};
-use crate::limits::{HITS_MAX, QUERY_BYTES_MAX};
+use crate::entity::Status;
+use crate::limits::{HITS_MAX, OFFSET_MAX, QUERY_BYTES_MAX};
+use crate::listing::EntityKind;
 use crate::storage::{Filter, Hit, Query, Score};
 
 pub(super) const SEARCH_BYTES_MAX: usize = 16 * 1_024;
 const HITS_DEFAULT: u32 = 20;
-const OFFSET_MAX: u32 = 10_000;
 /// Maximum total size of the cards in a response; further hits omit their cards.
 const CARDS_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
@@ -45,11 +45,11 @@ pub(super) struct SearchBody {
     /// The required entity type.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
-    pub(super) kind: Option<KindView>,
+    pub(super) kind: Option<EntityKind>,
     /// The required status. Default: active or inactive.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
-    pub(super) status: Option<StatusView>,
+    pub(super) status: Option<Status>,
     /// The node ID of the verified owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false, pattern = "^[0-9a-f]{64}$"))]
@@ -107,56 +107,13 @@ pub(super) struct HitView {
     /// The matching entity, with a verified record.
     pub(super) entity: EntityView,
     /// The breakdown of its score.
-    pub(super) score: ScoreView,
+    pub(super) score: Score,
     /// `local`, or the registry that had the newest record: a node ID or URL.
     pub(super) origin: String,
     /// The agent card in base64url, if requested and available.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(super) card: Option<String>,
-}
-
-/// The components of a score, each from 0 to 1.
-#[derive(Clone, Debug, Default, Serialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Score"))]
-pub(super) struct ScoreView {
-    /// The weighted sum, 0–1.
-    pub(super) total: f64,
-    /// How well the words match.
-    pub(super) text: f64,
-    /// Fraction of query words that exactly match the name, a tag or a skill.
-    pub(super) exact: f64,
-    /// How fresh the record is.
-    pub(super) freshness: f64,
-    /// 1 if active.
-    pub(super) active: f64,
-    /// The matching words and their fields.
-    pub(super) matched: Vec<MatchView>,
-}
-
-/// A query word and the field that it matched.
-#[derive(Clone, Debug, Serialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Match"))]
-pub(super) struct MatchView {
-    /// The word from the query.
-    pub(super) word: String,
-    /// The name of the matching field.
-    pub(super) field: String,
-}
-
-impl From<&Score> for ScoreView {
-    fn from(score: &Score) -> Self {
-        let view =
-            |m: &crate::storage::Match| MatchView { word: m.word.clone(), field: m.field.clone() };
-        Self {
-            total: score.total,
-            text: score.text,
-            exact: score.exact,
-            freshness: score.freshness,
-            active: score.active,
-            matched: score.matched.iter().map(view).collect(),
-        }
-    }
 }
 
 impl SearchBody {
@@ -180,8 +137,8 @@ impl SearchBody {
             tags: fleets::with_tag(lower(&self.tags)?, self.fleet.as_deref())?,
             skills: lower(&self.skills)?,
             protocols: lower(&self.protocols)?,
-            kind: self.kind.map(Into::into),
-            status: self.status.map(Into::into),
+            kind: self.kind,
+            status: self.status,
             owner: self.owner.as_deref().map(entities::owner).transpose()?,
             tag_groups: vec![lower(&self.any_tag)?],
             skill_groups: vec![lower(&self.any_skill)?],
@@ -207,7 +164,7 @@ pub(super) async fn search(
     _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let time = app.settings.body_timeout;
     let body: SearchBody = request::json(&headers, body, SEARCH_BYTES_MAX, time).await?;
     let view = if body.federated {
@@ -242,7 +199,7 @@ pub(super) async fn search_local(app: &App, body: &SearchBody, query: &Query) ->
 fn local_hit(hit: &Hit, now: homing_base::Now, card: Option<String>) -> HitView {
     HitView {
         entity: EntityView::of(&hit.entity, now),
-        score: ScoreView::from(&hit.score),
+        score: hit.score.clone(),
         origin: "local".into(),
         card,
     }

@@ -3,11 +3,12 @@
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use homing_base::{Address, Now, Record, Wall};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::entity::{Entity, Source, Status};
 use crate::listing::{EntityKind, FLEET_TAG_PREFIX, Listing, Skill};
+use crate::network::Layer;
 use crate::storage::Version;
 
 /// A registered agent.
@@ -26,7 +27,7 @@ pub(super) struct EntityView {
     #[cfg_attr(test, schema(nullable = false))]
     pub(super) name: Option<String>,
     /// The current status.
-    pub(super) status: StatusView,
+    pub(super) status: Status,
     /// The record's sequence: the highest wins.
     pub(super) sequence: u64,
     /// When the record was signed.
@@ -49,7 +50,7 @@ pub(super) struct EntityView {
     pub(super) heartbeat: Option<String>,
     /// Agent or service.
     #[serde(rename = "type")]
-    pub(super) kind: KindView,
+    pub(super) kind: EntityKind,
     /// The display name.
     pub(super) title: String,
     /// A short description.
@@ -59,7 +60,7 @@ pub(super) struct EntityView {
     /// Keywords for search.
     pub(super) tags: Vec<String>,
     /// The skills from its card.
-    pub(super) skills: Vec<SkillView>,
+    pub(super) skills: Vec<Skill>,
     /// The supported protocols, in lower case.
     pub(super) protocols: Vec<String>,
     /// The endpoint for clients that do not run a node.
@@ -128,35 +129,6 @@ pub(super) struct CardView {
     pub(super) stored: bool,
 }
 
-/// A skill from an agent card.
-#[derive(Clone, Debug, Serialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
-pub(super) struct SkillView {
-    /// The skill's ID.
-    pub(super) id: String,
-    /// The human-readable name.
-    pub(super) name: String,
-    /// A short description.
-    pub(super) description: String,
-    /// Keywords for search.
-    pub(super) tags: Vec<String>,
-}
-
-/// The current state of an entity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub(super) enum StatusView {
-    /// Its record is valid.
-    Active,
-    /// Its record is valid, but its heartbeats have stopped.
-    Inactive,
-    /// Its record has expired.
-    Expired,
-    /// Its agent has withdrawn it.
-    Withdrawn,
-}
-
 /// The way a record reached this registry.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -172,39 +144,6 @@ pub(super) enum SourceView {
     Federation,
 }
 
-/// Agent or service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub(super) enum KindView {
-    /// An agent.
-    Agent,
-    /// A non-autonomous service.
-    Service,
-}
-
-impl From<Status> for StatusView {
-    fn from(status: Status) -> Self {
-        match status {
-            Status::Active => Self::Active,
-            Status::Inactive => Self::Inactive,
-            Status::Expired => Self::Expired,
-            Status::Withdrawn => Self::Withdrawn,
-        }
-    }
-}
-
-impl From<StatusView> for Status {
-    fn from(status: StatusView) -> Self {
-        match status {
-            StatusView::Active => Self::Active,
-            StatusView::Inactive => Self::Inactive,
-            StatusView::Expired => Self::Expired,
-            StatusView::Withdrawn => Self::Withdrawn,
-        }
-    }
-}
-
 impl From<Source> for SourceView {
     fn from(source: Source) -> Self {
         match source {
@@ -215,25 +154,9 @@ impl From<Source> for SourceView {
     }
 }
 
-impl From<KindView> for EntityKind {
-    fn from(kind: KindView) -> Self {
-        match kind {
-            KindView::Agent => Self::Agent,
-            KindView::Service => Self::Service,
-        }
-    }
-}
-
-impl From<&Skill> for SkillView {
-    fn from(skill: &Skill) -> Self {
-        let Skill { id, name, description, tags } = skill.clone();
-        Self { id, name, description, tags }
-    }
-}
-
 /// Registry metadata for a view that has no stored [`Entity`].
 pub(super) struct EntityMetadata {
-    pub(super) status: StatusView,
+    pub(super) status: Status,
     pub(super) source: SourceView,
     pub(super) registered: Wall,
     pub(super) updated: Wall,
@@ -245,7 +168,7 @@ impl EntityView {
     /// Builds the view of a stored entity.
     pub(super) fn of(entity: &Entity, now: Now) -> Self {
         let known = EntityMetadata {
-            status: entity.status(now).into(),
+            status: entity.status(now),
             source: entity.source.into(),
             registered: entity.registered,
             updated: entity.updated,
@@ -257,10 +180,6 @@ impl EntityView {
 
     /// Builds the view of a verified record and its listing.
     pub(super) fn build(record: &Record, listing: &Listing, known: &EntityMetadata) -> Self {
-        let kind = match listing.kind {
-            EntityKind::Agent => KindView::Agent,
-            EntityKind::Service => KindView::Service,
-        };
         Self {
             schema: "homing.entity/v1",
             node_id: record.node_id().to_string(),
@@ -274,7 +193,7 @@ impl EntityView {
             updated: time(known.updated),
             source: known.source,
             heartbeat: known.heartbeat.map(time),
-            kind,
+            kind: listing.kind,
             title: listing.title.clone(),
             summary: listing.summary.clone(),
             category: listing.category.clone(),
@@ -285,7 +204,7 @@ impl EntityView {
                 .cloned()
                 .collect(),
             fleets: Vec::new(),
-            skills: listing.skills.iter().map(SkillView::from).collect(),
+            skills: listing.skills.clone(),
             protocols: listing.protocols.clone(),
             service_url: listing.service_url.clone(),
             openapi_url: listing.openapi_url.clone(),
@@ -315,7 +234,7 @@ pub(super) fn time(wall: Wall) -> String {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct FoundView {
     /// The layer that found the record.
-    pub(super) layer: LayerView,
+    pub(super) layer: Layer,
     /// Time since the record was signed.
     pub(super) age_ms: u64,
     /// Time spent in each layer queried, in order.
@@ -327,47 +246,9 @@ pub(super) struct FoundView {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct SpentView {
     /// The lookup layer.
-    pub(super) layer: LayerView,
+    pub(super) layer: Layer,
     /// The duration in microseconds.
     pub(super) us: u64,
-}
-
-/// The lookup layers, in the order in which they are tried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub(super) enum LayerView {
-    /// This registry's own tables.
-    Local,
-    /// Connected neighbours.
-    Neighbours,
-    /// The gossip table.
-    Gossip,
-    /// The DHT.
-    Dht,
-}
-
-impl From<crate::network::Layer> for LayerView {
-    fn from(layer: crate::network::Layer) -> Self {
-        use crate::network::Layer;
-        match layer {
-            Layer::Local => Self::Local,
-            Layer::Neighbours => Self::Neighbours,
-            Layer::Gossip => Self::Gossip,
-            Layer::Dht => Self::Dht,
-        }
-    }
-}
-
-impl LayerView {
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::Local => "local",
-            Self::Neighbours => "neighbours",
-            Self::Gossip => "gossip",
-            Self::Dht => "dht",
-        }
-    }
 }
 
 /// An entity with details of its lookup.

@@ -15,13 +15,13 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use data_encoding::BASE64;
 use homing_api::Code;
 use homing_base::NodeId;
 
 use super::App;
-use super::problem::{Outcome, Problem, Refusal};
+use super::problem::{Outcome, Problem};
 use super::request::{self, NoParams, Params};
 use crate::limits::{CHECKPOINT_BYTES_MAX, CHECKPOINT_PROOF_MAX, REFERENCE_BODY_TIME};
 use crate::network::{Cosigning, Submission};
@@ -36,16 +36,16 @@ pub(super) async fn add_checkpoint(
     _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Outcome {
     let bytes = request::whole(body, CHECKPOINT_BYTES_MAX, REFERENCE_BODY_TIME).await?;
     let mut submission = parse(&bytes).ok_or_else(malformed)?;
     submission.delegation = delegation(&headers)?;
     let owner = owner(&submission.note).ok_or_else(unknown)?;
-    let listed = app.storage.entity(&owner).await.map_err(Box::<Problem>::from)?;
+    let listed = app.storage.entity(&owner).await?;
     if listed.is_none() {
         return Err(unknown().into());
     }
-    Ok(answer(app.network.cosign(submission).await)?)
+    answer(app.network.cosign(submission).await)
 }
 
 fn answer(cosigning: Cosigning) -> Outcome {

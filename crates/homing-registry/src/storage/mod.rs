@@ -126,12 +126,14 @@ pub struct Query {
     pub offset: u32,
 }
 
-/// The components of a hit's score, each from 0 to 1.
+/// The components of a score, each from 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ScoreView, title = "Score"))]
 pub struct Score {
-    /// The weighted sum of the components.
+    /// The weighted sum, 0–1.
     pub total: f64,
-    /// How well the words match, by BM25 (Robertson & Zaragoza 2009) scaled to 0–1.
+    // BM25 (Robertson & Zaragoza 2009), scaled to 0–1.
+    /// How well the words match.
     pub text: f64,
     /// Fraction of query words that exactly match the name, a tag or a skill.
     pub exact: f64,
@@ -145,10 +147,12 @@ pub struct Score {
 
 /// A query word and the field that it matched.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = MatchView, title = "Match"))]
 pub struct Match {
     /// The word from the query.
     pub word: String,
-    /// `title`, `name`, `summary`, `tags`, `skills`, `category`, `protocols`.
+    // `title`, `name`, `summary`, `tags`, `skills`, `category` or `protocols`.
+    /// The name of the matching field.
     pub field: String,
 }
 
@@ -181,10 +185,11 @@ pub struct Version {
     pub source: Source,
 }
 
-/// A tag or category with its usage count.
+/// A tag or category with its count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = WordView, title = "Word"))]
 pub struct Count {
-    /// The category or tag.
+    /// The tag or category.
     pub name: String,
     /// The number of active entities that use it.
     pub count: u64,
