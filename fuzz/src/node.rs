@@ -43,7 +43,7 @@ pub fn attestation(data: &[u8]) {
 /// Checks that no entry of a `NO_PROXY` list hides a later one.
 pub fn no_proxy(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let list = homing_outbound::NoProxy::parse(&format!("{text},192.0.2.0/24"));
+    let list = homing_http::NoProxy::parse(&format!("{text},192.0.2.0/24"));
     assert!(list.covers("192.0.2.7", 443));
     let _ = list.covers(&text, 443);
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use homing_base::with_causes;
-use homing_outbound::Outbound;
+use homing_http::Outbound;
+use homing_http::client::read_body;
 use reqwest::{Client, RequestBuilder, StatusCode};
 use url::Url;
 
@@ -46,16 +47,10 @@ pub(crate) async fn exchange(
     let away =
         |reason: String| AnchorError::Away { service: shown(service), reason: brief(&reason) };
     let failed = |e: reqwest::Error| away(with_causes(&e.without_url()));
-    let mut answer = request.send().await.map_err(failed)?;
+    let answer = request.send().await.map_err(failed)?;
     let status = answer.status();
-    let mut body = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(failed)? {
-        if body.len() + chunk.len() > bytes_max {
-            return Err(away(format!("its response exceeds {bytes_max} bytes")));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok((status, body))
+    let body = read_body(answer, bytes_max).await.map_err(failed)?;
+    Ok((status, body.ok_or_else(|| away(format!("its response exceeds {bytes_max} bytes")))?))
 }
 
 /// Shortens a service's message to a single line.

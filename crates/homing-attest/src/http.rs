@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_outbound::Outbound;
+use homing_http::Outbound;
 use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
 use reqwest::{Client, Response, Url};
 
@@ -14,15 +14,8 @@ pub(crate) fn client(outbound: &Outbound, url: &Url) -> Result<Client, String> {
 }
 
 /// Reads the body, or returns `None` if it exceeds [`ITEM_BYTES_MAX`].
-pub(crate) async fn read_body(mut response: Response) -> reqwest::Result<Option<Vec<u8>>> {
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
-        body.extend_from_slice(&chunk);
-        if body.len() > ITEM_BYTES_MAX {
-            return Ok(None);
-        }
-    }
-    Ok(Some(body))
+pub(crate) async fn read_body(response: Response) -> reqwest::Result<Option<Vec<u8>>> {
+    homing_http::client::read_body(response, ITEM_BYTES_MAX).await
 }
 
 /// Reads `Retry-After` (RFC 9110 §10.2.3). A date is compared with the server's own clock.

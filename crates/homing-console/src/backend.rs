@@ -6,7 +6,6 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{Request, Response, header};
 use homing_api::{ApiError, BODY_BYTES_MAX, Client, Code};
 use homing_base::NodeId;
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -76,9 +75,6 @@ impl Backend {
         body: Option<Vec<u8>>,
     ) -> Result<Response<Body>, ApiError> {
         let stream = self.client.connect(&peer.to_string(), service, REQUEST_TIMEOUT / 3).await?;
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream.io));
-        let (mut sender, connection) = handshake.await.map_err(|e| unreadable(&e))?;
-        tokio::spawn(connection);
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -86,7 +82,8 @@ impl Backend {
             .header(header::CONTENT_TYPE, "application/json")
             .body(Body::from(body.unwrap_or_default()))
             .map_err(|e| unreadable(&e))?;
-        Ok(sender.send_request(request).await.map_err(|e| unreadable(&e))?.map(Body::new))
+        let response = homing_http::client::send(stream.io, request).await;
+        Ok(response.map_err(|e| unreadable(&e))?.map(Body::new))
     }
 }
 

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
+use homing_http::server::Acceptor;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -56,18 +58,16 @@ impl Drop for Port {
 }
 
 async fn accept(listener: TcpListener, logins: Arc<Mutex<Logins>>, permanent: bool) {
-    let mut connections = JoinSet::new();
+    let (acceptor, mut connections) =
+        (Acceptor::new(CONNECTIONS_MAX, ACCEPT_BACKOFF), JoinSet::new());
     loop {
-        if connections.len() >= CONNECTIONS_MAX {
-            connections.join_next().await;
-        }
-        match tokio::time::timeout(IDLE_CHECK, listener.accept()).await {
-            Ok(Ok((stream, _))) => {
+        while connections.try_join_next().is_some() {}
+        match tokio::time::timeout(IDLE_CHECK, acceptor.next(|| listener.accept())).await {
+            Ok(((stream, _), permit)) => {
                 let _ = stream.set_nodelay(true);
-                let entrance = Entrance::Loopback(logins.clone());
-                connections.spawn(server::serve(Box::new(stream), entrance));
+                let served = server::serve(Box::new(stream), Entrance::Loopback(logins.clone()));
+                connections.spawn(served.map(|()| drop(permit)));
             }
-            Ok(Err(_)) => tokio::time::sleep(ACCEPT_BACKOFF).await,
             Err(_) if permanent || locked(&logins).any_valid() => {}
             Err(_) => return,
         }

@@ -10,22 +10,17 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use homing_api::ApiError;
+pub use homing_http::Stream as Connection;
+use homing_http::server;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
+use hyper_util::rt::TokioIo;
 
 use crate::limits::{LINK_LIFETIME, REQUEST_TIMEOUT, SESSION_IDLE_MAX};
 use crate::session::{Session, Tokens, locked};
 use crate::ui::layout;
 use crate::visit::Fields;
 use crate::{assets, guard, routes};
-
-/// A byte stream that carries HTTP.
-pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 /// How a connection reached the console.
 pub(crate) enum Entrance {
@@ -98,10 +93,9 @@ async fn serve_requests(connection: Box<dyn Connection>, entrance: Entrance) {
     });
     // A stream carries one request, so that each is authorised against the current grant.
     let in_tunnel = matches!(entrance, Entrance::Tunnel(_));
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(!in_tunnel);
+    let mut http = server::http1(REQUEST_TIMEOUT);
     // A client that disconnects is not an error.
-    let _ = http.serve_connection(TokioIo::new(connection), service).await;
+    let _ = http.keep_alive(!in_tunnel).serve_connection(TokioIo::new(connection), service).await;
 }
 
 async fn answer(entrance: &Entrance, request: Request) -> Result<Response, ApiError> {

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::ApiError;
-use hyper::server::conn::{http1, http2};
+use homing_http::server::{self, Acceptor};
+use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -76,30 +77,17 @@ pub async fn serve(
     let owners = Arc::new(Owners::new(listener.local_addr()?));
     let gateway =
         Gateway { upstream: Upstream::new(mesh.clone()), mesh, names, settings, permit: None };
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let acceptor = Acceptor::new(CONNECTIONS_MAX, ACCEPT_BACKOFF);
     let mut open = JoinSet::new();
     let mut shutdown = pin!(shutdown);
     loop {
-        let next = async {
-            let permit = permits.clone().acquire_owned().await;
-            let permit = permit.expect("the semaphore is never closed");
-            listener.accept().await.map(|(stream, from)| (stream, from, permit))
-        };
-        let accepted = tokio::select! {
-            accepted = next => accepted,
+        let ((stream, from), permit) = tokio::select! {
+            accepted = acceptor.next(|| listener.accept()) => accepted,
             Some(_) = open.join_next() => continue,
             () = &mut shutdown => return Ok(()),
         };
-        match accepted {
-            Ok((stream, from, permit)) => {
-                let gateway = Gateway { permit: Some(Arc::new(permit)), ..gateway.clone() };
-                open.spawn(connection(gateway, owners.clone(), stream, from));
-            }
-            Err(error) => {
-                tracing::debug!(%error, "a connection could not be accepted");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
-            }
-        }
+        let gateway = Gateway { permit: Some(Arc::new(permit)), ..gateway.clone() };
+        open.spawn(connection(gateway, owners.clone(), stream, from));
     }
 }
 
@@ -144,9 +132,7 @@ async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
 /// Serves HTTP/1. Client disconnects are routine and are not logged.
 async fn http1(gateway: Gateway, stream: TcpStream) {
     let service = service_fn(move |request| http::answer(gateway.clone(), request));
-    let _ = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_MAX)
+    let _ = server::http1(HEAD_MAX)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades()

@@ -1,7 +1,7 @@
 //! Raw TCP tunnels to peers and other hosts.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_outbound::{Connection, Outbound, Scheme};
+use homing_http::{Connection, Outbound, Scheme};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
@@ -42,7 +42,7 @@ async fn dial(gateway: &Gateway, host: &str, port: u16) -> Result<Box<dyn MeshSt
     let proxy = outbound.route(Scheme::Https, host, port).map_err(|e| silent(e.to_string()))?;
     // A shell that sends its programs through this gateway may also have started the daemon.
     let proxy = proxy.filter(|proxy| !gateway.names.contain(&proxy.to_string()));
-    let connecting = homing_outbound::connect(proxy, &outbound.authorities, host, port);
+    let connecting = homing_http::connect(proxy, &outbound.authorities, host, port);
     match tokio::time::timeout(CONNECT_MAX, connecting).await {
         Ok(Ok(Connection::Direct(stream))) => Ok(Box::new(stream)),
         Ok(Ok(Connection::Tunnel(stream))) => Ok(Box::new(stream)),

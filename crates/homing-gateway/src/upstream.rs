@@ -16,7 +16,6 @@ use homing_api::{ApiError, Code};
 use homing_base::{NodeId, with_causes};
 use http_body_util::{Either, Full};
 use hyper::body::{Body as _, Incoming};
-use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper::{Request, Response, Uri, Version};
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::legacy::{Builder, Client};
@@ -157,9 +156,9 @@ impl Pool {
 struct Dial(Arc<dyn Mesh>);
 
 impl tower_service::Service<Uri> for Dial {
-    type Response = PooledStream;
+    type Response = TokioIo<Box<dyn MeshStream>>;
     type Error = ApiError;
-    type Future = Pin<Box<dyn Future<Output = Result<PooledStream, ApiError>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, ApiError>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ApiError>> {
         Poll::Ready(Ok(()))
@@ -173,8 +172,7 @@ impl tower_service::Service<Uri> for Dial {
                 Ok(_) => return Err(ApiError::new(Code::Internal, "no target")),
                 Err(error) => return Err(error),
             };
-            let stream = mesh.open(&target).await?;
-            Ok(PooledStream(TokioIo::new(stream)))
+            mesh.open(&target).await.map(TokioIo::new)
         })
     }
 }
@@ -189,39 +187,8 @@ fn mesh_error(error: &(dyn Error + 'static)) -> Option<ApiError> {
         .or_else(|| mesh_error(error.source()?))
 }
 
-/// Adapts a mesh stream to hyper's connection pool.
-struct PooledStream(TokioIo<Box<dyn MeshStream>>);
-
-impl Connection for PooledStream {
+impl Connection for Box<dyn MeshStream> {
     fn connected(&self) -> Connected {
         Connected::new()
-    }
-}
-
-impl Read for PooledStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: ReadBufCursor<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buffer)
-    }
-}
-
-impl Write for PooledStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use homing_base::fleet::Membership;
 use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Service};
+pub use homing_http::Stream as Tunnel;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::entity::EntityKey;
 
@@ -72,11 +72,6 @@ pub struct NetworkStats {
     /// DHT values stored on this node, or `None` if the DHT is off.
     pub dht_values: Option<u64>,
 }
-
-/// A byte stream through the node's tunnel.
-pub trait Tunnel: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Tunnel for T {}
 
 /// An error from a network operation.
 #[derive(Debug, thiserror::Error)]

@@ -31,8 +31,8 @@ mod session;
 
 use std::process::ExitCode;
 
+use homing_http::{Outbound, Variables};
 use homing_node::config::outbound;
-use homing_outbound::{Outbound, Variables};
 
 fn main() -> ExitCode {
     orphans::reap_during(run)

@@ -7,16 +7,16 @@ use super::{File, Tree};
 /// The workspace crates that each crate may depend on.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("homing-base", &[]),
-    ("homing-outbound", &[]),
+    ("homing-http", &[]),
     ("homing-core", &["homing-base"]),
     ("homing-api", &["homing-base"]),
     ("homing-audit", &["homing-base", "homing-core"]),
     ("homing-sim", &["homing-base", "homing-core"]),
-    ("homing-registry", &["homing-base", "homing-api", "homing-outbound"]),
-    ("homing-gateway", &["homing-base", "homing-api", "homing-outbound"]),
-    ("homing-anchor", &["homing-base", "homing-outbound"]),
-    ("homing-attest", &["homing-base", "homing-outbound"]),
-    ("homing-console", &["homing-base", "homing-api"]),
+    ("homing-registry", &["homing-base", "homing-api", "homing-http"]),
+    ("homing-gateway", &["homing-base", "homing-api", "homing-http"]),
+    ("homing-anchor", &["homing-base", "homing-http"]),
+    ("homing-attest", &["homing-base", "homing-http"]),
+    ("homing-console", &["homing-base", "homing-api", "homing-http"]),
     (
         "homing-node",
         &[
@@ -29,7 +29,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "homing-console",
             "homing-registry",
             "homing-gateway",
-            "homing-outbound",
+            "homing-http",
         ],
     ),
     (
@@ -44,7 +44,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "homing-console",
             "homing-registry",
             "homing-gateway",
-            "homing-outbound",
+            "homing-http",
             "homing-node",
             "homing-sim",
         ],

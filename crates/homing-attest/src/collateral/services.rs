@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use dcap_qvl::QuoteCollateralV3;
 use homing_base::with_causes;
-use homing_outbound::Outbound;
+use homing_http::Outbound;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{StatusCode, Url};
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_base::with_causes;
-use homing_outbound::{Outbound, Variables};
+use homing_http::{Outbound, Variables};
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 

@@ -14,7 +14,7 @@ use homing_api::ApiError;
 use homing_base::{IdentityKey, Service};
 use homing_core::Agent;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
-use homing_outbound::Outbound;
+use homing_http::Outbound;
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 

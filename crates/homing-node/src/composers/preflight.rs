@@ -11,7 +11,7 @@ use std::sync::Arc;
 use homing_api::ApiError;
 use homing_base::fleet::{FleetError, Membership, Terms, Token};
 use homing_base::{Address, IdentityKey, with_causes};
-use homing_outbound::{Outbound, Variables};
+use homing_http::{Outbound, Variables};
 use homing_registry::storage::PostgresStorage;
 use nix::unistd::{AccessFlags, access};
 

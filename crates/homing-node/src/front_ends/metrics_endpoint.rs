@@ -9,14 +9,13 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::routing::get;
 use homing_api::ApiError;
-use hyper::server::conn::http1;
+use homing_http::metrics::CONTENT_TYPE;
+use homing_http::server::{self, Acceptor};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::primitives::task::SpawnBoxed;
 use crate::resources::health::Health;
 
 /// Maximum concurrent scrapes; further connections wait in the listen backlog.
@@ -25,7 +24,6 @@ const CONNECTIONS_MAX: usize = 16;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after a failed bind or accept.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Serves the output of `render` until the future is dropped.
 pub(crate) async fn serve<F>(
@@ -44,19 +42,12 @@ pub(crate) async fn serve<F>(
         Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text))
     };
     let routes: Router = Router::new().route("/metrics", get(scrape));
-    let (listener, mut connections) = (bind(listen, &health).await, JoinSet::new());
-    loop {
-        if connections.len() >= CONNECTIONS_MAX {
-            connections.join_next().await;
-        }
-        let Ok((stream, _)) = listener.accept().await else {
-            sleep(RETRY_DELAY).await;
-            continue;
-        };
+    let handle = |stream| {
         let (io, service) = (TokioIo::new(stream), TowerToHyperService::new(routes.clone()));
-        let connection = http1::Builder::new().keep_alive(false).serve_connection(io, service);
-        connections.spawn_boxed(timeout(CONNECTION_TIMEOUT, connection));
-    }
+        let mut http = server::http1(CONNECTION_TIMEOUT);
+        timeout(CONNECTION_TIMEOUT, http.keep_alive(false).serve_connection(io, service))
+    };
+    Acceptor::new(CONNECTIONS_MAX, RETRY_DELAY).serve(bind(listen, &health).await, handle).await;
 }
 
 /// Binds the port, reporting a health item for as long as that fails.

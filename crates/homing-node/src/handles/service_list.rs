@@ -10,7 +10,7 @@ use homing_base::Service;
 use http_body_util::Full;
 use hyper::Response;
 use hyper::body::Bytes;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
 /// The request path, followed by the name of the service that the caller is looking for.
@@ -53,21 +53,16 @@ pub async fn fetch(
 
 /// Like [`fetch`], but also returns the protocol of `wanted`, or `Bytes` if the peer does not say.
 pub async fn fetch_with_protocol(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     wanted: &Service,
 ) -> Option<(Vec<Service>, Protocol)> {
-    let mut response = String::new();
-    let exchange = async {
-        stream.write_all(format!("GET {PATH}{wanted} HTTP/1.0\r\n\r\n").as_bytes()).await?;
-        stream.shutdown().await?;
-        stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response).await
-    };
-    timeout(TIMEOUT, exchange).await.ok()?.ok()?;
-    let (head, body) = response.split_once("\r\n\r\n")?;
+    let path = format!("{PATH}{wanted}");
+    let exchange = homing_http::client::fetch_text(stream, &path, RESPONSE_BYTES_MAX);
+    let (head, body) = timeout(TIMEOUT, exchange).await.ok()??;
     let mut fields = head.lines().filter_map(|line| line.split_once(':'));
     let protocol = fields.find(|(name, _)| name.eq_ignore_ascii_case(PROTOCOL));
     let protocol = protocol.map(|(_, value)| Protocol::named(value.trim()));
-    Some((serde_json::from_str(body).ok()?, protocol.unwrap_or_default()))
+    Some((serde_json::from_str(&body).ok()?, protocol.unwrap_or_default()))
 }
 
 /// Formats the list for an error message.

@@ -28,7 +28,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use sha2::{Digest, Sha256};
 use tracing::{debug, warn};
 
@@ -214,10 +214,9 @@ async fn serve(cards: Cards, stream: Stream) {
             Ok::<_, Infallible>(answer(&cards, &request).await)
         }
     });
-    let mut server = hyper::server::conn::http1::Builder::new();
-    server.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(false);
+    let mut server = homing_http::server::http1(REQUEST_TIMEOUT);
     // A peer may half-close after its request.
-    server.half_close(true);
+    server.half_close(true).keep_alive(false);
     let serving = server.serve_connection(TokioIo::new(http), answer);
     let (served, carried) = tokio::join!(serving, stream.carry(from_http, to_http));
     debug!(peer = %peer.fmt_short(), ok = served.is_ok() && carried.is_ok(), "card served");

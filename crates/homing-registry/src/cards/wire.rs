@@ -14,16 +14,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use homing_outbound::{Connection, Outbound, Scheme};
+use homing_base::with_causes;
+use homing_http::{Outbound, Scheme, tls};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper::header::{self, HeaderMap, HeaderName};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::fetch::FetchError;
 use super::guard::{self, AllowedNetwork};
@@ -97,7 +97,7 @@ impl Answer {
 pub(super) struct Wire {
     resolver: Arc<dyn Resolve>,
     allowed: Vec<AllowedNetwork>,
-    tls: TlsConnector,
+    tls: Arc<rustls::ClientConfig>,
 }
 
 impl Wire {
@@ -106,9 +106,8 @@ impl Wire {
         allowed: Vec<AllowedNetwork>,
         more_roots: Vec<CertificateDer<'static>>,
     ) -> Self {
-        let mut config = Outbound::current().authorities.with(more_roots).client_config();
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Self { resolver, allowed, tls: TlsConnector::from(Arc::new(config)) }
+        let authorities = Outbound::current().authorities.with(more_roots);
+        Self { resolver, allowed, tls: Arc::new(tls::client_config(authorities, &[b"http/1.1"])) }
     }
 
     /// Fetches a URL once, without following redirects.
@@ -129,9 +128,7 @@ impl Wire {
             return Ok(tcp);
         }
         let host = target.host();
-        let name = ServerName::try_from(host.clone())
-            .map_err(|e| FetchError::Connect { why: e.to_string() })?;
-        match self.tls.connect(name, tcp).await {
+        match tls::connect(self.tls.clone(), &host, tcp).await {
             Ok(tls) => Ok(Box::new(tls)),
             Err(error) => Err(FetchError::Connect { why: format!("TLS with {host}: {error}") }),
         }
@@ -170,9 +167,8 @@ async fn connect_any(target: &Target, addrs: &[SocketAddr]) -> Result<Box<dyn Tu
     let mut last = "no address".to_owned();
     for addr in addrs.iter().take(ADDRESSES_TRIED_MAX) {
         let ip = addr.ip().to_string();
-        match homing_outbound::connect(proxy, &outbound.authorities, &ip, addr.port()).await {
-            Ok(Connection::Direct(tcp)) => return Ok(Box::new(tcp)),
-            Ok(Connection::Tunnel(tunnel)) => return Ok(Box::new(tunnel)),
+        match homing_http::connect(proxy, &outbound.authorities, &ip, addr.port()).await {
+            Ok(connection) => return Ok(connection.into_stream()),
             Err(error) => last = error.to_string(),
         }
     }
@@ -190,7 +186,7 @@ pub async fn exchange(
     path: &str,
     validators: &Validators,
 ) -> Result<Answer, FetchError> {
-    let http = |e: hyper::Error| FetchError::Http { why: reason(&e) };
+    let http = |e: hyper::Error| FetchError::Http { why: with_causes(&e) };
     let request = request(authority, path, validators)?;
     let mut builder = http1::Builder::new();
     builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
@@ -250,7 +246,7 @@ async fn read(answer: Response<Incoming>) -> Result<Answer, FetchError> {
     }
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|e| FetchError::Http { why: reason(&e) })?;
+        let frame = frame.map_err(|e| FetchError::Http { why: with_causes(&e) })?;
         let Ok(data) = frame.into_data() else { continue };
         if bytes.len() + data.len() > CARD_BYTES_MAX {
             return Err(too_long);
@@ -258,10 +254,4 @@ async fn read(answer: Response<Incoming>) -> Result<Answer, FetchError> {
         bytes.extend_from_slice(&data);
     }
     Ok(Answer { body: bytes.into(), ..empty })
-}
-
-/// Formats a hyper error together with its cause.
-fn reason(error: &hyper::Error) -> String {
-    let cause = std::error::Error::source(error).map(|e| format!(": {e}")).unwrap_or_default();
-    format!("{error}{cause}")
 }

@@ -7,10 +7,9 @@ use std::fmt;
 
 use axum::body::Bytes;
 use homing_base::{NodeId, Service, with_causes};
-use homing_outbound::Outbound;
+use homing_http::{Outbound, client};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header;
-use hyper_util::rt::TokioIo;
 use url::Url;
 
 use crate::network::Network;
@@ -59,25 +58,13 @@ async fn post_to_node(
 ) -> Result<(u16, Bytes), String> {
     let service: Service = REGISTRY_SERVICE.parse().expect("a label");
     let stream = network.open(id, &service).await.map_err(|e| e.to_string())?;
-    let text = |e: hyper::Error| e.to_string();
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
-    let driver = tokio::spawn(connection);
     let request = hyper::Request::post(path)
         .header(header::HOST, format!("[{}]", homing_base::Address::of(&id)))
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::ACCEPT, "application/json")
         .body(Full::new(json))
         .map_err(|e| e.to_string())?;
-    let exchange = async {
-        let response = sender.send_request(request).await.map_err(text)?;
-        let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-        Ok((status, body.map_err(|e| e.to_string())?.to_bytes()))
-    };
-    let outcome = exchange.await;
-    driver.abort();
-    outcome
+    read(client::send(stream, request).await.map_err(|e| e.to_string())?).await
 }
 
 async fn post_to_url(base: &Url, path: &str, json: Bytes) -> Result<(u16, Bytes), String> {
@@ -94,7 +81,14 @@ async fn post_to_url(base: &Url, path: &str, json: Bytes) -> Result<(u16, Bytes)
         request.body(json).send().await
     };
     let response = exchange.await.map_err(|e| with_causes(&e.without_url()))?;
+    read(hyper::Response::from(response)).await
+}
+
+async fn read<B>(response: hyper::Response<B>) -> Result<(u16, Bytes), String>
+where
+    B: hyper::body::Body<Error: std::error::Error + Send + Sync + 'static>,
+{
     let status = response.status().as_u16();
-    let body = Limited::new(hyper::Response::from(response), ANSWER_BYTES_MAX).collect().await;
+    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
     Ok((status, body.map_err(|e| e.to_string())?.to_bytes()))
 }

@@ -108,7 +108,7 @@ impl Registry {
             flights: lookup::PendingLookups::default(),
             card_queue: card_queue::CardQueue::default(),
             events: events::Events::default(),
-            metrics: metrics::Metrics::default(),
+            metrics: metrics::Metrics::new(),
             per_address: settings.per_address.map(|rate| limiter::Limiter::new(rate, now)),
             per_key: settings.per_key.map(|rate| limiter::Limiter::new(rate, now)),
             requests: Arc::new(Semaphore::new(settings.requests_max)),

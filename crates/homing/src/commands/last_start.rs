@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use homing_api::ApiError;
 use homing_api::agent::{Info, Origin as ApiOrigin};
+use homing_http::Variables;
 use homing_node::config::variables::{RESTARTED, ROLLBACK};
 use homing_node::config::{Layers, Origin, SavedFlags, Setting, outbound, replace_file};
 use homing_node::home::Home;
-use homing_outbound::Variables;
 use serde::{Deserialize, Serialize};
 
 use super::start::Settings;

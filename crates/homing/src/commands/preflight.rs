@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use homing_api::ApiError;
 use homing_api::agent::Info;
 use homing_base::fleet::Token;
+use homing_http::Variables;
 use homing_node::config::{ConfigError, Layers};
 use homing_node::home::Home;
 use homing_node::preflight::{self, Predecessor, Start};
-use homing_outbound::Variables;
 
 use super::{config, process};
 use crate::session::{Session, api_error};

@@ -10,12 +10,12 @@ use std::path::PathBuf;
 use clap::Args;
 use homing_api::agent::{Info, Origin};
 use homing_api::{ApiError, Code, HOMING};
+use homing_http::{VARIABLES, Variables};
 use homing_node::config::keys::{KEYS, Key};
 use homing_node::config::variables::ROLLBACK;
 use homing_node::config::{ConfigError, outbound};
 use homing_node::fleet::startup::{self, JOIN_VARIABLE};
 use homing_node::home::{Home, HomeError};
-use homing_outbound::{VARIABLES, Variables};
 
 use super::last_start::{self, LastStart, REDACTED};
 use super::preflight::NextStart;

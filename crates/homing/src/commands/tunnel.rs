@@ -42,13 +42,7 @@ impl Tunnel {
     ) -> Result<Response<Incoming>, ApiError> {
         let id = stream.id;
         request.headers_mut().entry(HOST).or_insert(HeaderValue::from_static("localhost"));
-        let (mut sender, connection) =
-            match hyper::client::conn::http1::handshake(stream.io.into_inner()).await {
-                Ok(parts) => parts,
-                Err(error) => return Err(self.why(id, &error).await),
-            };
-        tokio::spawn(connection);
-        match sender.send_request(request).await {
+        match homing_http::client::send(stream.io, request).await {
             Ok(response) => Ok(response),
             Err(error) => Err(self.why(id, &error).await),
         }

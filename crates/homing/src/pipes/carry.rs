@@ -21,7 +21,6 @@ use homing_node::reset::ResetCause;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::ByteCounts;
-use super::end::Duplex;
 use super::socket::Socket;
 
 const CHUNK_BYTES: usize = 64 * 1_024;
@@ -41,7 +40,7 @@ pub(crate) async fn hand_over(
 pub(crate) async fn carry(
     client: &Client,
     stream: SocketStream,
-    local: &mut (dyn Duplex + 'static),
+    local: &mut (dyn homing_http::Stream + 'static),
     process: Option<Group>,
 ) -> (ByteCounts, Result<(), ApiError>) {
     let (id, mut carried) = (stream.id, ByteCounts::default());
@@ -58,7 +57,7 @@ pub(crate) async fn carry(
 /// Returns whether the daemon reported a clean end.
 async fn copy_both(
     stream: SocketStream,
-    local: &mut (dyn Duplex + 'static),
+    local: &mut (dyn homing_http::Stream + 'static),
     process: Option<Group>,
     carried: &mut ByteCounts,
 ) -> Result<bool, ApiError> {

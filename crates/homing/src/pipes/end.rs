@@ -4,17 +4,13 @@ use std::time::Duration;
 
 use homing_api::fleets::{Membership, StreamArrival};
 use homing_api::{ApiError, Code};
+use homing_http::Stream;
 use homing_node::child::{Group, Program};
 use homing_node::fleet::startup::JOIN_VARIABLE;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::process::Command;
 
 use super::socket::Socket;
 use super::stdio::Stdio;
-
-/// A bidirectional byte stream.
-pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// The local end of a stream.
 #[derive(Debug)]
@@ -44,7 +40,7 @@ impl End {
     }
 
     /// Returns the byte stream and, for a process, its group.
-    pub(crate) fn parts(&mut self) -> (&mut (dyn Duplex + 'static), Option<Group>) {
+    pub(crate) fn parts(&mut self) -> (&mut (dyn Stream + 'static), Option<Group>) {
         match self {
             End::Socket(socket) => (socket, None),
             End::Stdio(stdio) => (stdio, None),

@@ -54,7 +54,7 @@ fn tunnel(mut client: TcpStream, seen: &Mutex<Vec<String>>) -> Option<()> {
 /// Runs a command in a shell that has only the given proxy and certificate variables.
 pub(super) fn in_shell(home: &Home, variables: &[(&str, &str)], args: &[&str]) -> Finished {
     let mut command = home.command(args);
-    for name in homing_outbound::VARIABLES {
+    for name in homing_http::VARIABLES {
         command.env_remove(name);
     }
     finished(command.envs(variables.iter().copied()).output().unwrap())

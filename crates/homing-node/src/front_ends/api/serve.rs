@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -18,14 +17,14 @@ use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 use homing_api::operations::Kind;
 use homing_api::{ApiError, Code, HOMING, HomeFlag, OPERATIONS};
+use homing_http::server::{self, Acceptor};
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::UPGRADE;
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tower_service::Service;
 
 use super::answer::{ErrorResponse, with_versions};
@@ -49,38 +48,22 @@ pub(super) async fn serve(
     router: Router,
     shutdown: impl Future<Output = ()>,
 ) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let acceptor = Acceptor::new(CONNECTIONS_MAX, ACCEPT_BACKOFF);
     let stop = watch::Sender::new(false);
     let mut shutdown = pin!(shutdown);
     let spares = Spares::default();
     loop {
-        let next = async {
-            let permit = permits.clone().acquire_owned().await.expect("never closed");
-            accept(&listener, &spares).await.map(|accepted| (accepted, permit))
-        };
-        let next = tokio::select! {
-            next = next => next,
+        let (Accepted { stream, is_spare }, permit) = tokio::select! {
+            next = acceptor.next(|| accept(&listener, &spares)) => next,
             () = &mut shutdown => break,
-        };
-        let (Accepted { stream, is_spare }, permit) = match next {
-            Ok(next) => next,
-            Err(error) => {
-                tracing::debug!(%error, "a connection to the local API could not be accepted");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
-                continue;
-            }
         };
         let (caller, router) = (Caller::of(&stream), router.clone());
         let service = service_fn(move |request: Request<Incoming>| {
             let home = HomeFlag::of_request(request.headers());
             home.scope(answer(router.clone(), caller, is_spare, request))
         });
-        let mut protocol = http1::Builder::new();
-        protocol
-            .keep_alive(!is_spare)
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_MAX)
-            .max_buf_size(HEAD_BYTES_MAX);
+        let mut protocol = server::http1(HEAD_MAX);
+        protocol.keep_alive(!is_spare).max_buf_size(HEAD_BYTES_MAX);
         let connection = protocol.serve_connection(TokioIo::new(stream), service).with_upgrades();
         let (mut stopped, spares) = (stop.subscribe(), spares.clone());
         task::spawn(async move {

@@ -17,7 +17,6 @@ use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{Address, NodeId, Record, Service};
 use homing_core::view::PeerView;
 use sha2::{Digest, Sha256};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::status_of;
 use crate::VERSION;
@@ -203,13 +202,10 @@ impl Node {
     async fn fetch_card(&self, view: &PeerView) -> Option<serde_json::Value> {
         let card = view.record.as_ref()?.card.as_ref().filter(|_| !view.links.is_empty())?;
         let (peer, service) = (view.node_id.to_string(), Service::CARD.parse().ok()?);
-        let mut stream = self.connect(&peer, &service, CARD_TIMEOUT).await.ok()?;
-        stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.ok()?;
-        stream.shutdown().await.ok()?;
-        let mut response = String::new();
-        stream.take(2 * CARD_BYTES_MAX as u64).read_to_string(&mut response).await.ok()?;
-        let (_, text) = response.split_once("\r\n\r\n")?;
-        serde_json::from_str(text).ok().filter(|_| Sha256::digest(text)[..] == card.sha256)
+        let stream = self.connect(&peer, &service, CARD_TIMEOUT).await.ok()?;
+        let (_, text) =
+            homing_http::client::fetch_text(stream, "/", 2 * CARD_BYTES_MAX as u64).await?;
+        serde_json::from_str(&text).ok().filter(|_| Sha256::digest(&text)[..] == card.sha256)
     }
 }
 

@@ -1,7 +1,6 @@
 //! The daemon's metrics in the Prometheus text format (0.0.4). They are never pushed anywhere.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 use homing_api::ApiError;
@@ -9,39 +8,10 @@ use homing_base::Now;
 use homing_core::Agent;
 use homing_core::io::TrustState;
 use homing_core::view::{Counters, DhtView};
+use homing_http::metrics::Text;
 
 use crate::VERSION;
 use crate::composers::node::Node;
-
-#[derive(Default)]
-struct Text(String);
-
-impl Text {
-    fn head(&mut self, name: &str, kind: &str, about: &str) {
-        let _ = writeln!(self.0, "# HELP {name} {about}\n# TYPE {name} {kind}");
-    }
-
-    fn one(&mut self, name: &str, kind: &str, about: &str, value: impl std::fmt::Display) {
-        self.head(name, kind, about);
-        let _ = writeln!(self.0, "{name} {value}");
-    }
-
-    fn counter(&mut self, name: &str, about: &str, value: u64) {
-        self.one(name, "counter", about, value);
-    }
-
-    fn gauge(&mut self, name: &str, about: &str, value: impl std::fmt::Display) {
-        self.one(name, "gauge", about, value);
-    }
-
-    /// Writes a labelled counter. Label values are constants and need no escaping.
-    fn by(&mut self, name: &str, about: &str, label: &str, values: &BTreeMap<&'static str, u64>) {
-        self.head(name, "counter", about);
-        for (key, value) in values {
-            let _ = writeln!(self.0, "{name}{{{label}=\"{key}\"}} {value}");
-        }
-    }
-}
 
 /// Counters read from the agent in one query.
 struct Snapshot {
@@ -69,12 +39,11 @@ impl Node {
     pub async fn metrics(&self) -> Result<String, ApiError> {
         let now = self.shared.clock.now();
         let snapshot = self.query(move |agent| snapshot(agent, now)).await?;
-        let mut text = Text::default();
-        let (name, about) = ("homing_build_info", "Program version.");
-        text.head(name, "gauge", about);
-        let _ = writeln!(text.0, "{name}{{version=\"{VERSION}\"}} 1");
+        let mut text = Text { prefix: "homing_", ..Text::default() };
+        text.head("build_info", "gauge", "Program version.");
+        text.sample("build_info", &[("version", VERSION)], 1);
         let uptime = now.wall.since(self.shared.started).as_secs();
-        text.gauge("homing_uptime_seconds", "Time since the daemon started.", uptime);
+        text.gauge("uptime_seconds", "Time since the daemon started.", uptime);
         self.agent_metrics(&mut text, &snapshot);
         self.dht_metrics(&mut text).await?;
         self.gossip_metrics(&mut text).await?;
@@ -85,7 +54,7 @@ impl Node {
         self.tun_metrics(&mut text);
         self.anchor_metrics(&mut text, now);
         process_metrics(&mut text);
-        Ok(text.0)
+        Ok(text.written)
     }
 
     /// Serves the metrics over HTTP until the node stops, if an address is configured.
@@ -106,9 +75,9 @@ impl Node {
     fn content_metrics(&self, text: &mut Text) {
         let content = &self.shared.content;
         let (counts, (serving, fetching)) = (&content.counts, content.active());
-        let total = |name: &str| format!("homing_content_{name}_total");
-        text.gauge("homing_content_serving", "Content requests being served.", serving);
-        text.gauge("homing_content_fetching", "Fetches under way.", fetching);
+        let total = |name: &str| format!("content_{name}_total");
+        text.gauge("content_serving", "Content requests being served.", serving);
+        text.gauge("content_fetching", "Fetches under way.", fetching);
         let counters = [
             ("served_bytes", "Bytes sent to peers, with their proofs.", &counts.served_bytes),
             ("served", "Requests answered with content.", &counts.served),
@@ -127,78 +96,56 @@ impl Node {
     fn anchor_metrics(&self, text: &mut Text, now: Now) {
         let Some(w) = self.shared.anchored.waiting() else { return };
         let lag = w.since_ms.map_or(0, |since| now.wall.0.saturating_sub(since) / 1_000);
-        text.gauge("homing_anchor_waiting", "Entries or updates not anchored yet.", w.entries);
-        text.gauge("homing_anchor_lag_seconds", "Age of the oldest unanchored entry.", lag);
-        text.counter("homing_anchor_confirmed_total", "Anchors that are final.", w.marks);
-        text.counter("homing_anchor_sent_total", "Transactions and requests.", w.sent);
-        text.counter(
-            "homing_anchor_removed_total",
-            "Anchors lost in a chain reorganisation.",
-            w.removed,
-        );
-        text.counter("homing_anchor_reverted_total", "Reverted transactions.", w.reverted);
-        text.counter("homing_anchor_duplicates_total", "Updates anchored twice.", w.duplicates);
+        text.gauge("anchor_waiting", "Entries or updates not anchored yet.", w.entries);
+        text.gauge("anchor_lag_seconds", "Age of the oldest unanchored entry.", lag);
+        text.counter("anchor_confirmed_total", "Anchors that are final.", w.marks);
+        text.counter("anchor_sent_total", "Transactions and requests.", w.sent);
+        text.counter("anchor_removed_total", "Anchors lost in a chain reorganisation.", w.removed);
+        text.counter("anchor_reverted_total", "Reverted transactions.", w.reverted);
+        text.counter("anchor_duplicates_total", "Updates anchored twice.", w.duplicates);
     }
 
     fn agent_metrics(&self, text: &mut Text, snapshot: &Snapshot) {
         let c = &snapshot.counters;
         let facts = self.shared.transport.facts();
-        text.gauge("homing_online", "1 when the front door is reachable.", u8::from(facts.online));
-        text.gauge("homing_peers", "Peers with a trust relationship or link.", snapshot.peers);
-        text.gauge("homing_peers_trusted", "Peers with mutual trust.", snapshot.trusted);
-        text.gauge("homing_links", "Open authenticated links.", snapshot.links);
-        text.by("homing_messages_received_total", "Mesh messages.", "kind", &c.messages_in);
-        text.by("homing_messages_sent_total", "Mesh messages.", "kind", &c.messages_out);
+        text.gauge("online", "1 when the front door is reachable.", u8::from(facts.online));
+        text.gauge("peers", "Peers with a trust relationship or link.", snapshot.peers);
+        text.gauge("peers_trusted", "Peers with mutual trust.", snapshot.trusted);
+        text.gauge("links", "Open authenticated links.", snapshot.links);
+        text.by("messages_received_total", "Mesh messages.", "kind", &c.messages_in);
+        text.by("messages_sent_total", "Mesh messages.", "kind", &c.messages_out);
         let bytes = self.shared.transport.message_bytes();
-        text.by(
-            "homing_message_bytes_received_total",
-            "Total size in bytes.",
-            "kind",
-            &bytes.received,
-        );
-        text.by("homing_message_bytes_sent_total", "Total size in bytes.", "kind", &bytes.sent);
-        text.by(
-            "homing_records_refused_total",
-            "Agent records rejected.",
-            "reason",
-            &c.records_refused,
-        );
-        text.by("homing_links_closed_total", "Links closed locally.", "reason", &c.links_closed);
+        text.by("message_bytes_received_total", "Total size in bytes.", "kind", &bytes.received);
+        text.by("message_bytes_sent_total", "Total size in bytes.", "kind", &bytes.sent);
+        text.by("records_refused_total", "Agent records rejected.", "reason", &c.records_refused);
+        text.by("links_closed_total", "Links closed locally.", "reason", &c.links_closed);
         let p = &c.ports;
-        text.counter("homing_port_predictions_total", "Port prediction attempts.", p.attempts);
-        text.counter(
-            "homing_port_predictions_found_total",
-            "Successful port predictions.",
-            p.found,
-        );
-        text.counter("homing_port_predictions_declined_total", "Offers declined.", p.declined);
-        text.counter("homing_links_proven_total", "Links authenticated.", c.links_proven);
-        text.counter("homing_links_dead_total", "Links that timed out.", c.links_dead);
-        text.counter("homing_dials_total", "Attempts to connect.", c.dials);
-        text.counter("homing_dials_failed_total", "Failed connection attempts.", c.dials_failed);
-        text.counter(
-            "homing_messages_shed_total",
-            "Messages dropped by rate limits.",
-            c.messages_shed,
-        );
+        text.counter("port_predictions_total", "Port prediction attempts.", p.attempts);
+        text.counter("port_predictions_found_total", "Successful port predictions.", p.found);
+        text.counter("port_predictions_declined_total", "Offers declined.", p.declined);
+        text.counter("links_proven_total", "Links authenticated.", c.links_proven);
+        text.counter("links_dead_total", "Links that timed out.", c.links_dead);
+        text.counter("dials_total", "Attempts to connect.", c.dials);
+        text.counter("dials_failed_total", "Failed connection attempts.", c.dials_failed);
+        text.counter("messages_shed_total", "Messages dropped by rate limits.", c.messages_shed);
         let (accepted, refused) = (c.statements_accepted, c.statements_refused);
-        text.counter("homing_statements_accepted_total", "Trust statements accepted.", accepted);
-        text.counter("homing_statements_refused_total", "Trust statements refused.", refused);
-        text.counter("homing_asks_answered_total", "Lookups answered for peers.", c.asks_answered);
+        text.counter("statements_accepted_total", "Trust statements accepted.", accepted);
+        text.counter("statements_refused_total", "Trust statements refused.", refused);
+        text.counter("asks_answered_total", "Lookups answered for peers.", c.asks_answered);
         let store = &self.shared.store_counts;
-        text.counter("homing_store_batches_total", "Durable transactions.", store.batches());
-        text.counter("homing_store_writes_total", "Writes to the store.", store.writes());
-        text.gauge("homing_health_items", "Active health items.", self.health().len());
+        text.counter("store_batches_total", "Durable transactions.", store.batches());
+        text.counter("store_writes_total", "Writes to the store.", store.writes());
+        text.gauge("health_items", "Active health items.", self.health().len());
     }
 
     /// Writes the DHT metrics, which are zero when the DHT is disabled.
     async fn dht_metrics(&self, text: &mut Text) -> Result<(), ApiError> {
         let (view, counters) = self.dht_numbers().await?;
-        text.gauge("homing_dht_enabled", "1 if enabled.", u8::from(view.is_some()));
+        text.gauge("dht_enabled", "1 if enabled.", u8::from(view.is_some()));
         let serving = view.as_ref().is_some_and(|v| v.serving);
-        text.head("homing_dht_role", "gauge", "1 for the role that this node has.");
+        text.head("dht_role", "gauge", "1 for the role that this node has.");
         for (role, has) in [("server", serving), ("client", view.is_some() && !serving)] {
-            let _ = writeln!(text.0, "homing_dht_role{{role=\"{role}\"}} {}", u8::from(has));
+            text.sample("dht_role", &[("role", role)], u8::from(has));
         }
         self.dht_table_metrics(text, view.as_ref());
         self.dht_traffic_metrics(text, view.as_ref(), &counters);
@@ -242,7 +189,7 @@ impl Node {
             ),
         ];
         for (name, about, value) in gauges {
-            text.gauge(&format!("homing_dht_{name}"), about, value);
+            text.gauge(&format!("dht_{name}"), about, value);
         }
     }
 
@@ -274,7 +221,7 @@ impl Node {
             ),
         ];
         for (name, about, value) in counters {
-            text.counter(&format!("homing_dht_{name}"), about, value);
+            text.counter(&format!("dht_{name}"), about, value);
         }
     }
 
@@ -293,7 +240,7 @@ impl Node {
             ("changed_timestamp_seconds", "Time of the last change; 0 if none.", changed),
         ];
         for (name, about, value) in gauges {
-            text.gauge(&format!("homing_gossip_{name}"), about, value);
+            text.gauge(&format!("gossip_{name}"), about, value);
         }
         let counters: [(&str, &str, u64); 17] = [
             ("pushed_total", "Records pushed.", records.pushed),
@@ -315,7 +262,7 @@ impl Node {
             ("ignored_total", "Messages from peers outside the gossip set.", traffic.ignored),
         ];
         for (name, about, value) in counters {
-            text.counter(&format!("homing_gossip_{name}"), about, value);
+            text.counter(&format!("gossip_{name}"), about, value);
         }
         Ok(())
     }
@@ -324,17 +271,13 @@ impl Node {
     async fn reference_metrics(&self, text: &mut Text) -> Result<(), ApiError> {
         let list = self.references().await?.references;
         let (own, kept): (Vec<_>, Vec<_>) = list.iter().partition(|r| r.own);
-        text.gauge("homing_references", "References of this agent.", own.len());
-        text.gauge("homing_references_kept", "References kept alive for others.", kept.len());
-        let name = "homing_reference_remaining_seconds";
+        text.gauge("references", "References of this agent.", own.len());
+        text.gauge("references_kept", "References kept alive for others.", kept.len());
+        let name = "reference_remaining_seconds";
         text.head(name, "gauge", "Time until the reference expires unless it is renewed.");
         for r in own.iter().chain(&kept) {
-            let owner = u8::from(r.own);
-            let _ = writeln!(
-                text.0,
-                "{name}{{reference=\"{}\",own=\"{owner}\"}} {}",
-                r.reference, r.remaining_s
-            );
+            let (reference, own) = (r.reference.to_string(), u8::from(r.own).to_string());
+            text.sample(name, &[("reference", &reference), ("own", &own)], r.remaining_s);
         }
         Ok(())
     }
@@ -344,48 +287,49 @@ impl Node {
         let (open, received, sent) = streams.traffic_of_all();
         let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
         let counts = &streams.counts;
-        text.gauge("homing_streams", "Application streams open now.", open);
-        text.counter("homing_streams_opened_total", "Streams to peers.", count(&counts.opened));
-        text.counter("homing_streams_accepted_total", "Inbound streams.", count(&counts.accepted));
-        text.counter("homing_streams_refused_total", "Streams refused.", count(&counts.refused));
+        text.gauge("streams", "Application streams open now.", open);
+        text.counter("streams_opened_total", "Streams to peers.", count(&counts.opened));
+        text.counter("streams_accepted_total", "Inbound streams.", count(&counts.accepted));
+        text.counter("streams_refused_total", "Streams refused.", count(&counts.refused));
         text.counter(
-            "homing_streams_severed_total",
+            "streams_severed_total",
             "Streams closed on loss of trust.",
             count(&counts.severed),
         );
-        text.counter("homing_stream_bytes_received_total", "Bytes from peers.", received);
-        text.counter("homing_stream_bytes_sent_total", "Bytes to peers.", sent);
-        text.gauge("homing_services", "Services exposed now.", streams.services().len());
+        text.counter("stream_bytes_received_total", "Bytes from peers.", received);
+        text.counter("stream_bytes_sent_total", "Bytes to peers.", sent);
+        text.gauge("services", "Services exposed now.", streams.services().len());
     }
 
     fn tun_metrics(&self, text: &mut Text) {
         let Some(tun) = &self.shared.tun else { return };
-        let (counts, drops) = (tun.counts(), "homing_tun_packets_dropped_total");
+        let (counts, drops) = (tun.counts(), "tun_packets_dropped_total");
         let (packets, bytes) = counts.sent.read();
-        text.counter("homing_tun_packets_sent_total", "Packets to peers.", packets);
-        text.counter("homing_tun_bytes_sent_total", "Total size in bytes.", bytes);
+        text.counter("tun_packets_sent_total", "Packets to peers.", packets);
+        text.counter("tun_bytes_sent_total", "Total size in bytes.", bytes);
         let (packets, bytes) = counts.received.read();
-        text.counter("homing_tun_packets_received_total", "Packets from peers.", packets);
-        text.counter("homing_tun_bytes_received_total", "Total size in bytes.", bytes);
-        text.by(drops, "Packets dropped.", "reason", &counts.drops());
+        text.counter("tun_packets_received_total", "Packets from peers.", packets);
+        text.counter("tun_bytes_received_total", "Total size in bytes.", bytes);
+        text.by(drops, "Packets dropped.", "reason", counts.drops());
     }
 
     fn relay_metrics(&self, text: &mut Text) {
         let relays = self.shared.transport.relays();
         let up = relays.iter().filter(|relay| relay.error.is_none()).count();
-        text.gauge("homing_relays", "Relays configured.", relays.len());
-        text.gauge("homing_relays_up", "Reachable relays.", up);
+        text.gauge("relays", "Relays configured.", relays.len());
+        text.gauge("relays_up", "Reachable relays.", up);
         let Some(role) = &self.shared.relay else { return };
         let counts = role.counts();
-        text.gauge("homing_relay_clients", "Clients of the relay served here.", counts.clients);
-        text.counter("homing_relay_clients_total", "Clients accepted.", counts.accepted);
-        text.counter("homing_relay_bytes_received_total", "From clients.", counts.bytes_received);
-        text.counter("homing_relay_bytes_sent_total", "To clients.", counts.bytes_sent);
-        text.counter("homing_relay_bytes_limited_total", "Bytes throttled.", counts.bytes_limited);
+        text.gauge("relay_clients", "Clients of the relay served here.", counts.clients);
+        text.counter("relay_clients_total", "Clients accepted.", counts.accepted);
+        text.counter("relay_bytes_received_total", "From clients.", counts.bytes_received);
+        text.counter("relay_bytes_sent_total", "To clients.", counts.bytes_sent);
+        text.counter("relay_bytes_limited_total", "Bytes throttled.", counts.bytes_limited);
     }
 }
 
 fn process_metrics(text: &mut Text) {
+    text.prefix = "";
     if let Some(bytes) = resident_bytes() {
         text.gauge("process_resident_memory_bytes", "Resident memory.", bytes);
     }

@@ -4,7 +4,7 @@
 
 use std::io::ErrorKind;
 
-use homing_outbound::Variables;
+use homing_http::Variables;
 
 use super::error::ConfigError;
 use super::{file, reader};

@@ -44,7 +44,7 @@ impl SavedFlags {
     /// # Errors
     /// [`ConfigError::Write`].
     pub fn reset(home: &Home) -> Result<(), ConfigError> {
-        super::outbound::save(home, &homing_outbound::Variables::default())?;
+        super::outbound::save(home, &homing_http::Variables::default())?;
         let path = home.saved_flags();
         let text =
             crate::primitives::text_file::read(&path, reader::FILE_BYTES_MAX).unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use homing_outbound::{AuthorityError, UnusableProxy};
+use homing_http::{AuthorityError, UnusableProxy};
 
 /// An error that prevents the transport from starting.
 #[derive(Debug, thiserror::Error)]

@@ -8,19 +8,16 @@ use std::sync::Arc;
 use data_encoding::BASE64;
 use homing_base::{Mono, Now, Record, RelayRef, UnverifiedRecord};
 use homing_core::io::DialError;
-use homing_outbound::UnknownAuthority;
+use homing_http::{UnknownAuthority, client, tls};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::client::conn::http1::SendRequest;
 use hyper::{Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
 use iroh_relay::http::{ProtocolVersion, RELAY_PATH};
 use minicbor::{Decode, Encode};
-use tokio_rustls::TlsConnector;
 
 use super::relay_book::{RelayBook, bare_host};
 use super::{limits, proxy};
-use crate::primitives::task;
 
 /// The path at which a Homing relay serves its node's record.
 pub(crate) const WELL_KNOWN_PATH: &str = "/.well-known/homing";
@@ -39,17 +36,13 @@ impl Http {
         let url = book.url(relay).ok_or("its URL is invalid")?;
         let port = url.port_or_known_default().ok_or("its URL has no port")?;
         let host = url.host().map(|h| bare_host(&h)).unwrap_or_default();
-        let io = proxy::reach(book, &host, port).await?;
-        let authority = book.as_configured(relay).authority().to_owned();
-        let sender = if url.scheme() == "https" {
-            let name = rustls::pki_types::ServerName::try_from(host).map_err(|e| e.to_string())?;
-            let connector = TlsConnector::from(Arc::new(book.client_config()));
-            let tls = connector.connect(name, io).await.map_err(|e| explain_tls(&e))?;
-            handshake(TokioIo::new(tls)).await?
-        } else {
-            handshake(TokioIo::new(io)).await?
-        };
-        Ok(Self { sender, authority })
+        let mut stream = proxy::reach(book, &host, port).await?;
+        if url.scheme() == "https" {
+            let secured = tls::connect(Arc::new(book.client_config()), &host, stream).await;
+            stream = Box::new(secured.map_err(|e| explain_tls(&e))?);
+        }
+        let sender = client::handshake(stream).await.map_err(|e| e.to_string())?;
+        Ok(Self { sender, authority: book.as_configured(relay).authority().to_owned() })
     }
 
     /// Fetches a path, with a body of at most `bytes_max`. Errors are messages for the user.
@@ -120,20 +113,6 @@ fn explain_tls(error: &std::io::Error) -> String {
         _ => return format!("the TLS handshake failed: {error}"),
     };
     text.to_owned()
-}
-
-async fn handshake<T>(io: T) -> Result<SendRequest<Empty<Bytes>>, String>
-where
-    T: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
-{
-    let (sender, connection) = http1::handshake(io).await.map_err(|e| e.to_string())?;
-    // Exits when the sender is dropped.
-    task::spawn(async move {
-        if let Err(error) = connection.await {
-            tracing::trace!(%error, "connection with a relay ended");
-        }
-    });
-    Ok(sender)
 }
 
 /// Fetches the verified record and direct addresses of the node that runs a relay.

@@ -6,7 +6,7 @@
 //! ```
 //! No proxy can resolve a pinned relay's alias ([`super::relay_book`]), so iroh uses a loopback
 //! proxy that requires a random password and connects only to known relays. UDP is not proxied.
-//! Not here: the variables and the tunnel itself ([`homing_outbound`]).
+//! Not here: the variables and the tunnel itself ([`homing_http`]).
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,22 +14,15 @@ use std::sync::Arc;
 
 use data_encoding::{BASE64, HEXLOWER};
 use homing_base::RelayRef;
-use homing_outbound::{Connection, NoProxy, Proxies, Scheme, Variables};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy_bidirectional};
+use homing_http::server::Acceptor;
+use homing_http::{NoProxy, Proxies, Scheme, Stream, Variables};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 
 use super::error::TransportError;
 use super::limits;
 use super::relay_book::RelayBook;
 use super::tasks::Tasks;
-
-/// A direct or tunnelled byte stream to a relay.
-pub(super) type Io = Box<dyn Stream>;
-
-/// See [`Io`].
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// An HTTP proxy and the hosts that bypass it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +44,7 @@ impl Proxy {
     /// # Errors
     /// Returns a message for the user, which never contains the password.
     pub fn new(url: &str, except: &str) -> Result<Self, String> {
-        let proxy = homing_outbound::Proxy::parse(url).map_err(|e| e.to_string())?;
+        let proxy = homing_http::Proxy::parse(url).map_err(|e| e.to_string())?;
         Ok(Self(Proxies::single(proxy, NoProxy::parse(except))))
     }
 
@@ -84,17 +77,20 @@ pub(super) fn route<'b>(
     book: &'b RelayBook,
     host: &str,
     port: u16,
-) -> Option<&'b homing_outbound::Proxy> {
+) -> Option<&'b homing_http::Proxy> {
     book.proxy.as_ref()?.0.route(Scheme::Https, host, port).ok()?
 }
 
 /// Connects to a host or alias, through the proxy if one applies. Errors are messages for the user.
-pub(super) async fn reach(book: &Arc<RelayBook>, name: &str, port: u16) -> Result<Io, String> {
+pub(super) async fn reach(
+    book: &Arc<RelayBook>,
+    name: &str,
+    port: u16,
+) -> Result<Box<dyn Stream>, String> {
     let host = book.real_host(name);
-    let reached = homing_outbound::connect(route(book, &host, port), &book.roots, &host, port);
+    let reached = homing_http::connect(route(book, &host, port), &book.roots, &host, port);
     match tokio::time::timeout(limits::PROXY_TIMEOUT, reached).await {
-        Ok(Ok(Connection::Direct(tcp))) => Ok(Box::new(tcp)),
-        Ok(Ok(Connection::Tunnel(tunnel))) => Ok(Box::new(tunnel)),
+        Ok(Ok(connection)) => Ok(connection.into_stream()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no connection within {:?}", limits::PROXY_TIMEOUT)),
     }
@@ -117,25 +113,18 @@ pub(super) async fn local_proxy(
 }
 
 async fn accept_clients(listener: TcpListener, book: Arc<RelayBook>, expected: String) {
-    let room = Arc::new(Semaphore::new(limits::PROXY_CONNECTIONS_MAX));
-    let handlers = Tasks::default();
-    loop {
-        let Ok(permit) = room.clone().acquire_owned().await else { return };
-        let Ok((mut client, _)) = listener.accept().await else {
-            // The process is temporarily out of file descriptors.
-            tokio::time::sleep(limits::PROXY_ACCEPT_BACKOFF).await;
-            continue;
-        };
+    let handle = |mut client: TcpStream| {
         let (book, expected) = (book.clone(), expected.clone());
-        handlers.spawn(async move {
+        async move {
             if let Err((status, reason)) = serve(&mut client, &book, &expected).await {
                 tracing::debug!(error = reason, "cannot reach a relay through the proxy");
                 let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
                 client.write_all(answer.as_bytes()).await.ok();
             }
-            drop(permit);
-        });
-    }
+        }
+    };
+    let acceptor = Acceptor::new(limits::PROXY_CONNECTIONS_MAX, limits::PROXY_ACCEPT_BACKOFF);
+    acceptor.serve(listener, handle).await;
 }
 
 async fn serve(

@@ -18,11 +18,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use data_encoding::HEXLOWER;
 use homing_base::RelayRef;
-use homing_outbound::{Authorities, Outbound};
+use homing_http::{Authorities, Outbound};
 use iroh::RelayUrl;
 use iroh::dns::{BoxIter, DnsError, Resolver, TxtRecordData};
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use sha2::{Digest, Sha256};
 
@@ -36,7 +35,6 @@ const ALIAS_SUFFIX: &str = ".homing.invalid";
 pub struct RelayBook {
     configured: Vec<RelayRef>,
     pub(super) roots: Arc<Authorities>,
-    provider: Arc<CryptoProvider>,
     /// The proxy for relay connections, if any.
     pub(super) proxy: Option<Proxy>,
     table: Mutex<Table>,
@@ -73,9 +71,8 @@ impl RelayBook {
             Err(error) if needs_roots || !error.is_saved => return Err(error.into()),
             _ => {}
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
         let (proxy, table) = (None, Mutex::default());
-        let book = Self { configured: configured.to_vec(), roots, provider, proxy, table };
+        let book = Self { configured: configured.to_vec(), roots, proxy, table };
         for relay in configured {
             if !relay.is_well_formed() || book.url(relay).is_none() {
                 return Err(TransportError::Relay { relay: relay.to_string() });
@@ -166,12 +163,7 @@ impl RelayBook {
     /// Builds a client configuration that trusts exactly what this book trusts.
     #[must_use]
     pub fn client_config(self: &Arc<Self>) -> rustls::ClientConfig {
-        rustls::ClientConfig::builder_with_provider(self.provider.clone())
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default protocol versions")
-            .dangerous()
-            .with_custom_certificate_verifier(self.verifier())
-            .with_no_client_auth()
+        homing_http::tls::client_config(self.verifier(), &[])
     }
 
     /// Returns the certificate verifier.
@@ -297,7 +289,7 @@ impl ServerCertVerifier for RelayVerifier {
         if <[u8; 32]>::from(Sha256::digest(end_entity)) == pin {
             return Ok(rustls::client::danger::ServerCertVerified::assertion());
         }
-        let advice = if homing_outbound::is_self_signed(end_entity) {
+        let advice = if homing_http::is_self_signed(end_entity) {
             "use the URL that `homing relay serve` currently prints"
         } else {
             "an authority issued it, as a proxy that inspects TLS does; exempt the relay from \

@@ -12,13 +12,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use homing_http::server::Acceptor;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::handles::agent::AgentHandle;
-use crate::primitives::task::{self, SpawnBoxed};
+use crate::primitives::task;
 use crate::resources::config::{DnsConfig, DnsScope};
 use crate::resources::health::Health;
 use answer::Responder;
@@ -116,25 +117,12 @@ impl Handler {
     }
 
     async fn connections(self: Arc<Self>, listener: TcpListener) {
-        let places = Arc::new(Semaphore::new(limits::CONNECTIONS_MAX));
-        let mut open = tokio::task::JoinSet::new();
-        loop {
-            let place = places.clone().acquire_owned().await.expect("never closed");
-            while open.try_join_next().is_some() {}
-            let Ok((stream, _)) = listener.accept().await else {
-                tokio::time::sleep(limits::IDLE / 100).await;
-                continue;
-            };
-            let handler = self.clone();
-            open.spawn_boxed(async move {
-                handler.serve_connection(stream).await.ok();
-                drop(place);
-            });
-        }
+        let acceptor = Acceptor::new(limits::CONNECTIONS_MAX, limits::IDLE / 100);
+        acceptor.serve(listener, |stream| self.clone().serve_connection(stream)).await;
     }
 
     /// Answers the queries on one TCP connection in order (RFC 1035 §4.2.2, RFC 7766).
-    async fn serve_connection(&self, mut stream: TcpStream) -> io::Result<()> {
+    async fn serve_connection(self: Arc<Self>, mut stream: TcpStream) -> io::Result<()> {
         loop {
             let length = usize::from(timeout(limits::IDLE, stream.read_u16()).await??);
             if length > limits::TCP_QUESTION_BYTES_MAX {

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use homing_http::{Outbound, Stream, tls};
 use hyper::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
@@ -91,12 +92,9 @@ impl TargetConnection {
     }
 }
 
-trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
-
 /// A plain or TLS connection for HTTP.
 pub(super) struct Wire {
-    io: Box<dyn Io>,
+    io: Box<dyn Stream>,
     http2: bool,
     _permit: OwnedSemaphorePermit,
 }
@@ -179,8 +177,7 @@ impl Connector {
         host: &str,
         protocols: &[&[u8]],
     ) -> Result<Self, String> {
-        let mut config = homing_outbound::Outbound::current().authorities.client_config();
-        config.alpn_protocols = protocols.iter().map(|p| p.to_vec()).collect();
+        let config = tls::client_config(Outbound::current().authorities, protocols);
         let name = ServerName::try_from(host.to_owned()).map_err(|e| e.to_string())?;
         Ok(Self { place, room, tls: Some((TlsConnector::from(Arc::new(config)), name)) })
     }

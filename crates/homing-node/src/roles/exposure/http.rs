@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use homing_api::{ApiError, Code};
 use http_body_util::Either;
 use hyper::body::Incoming;
-use hyper::server::conn::{http1, http2};
+use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -81,13 +81,9 @@ async fn connection(
         let mut served = pin!(served);
         return serve_or_drain!(served.as_mut(), context);
     }
-    let mut server = http1::Builder::new();
-    server
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_TIMEOUT)
-        .max_buf_size(HEADER_BYTES_MAX)
-        // A peer that half-closes after its request still expects the response.
-        .half_close(true);
+    let mut server = homing_http::server::http1(HEADER_TIMEOUT);
+    // A peer that half-closes after its request still expects the response.
+    server.half_close(true).max_buf_size(HEADER_BYTES_MAX);
     let mut served = pin!(server.serve_connection(io, answer).with_upgrades());
     let ended = serve_or_drain!(served.as_mut(), context);
     // A close-delimited response (RFC 9112 §6.3) needs a reset to show that it was truncated.

@@ -85,7 +85,7 @@ impl CommandLine {
         let mut command = Command::new(&self.argv[0]);
         command.args(&self.argv[1..]).stderr(Stdio::piped());
         command.envs(caller.summary.environment(&self.service));
-        homing_outbound::Outbound::current().variables.export(command.as_std_mut());
+        homing_http::Outbound::current().variables.export(command.as_std_mut());
         for name in crate::resources::systemd::VARIABLES {
             command.env_remove(name);
         }

@@ -8,10 +8,11 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
+use homing_http::server;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use iroh_relay::KeyCache;
@@ -22,9 +23,9 @@ use iroh_relay::server::clients::Clients;
 use iroh_relay::server::streams::{MaybeTlsStream, RelayedStream};
 use iroh_relay::server::{ClientRequest, DynAccessControl, Metrics};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::routes;
@@ -34,6 +35,7 @@ use crate::primitives::task::SpawnBoxed;
 
 /// The maximum size of a request's headers.
 const HEADER_BYTES_MAX: usize = 16 * 1_024;
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The connection limits of a relay.
 #[derive(Clone, Copy, Debug)]
@@ -65,33 +67,26 @@ pub(super) struct Acceptor {
 
 impl Acceptor {
     pub(super) async fn run(self, listener: TcpListener, limits: Limits) {
-        let (acceptor, permits) = (Arc::new(self), Arc::new(Semaphore::new(limits.handshakes)));
-        let mut handshakes = JoinSet::new();
+        let (shared, mut handshakes) = (Arc::new(self), JoinSet::new());
+        let acceptor = server::Acceptor::new(limits.handshakes, ACCEPT_RETRY_DELAY);
+        let warn =
+            |error: &io::Error| tracing::warn!(%error, "the relay could not accept a connection");
         loop {
-            let permit = permits.clone().acquire_owned().await.expect("never closed");
-            match listener.accept().await {
-                Ok((stream, _)) => {
-                    let acceptor = acceptor.clone();
-                    handshakes.spawn_boxed(async move {
-                        let served = timeout(limits.handshake_timeout, acceptor.serve(stream));
-                        if let Err(error) = served.await.unwrap_or_else(|late| Err(late.into())) {
-                            tracing::debug!(%error, "relay handshake failed");
-                        }
-                        drop(permit);
-                    });
+            let ((stream, _), permit) = acceptor.next(|| listener.accept().inspect_err(warn)).await;
+            let (shared, time) = (shared.clone(), limits.handshake_timeout);
+            handshakes.spawn_boxed(async move {
+                let served = timeout(time, shared.serve(stream, time));
+                if let Err(error) = served.await.unwrap_or_else(|late| Err(late.into())) {
+                    tracing::debug!(%error, "relay handshake failed");
                 }
-                Err(error) => {
-                    // Usually the process is out of file descriptors.
-                    tracing::warn!(%error, "the relay could not accept a connection");
-                    sleep(Duration::from_millis(100)).await;
-                }
-            }
+                drop(permit);
+            });
             while handshakes.try_join_next().is_some() {}
         }
     }
 
     /// Answers requests until the connection closes or becomes a client.
-    async fn serve(&self, stream: TcpStream) -> io::Result<()> {
+    async fn serve(&self, stream: TcpStream, head_timeout: Duration) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let stream = match &self.tls {
             Some(tls) => MaybeTlsStream::Tls(tls.accept(stream).await?),
@@ -108,7 +103,7 @@ impl Acceptor {
             }
             std::future::ready(Ok::<_, Infallible>(response))
         });
-        let http = http1::Builder::new()
+        let http = server::http1(head_timeout)
             .max_buf_size(HEADER_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use homing_base::Wall;
+use homing_http::tls::server_config;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -131,15 +132,6 @@ fn certified_key(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, RelayErr
         .map_err(|e| refused(key, format!("no private key: {e}")))?;
     let certified = CertifiedKey::from_der(certificates, key, &default_provider());
     certified.map(Arc::new).map_err(|e| refused(chain, e))
-}
-
-fn server_config(resolver: impl ResolvesServerCert + 'static) -> Arc<rustls::ServerConfig> {
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default protocol versions")
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(resolver));
-    Arc::new(config)
 }
 
 /// Generates a certificate and writes it atomically.

@@ -104,7 +104,7 @@ fn options(url: &str) -> Outcome<PgConnectOptions> {
             || std::env::var_os("PGSSLROOTCERT").is_some();
     let verifies = matches!(options.get_ssl_mode(), PgSslMode::VerifyCa | PgSslMode::VerifyFull);
     if verifies && !names_authority {
-        let pem = homing_outbound::Outbound::current().authorities.local_pem();
+        let pem = homing_http::Outbound::current().authorities.local_pem();
         options = options.ssl_root_cert_from_pem(pem.into_bytes());
     }
     // PgBouncer rejects this startup parameter by default, and no column is a float.

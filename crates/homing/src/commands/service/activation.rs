@@ -5,9 +5,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use homing_api::ApiError;
+use homing_http::Variables;
 use homing_node::config::outbound;
 use homing_node::fleet::startup;
-use homing_outbound::Variables;
 
 use super::target::Target;
 use super::{lifecycle, systemctl};

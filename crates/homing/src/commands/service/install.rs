@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code, HOMING};
+use homing_http::{VARIABLES, Variables};
 use homing_node::config::{Origin, outbound};
 use homing_node::home::Home;
-use homing_outbound::{VARIABLES, Variables};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

@@ -8,20 +8,16 @@ use std::{fmt, io};
 use data_encoding::BASE64;
 use http_body_util::Empty;
 use hyper::body::Bytes;
-use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::upgrade::Upgraded;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use url::Url;
 
 use crate::authorities::Authorities;
-use crate::proxies::UnusableProxy;
+use crate::{Stream, client, tls};
 
 /// An open connection.
 #[derive(Debug)]
@@ -30,6 +26,17 @@ pub enum Connection {
     Direct(TcpStream),
     /// Through a proxy.
     Tunnel(TokioIo<Upgraded>),
+}
+
+impl Connection {
+    /// Returns the connection as a stream, whichever way it goes.
+    #[must_use]
+    pub fn into_stream(self) -> Box<dyn Stream> {
+        match self {
+            Self::Direct(tcp) => Box::new(tcp),
+            Self::Tunnel(tunnel) => Box::new(tunnel),
+        }
+    }
 }
 
 /// The reason a URL does not name a usable proxy. It never contains the password.
@@ -49,9 +56,6 @@ pub enum ConnectError {
     /// The direct connection failed.
     #[error(transparent)]
     Direct(io::Error),
-    /// The proxy variable is invalid.
-    #[error(transparent)]
-    Unusable(#[from] UnusableProxy),
     /// The connection to the proxy failed.
     #[error("the proxy {proxy} cannot be reached: {error}")]
     Unreachable {
@@ -159,10 +163,10 @@ impl Proxy {
         if let Some(credentials) = &self.credentials {
             request = request.header(PROXY_AUTHORIZATION, credentials);
         }
-        let request = request.body(Empty::new());
+        let request = request.body(Empty::<Bytes>::new());
         let request = request.map_err(|error| ConnectError::Direct(io::Error::other(error)))?;
-        let mut sender = self.open(authorities).await.map_err(failed)?;
-        let answer = sender.send_request(request).await.map_err(broken)?;
+        let stream = self.open(authorities).await.map_err(failed)?;
+        let answer = client::send(stream, request).await.map_err(broken)?;
         match answer.status() {
             status if status.is_success() => {
                 hyper::upgrade::on(answer).await.map(TokioIo::new).map_err(broken)
@@ -175,15 +179,14 @@ impl Proxy {
         }
     }
 
-    async fn open(&self, authorities: &Arc<Authorities>) -> io::Result<SendRequest<Empty<Bytes>>> {
+    async fn open(&self, authorities: &Arc<Authorities>) -> io::Result<Box<dyn Stream>> {
         let (host, port) = self.address();
         let tcp = dial(bare(host), port).await?;
         if self.url.scheme() == "http" {
-            return handshake(tcp).await;
+            return Ok(Box::new(tcp));
         }
-        let name = ServerName::try_from(bare(host).to_owned()).map_err(io::Error::other)?;
-        let connector = TlsConnector::from(Arc::new(authorities.client_config()));
-        handshake(connector.connect(name, tcp).await?).await
+        let config = Arc::new(tls::client_config(authorities.clone(), &[]));
+        Ok(Box::new(tls::connect(config, bare(host), tcp).await?))
     }
 }
 
@@ -211,16 +214,6 @@ async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
     let tcp = TcpStream::connect(addresses.as_slice()).await?;
     tcp.set_nodelay(true).ok();
     Ok(tcp)
-}
-
-async fn handshake(
-    io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> io::Result<SendRequest<Empty<Bytes>>> {
-    let (sender, connection) =
-        http1::handshake(TokioIo::new(io)).await.map_err(io::Error::other)?;
-    // Ends with the upgrade, or when the sender is dropped.
-    tokio::spawn(connection.with_upgrades());
-    Ok(sender)
 }
 
 #[cfg(test)]

@@ -14,8 +14,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
 };
 use rustls_native_certs::load_certs_from_paths;
 
@@ -91,17 +90,6 @@ impl Authorities {
         let reason = found.errors.first().map(ToString::to_string);
         let reason = reason.unwrap_or_else(|| "the file contains no certificates".to_owned());
         Err(AuthorityError { path: path.clone(), is_saved: self.is_saved, reason })
-    }
-
-    /// Builds a client configuration that trusts these authorities.
-    #[must_use]
-    pub fn client_config(self: &Arc<Self>) -> ClientConfig {
-        ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default protocol versions")
-            .dangerous()
-            .with_custom_certificate_verifier(self.clone())
-            .with_no_client_auth()
     }
 
     /// Returns all authorities but Mozilla's as PEM, for a library that verifies on its own.

@@ -1,4 +1,8 @@
-//! Decides how this process reaches hosts outside the mesh, and whose certificates it trusts.
+//! HTTP and TLS for the other crates: [`server`], [`client`], [`tls`] and the text of [`metrics`].
+//! Each caller brings its own limits and timeouts.
+//!
+//! [`Outbound`] decides how this process reaches hosts outside the mesh, and whose certificates it
+//! trusts.
 //!
 //! ```text
 //! Variables ──► Outbound ─┬─ Proxies ───── route(host) ──► direct, or CONNECT through a Proxy
@@ -8,12 +12,18 @@
 //! [`Outbound::current`]. See `docs/paths.md`. Not here: relay pins, and saving the variables.
 
 mod authorities;
+pub mod client;
+pub mod metrics;
 mod no_proxy;
 mod proxies;
 mod proxy;
+pub mod server;
+pub mod tls;
 mod variables;
 
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+
+use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use authorities::{Authorities, AuthorityError, UnknownAuthority, is_self_signed};
 pub use no_proxy::NoProxy;
@@ -29,6 +39,11 @@ static CURRENT: LazyLock<RwLock<Outbound>> = LazyLock::new(|| {
         authorities,
     })
 });
+
+/// A byte stream in both directions.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// The proxies and certificate authorities of a process.
 #[derive(Clone, Debug)]
@@ -84,7 +99,7 @@ impl Outbound {
         let scheme = if service.scheme() == "https" { Scheme::Https } else { Scheme::Http };
         let (host, port) = (service.host_str(), service.port_or_known_default());
         let builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(self.authorities.client_config())
+            .tls_backend_preconfigured(tls::client_config(self.authorities.clone(), &[]))
             .redirect(reqwest::redirect::Policy::none())
             .no_proxy();
         Ok(match self.route(scheme, host.unwrap_or_default(), port.unwrap_or_default())? {

@@ -1,0 +1,51 @@
+//! TLS with ring and the default protocol versions, for clients and servers.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::ServerName;
+use rustls::server::ResolvesServerCert;
+use rustls::{ClientConfig, ServerConfig};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::Stream;
+
+/// Builds a client configuration that trusts `verifier` and offers `protocols` through ALPN.
+#[must_use]
+pub fn client_config(verifier: Arc<dyn ServerCertVerifier>, protocols: &[&[u8]]) -> ClientConfig {
+    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default protocol versions")
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_no_client_auth();
+    config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+    config
+}
+
+/// Builds a server configuration that presents the certificate from `resolver`.
+#[must_use]
+pub fn server_config(resolver: impl ResolvesServerCert + 'static) -> Arc<ServerConfig> {
+    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default protocol versions")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(resolver));
+    Arc::new(config)
+}
+
+/// Performs a client's handshake with `host`.
+///
+/// # Errors
+/// If `host` is not a valid server name, or the handshake fails.
+pub async fn connect<S: Stream>(
+    config: Arc<ClientConfig>,
+    host: &str,
+    stream: S,
+) -> io::Result<TlsStream<S>> {
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    TlsConnector::from(config).connect(name, stream).await
+}
