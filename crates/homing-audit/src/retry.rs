@@ -1,8 +1,10 @@
 //! Retries writes until a full, busy or read-only disk accepts them.
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -20,9 +22,9 @@ impl Retry {
     /// Repeats `write`, which must be idempotent, until it succeeds or the log closes.
     pub(crate) fn run<T>(&self, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
-            let is_last = self.state().closing;
+            let is_last = self.0.0.lock().closing;
             let result = write();
-            let mut state = self.state();
+            let mut state = self.0.0.lock();
             let error = result.as_ref().err().map(io::Error::to_string);
             match (&state.error, &error) {
                 (None, Some(error)) => {
@@ -35,22 +37,18 @@ impl Retry {
             if result.is_ok() || is_last {
                 return result;
             }
-            drop(self.0.1.wait_timeout_while(state, RETRY_DELAY, |state| !state.closing));
+            self.0.1.wait_while_for(&mut state, |state| !state.closing, RETRY_DELAY);
         }
     }
 
     /// Returns the error that is currently being retried.
     pub(crate) fn error(&self) -> Option<String> {
-        self.state().error.clone()
+        self.0.0.lock().error.clone()
     }
 
     /// Limits the current write and all later ones to one more attempt.
     pub(crate) fn close(&self) {
-        self.state().closing = true;
+        self.0.0.lock().closing = true;
         self.0.1.notify_all();
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,8 +2,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex};
 
 use homing_base::NodeId;
 use homing_base::derived::{Delegation, DelegationError};
@@ -16,6 +16,7 @@ use homing_core::audit::tiles::{
 use homing_core::audit::{
     Checkpoint, Hash, NoteKey, PURPOSE_LOG, SignedNote, UnverifiedEntry, is_log_of,
 };
+use parking_lot::Mutex;
 
 use crate::reader::{Cosigned, ReadError, Reader};
 
@@ -236,10 +237,10 @@ impl Signatures {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let check = |queue: Arc<Mutex<std::sync::mpsc::Receiver<_>>>,
                      bad: Arc<Mutex<Option<(u64, Fault)>>>| loop {
-            let next = queue.lock().expect("the lock is not poisoned").recv();
+            let next = queue.lock().recv();
             let Ok((first, block)) = next else { return };
             if let Some(fault) = first_bad(first, block) {
-                let mut bad = bad.lock().expect("the lock is not poisoned");
+                let mut bad = bad.lock();
                 if bad.as_ref().is_none_or(|(at, _)| fault.0 < *at) {
                     *bad = Some(fault);
                 }
@@ -261,7 +262,7 @@ impl Signatures {
         for thread in self.threads {
             let _ = thread.join();
         }
-        self.bad.lock().expect("the lock is not poisoned").take()
+        self.bad.lock().take()
     }
 }
 

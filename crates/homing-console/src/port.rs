@@ -2,17 +2,18 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use homing_http::server::Acceptor;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::limits::CONNECTIONS_MAX;
 use crate::server::{self, Entrance, Logins};
-use crate::session::{Session, locked};
+use crate::session::Session;
 
 /// The interval between checks of whether the port is still needed.
 const IDLE_CHECK: Duration = Duration::from_secs(60);
@@ -37,17 +38,17 @@ impl Port {
     }
 
     pub(crate) fn link(&self, session: Session) -> String {
-        let token = locked(&self.logins).links.issue(Instant::now(), session);
+        let token = self.logins.lock().links.issue(Instant::now(), session);
         format!("http://{}/login?token={token}", self.address)
     }
 
     pub(crate) fn is_needed(&self) -> bool {
-        self.permanent || locked(&self.logins).any_valid()
+        self.permanent || self.logins.lock().any_valid()
     }
 
     /// Invalidates all links and sessions, and returns whether there were any.
     pub(crate) fn sign_out(&self) -> bool {
-        std::mem::replace(&mut *locked(&self.logins), Logins::new(self.address.port())).any_valid()
+        std::mem::replace(&mut *self.logins.lock(), Logins::new(self.address.port())).any_valid()
     }
 }
 
@@ -68,7 +69,7 @@ async fn accept(listener: TcpListener, logins: Arc<Mutex<Logins>>, permanent: bo
                 let served = server::serve(Box::new(stream), Entrance::Loopback(logins.clone()));
                 connections.spawn(served.map(|()| drop(permit)));
             }
-            Err(_) if permanent || locked(&logins).any_valid() => {}
+            Err(_) if permanent || logins.lock().any_valid() => {}
             Err(_) => return,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use axum::body::Body;
@@ -15,9 +15,10 @@ use homing_http::server;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 
 use crate::limits::{LINK_LIFETIME, REQUEST_TIMEOUT, SESSION_IDLE_MAX};
-use crate::session::{Session, Tokens, locked};
+use crate::session::{Session, Tokens};
 use crate::ui::layout;
 use crate::visit::Fields;
 use crate::{assets, guard, routes};
@@ -106,8 +107,8 @@ async fn answer(entrance: &Entrance, request: Request) -> Result<Response, ApiEr
     }
     let is_login = request.method() == Method::GET && request.uri().path() == "/login";
     let session = match entrance {
-        Entrance::Loopback(logins) if is_login => return Ok(locked(logins).sign_in(&request)),
-        Entrance::Loopback(logins) => locked(logins).session(request.headers()),
+        Entrance::Loopback(logins) if is_login => return Ok(logins.lock().sign_in(&request)),
+        Entrance::Loopback(logins) => logins.lock().session(request.headers()),
         Entrance::Tunnel(session) => Some(session.clone()),
     };
     guard::check_origin(request.headers())?;

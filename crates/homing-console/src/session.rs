@@ -1,11 +1,12 @@
 //! Sessions and the secrets that identify them.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::ApiError;
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
@@ -43,14 +44,14 @@ pub(crate) struct Notices(Mutex<VecDeque<(String, Notice)>>);
 
 impl Notices {
     pub(crate) fn put(&self, notice: Notice) -> String {
-        let (id, mut notices) = (secret(), locked(&self.0));
+        let (id, mut notices) = (secret(), self.0.lock());
         notices.push_front((id.clone(), notice));
         notices.truncate(NOTICES_MAX);
         id
     }
 
     pub(crate) fn take(&self, id: &str) -> Option<Notice> {
-        let mut notices = locked(&self.0);
+        let mut notices = self.0.lock();
         let position = notices.iter().position(|(known, _)| known == id)?;
         notices.remove(position).map(|(_, notice)| notice)
     }
@@ -107,10 +108,6 @@ pub(crate) fn secret() -> String {
 /// Hashes a text. Secrets are compared by their hashes, so that timing reveals nothing about them.
 pub(crate) fn hash(text: &str) -> String {
     BASE64URL_NOPAD.encode(digest(&SHA256, text.as_bytes()).as_ref())
-}
-
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

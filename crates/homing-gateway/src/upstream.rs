@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use hyper::{Request, Response, Uri, Version};
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::limits::{
@@ -72,7 +73,7 @@ impl Upstream {
 
     /// Returns the pools for the agent that `peer` means now.
     async fn pools(&self, peer: &Peer) -> Arc<Pools> {
-        let peers = || self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = || self.peers.lock();
         let checked = Instant::now();
         if let Some(known) = peers().get(peer).filter(|p| checked < p.checked + HOLDER_CACHE) {
             return known.pools.clone();

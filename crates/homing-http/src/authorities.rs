@@ -5,10 +5,11 @@
 //! for them. They are read again after a failure, so installing an authority needs no restart.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64;
+use parking_lot::Mutex;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
@@ -118,7 +119,7 @@ impl Authorities {
 
     /// Returns a verifier whose authorities were read less than `age_max` ago.
     fn verifier(&self, age_max: Duration) -> Arc<WebPkiServerVerifier> {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock();
         if let Some((_, verifier)) = loaded.as_ref().filter(|(at, _)| at.elapsed() < age_max) {
             return verifier.clone();
         }

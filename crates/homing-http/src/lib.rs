@@ -21,8 +21,9 @@ pub mod server;
 pub mod tls;
 mod variables;
 
-use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock};
 
+use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use authorities::{Authorities, AuthorityError, UnknownAuthority, is_self_signed};
@@ -70,12 +71,12 @@ impl Outbound {
     /// Returns the settings of this process. No proxy is used until [`Outbound::install`] is called.
     #[must_use]
     pub fn current() -> Self {
-        CURRENT.read().unwrap_or_else(PoisonError::into_inner).clone()
+        CURRENT.read().clone()
     }
 
     /// Makes these the settings of this process, for the clients that are created from now on.
     pub fn install(self) {
-        *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = self;
+        *CURRENT.write() = self;
     }
 
     /// Returns the proxy for a host. No proxy could reach this machine's loopback addresses.

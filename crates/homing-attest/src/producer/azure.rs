@@ -6,12 +6,13 @@
 use std::error::Error;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_base::with_causes;
 use homing_http::{Outbound, Variables};
+use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 

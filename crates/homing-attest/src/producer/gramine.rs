@@ -2,7 +2,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::{OpenResult, ProduceError, Producer, Request, read, read_line, write};
 use crate::{Evidence, Platform};

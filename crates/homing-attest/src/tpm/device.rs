@@ -6,9 +6,9 @@
 
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use data_encoding::HEXLOWER;
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest, Sha256};
 
 use super::tools::{Tools, TpmError};
@@ -129,7 +129,7 @@ impl Tpm {
 
     /// Waits until no other operation is running.
     fn open(&self) -> Result<(MutexGuard<'_, Option<Keys>>, Tools), TpmError> {
-        let saved = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let saved = self.keys.lock();
         if let Some(device) = self.tcti.strip_prefix("device:") {
             // The system's error is clearer than that of the tools.
             std::fs::File::options().read(true).write(true).open(device)?;

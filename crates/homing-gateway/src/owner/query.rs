@@ -9,8 +9,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
@@ -51,7 +51,7 @@ impl Query {
 
     /// Never waits, because the kernel has queued its reply when `send` returns.
     fn ask(&self, local: SocketAddr, remote: SocketAddr) -> Option<Reply> {
-        let (socket, sequence) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (socket, sequence) = &mut *self.0.lock();
         *sequence = sequence.wrapping_add(1);
         rustix::net::send(&*socket, &request(*sequence, local, remote), SendFlags::empty()).ok()?;
         loop {

@@ -1,12 +1,13 @@
 //! Opens streams to peers and explains why a peer cannot be reached.
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
 use homing_base::{Name, NodeId, Service};
 use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
+use parking_lot::RwLock;
 
 use crate::handles::agent::{AgentHandle, peer_ref, unexpected};
 use crate::handles::attestation::wait::{CallLimit, EXTENSION, Exchanges, is_timeout};

@@ -1,9 +1,10 @@
 //! Per-peer quotas, so that one peer cannot take every slot. The caller enforces the total.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use homing_base::NodeId;
+use parking_lot::Mutex;
 
 /// The number of slots that each peer holds.
 #[derive(Debug)]
@@ -39,8 +40,8 @@ impl Shares {
         Some(Share { shares: self.clone(), peer })
     }
 
-    fn held(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, usize>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn held(&self) -> parking_lot::MutexGuard<'_, BTreeMap<NodeId, usize>> {
+        self.held.lock()
     }
 }
 

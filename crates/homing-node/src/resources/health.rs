@@ -4,7 +4,6 @@
 //! glitches, and is suppressed while its likely cause (`depends_on`) is visible.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use homing_api::agent::{HealthItem, Severity};
@@ -13,6 +12,7 @@ use homing_base::{Mono, Now, Wall};
 use homing_core::Agent;
 use homing_core::io::{Event, MessageEvent};
 use homing_core::view::DhtView;
+use parking_lot::Mutex;
 
 use crate::primitives::clock;
 use crate::primitives::disk::Disk;
@@ -357,8 +357,8 @@ impl Health {
         }
     }
 
-    fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, ActiveItem>> {
-        self.active.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> parking_lot::MutexGuard<'_, BTreeMap<&'static str, ActiveItem>> {
+        self.active.lock()
     }
 }
 

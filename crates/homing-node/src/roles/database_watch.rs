@@ -5,8 +5,10 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+
+use parking_lot::Mutex;
 
 use crate::primitives::clock;
 use crate::resources::health::Health;
@@ -86,8 +88,8 @@ impl DatabaseWatch {
         }
     }
 
-    fn databases(&self) -> std::sync::MutexGuard<'_, Vec<Database>> {
-        self.databases.lock().unwrap_or_else(PoisonError::into_inner)
+    fn databases(&self) -> parking_lot::MutexGuard<'_, Vec<Database>> {
+        self.databases.lock()
     }
 }
 

@@ -92,7 +92,7 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
 #[async_trait]
 impl Mesh for Dialer {
     fn is_fleet(&self, name: &homing_base::Name) -> bool {
-        self.fleet_names.read().is_ok_and(|names| names.contains(name))
+        self.fleet_names.read().contains(name)
     }
 
     async fn holder(&self, peer: &Peer) -> Option<homing_base::NodeId> {

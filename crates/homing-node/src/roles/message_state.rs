@@ -4,13 +4,14 @@
 //! of non-persistent subscriptions.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_base::{MessageId, NodeId, Topic};
 use homing_core::io::{Incoming, MessageCommand, MessageEvent};
 use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Command};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::broadcast::{self, error::RecvError};
 
@@ -129,7 +130,7 @@ impl MessageState {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -6,12 +6,13 @@
 //! changed in between.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, RwLock};
 
 use axum::body::Bytes;
 use axum::http::HeaderValue;
 use homing_base::{Name, NodeId, Now, Wall};
+use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
 use super::views::{EntityView, MembershipView};
@@ -95,7 +96,7 @@ pub(super) struct Ticket(u64);
 impl Answers {
     /// Returns the cached response for a key as spelled in the request.
     pub(super) fn find(&self, key: &str, now: Now) -> Option<Arc<RenderedEntity>> {
-        let kept = self.kept.read().expect("the lock is not poisoned");
+        let kept = self.kept.read();
         let found = kept.by_key.get(key)?;
         (now.wall < found.valid_until).then(|| Arc::clone(found))
     }
@@ -113,7 +114,7 @@ impl Answers {
         name: Option<&Name>,
         answer: &Arc<RenderedEntity>,
     ) {
-        let mut kept = self.kept.write().expect("the lock is not poisoned");
+        let mut kept = self.kept.write();
         if self.changes.load(Ordering::Acquire) != ticket.0 {
             return;
         }
@@ -131,7 +132,7 @@ impl Answers {
     /// Invalidates an entity and its current name. A former name is either among the entity's own
     /// keys or was ambiguous and never cached.
     pub(super) fn forget(&self, id: &NodeId, name: Option<&Name>) {
-        let mut kept = self.kept.write().expect("the lock is not poisoned");
+        let mut kept = self.kept.write();
         self.changes.fetch_add(1, Ordering::AcqRel);
         for key in kept.keys.remove(id).unwrap_or_default() {
             kept.by_key.remove(&key);
@@ -145,7 +146,7 @@ impl Answers {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.kept.read().expect("the lock is not poisoned").by_key.len()
+        self.kept.read().by_key.len()
     }
 }
 

@@ -4,10 +4,10 @@
 //! changes trust, and when a client asks for the card.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Record};
+use parking_lot::Mutex;
 
 use super::problem::Outcome;
 use super::{App, card, clock};
@@ -54,10 +54,6 @@ impl State {
     }
 }
 
-fn state(app: &App) -> MutexGuard<'_, State> {
-    app.card_queue.0.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Queues the card that `record` refers to, if any.
 pub(super) fn request(app: &App, record: &Record) {
     if record.card.is_some() && !record.is_withdrawn() {
@@ -67,24 +63,24 @@ pub(super) fn request(app: &App, record: &Record) {
 
 /// Queues an agent's card; earlier `due` times go first.
 pub(super) fn schedule(app: &App, id: NodeId, due: Mono) {
-    state(app).schedule(id, due, 0);
+    app.card_queue.0.lock().schedule(id, due, 0);
     start_due(app);
 }
 
 /// Starts the fetches that are due, up to the concurrency limit.
 pub(super) fn start_due(app: &App) {
     while !app.events.is_stopping() {
-        let Some((id, failures)) = state(app).pop_due(clock::mono()) else { return };
+        let Some((id, failures)) = app.card_queue.0.lock().pop_due(clock::mono()) else { return };
         let app = app.clone();
         tokio::spawn(async move {
             if let Err(problem) = fetch(&app, id).await {
                 tracing::debug!(peer = %id.fmt_short(), ?problem, "cannot fetch the agent card");
                 if failures < RETRIES_MAX {
                     let due = clock::mono().after(Duration::from_secs(1 << failures));
-                    state(&app).schedule(id, due, failures + 1);
+                    app.card_queue.0.lock().schedule(id, due, failures + 1);
                 }
             }
-            state(&app).running -= 1;
+            app.card_queue.0.lock().running -= 1;
             start_due(&app);
         });
     }

@@ -12,13 +12,14 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 
@@ -74,7 +75,7 @@ impl Events {
     /// Publishes changes, which must be in order.
     pub(super) fn push(&self, changes: Vec<Change>) {
         let Some(newest) = changes.last().map(|c| c.number) else { return };
-        let mut recent = self.recent.lock().expect("the lock is not poisoned");
+        let mut recent = self.recent.lock();
         recent.extend(changes);
         while recent.len() > RECENT_MAX {
             recent.pop_front();
@@ -94,7 +95,7 @@ impl Events {
 
     /// Returns the changes after `after` if they are still cached.
     fn since(&self, after: u64) -> Option<Vec<Change>> {
-        let recent = self.recent.lock().expect("the lock is not poisoned");
+        let recent = self.recent.lock();
         let first = recent.front()?.number;
         (first <= after.saturating_add(1)).then(|| {
             recent.iter().filter(|c| c.number > after).take(BATCH as usize).cloned().collect()

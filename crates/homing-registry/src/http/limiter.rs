@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::Mutex;
 
 use homing_base::Mono;
+use parking_lot::Mutex;
 
 use super::settings::Rate;
 
@@ -51,7 +51,7 @@ impl<K: Hash + Eq> Limiter<K> {
 
     fn with<T>(&self, key: K, now: Mono, act: impl FnOnce(&mut Bucket, Rate) -> T) -> T {
         let full = Bucket { millitokens: u64::from(self.rate.burst) * 1_000, at: now };
-        let mut state = self.state.lock().expect("the lock is not poisoned");
+        let mut state = self.state.lock();
         if state.buckets.len() >= BUCKETS_MAX && !state.buckets.contains_key(&key) {
             let rate = self.rate;
             state.buckets.retain(|_, b| !b.refilled(rate, now).is_full(rate));
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(limiter.take(BUCKETS_MAX, 2, at(0)), Ok(()), "the shared one");
         assert!(limiter.take(BUCKETS_MAX + 1, 1, at(0)).is_err());
         assert_eq!(limiter.take(BUCKETS_MAX + 2, 1, at(5_000)), Ok(()), "room after a rest");
-        assert!(limiter.state.lock().unwrap().buckets.len() <= BUCKETS_MAX);
+        assert!(limiter.state.lock().buckets.len() <= BUCKETS_MAX);
     }
 
     #[test]

@@ -7,11 +7,12 @@
 //! Misses are cached for [`MISS_LIFE`] so that repeated requests do not flood the network.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::Code;
 use homing_base::{Address, Mono, Name, NodeId, Now, Record};
+use parking_lot::Mutex;
 
 use super::answers::RenderedEntity;
 use super::problem::{Candidate, Outcome, Problem};
@@ -46,12 +47,12 @@ struct LookupState {
 
 impl PendingLookups {
     fn of(&self, key: &EntityKey) -> Arc<tokio::sync::Mutex<()>> {
-        let mut state = self.state.lock().expect("the lock is not poisoned");
+        let mut state = self.state.lock();
         Arc::clone(state.in_progress.entry(key.clone()).or_default())
     }
 
     fn finish(&self, key: &EntityKey, missed: Option<Mono>) {
-        let mut state = self.state.lock().expect("the lock is not poisoned");
+        let mut state = self.state.lock();
         if state.in_progress.get(key).is_some_and(|f| Arc::strong_count(f) <= 2) {
             state.in_progress.remove(key);
         }
@@ -64,7 +65,7 @@ impl PendingLookups {
     }
 
     fn missed_recently(&self, key: &EntityKey, now: Mono) -> bool {
-        let mut state = self.state.lock().expect("the lock is not poisoned");
+        let mut state = self.state.lock();
         match state.missed.get(key) {
             Some(at) if now.since(*at) < MISS_LIFE => true,
             Some(_) => {
@@ -77,7 +78,7 @@ impl PendingLookups {
 
     /// Clears the cached misses for a new record's keys.
     pub(super) fn forget_misses(&self, record: &Record) {
-        let mut state = self.state.lock().expect("the lock is not poisoned");
+        let mut state = self.state.lock();
         let id = record.node_id();
         state.missed.remove(&EntityKey::NodeId(id));
         state.missed.remove(&EntityKey::Address(Address::of(&id)));

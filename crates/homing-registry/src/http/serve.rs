@@ -9,7 +9,7 @@ use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -21,6 +21,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::hosts::{Hosts, Misdirected};
@@ -125,7 +126,7 @@ async fn accept(
         let (stream, from) = listener.accept().await.inspect_err(warn)?;
         let address = one_address(from.ip());
         let is_proxy = settings.trusted_proxies.iter().any(|range| range.contains(from.ip()));
-        let mut by_address = open.lock().expect("the lock is not poisoned");
+        let mut by_address = open.lock();
         let count = by_address.entry(address).or_default();
         if is_proxy || *count < settings.connections_per_address_max {
             *count += 1;
@@ -137,7 +138,7 @@ async fn accept(
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut by_address = self.open.lock().expect("the lock is not poisoned");
+        let mut by_address = self.open.lock();
         if let Some(count) = by_address.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {

@@ -5,9 +5,9 @@
 //! the old one when the young one is full.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 use homing_base::{Record, UnverifiedRecord};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::StorageError;
@@ -45,13 +45,13 @@ impl Generations {
 impl VerifiedCache {
     /// Caches an already verified record.
     pub(crate) fn remember(&self, digest: [u8; 32], record: &Record) {
-        self.generations().insert(digest, record.clone());
+        self.0.lock().insert(digest, record.clone());
     }
 
     /// Parses and verifies a stored record, using the cache.
     pub(crate) fn read(&self, bytes: &[u8]) -> Result<Record, StorageError> {
         let digest: [u8; 32] = Sha256::digest(bytes).into();
-        if let Some(record) = self.generations().find(&digest) {
+        if let Some(record) = self.0.lock().find(&digest) {
             return Ok(record);
         }
         let record = UnverifiedRecord::parse(bytes)
@@ -59,11 +59,6 @@ impl VerifiedCache {
             .map_err(|e| damaged(&format!("a stored record is corrupt: {e}")))?;
         self.remember(digest, &record);
         Ok(record)
-    }
-
-    fn generations(&self) -> std::sync::MutexGuard<'_, Generations> {
-        // A panic can at worst lose one cache entry.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

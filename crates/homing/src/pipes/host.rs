@@ -3,7 +3,7 @@
 //! Sessions are keyed by peer and session ID, so one peer cannot resume another's.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::client::RawStream;
@@ -12,6 +12,7 @@ use homing_api::{ApiError, Client, Code};
 use homing_base::{Mono, NodeId};
 use homing_core::session::frame::read_open;
 use homing_core::session::{Frame, OPEN_BYTES, PREAMBLE, Reason, Session, SessionId, limits};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -110,7 +111,7 @@ impl Sessions {
     }
 
     fn table(&self) -> MutexGuard<'_, BTreeMap<Key, mpsc::Sender<Arrival>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

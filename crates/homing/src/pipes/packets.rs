@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use homing_api::client::RawStream;
 use homing_api::{ApiError, Code};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
@@ -62,14 +63,14 @@ impl Queue {
     }
 
     fn packets(&self) -> MutexGuard<'_, VecDeque<Vec<u8>>> {
-        self.packets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.packets.lock()
     }
 }
 
 type Flows = Arc<Mutex<BTreeMap<SocketAddr, Arc<Queue>>>>;
 
 fn lock(flows: &Flows) -> MutexGuard<'_, BTreeMap<SocketAddr, Arc<Queue>>> {
-    flows.lock().unwrap_or_else(PoisonError::into_inner)
+    flows.lock()
 }
 
 /// Forwards datagrams from `socket` forever, with one stream per client address.

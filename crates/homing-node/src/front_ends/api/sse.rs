@@ -93,12 +93,11 @@ async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, 
     };
     let (id, peer, service) = (stream.id(), stream.peer(), stream.service().clone());
     // Stored before the next await: if that is cancelled, dropping the stream would end it cleanly.
-    state.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(id, stream);
+    state.waiting.lock().insert(id, stream);
     let waiting = state.waiting.clone();
     task::spawn(async move {
         tokio::time::sleep(TAKE_MAX).await;
-        let unclaimed =
-            waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(&id);
+        let unclaimed = waiting.lock().remove(&id);
         if let Some(stream) = unclaimed {
             stream.abort();
         }

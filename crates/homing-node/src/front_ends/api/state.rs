@@ -1,11 +1,12 @@
 //! The state and extractors that all handlers share.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
+use parking_lot::Mutex;
 
 use crate::composers::node::Node;
 use crate::handles::streams::Stream;

@@ -3,7 +3,6 @@
 
 use std::io::Cursor;
 use std::pin::pin;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use axum::Json;
@@ -94,7 +93,7 @@ pub(super) async fn take(
     mut request: Request,
 ) -> Result<Response, ErrorResponse> {
     let (id, switch) = (number(&id)?, upgradable(&mut request)?);
-    let stream = state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+    let stream = state.waiting.lock().remove(&id);
     let stream = stream.ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("stream {id} is not waiting to be accepted"))
             .why("it was already accepted, or it expired after 10 seconds")
@@ -119,7 +118,7 @@ pub(super) async fn abort(
     // Even with an unknown cause, the peer must not mistake the stream's end for a clean one.
     let cause = query.as_ref().map(|query| query.cause).unwrap_or_default();
     let changed = state.node.shared.streams.abort(id, cause);
-    state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+    state.waiting.lock().remove(&id);
     query.map_err(|error| error.hint("correct the cause; the stream was aborted without one"))?;
     Ok(Json(Done { schema: Schema::new(), changed }))
 }

@@ -4,11 +4,12 @@
 //! can take seconds. Either side may be the one that waits, and both take part in the exchange.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, NodeId};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::handles::agent::AgentHandle;
 
@@ -53,7 +54,7 @@ impl Exchanges {
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Activity>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 
     pub(crate) fn begin(&self, peer: NodeId) -> Exchange {

@@ -18,7 +18,7 @@ mod outcomes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use homing_api::ApiError;
@@ -28,6 +28,7 @@ use homing_core::io::TrustState;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, info};
 
@@ -163,7 +164,7 @@ pub(crate) struct Entry {
 impl Entry {
     /// Returns the state and, for a broken stream, the error.
     pub(crate) fn state(&self) -> (StreamState, Option<ApiError>) {
-        match &*self.end.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.end.lock() {
             None => (StreamState::Open, None),
             Some(Ok(())) => (StreamState::Closed, None),
             Some(Err(error)) => (StreamState::Broken, Some(error.clone())),
@@ -206,7 +207,7 @@ impl Entry {
 
     /// Records the outcome. Only the first call has an effect.
     fn end(&self, how: Result<(), ApiError>) {
-        self.end.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(how);
+        self.end.lock().get_or_insert(how);
     }
 }
 
@@ -471,8 +472,8 @@ impl Streams {
         tables.ended.push(entry.outcome());
     }
 
-    fn tables(&self) -> std::sync::MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+    fn tables(&self) -> parking_lot::MutexGuard<'_, Tables> {
+        self.tables.lock()
     }
 }
 

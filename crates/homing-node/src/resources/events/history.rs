@@ -1,11 +1,11 @@
 //! Remembers recent changes of paths, locations and trust, in memory only.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 use homing_api::events::Event as ApiEvent;
 use homing_base::NodeId;
 use homing_core::io::Event;
+use parking_lot::Mutex;
 
 /// Events kept in total; the oldest is dropped first.
 const EVENTS_MAX: usize = 1_024;
@@ -40,7 +40,7 @@ impl History {
         if !KINDS.contains(&event.kind.as_str()) {
             return;
         }
-        let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.0.lock();
         let is_related = |other: &ApiEvent| peer_of(other) == peer_of(event);
         let previous = events.iter().rfind(|other| is_related(other));
         if previous.is_some_and(|last| last.kind == event.kind && last.detail == event.detail) {
@@ -57,7 +57,7 @@ impl History {
 
     /// Lists the events of one peer, or all of them.
     pub(crate) fn list(&self, peer: Option<NodeId>) -> Vec<ApiEvent> {
-        let events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let events = self.0.lock();
         events.iter().filter(|event| peer.is_none() || peer_of(event) == peer).cloned().collect()
     }
 }

@@ -4,10 +4,10 @@
 //! [`Admission::wait_for`] covers peers that connect just before they are admitted.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use homing_base::{InstanceId, NodeId};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The endpoints allowed to use the main door.
@@ -55,8 +55,8 @@ impl Admission {
         tokio::time::timeout(grace, admitted).await.is_ok()
     }
 
-    fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<InstanceId, NodeId>> {
-        self.admitted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> parking_lot::MutexGuard<'_, BTreeMap<InstanceId, NodeId>> {
+        self.admitted.lock()
     }
 }
 

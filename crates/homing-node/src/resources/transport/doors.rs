@@ -5,7 +5,7 @@
 //! admitted ones. A public node, or one without relays, uses a single endpoint.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use homing_base::sign1::{self, Domain};
 use homing_base::{InstanceId, RelayRef};
@@ -18,6 +18,7 @@ use iroh::{
     Endpoint, EndpointId, NetReportConfig, RelayConfig, RelayMap, RelayMode, RelayUrl, SecretKey,
 };
 use iroh_relay::RelayQuicConfig;
+use parking_lot::RwLock;
 
 use super::error::TransportError;
 use super::fleet_passes::FleetPasses;
@@ -83,7 +84,7 @@ impl Doors {
 
     /// Returns the endpoints, or `None` once they are closed.
     pub(super) fn pair(&self) -> Option<Pair> {
-        self.open.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.open.read().clone()
     }
 
     /// Returns whether the front and main doors share one endpoint.
@@ -125,7 +126,7 @@ impl Doors {
     /// Closes both doors, notifying peers, and frees the UDP ports. Each step is limited to
     /// [`limits::DOOR_CLOSE_TIMEOUT`].
     pub(super) async fn close(&self) {
-        let pair = self.open.write().unwrap_or_else(PoisonError::into_inner).take();
+        let pair = self.open.write().take();
         let Some(Pair { front, main }) = pair else { return };
         let bound = main.bound_sockets();
         crate::resources::logs::expect_closing_endpoints();

@@ -1,10 +1,10 @@
 //! Chooses the proof of membership for each relay that asks for one.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use homing_base::RelayRef;
 use homing_base::fleet::FleetId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// This agent's encoded proofs; see [`crate::roles::relay::fleet_pass`].
@@ -26,7 +26,7 @@ impl FleetPasses {
     pub(super) fn choose(&self, relay: &RelayRef, denial: &str) -> bool {
         let available = self.available.borrow();
         let wanted = available.iter().find(|(fleet, _)| denial.contains(&fleet.to_string()));
-        let mut chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut chosen = self.chosen.lock();
         match wanted {
             Some((_, pass)) => chosen.insert(relay.clone(), pass.clone()).as_ref() != Some(pass),
             // A relay that predates fleets rejects a pass that carries a proof.
@@ -42,7 +42,7 @@ impl FleetPasses {
 
     /// Appends the chosen proof, if any, to a door's pass.
     pub(super) fn extend(&self, relay: &RelayRef, pass: Option<&str>) -> Option<String> {
-        let chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        let chosen = self.chosen.lock();
         Some(format!("{}{}", pass?, chosen.get(relay).map_or("", String::as_str)))
     }
 }

@@ -4,8 +4,8 @@
 //! bounded queue and flushes it before closing. An oversized frame closes the link.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::StreamExt;
 use homing_base::InstanceId;
@@ -13,6 +13,7 @@ use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_core::io::{DialId, Door, Input, LinkId, LinkUp};
 use homing_core::message::{ByeReason, Message};
 use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 use super::doors::remote_of;
@@ -91,8 +92,8 @@ impl Links {
         self.counted().clone()
     }
 
-    fn counted(&self) -> std::sync::MutexGuard<'_, MessageBytes> {
-        self.bytes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn counted(&self) -> parking_lot::MutexGuard<'_, MessageBytes> {
+        self.bytes.lock()
     }
 
     /// Closes a link after flushing its queue; see [`super::Transport::close_link`].
@@ -156,8 +157,8 @@ impl Links {
         }
     }
 
-    fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<LinkId, Link>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> parking_lot::MutexGuard<'_, BTreeMap<LinkId, Link>> {
+        self.table.lock()
     }
 }
 

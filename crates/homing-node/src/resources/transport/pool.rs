@@ -1,10 +1,11 @@
 //! The pool of connections that carry application streams.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use homing_base::InstanceId;
 use iroh::endpoint::Connection;
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 
 use super::doors::remote_of;
@@ -38,7 +39,7 @@ impl Streams {
 
     /// Drops every connection.
     pub(super) fn forget_all(&self) {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.pool.lock().clear();
         self.live().clear();
     }
 
@@ -48,7 +49,7 @@ impl Streams {
     }
 
     pub(super) fn slot(&self, endpoint: InstanceId) -> Slot {
-        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = self.pool.lock();
         // Evict unused slots whose connection has closed.
         pool.retain(|_, slot| {
             Arc::strong_count(slot) > 1
@@ -57,12 +58,12 @@ impl Streams {
         pool.entry(endpoint).or_default().clone()
     }
 
-    pub(super) fn draining(&self) -> std::sync::MutexGuard<'_, BTreeSet<InstanceId>> {
-        self.draining.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn draining(&self) -> parking_lot::MutexGuard<'_, BTreeSet<InstanceId>> {
+        self.draining.lock()
     }
 
-    pub(super) fn live(&self) -> std::sync::MutexGuard<'_, BTreeMap<usize, Connection>> {
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn live(&self) -> parking_lot::MutexGuard<'_, BTreeMap<usize, Connection>> {
+        self.live.lock()
     }
 }
 

@@ -1,11 +1,11 @@
 //! The latest known state of each relay.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use homing_base::RelayRef;
 use homing_core::io::EndpointFacts;
 use iroh::RelayUrl;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// One relay's state.
@@ -71,7 +71,7 @@ impl Health {
         self.down().contains_key(relay)
     }
 
-    pub(super) fn down(&self) -> std::sync::MutexGuard<'_, BTreeMap<RelayRef, String>> {
-        self.down.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn down(&self) -> parking_lot::MutexGuard<'_, BTreeMap<RelayRef, String>> {
+        self.down.lock()
     }
 }

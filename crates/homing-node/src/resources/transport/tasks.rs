@@ -1,7 +1,6 @@
 //! The tasks of one transport, so that none outlives it.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::primitives::task::SpawnBoxed;
@@ -13,14 +12,14 @@ pub(super) struct Tasks(Mutex<JoinSet<()>>);
 impl Tasks {
     /// Runs `task` until it ends or the set stops.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut set = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut set = self.0.lock();
         while set.try_join_next().is_some() {}
         set.spawn_boxed(task);
     }
 
     /// Aborts all tasks and waits until they have been dropped.
     pub(super) async fn stop(&self) {
-        let mut set = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut set = std::mem::take(&mut *self.0.lock());
         set.shutdown().await;
     }
 }

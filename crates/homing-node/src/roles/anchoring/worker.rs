@@ -3,12 +3,13 @@
 //! The log is checked every few seconds, which is local and free. The chain or authority is only
 //! contacted as the [`Schedule`] allows, because providers meter every call.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_anchor::{AnchorError, Journal, JournalStats, Round};
 use homing_audit::Reader;
 use homing_base::{Mono, with_causes};
+use parking_lot::Mutex;
 use tracing::{debug, info};
 
 use super::{Anchoring, AnchoringError, POLL, journal_path};
@@ -27,11 +28,11 @@ pub(crate) struct AnchorWatch(Arc<Mutex<Option<JournalStats>>>);
 impl AnchorWatch {
     /// Returns `None` if anchoring is off.
     pub(crate) fn waiting(&self) -> Option<JournalStats> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     fn set(&self, waiting: JournalStats) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(waiting);
+        *self.0.lock() = Some(waiting);
     }
 }
 

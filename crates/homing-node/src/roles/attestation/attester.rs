@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use data_encoding::{BASE64, HEXLOWER};
@@ -17,6 +17,7 @@ use homing_base::{IdentityKey, InstanceId, NodeId};
 use homing_core::audit::Hash;
 use homing_core::audit::entry::EvidenceVerdict;
 use homing_core::io::AttestationCommand;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::warn;
@@ -195,7 +196,7 @@ impl Attester {
     }
 
     fn published(&self) -> MutexGuard<'_, VecDeque<(Vec<u8>, OwnEvidence)>> {
-        self.published.lock().unwrap_or_else(PoisonError::into_inner)
+        self.published.lock()
     }
 
     /// Describes the evidence referenced by the record.

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use homing_api::{ApiError, Code, Described, HOMING, Schema};
 use homing_base::attestation::Requirement;
 use homing_base::{Service, with_causes};
 use homing_core::Command;
 use homing_core::io::{AttestationCommand, ServiceRequirements};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::handles::agent::{AgentHandle, blocking};
@@ -60,7 +60,7 @@ impl StateFile {
     }
 
     pub(crate) fn state(&self) -> Result<State, ApiError> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.lock().clone()
     }
 
     pub(crate) fn requirements(&self) -> ServiceRequirements {
@@ -87,7 +87,7 @@ impl StateFile {
         blocking(move || crate::primitives::disk::save(&path, &text)).await??;
         let command = AttestationCommand::Require(Ok(state.services.clone()));
         self.agent.command("the requirements", Command::Attestation(command)).await?;
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = Ok(state);
+        *self.state.lock() = Ok(state);
         Ok(true)
     }
 }

@@ -10,7 +10,7 @@ pub(crate) mod witnesses;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use homing_audit::{Cosigned, Log, LogError, Options, ReadError, Reader};
@@ -19,6 +19,7 @@ use homing_base::{IdentityKey, Wall};
 use homing_core::audit::entry::RoleChange;
 use homing_core::audit::{Checkpoint, Consistency, Fact, SignedNote};
 use homing_core::io::{LogEvent, LogRequest};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot, watch};
 use tracing::{debug, info, warn};
 
@@ -68,7 +69,7 @@ struct State {
 
 impl Backlog {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Accounts for a fact that was written or, with an `error`, dropped.
@@ -262,7 +263,7 @@ impl AuditLog {
     }
 
     fn prove(&self, old: u64) -> Result<(SignedNote, Consistency), ReadError> {
-        let mut guard = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.reader.lock();
         let mut reader = match guard.take() {
             Some(reader) => reader,
             None => Reader::open(&self.dir)?,

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bao_tree::io::sync::{DecodeResponseIter, OutboardMut};
@@ -18,6 +18,7 @@ use bytes::BytesMut;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{ContentId, NodeId, Service};
 use homing_core::io::TrustState;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tracing::{debug, warn};
@@ -88,7 +89,7 @@ impl From<io::Error> for FetchError {
 
 impl Content {
     pub(super) fn download(&self, cid: ContentId) -> Arc<Download> {
-        let mut downloads = self.downloads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut downloads = self.downloads.lock();
         downloads.retain(|_, download| Arc::strong_count(download) > 1);
         downloads.entry(cid).or_default().clone()
     }
@@ -96,7 +97,7 @@ impl Content {
 
 impl Download {
     fn set(&self, change: impl FnOnce(&mut Progress)) {
-        change(&mut self.progress.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.progress.lock());
     }
 }
 
@@ -111,7 +112,7 @@ struct Fetch<'a> {
 
 impl Content {
     pub(crate) fn fetch_progress(&self, cid: ContentId) -> Progress {
-        *self.download(cid).progress.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.download(cid).progress.lock()
     }
 
     /// Downloads and verifies content. Dropping the future keeps the partial download.
@@ -244,12 +245,12 @@ impl Fetch<'_> {
         let items = Arc::new(Mutex::new(Vec::new()));
         let kept = items.clone();
         let keep = move |item| {
-            kept.lock().unwrap_or_else(PoisonError::into_inner).push(item);
+            kept.lock().push(item);
             Ok(())
         };
         receive(self.role.dialer.agent.clock, stream, (cid, size), &last, keep).await?;
         // From here on the size is proven.
-        let items = std::mem::take(&mut *items.lock().unwrap_or_else(PoisonError::into_inner));
+        let items = std::mem::take(&mut *items.lock());
         let peer = stream.peer();
         self.begin(peer, size, items).await.map_err(FetchError::Fatal)?;
         while let Some(wanted) = self.next_ranges() {

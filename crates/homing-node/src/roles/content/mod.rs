@@ -22,11 +22,12 @@ mod wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use homing_api::content::{ContentItem, ContentList};
 use homing_api::{ApiError, Code, HomeFlag, Schema};
 use homing_base::ContentId;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
@@ -117,7 +118,7 @@ impl Content {
     }
 
     fn note_damage(&self, cid: ContentId, is_damaged: bool) {
-        let mut damaged = self.damaged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut damaged = self.damaged.lock();
         match is_damaged {
             true => damaged.insert(cid),
             false => damaged.remove(&cid),

@@ -13,7 +13,7 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::Weak;
 
 use bao_tree::io::outboard::PreOrderOutboard;
 use bao_tree::io::sync::CreateOutboard;
@@ -21,6 +21,7 @@ use homing_api::content::ContentItem;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::{ContentId, Wall};
 use nix::fcntl::OFlag;
+use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
 use super::limits::{CONTENT_BYTES_MAX, LISTED_MAX};
@@ -79,7 +80,7 @@ impl Store {
     /// Opens or creates a partial download after checking the quota and free space.
     pub(super) fn partial(&self, cid: ContentId, size: u64) -> Result<Partial, ApiError> {
         let path = self.partial_path(cid);
-        let _room = self.room.lock().unwrap_or_else(PoisonError::into_inner);
+        let _room = self.room.lock();
         let before = std::fs::metadata(&path).map_or(0, |metadata| metadata.len());
         self.check_room(cid.fmt_short().as_str(), size, before)?;
         let opened = (|| {
@@ -130,7 +131,7 @@ impl Store {
         let incoming = || tempfile::Builder::new().prefix(INCOMING).tempfile_in(self.partial_dir());
         let (data, pairs) = (incoming().map_err(failed)?, incoming().map_err(failed)?);
         {
-            let _room = self.room.lock().unwrap_or_else(PoisonError::into_inner);
+            let _room = self.room.lock();
             self.check_room(text, size, 0)?;
             data.as_file().set_len(size).map_err(failed)?;
         }

@@ -10,9 +10,10 @@ mod zone;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use homing_http::server::Acceptor;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -146,7 +147,7 @@ impl Handler {
 
     fn within_rate_limit(&self) -> bool {
         let second = self.agent.clock.mono().0 / 1_000_000;
-        let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pace = self.pace.lock();
         if pace.second != second {
             *pace = RateWindow { second, questions: 0 };
         }

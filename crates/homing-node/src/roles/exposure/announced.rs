@@ -5,7 +5,7 @@
 //! * The exposed path is an MCP HTTP+SSE stream (`/sse`), whose first event holds the URL for messages
 //!   (`/messages/?session_id=1`). That peer may POST to exactly that URL while the stream is open.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use homing_api::sse::SseDecoder;
 use homing_base::NodeId;
@@ -14,6 +14,7 @@ use http_body_util::{BodyExt, Either};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, LOCATION};
 use hyper::{Method, Request, Response, Uri};
+use parking_lot::{Mutex, MutexGuard};
 use url::{Position, Url};
 
 /// A longer first event is not treated as an endpoint.
@@ -104,7 +105,7 @@ impl AnnouncedPaths {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_api::peers::PeerSummary;
 use homing_base::NodeId;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::bridge::Bridge;
@@ -81,7 +82,7 @@ impl StreamContext {
 
 impl Drop for StreamContext {
     fn drop(&mut self) {
-        self.host.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
+        self.host.open.lock().remove(&self.id);
     }
 }
 

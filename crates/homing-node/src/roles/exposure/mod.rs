@@ -33,8 +33,8 @@ mod tests;
 
 use std::collections::{BTreeMap, btree_map};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use homing_api::agent::Done;
@@ -44,6 +44,7 @@ use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
 use homing_base::{NodeId, Service};
 use homing_core::Command;
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use self::file::Entry;
@@ -144,8 +145,8 @@ impl Exposures {
         file::write(&self.path, kept)
     }
 
-    fn table(&self) -> std::sync::MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> parking_lot::MutexGuard<'_, Table> {
+        self.table.lock()
     }
 
     pub(crate) async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {

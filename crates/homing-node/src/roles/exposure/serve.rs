@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -84,7 +85,7 @@ impl RunningService {
 
     /// Returns the number of open streams.
     pub(super) fn streams(&self) -> usize {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.open.lock().len()
     }
 
     /// Stops accepting, and resets the streams that are still open after `drain`.
@@ -95,7 +96,7 @@ impl RunningService {
         drop(accepting.await);
         let streams = streams.clone();
         let reset = move || {
-            let open = std::mem::take(&mut *open.lock().unwrap_or_else(PoisonError::into_inner));
+            let open = std::mem::take(&mut *open.lock());
             for id in open {
                 let error = ApiError::new(Code::StreamBroken, "the service is no longer exposed");
                 streams.cut(id, ResetCause::Withdrawn, error);
@@ -135,7 +136,7 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
 
 async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     let (peer, id) = (stream.peer(), stream.id());
-    host.open.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+    host.open.lock().insert(id);
     let Ok((summary, fleets)) = host.agent.caller(peer).await else { return stream.abort() };
     let context = Arc::new(StreamContext {
         peer,

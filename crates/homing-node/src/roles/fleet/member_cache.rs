@@ -1,10 +1,11 @@
 //! Caches the members of this agent's fleets, because listing them takes network requests.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::fleets::FleetMember;
 use homing_base::Record;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::handles::agent::AgentHandle;
@@ -37,13 +38,13 @@ impl MemberCache {
             agent.spawn(async move {
                 let Some(loaded) = load.await else { return };
                 let pause = PAUSE_PER_MEMBER * loaded.len() as u32;
-                *members.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(loaded);
+                *members.lock() = Arc::new(loaded);
                 drop(done);
                 tokio::time::sleep(pause).await;
                 drop(permit);
             });
             let _ = tokio::time::timeout(WAIT_MAX, refreshed).await;
         }
-        self.members.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.members.lock().clone()
     }
 }

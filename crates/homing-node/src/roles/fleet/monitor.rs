@@ -1,6 +1,6 @@
 //! Keeps health items, relay credentials and the core's list of busy peers up to date.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::ApiError;
@@ -48,7 +48,7 @@ impl Monitor {
     pub(crate) async fn refresh(&self) -> Result<Vec<FleetView>, ApiError> {
         let now = self.dialer.agent.now();
         let fleets = self.dialer.agent.query(move |agent| agent.fleets(now)).await?;
-        *self.dialer.fleet_names.write().unwrap_or_else(PoisonError::into_inner) =
+        *self.dialer.fleet_names.write() =
             fleets.iter().map(|fleet| fleet.ledger.name().clone()).collect();
         let pass = |f: &FleetView| {
             Some((f.ledger.id(), fleet_pass::encode(&f.ledger, f.membership.as_ref()?)))

@@ -1,12 +1,12 @@
 //! `fleet-routes.json`: the public parts of each fleet's token, for later starts.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use homing_api::ApiError;
 use homing_base::fleet::{FleetId, Token};
 use homing_base::limits::RELAYS_MAX;
 use homing_base::{Name, RelayRef};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::keyring;
@@ -64,7 +64,7 @@ pub(super) fn read(home: &Home) -> BTreeMap<String, Route> {
 
 /// Stores or deletes the route of a fleet.
 pub(crate) fn save(home: &Home, fleet: FleetId, route: Option<Route>) -> Result<(), ApiError> {
-    let _writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
+    let _writer = WRITER.lock();
     let mut routes = read(home);
     if routes.remove(&fleet.to_string()) == route {
         return Ok(());

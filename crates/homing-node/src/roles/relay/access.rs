@@ -5,11 +5,12 @@
 //! configured. [`super::RelayServer::set_access`] disconnects clients removed from the list.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use homing_base::{InstanceId, NodeId};
 use iroh::EndpointId;
 use iroh_relay::server::{Access, AccessControl, ClientRequest, ConnectionId};
+use parking_lot::{Mutex, RwLock};
 
 use super::fleet_access::FleetAccess;
 use super::fleet_pass::{FleetPass, SEPARATOR};
@@ -55,7 +56,7 @@ impl Gate {
         let clients = self.clients();
         let out = clients.values().filter(|(_, holder, _)| !allows(&access, *holder));
         let out = out.map(|(endpoint, ..)| *endpoint).collect();
-        *self.0.access.write().unwrap_or_else(PoisonError::into_inner) = access;
+        *self.0.access.write() = access;
         out
     }
 
@@ -104,7 +105,7 @@ impl Gate {
         pass: Option<FleetPass>,
     ) -> Result<(), String> {
         let known = holder.as_ref().ok().copied();
-        if allows(&self.0.access.read().unwrap_or_else(PoisonError::into_inner), known) {
+        if allows(&self.0.access.read(), known) {
             return Ok(());
         }
         match (holder?, self.0.fleets.get()) {
@@ -113,8 +114,8 @@ impl Gate {
         }
     }
 
-    fn clients(&self) -> std::sync::MutexGuard<'_, HashMap<ConnectionId, Client>> {
-        self.0.clients.lock().unwrap_or_else(PoisonError::into_inner)
+    fn clients(&self) -> parking_lot::MutexGuard<'_, HashMap<ConnectionId, Client>> {
+        self.0.clients.lock()
     }
 }
 

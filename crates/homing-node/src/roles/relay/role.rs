@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::num::NonZeroU32;
-use std::sync::{Mutex, PoisonError};
 
 use homing_base::fleet::FleetId;
 use homing_base::{NodeId, Record, RelayRef};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::handles::agent::AgentHandle;
@@ -104,8 +104,8 @@ impl RelayRole {
         }
     }
 
-    fn server(&self) -> std::sync::MutexGuard<'_, Option<RelayServer>> {
-        self.server.lock().unwrap_or_else(PoisonError::into_inner)
+    fn server(&self) -> parking_lot::MutexGuard<'_, Option<RelayServer>> {
+        self.server.lock()
     }
 }
 

@@ -5,7 +5,7 @@
 //! errors.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -13,6 +13,7 @@ use homing_api::{ApiError, Code};
 use homing_base::{Address, Mono, Service};
 use homing_core::io::PeerRef;
 use iroh::endpoint::{Connection, SendDatagramError};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -47,7 +48,7 @@ struct Queue {
 impl Queue {
     /// Queues packets and returns how many were dropped.
     fn push(&self, batch: &mut Vec<Bytes>) -> usize {
-        let mut packets = self.packets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut packets = self.packets.lock();
         let room = limits::QUEUE_PACKETS_MAX - packets.len();
         let left_over = batch.len().saturating_sub(room);
         packets.extend(batch.drain(..batch.len() - left_over));
@@ -61,7 +62,7 @@ impl Queue {
     async fn pop(&self, max: usize) -> Vec<Bytes> {
         loop {
             {
-                let mut packets = self.packets.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut packets = self.packets.lock();
                 if !packets.is_empty() {
                     let taken = packets.len().min(max);
                     return packets.drain(..taken).collect();
@@ -72,7 +73,7 @@ impl Queue {
     }
 
     fn clear(&self) -> Vec<Bytes> {
-        self.packets.lock().unwrap_or_else(PoisonError::into_inner).drain(..).collect()
+        self.packets.lock().drain(..).collect()
     }
 }
 

@@ -15,7 +15,7 @@ mod error;
 mod freshness;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
@@ -24,6 +24,7 @@ use homing_base::record::CardRef;
 use homing_base::{NodeId, Record};
 use hyper::StatusCode;
 use hyper::header;
+use parking_lot::{Mutex, MutexGuard};
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
@@ -347,6 +348,6 @@ impl Fetcher {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }

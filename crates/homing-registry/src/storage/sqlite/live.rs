@@ -9,10 +9,11 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard};
 use std::thread::JoinHandle;
 
 use homing_base::NodeId;
+use parking_lot::Mutex;
 use rusqlite::Connection;
 
 use super::schema;
@@ -110,7 +111,7 @@ impl Indexer {
 
     /// Queues committed changes and calls `then` once searches will see them.
     pub(super) fn take(&self, changes: Vec<Change>, then: impl FnOnce() + Send + 'static) {
-        let ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner);
+        let ready = self.ready.lock();
         let Some(commits) = &self.commits else { return };
         // Sending only fails if the indexer panicked, which must not fail writes.
         let unsent = match *ready {
@@ -153,7 +154,7 @@ fn run(
     // Release the snapshot, which blocks WAL checkpoints.
     drop(connection);
     {
-        let mut ready = ready.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ready = ready.lock();
         let mut loaded = loaded;
         while let (Ok(index), Ok((changes, _))) = (&mut loaded, commits.try_recv()) {
             index.apply_all(changes.into_iter());

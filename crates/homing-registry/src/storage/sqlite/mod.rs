@@ -15,10 +15,11 @@ mod search;
 mod writer;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use homing_base::{Address, Name, NodeId, Now, Wall};
+use parking_lot::{Mutex, RwLock};
 use rusqlite::{Connection, ErrorCode};
 use tokio::sync::Semaphore;
 
@@ -108,10 +109,10 @@ impl SqliteStorage {
         let permit = readers.free.clone().acquire_owned().await;
         let permit = permit.map_err(|_| damaged("the readers are closed"))?;
         let read = move || {
-            let _in_use = readers.in_use.read().unwrap_or_else(PoisonError::into_inner);
+            let _in_use = readers.in_use.read();
             let connection = readers.take()?;
             let answer = work(&connection, &verified);
-            readers.idle.lock().unwrap_or_else(PoisonError::into_inner).push(connection);
+            readers.idle.lock().push(connection);
             drop(permit);
             answer
         };
@@ -122,12 +123,12 @@ impl SqliteStorage {
 impl Readers {
     /// Waits for running reads and closes all connections. Later reads open new ones.
     fn close(&self) {
-        let _exclusive = self.in_use.write().unwrap_or_else(PoisonError::into_inner);
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        let _exclusive = self.in_use.write();
+        self.idle.lock().clear();
     }
 
     fn take(&self) -> Outcome<Connection> {
-        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let idle = self.idle.lock().pop();
         idle.map_or_else(|| schema::open_reader(&self.path), Ok)
     }
 }
