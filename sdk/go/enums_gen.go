@@ -217,6 +217,24 @@ const (
 	PathKindOffline PathKind = "offline"
 )
 
+// Presence: Whether a peer is there, and how it is reached.
+type Presence string
+
+const (
+	// There is a direct path.
+	PresenceDirect Presence = "direct"
+	// There is a path through a relay.
+	PresenceRelayed Presence = "relayed"
+	// A link is being established.
+	PresenceConnecting Presence = "connecting"
+	// It is a fleet member that is running, and is connected only when needed.
+	PresenceIdle Presence = "idle"
+	// It is trusted, but neither this agent nor a neighbour in its fleet has a link to it.
+	PresenceOffline Presence = "offline"
+	// It is not trusted, so the lack of a link does not show whether it is running.
+	PresenceUnlinked Presence = "unlinked"
+)
+
 // Protocol is the protocol of a service, which its host announces when it accepts a stream.
 type Protocol string
 

@@ -1432,6 +1432,8 @@ type PeerDiagnosis struct {
 	TheirNetwork *NetworkFacts `json:"their_network,omitzero"`
 	// The peer's direct addresses, which only trusted peers report.
 	Candidates []string `json:"candidates"`
+	// Whether the peer is there, which path cannot tell without a link. Older daemons omit it.
+	Presence Presence `json:"presence,omitzero"`
 }
 
 // PeerRequest is the request body of POST /v1/reject and POST /v1/trust/revoke.
@@ -1480,6 +1482,8 @@ type PeerStatus struct {
 	Software string `json:"software,omitzero"`
 	// Whether the peer is in the DHT routing table.
 	DHT bool `json:"dht"`
+	// Whether the peer is there, which path cannot tell without a link. Older daemons omit it.
+	Presence Presence `json:"presence,omitzero"`
 }
 
 // PeerSummary is the identity of a peer.

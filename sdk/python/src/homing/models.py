@@ -110,6 +110,7 @@ __all__ = [
     "PolicyRule",
     "PolicyVerdict",
     "Pong",
+    "Presence",
     "Protocol",
     "Published",
     "PublishedCard",
@@ -269,6 +270,16 @@ PathKind = Literal[
     "offline",
 ]
 """How packets reach a peer."""
+
+Presence = Literal[
+    "direct",
+    "relayed",
+    "connecting",
+    "idle",
+    "offline",
+    "unlinked",
+]
+"""Whether a peer is there, and how it is reached."""
 
 Protocol = Literal[
     "bytes",
@@ -1746,6 +1757,9 @@ class PeerDiagnosis(Model):
     """The network properties that the peer reported."""
     candidates: list[str]
     """The peer's direct addresses, which only trusted peers report."""
+    presence: Presence | None = None
+    """Whether the peer is there, which `path` cannot tell without a link. Older daemons omit
+    it."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1790,6 +1804,9 @@ class PeerStatus(Model):
     """The program version that the peer reported; `None` without a link."""
     dht: bool
     """Whether the peer is in the DHT routing table."""
+    presence: Presence | None = None
+    """Whether the peer is there, which `path` cannot tell without a link. Older daemons omit
+    it."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
