@@ -1,13 +1,12 @@
 //! Deterministic simulations that run the real core over simulated networks, disks and clocks.
 //!
 //! ```text
-//! seed ─► swarm / scenario ─► World { network, links, runs (homing_core::Agent), disks } ─► Outcome
-//!                                     │ every input and output
-//!                                     └─► trace hash, checkers
+//! seed ─► World (clock, events, wakeups, randomness) ◄─► a model ─► results
+//!                                                        agents · dht · gossip · references · fleets
 //! ```
-//! Start with [`world`] and [`swarm`] for complete agents. [`dht`], [`gossip`] and [`references`]
-//! simulate individual protocols at a larger scale, and [`lab`] backs `homing lab`. The same seed
-//! always gives the same result.
+//! Start with `world`, in which every model runs. [`Mesh`] and [`swarm`] simulate complete agents.
+//! [`dht`], [`gossip`], [`references`] and [`fleets`] simulate single protocols at a larger scale,
+//! and [`lab`] backs `homing lab`. The same seed always gives the same result.
 
 #![cfg_attr(not(feature = "scenarios"), allow(dead_code, reason = "the lab uses only a part"))]
 
@@ -18,14 +17,13 @@ pub mod fleets;
 #[cfg(feature = "scenarios")]
 pub mod gossip;
 pub mod lab;
-pub mod random;
 pub mod references;
 mod resource_usage;
 pub mod scenario_file;
 mod span;
+mod statistics;
 mod strategies;
-mod wheel;
+mod world;
 
 #[cfg(feature = "scenarios")]
 pub use agents::*;
-pub use random::Random;

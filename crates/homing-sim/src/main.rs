@@ -159,7 +159,7 @@ fn main() -> anyhow::Result<ExitCode> {
             }
             anyhow::ensure!(changes.is_empty(), "--set only applies to DHT and gossip scenarios");
             let (outcome, played) = run_with(&world.scenario()?, seed, canary, trace);
-            for line in played.trace.lines() {
+            for line in played.history.iter().flatten() {
                 println!("{line}");
             }
             show(&outcome, world.json)?;

@@ -8,12 +8,14 @@
 //! modelled: the owner is connected to every online keeper.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use homing_base::{IdentityKey, Mono, NodeId, Now, Reference, ReferenceName, Wall};
+use homing_base::{IdentityKey, NodeId, Now, Reference, ReferenceName, Wall};
 use homing_core::dht::{
-    CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Item, Message, Outcome, Slot,
+    CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Item, Message, Outcome,
+    Report, Slot,
 };
 use homing_core::io::{
     ReferenceCommand, ReferenceKey, ReferenceSettings, ReferenceView, ReferenceWrite, RequestId,
@@ -22,23 +24,20 @@ use homing_core::io::{
 use homing_core::references::wire::ReferenceMessage;
 use homing_core::references::{PeerRole, References, ReferencesInput, ReferencesOutput};
 use homing_core::{Answer, Failure};
-use rand_chacha::ChaCha8Rng;
-use rand_core::{Rng, SeedableRng};
 
 use crate::dht::value::SimLocator;
+use crate::world::{Model, Random, World};
 
-type Bytes = std::sync::Arc<[u8]>;
-
-const SECOND: u64 = 1_000_000;
-const HOUR: u64 = 3_600 * SECOND;
+const HOUR_US: u64 = 3_600_000_000;
 /// When the simulated clocks begin: 2026-01-01.
-const EPOCH_MS: u64 = 1_767_225_600_000;
+const EPOCH: Wall = Wall(1_767_225_600_000);
 const OWNER: usize = 0;
 const READER: usize = 1;
+const FIRST_SERVER: usize = 2;
 /// How long a keeper stays offline.
-const ABSENCE: u64 = 600 * SECOND;
+const ABSENCE: Duration = Duration::from_mins(10);
 /// Interval between lookups.
-const SAMPLE: u64 = HOUR / 2;
+const SAMPLE_MINUTES: usize = 30;
 
 /// Parameters of a reference simulation.
 #[derive(Clone, Copy, Debug)]
@@ -98,38 +97,42 @@ pub struct Availability {
 }
 
 enum Event {
-    Dht { to: usize, from: usize, message: Message<SimLocator, Bytes> },
+    Dht { to: usize, from: usize, message: Message<SimLocator, Arc<[u8]>> },
     Note { to: usize, from: usize, note: ReferenceMessage },
-    Wake { node: usize },
     Arrive { node: usize },
     Depart { node: usize },
     Publish,
     Sample,
 }
 
-struct RunningNode {
+/// Why a node gave its DHT a command.
+enum Purpose {
+    Store(Slot),
+    Find(Slot),
+}
+
+struct Process {
     dht: Dht<SimLocator, Item>,
     references: References,
-    purposes: BTreeMap<u64, (Slot, bool)>,
-    wake_at: u64,
+    purposes: BTreeMap<u64, Purpose>,
 }
 
 struct Node {
     key: IdentityKey,
     disk: StoredReferences,
-    running: Option<RunningNode>,
+    process: Option<Process>,
 }
 
-struct World {
+#[derive(Default)]
+struct Network {
+    world: World<Event>,
     scenario: ReferenceScenario,
-    now: u64,
-    queue: BTreeMap<(u64, u64), Event>,
-    events: u64,
-    next_command: u64,
+    /// The owner, the reader, and then the DHT's servers, starting with the keepers.
     nodes: Vec<Node>,
-    random: ChaCha8Rng,
-    value: u64,
-    published_at: u64,
+    next_command: u64,
+    /// The number of the latest version.
+    version: u64,
+    /// When the latest version expires.
     ends: Wall,
     seen: Availability,
 }
@@ -142,201 +145,181 @@ pub fn play(scenario: ReferenceScenario) -> Availability {
 
 /// Runs the simulation until it finishes or `stop` is set.
 pub fn play_until(scenario: ReferenceScenario, stop: &AtomicBool) -> Availability {
-    let mut world = World::new(scenario);
-    world.run(stop);
-    world.seen
+    let mut network = Network::new(scenario);
+    network
+        .advance_until(Duration::from_hours(24 * scenario.days), |_| stop.load(Ordering::Relaxed));
+    network.seen
 }
 
-impl World {
+impl Model for Network {
+    type Event = Event;
+
+    fn world(&mut self) -> &mut World<Event> {
+        &mut self.world
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Dht { to, from, message } => {
+                let input = DhtInput::Message { from: self.contact(from), message };
+                self.drive(to, |process, now| process.dht.handle(now, input));
+            }
+            Event::Note { to, from, note } => {
+                self.refer(to, ReferencesInput::Note { from: self.id(from), note });
+            }
+            Event::Arrive { node } => self.arrive(node),
+            Event::Depart { node } => self.depart(node),
+            Event::Publish => self.publish(),
+            Event::Sample => self.sample(),
+        }
+    }
+
+    fn on_wake(&mut self, node: usize) {
+        self.drive(node, |process, now| {
+            if process.dht.next_wakeup().is_some_and(|at| at <= now.mono) {
+                process.dht.handle(now, DhtInput::Wakeup);
+            }
+            if process.references.next_wakeup().is_some_and(|at| at <= now.mono) {
+                process.references.handle(now, ReferencesInput::Wakeup);
+            }
+        });
+    }
+}
+
+impl Network {
     fn new(scenario: ReferenceScenario) -> Self {
         homing_base::verification::cache_on_this_thread();
-        let random = ChaCha8Rng::seed_from_u64(scenario.seed);
-        let mut world = Self {
-            scenario,
-            now: SECOND,
-            queue: BTreeMap::new(),
-            events: 0,
-            next_command: 0,
-            nodes: Vec::new(),
-            random,
-            value: 0,
-            published_at: 0,
-            ends: Wall(0),
-            seen: Availability::default(),
-        };
-        let nodes = 2 + scenario.keepers + scenario.helpers;
-        for _ in 0..nodes {
-            let mut seed = [0; 32];
-            world.random.fill_bytes(&mut seed);
-            let key = IdentityKey::from_seed(seed);
-            world.nodes.push(Node { key, disk: StoredReferences::default(), running: None });
+        let mut world = World::new(Random::new(scenario.seed), EPOCH);
+        let mut nodes = Vec::new();
+        for _ in 0..FIRST_SERVER + scenario.keepers + scenario.helpers {
+            let key = IdentityKey::from_seed(world.random.bytes());
+            nodes.push(Node { key, disk: StoredReferences::default(), process: None });
         }
         // Start the reader once there are nodes to join through.
-        world.at(60 * SECOND, Event::Arrive { node: READER });
-        for node in 2..nodes {
-            world.at(3 * SECOND + node as u64 * SECOND, Event::Arrive { node });
+        world.later(Duration::from_mins(1), Event::Arrive { node: READER });
+        for node in FIRST_SERVER..nodes.len() {
+            world.later(Duration::from_secs(3 + node as u64), Event::Arrive { node });
         }
         for day in 0..scenario.owner_days {
-            let from = (day * 24 + 1) * HOUR;
-            world.at(from, Event::Arrive { node: OWNER });
-            world.at(from + 600 * SECOND, Event::Publish);
-            world.at(from + HOUR, Event::Depart { node: OWNER });
+            let from = Duration::from_hours(day * 24 + 1);
+            world.later(from, Event::Arrive { node: OWNER });
+            world.later(from + Duration::from_mins(10), Event::Publish);
+            world.later(from + Duration::from_hours(1), Event::Depart { node: OWNER });
         }
-        for sample in 0..(scenario.days * 24 - 2) * HOUR / SAMPLE {
-            world.at(2 * HOUR + 60 * SECOND + sample * SAMPLE, Event::Sample);
+        for minute in (121..scenario.days * 24 * 60).step_by(SAMPLE_MINUTES) {
+            world.later(Duration::from_mins(minute), Event::Sample);
         }
-        world
+        Self { world, scenario, nodes, ..Self::default() }
     }
 
-    fn at(&mut self, when: u64, event: Event) {
-        self.events += 1;
-        self.queue.insert((when, self.events), event);
-    }
-
-    fn time(&self) -> Now {
-        Now { mono: Mono(self.now), wall: Wall(EPOCH_MS + self.now / 1_000) }
-    }
-
-    fn run(&mut self, stop: &AtomicBool) {
-        let end = self.scenario.days * 24 * HOUR;
-        while let Some(((when, _), event)) = self.queue.pop_first() {
-            if when > end || stop.load(Ordering::Relaxed) {
-                return;
-            }
-            self.now = when;
-            match event {
-                Event::Dht { to, from, message } => {
-                    let from = self.contact(from);
-                    self.dht(to, DhtInput::Message { from, message });
-                }
-                Event::Note { to, from, note } => {
-                    let from = self.nodes[from].key.node_id();
-                    self.refer(to, ReferencesInput::Note { from, note });
-                }
-                Event::Wake { node } => self.wake(node),
-                Event::Arrive { node } => self.arrive(node),
-                Event::Depart { node } => self.depart(node),
-                Event::Publish => self.publish(),
-                Event::Sample => self.sample(),
-            }
-        }
+    fn id(&self, node: usize) -> NodeId {
+        self.nodes[node].key.node_id()
     }
 
     fn contact(&self, node: usize) -> Contact<SimLocator> {
         let handle = u32::try_from(node).expect("few nodes");
-        Contact { id: self.nodes[node].key.node_id(), place: SimLocator { handle, group: 0 } }
-    }
-
-    fn serves_the_dht(node: usize) -> bool {
-        node >= 2
+        Contact { id: self.id(node), place: SimLocator { handle, group: 0 } }
     }
 
     fn keepers(&self) -> std::ops::Range<usize> {
-        2..2 + self.scenario.keepers
+        FIRST_SERVER..FIRST_SERVER + self.scenario.keepers
+    }
+
+    fn hour(&self) -> u64 {
+        self.world.time.0 / HOUR_US
     }
 
     fn arrive(&mut self, node: usize) {
-        let (now, me) = (self.time(), self.contact(node));
-        let (mut first, mut second) = ([0; 32], [0; 32]);
-        self.random.fill_bytes(&mut first);
-        self.random.fill_bytes(&mut second);
+        let (now, me, serves) = (self.world.now(), self.contact(node), node >= FIRST_SERVER);
+        let (random, state) = (&mut self.world.random, &mut self.nodes[node]);
         let config = Config { ip_caps: false, ..Config::default() };
-        let state = &mut self.nodes[node];
         let settings = ReferenceSettings { lifetime: self.scenario.lifetime, ..Default::default() };
         let (key, disk) = (state.key.clone(), state.disk.clone());
-        state.running = Some(RunningNode {
-            dht: Dht::new(config, me, Self::serves_the_dht(node), first, now),
-            references: References::new(settings, key, false, disk, second, now),
+        state.process = Some(Process {
+            dht: Dht::new(config, me, serves, random.bytes(), now),
+            references: References::new(settings, key, false, disk, random.bytes(), now),
             purposes: BTreeMap::new(),
-            wake_at: u64::MAX,
         });
-        let up =
-            |(i, n): (usize, &Node)| (Self::serves_the_dht(i) && n.running.is_some()).then_some(i);
-        let seeds: Vec<usize> = self.nodes.iter().enumerate().filter_map(up).collect();
-        let seeds = seeds.into_iter().filter(|i| *i != node).map(|i| self.contact(i)).collect();
+        let is_seed = |other: &usize| *other != node && self.nodes[*other].process.is_some();
+        let seeds = (FIRST_SERVER..self.nodes.len()).filter(is_seed);
+        let seeds = seeds.map(|seed| self.contact(seed)).collect();
         self.command(node, None, DhtCommand::Join { seeds });
-        self.link(node);
-        if Self::serves_the_dht(node) {
-            let session = HOUR as f64 / self.scenario.turnover
-                * -(1.0 - crate::random::unit(&mut self.random)).ln();
-            self.at(self.now + session as u64, Event::Depart { node });
+        for keeper in self.keepers() {
+            match node {
+                OWNER => self.link(OWNER, keeper),
+                _ if node == keeper => self.link(keeper, OWNER),
+                _ => {}
+            }
+        }
+        if serves {
+            let mean_us = HOUR_US as f64 / self.scenario.turnover;
+            let session_us = mean_us * -(1.0 - self.world.random.unit()).ln();
+            self.world.later(Duration::from_micros(session_us as u64), Event::Depart { node });
         }
     }
 
-    /// Links the owner to every keeper that is up.
-    fn link(&mut self, node: usize) {
-        let role = PeerRole { trusted: true, public: false };
-        let others: Vec<usize> = match node {
-            OWNER => self.keepers().collect(),
-            _ if self.keepers().contains(&node) => vec![OWNER],
-            _ => Vec::new(),
-        };
-        for other in others {
-            if self.nodes[other].running.is_none() {
-                continue;
-            }
-            for (here, there) in [(node, other), (other, node)] {
-                let peer = self.nodes[there].key.node_id();
-                self.refer(here, ReferencesInput::PeerUp { peer, role });
-            }
+    /// Links a node that has arrived to another, if that one is up.
+    fn link(&mut self, node: usize, other: usize) {
+        if self.nodes[other].process.is_some() {
+            let role = PeerRole { trusted: true, public: false };
+            self.refer(node, ReferencesInput::PeerUp { peer: self.id(other), role });
+            self.refer(other, ReferencesInput::PeerUp { peer: self.id(node), role });
         }
     }
 
     fn depart(&mut self, node: usize) {
-        self.nodes[node].running = None;
-        let peer = self.nodes[node].key.node_id();
+        self.nodes[node].process = None;
+        self.world.cancel_wakeup(node);
+        let peer = self.id(node);
         for other in (0..self.nodes.len()).filter(|other| *other != READER) {
             self.refer(other, ReferencesInput::PeerDown { peer });
         }
-        if Self::serves_the_dht(node) {
+        if node >= FIRST_SERVER {
             self.seen.departures += 1;
-            self.at(self.now + ABSENCE, Event::Arrive { node });
+            self.world.later(ABSENCE, Event::Arrive { node });
         }
     }
 
-    fn dht(&mut self, node: usize, input: DhtInput<SimLocator, Item>) {
-        let now = self.time();
-        if let Some(running) = &mut self.nodes[node].running {
-            running.dht.handle(now, input);
-            self.drain(node);
+    /// Applies one input to a node, if it is up, and performs its outputs.
+    fn drive(&mut self, node: usize, input: impl FnOnce(&mut Process, Now)) {
+        let Some(process) = &mut self.nodes[node].process else { return };
+        input(process, self.world.now());
+        while let Some(process) = &mut self.nodes[node].process {
+            if let Some(output) = process.references.poll_output() {
+                self.on_reference(node, output);
+            } else if let Some(output) = process.dht.poll_output() {
+                self.on_dht(node, output);
+            } else {
+                let due = [process.dht.next_wakeup(), process.references.next_wakeup()];
+                let soonest = self.world.time.after(Duration::from_millis(1));
+                let due = due.into_iter().flatten().min().map(|due| due.max(soonest));
+                return self.world.wake_at(node, due);
+            }
         }
     }
 
     fn refer(&mut self, node: usize, input: ReferencesInput) {
-        let now = self.time();
-        if let Some(running) = &mut self.nodes[node].running {
-            running.references.handle(now, input);
-            self.drain(node);
-        }
+        self.drive(node, |process, now| process.references.handle(now, input));
     }
 
     fn command(
         &mut self,
         node: usize,
-        purpose: Option<(Slot, bool)>,
+        why: Option<Purpose>,
         command: DhtCommand<SimLocator, Item>,
     ) {
         self.next_command += 1;
-        let (now, id) = (self.time(), self.next_command);
-        let Some(running) = &mut self.nodes[node].running else { return };
-        if let Some(purpose) = purpose {
-            running.purposes.insert(id, purpose);
-        }
-        running.dht.handle(now, DhtInput::Command { id: CommandId(id), command });
-        self.drain(node);
+        let id = CommandId(self.next_command);
+        self.drive(node, |process, now| {
+            process.purposes.extend(why.map(|why| (id.0, why)));
+            process.dht.handle(now, DhtInput::Command { id, command });
+        });
     }
 
-    fn drain(&mut self, node: usize) {
-        loop {
-            let Some(running) = &mut self.nodes[node].running else { return };
-            if let Some(output) = running.references.poll_output() {
-                self.on_reference(node, output);
-            } else if let Some(output) = running.dht.poll_output() {
-                self.on_dht(node, output);
-            } else {
-                return self.set_alarm(node);
-            }
-        }
+    /// Delivers a message after 20 to 80 ms.
+    fn send(&mut self, message: Event) {
+        let delay_us = 20_000 + self.world.random.word() % 60_000;
+        self.world.later(Duration::from_micros(delay_us.into()), message);
     }
 
     fn on_reference(&mut self, node: usize, output: ReferencesOutput) {
@@ -349,132 +332,72 @@ impl World {
             }
             ReferencesOutput::Send { to, note } => {
                 let to = self.nodes.iter().position(|n| n.key.node_id() == to);
-                let delay = self.delay();
-                if let Some(to) = to {
-                    self.at(self.now + delay, Event::Note { to, from: node, note });
+                self.send(Event::Note { to: to.expect("a simulated peer"), from: node, note });
+            }
+            ReferencesOutput::Put(reference) => {
+                for value in [reference.unbound(), *reference] {
+                    let slot = Slot::reference(&value);
+                    let purpose = value.binding.is_some().then_some(Purpose::Store(slot));
+                    let value = Item::Reference(value.into());
+                    self.command(node, purpose, DhtCommand::Put { slot, value, keep: false });
                 }
             }
-            ReferencesOutput::Put(reference) => self.put(node, *reference),
             ReferencesOutput::Find(slot) => {
-                self.command(node, Some((slot, false)), DhtCommand::FindValue { slot });
+                self.command(node, Some(Purpose::Find(slot)), DhtCommand::FindValue { slot });
             }
             ReferencesOutput::Reply { answer, .. } => self.on_reply(answer),
             ReferencesOutput::Notify(_) => {}
         }
     }
 
-    fn put(&mut self, node: usize, reference: Reference) {
-        let plain = reference.unbound();
-        for value in [plain, reference] {
-            let slot = Slot::reference(&value);
-            let purpose = value.binding.is_some().then_some((slot, true));
-            let value = Item::Reference(value.into());
-            self.command(node, purpose, DhtCommand::Put { slot, value, keep: false });
-        }
-    }
-
     fn on_dht(&mut self, node: usize, output: DhtOutput<SimLocator, Item>) {
         match output {
             DhtOutput::Send { to, message, .. } => {
-                let (to, delay) = (to.place.handle as usize, self.delay());
-                self.at(self.now + delay, Event::Dht { to, from: node, message });
+                self.send(Event::Dht { to: to.place.handle as usize, from: node, message });
             }
-            DhtOutput::Done { id: CommandId(id), outcome, report } => {
-                let Some(running) = &mut self.nodes[node].running else { return };
-                let Some((slot, stored)) = running.purposes.remove(&id) else { return };
-                let input = match (stored, outcome) {
-                    (true, Outcome::Stored { replicas, asked }) => {
-                        ReferencesInput::Stored { slot, replicas, asked }
-                    }
-                    (true, _) => ReferencesInput::Stored { slot, replicas: 0, asked: 0 },
-                    (false, Outcome::Values(values)) => {
-                        let values = values.into_iter().filter_map(reference).collect();
-                        let (replicas, agreed) = (report.holders, report.agreed);
-                        ReferencesInput::Found { slot, values, replicas, agreed }
-                    }
-                    (false, _) => {
-                        let values = Vec::new();
-                        ReferencesInput::Found { slot, values, replicas: 0, agreed: 0 }
-                    }
-                };
-                self.refer(node, input);
+            DhtOutput::Done { id, outcome, report } => {
+                let process = self.nodes[node].process.as_mut();
+                let Some(purpose) = process.and_then(|p| p.purposes.remove(&id.0)) else { return };
+                self.refer(node, completion(purpose, outcome, &report));
             }
             DhtOutput::Newer { .. } | DhtOutput::Persist { .. } => {}
         }
     }
 
-    /// Returns a random delay of 20 to 80 ms.
-    fn delay(&mut self) -> u64 {
-        20_000 + u64::from(self.random.next_u32() % 60_000)
-    }
-
-    fn set_alarm(&mut self, node: usize) {
-        let Some(running) = &mut self.nodes[node].running else { return };
-        let due = [running.dht.next_wakeup(), running.references.next_wakeup()];
-        let Some(due) = due.into_iter().flatten().min() else { return };
-        let due = due.0.max(self.now + 1_000);
-        if due < running.wake_at || running.wake_at <= self.now {
-            running.wake_at = due;
-            self.at(due, Event::Wake { node });
-        }
-    }
-
-    fn wake(&mut self, node: usize) {
-        let now = self.time();
-        let Some(running) = &mut self.nodes[node].running else { return };
-        if running.wake_at > self.now {
-            return;
-        }
-        running.wake_at = u64::MAX;
-        if running.dht.next_wakeup().is_some_and(|at| at <= now.mono) {
-            running.dht.handle(now, DhtInput::Wakeup);
-        }
-        if running.references.next_wakeup().is_some_and(|at| at <= now.mono) {
-            running.references.handle(now, ReferencesInput::Wakeup);
-        }
-        self.drain(node);
-    }
-
     fn publish(&mut self) {
-        let now = self.time();
-        self.value += 1;
-        self.published_at = self.now;
-        let keepers: Vec<NodeId> =
-            self.nodes[self.keepers()].iter().map(|n| n.key.node_id()).collect();
+        self.version += 1;
         let publish = ReferenceCommand::Publish {
             name: name(),
-            value: format!("/checkpoints/{}", self.value),
+            value: format!("/checkpoints/{}", self.version),
             lifetime: Some(self.scenario.lifetime),
             ttl: None,
-            keepers: Some(keepers.into_iter().take(16).collect()),
+            keepers: Some(self.keepers().take(16).map(|keeper| self.id(keeper)).collect()),
         };
-        let Some(running) = &mut self.nodes[OWNER].running else { return };
-        running.references.command(now, publish).expect("within every limit");
-        self.drain(OWNER);
+        self.drive(OWNER, |process, now| {
+            process.references.command(now, publish).expect("within every limit");
+        });
     }
 
     /// Resolves the reference through the DHT with an empty cache.
     fn sample(&mut self) {
         self.check_views();
-        let (now, owner) = (self.time(), self.nodes[OWNER].key.node_id());
-        let key = self.nodes[READER].key.clone();
-        let settings = ReferenceSettings::default();
-        let Some(running) = &mut self.nodes[READER].running else { return };
-        let disk = StoredReferences::default();
-        running.references = References::new(settings, key, false, disk, [7; 32], now);
-        let key = ReferenceKey::Bound { owner, name: name() };
-        running.references.resolve(now, RequestId(1), key, Duration::from_secs(10));
-        self.drain(READER);
+        let (key, owner) = (self.nodes[READER].key.clone(), self.id(OWNER));
+        self.drive(READER, |process, now| {
+            let (settings, disk) = Default::default();
+            process.references = References::new(settings, key, false, disk, [7; 32], now);
+            let key = ReferenceKey::Bound { owner, name: name() };
+            process.references.resolve(now, RequestId(1), key, Duration::from_secs(10));
+        });
     }
 
     fn on_reply(&mut self, answer: Result<Answer, Failure>) {
-        let newest = format!("/checkpoints/{}", self.value);
-        let valid = self.ends > self.time().wall;
+        let newest = format!("/checkpoints/{}", self.version);
+        let valid = self.ends > self.world.now().wall;
         self.seen.asked += 1;
         match answer {
             Ok(Answer::ReferenceResolved(found)) => {
                 self.seen.found_late += u64::from(!valid);
-                self.seen.last_found_hour = self.now / HOUR;
+                self.seen.last_found_hour = self.hour();
                 if found.reference.record.value_text() == newest {
                     self.seen.newest += 1;
                 } else {
@@ -490,12 +413,12 @@ impl World {
 
     /// Records the health warnings of the owner and keepers.
     fn check_views(&mut self) {
-        let (now, hour) = (self.time(), self.now / HOUR);
+        let (now, hour) = (self.world.now(), self.hour());
         for (i, node) in self.nodes.iter().enumerate() {
-            let Some(running) = &node.running else { continue };
-            for view in running.references.views(now) {
+            let Some(process) = &node.process else { continue };
+            for view in process.references.views(now) {
                 let ends = view.reference.as_ref().map_or(0, |r| r.record.ends().0);
-                let ended = ends.saturating_sub(EPOCH_MS) / 3_600_000;
+                let ended = ends.saturating_sub(EPOCH.0) / 3_600_000;
                 self.seen.ended_hour = self.seen.ended_hour.max(ended);
                 if i == OWNER && view.away.is_some() {
                     self.seen.unkept_hour.get_or_insert(hour);
@@ -511,6 +434,26 @@ impl World {
     }
 }
 
+/// Translates the result of a DHT command for the references.
+fn completion(
+    why: Purpose,
+    outcome: Outcome<SimLocator, Item>,
+    report: &Report,
+) -> ReferencesInput {
+    use ReferencesInput::{Found, Stored};
+    match (why, outcome) {
+        (Purpose::Store(slot), Outcome::Stored { replicas, asked }) => {
+            Stored { slot, replicas, asked }
+        }
+        (Purpose::Store(slot), _) => Stored { slot, replicas: 0, asked: 0 },
+        (Purpose::Find(slot), Outcome::Values(values)) => {
+            let values = values.into_iter().filter_map(reference).collect();
+            Found { slot, values, replicas: report.holders, agreed: report.agreed }
+        }
+        (Purpose::Find(slot), _) => Found { slot, values: Vec::new(), replicas: 0, agreed: 0 },
+    }
+}
+
 fn is_expiring(view: &ReferenceView, now: Now) -> bool {
     view.reference.is_some() && view.remaining(now.wall) < view.lifetime / 2
 }
@@ -521,7 +464,7 @@ fn name() -> ReferenceName {
 
 fn reference(item: Item) -> Option<Reference> {
     match item {
-        Item::Reference(reference) => Some(std::sync::Arc::unwrap_or_clone(reference)),
+        Item::Reference(reference) => Some(Arc::unwrap_or_clone(reference)),
         Item::Agent(_) => None,
     }
 }

@@ -11,10 +11,10 @@ use homing_core::audit::tree::consistency_proof;
 use homing_core::audit::{
     Checkpoint, Consistency, Fact, Frontier, Hash, NoteSigner, PURPOSE_LOG, SignedNote, origin,
 };
-use homing_core::io::{Input, LogEvent, LogRequest};
+use homing_core::io::{LogEvent, LogRequest};
 
-use crate::run::{AgentIx, RunIx};
-use crate::world::{Event, World};
+use super::mesh::{Event, Mesh};
+use super::run::{AgentIx, RunIx};
 
 /// Latency of a log write.
 const WRITE: Duration = Duration::from_millis(1);
@@ -71,7 +71,7 @@ impl AuditLog {
     }
 }
 
-impl World {
+impl Mesh {
     /// Tells a run that its log is open, if it keeps one.
     pub(crate) fn open_log(&mut self, run: RunIx) {
         let agent = self.runs[run.0].agent;
@@ -83,7 +83,7 @@ impl World {
         let log = self.audits.entry((agent, host)).or_insert_with(|| AuditLog::begin(&key, now));
         let head = log.head(&log.leaves);
         let event = LogEvent::Opened { delegation: log.delegation.clone(), head };
-        self.later(WRITE, Event::Log(run, Box::new(event)));
+        self.world.later(WRITE, Event::Log(run, Box::new(event)));
     }
 
     fn log_of(&mut self, run: RunIx) -> Option<&mut AuditLog> {
@@ -95,20 +95,14 @@ impl World {
         let Some(log) = self.log_of(run) else { return };
         log.push(&[&time.0.to_be_bytes()[..], &cbor::encode(fact)].concat());
         let event = LogEvent::Head(log.head(&log.leaves));
-        self.later(WRITE, Event::Log(run, Box::new(event)));
+        self.world.later(WRITE, Event::Log(run, Box::new(event)));
     }
 
     pub(crate) fn order_log(&mut self, run: RunIx, order: LogRequest) {
         let LogRequest::Prove { witness, old } = order else { return };
         let event = self.log_of(run).and_then(|log| log.prove(witness, old));
         if let Some(event) = event {
-            self.later(WRITE, Event::Log(run, Box::new(event)));
-        }
-    }
-
-    pub(crate) fn on_log(&mut self, run: RunIx, event: Box<LogEvent>) {
-        if self.runs[run.0].alive() {
-            self.feed(run, Input::Audit(event));
+            self.world.later(WRITE, Event::Log(run, Box::new(event)));
         }
     }
 

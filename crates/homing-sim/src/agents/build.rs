@@ -11,29 +11,29 @@ use homing_base::{Address, IdentityKey, InstanceId, NodeId, RelayRef, Ticket};
 use homing_core::Agent;
 use homing_core::io::{Door, PeerHint, PeerRef, ReferenceSettings, Settings};
 
-use crate::clock::{HostClock, WorldTime};
-use crate::hostile::Hostile;
-use crate::link::RelayIx;
-use crate::nat::NatKind;
-use crate::network::{HostIx, Socket};
-use crate::run::{AgentIx, Process, Run, RunIx};
-use crate::world::{Event, Identity, Relay, World};
+use super::clock::HostClock;
+use super::hostile::Hostile;
+use super::link::RelayIx;
+use super::mesh::{Event, Identity, Mesh, Relay};
+use super::nat::NatKind;
+use super::network::{HostIx, Socket};
+use super::run::{AgentIx, Process, Run, RunIx};
 
 /// Default port of an agent's main endpoint.
 const PORT: u16 = 41_641;
 
-impl World {
+impl Mesh {
     /// Adds a host on its own network.
     pub fn add_host(&mut self, kind: NatKind) -> HostIx {
-        let region = u8::try_from(self.rng.below(4)).expect("small");
-        let drift_ppm = i64::try_from(self.rng.below(201)).expect("small") - 100;
+        let region = u8::try_from(self.world.random.below(4)).expect("small");
+        let drift_ppm = i64::try_from(self.world.random.below(201)).expect("small") - 100;
         let site = self.network.add_site(kind);
         self.network.add_host(site, region, HostClock { drift_ppm, ..HostClock::default() })
     }
 
     /// Adds an agent without starting it.
     pub fn add_agent(&mut self, host: HostIx, relays: &[RelayIx]) -> AgentIx {
-        let key = IdentityKey::from_seed(self.rng.bytes());
+        let key = IdentityKey::from_seed(self.world.random.bytes());
         let ix = AgentIx(self.identities.len());
         let node_id = key.node_id();
         self.by_node.insert(node_id, ix);
@@ -57,7 +57,7 @@ impl World {
         let host = self.add_host(NatKind::Public);
         let ix = RelayIx(self.relays.len());
         let agent = self.add_agent(host, &[ix]);
-        let pin = Some(self.rng.bytes());
+        let pin = Some(self.world.random.bytes());
         let url = format!("https://relay-{}.test:3340/", ix.0);
         self.identities[agent.0].serves = Some(ix);
         self.relays.push(Relay { agent, reference: RelayRef { url, pin, quic_port: None } });
@@ -139,8 +139,8 @@ impl World {
         self.sockets.insert(run.socket, ix);
         self.runs.push(run);
         self.attach(ix, Duration::from_millis(20));
-        self.later(Duration::from_millis(2), Event::Facts(ix));
-        self.later(Duration::from_millis(1_500), Event::Review(ix));
+        self.world.later(Duration::from_millis(2), Event::Facts(ix));
+        self.world.later(Duration::from_millis(1_500), Event::Review(ix));
         self.open_log(ix);
         if let Some(relay) = self.identities[agent.0].serves {
             self.relay_returns(relay);
@@ -149,12 +149,12 @@ impl World {
     }
 
     fn new_run(&mut self, agent: AgentIx, takeover: bool) -> Run {
-        let front = InstanceId(self.rng.bytes());
+        let front = InstanceId(self.world.random.bytes());
         let identity = &self.identities[agent.0];
         let one_door = identity.relays.is_empty() || identity.serves.is_some();
-        let main = if one_door { front } else { InstanceId(self.rng.bytes()) };
+        let main = if one_door { front } else { InstanceId(self.world.random.bytes()) };
         let settings = self.settings(agent, front, main, takeover);
-        let seed = self.rng.bytes();
+        let seed = self.world.random.bytes();
         let identity = &self.identities[agent.0];
         let (host, port, key) = (identity.host, identity.port, identity.key.clone());
         let stored = self.homes.entry((agent, host)).or_default().stored();
@@ -179,7 +179,6 @@ impl World {
             waiting: BTreeMap::new(),
             answered: BTreeMap::new(),
             attached: BTreeMap::new(),
-            wake: WorldTime(u64::MAX),
             outputs: 0,
             messages: 0,
             crash_at: None,
@@ -214,7 +213,7 @@ impl World {
             relays,
             peers: identity.hints.clone(),
             public: identity.serves.is_some(),
-            services: vec![crate::stream::service()],
+            services: vec![super::stream::service()],
             software: "sim".into(),
             record_lifetime: RECORD_LIFETIME_MAX,
             takeover,
@@ -231,15 +230,15 @@ impl World {
         for relay in self.identities[agent.0].relays.clone() {
             let own = self.identities[agent.0].serves == Some(relay);
             let trips = self.network.latency(host, self.relay_host(relay)) * 6;
-            let jitter = Duration::from_micros(self.rng.below(15_000));
+            let jitter = Duration::from_micros(self.world.random.below(15_000));
             let delay = if own { Duration::ZERO } else { at_least + trips + jitter };
             let since = self.now().after(delay);
             self.runs[run.0].attached.insert(relay, since);
-            self.later(delay + Duration::from_millis(1), Event::Inspect(run));
-            self.later(delay + Duration::from_millis(2), Event::Facts(run));
+            self.world.later(delay + Duration::from_millis(1), Event::Inspect(run));
+            self.world.later(delay + Duration::from_millis(2), Event::Facts(run));
         }
         if self.identities[agent.0].relays.is_empty() {
-            self.later(at_least + Duration::from_millis(2), Event::Facts(run));
+            self.world.later(at_least + Duration::from_millis(2), Event::Facts(run));
         }
     }
 }

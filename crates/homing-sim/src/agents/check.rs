@@ -1,4 +1,4 @@
-//! Checks safety invariants throughout a simulation. Liveness is checked in [`crate::converge`].
+//! Checks safety invariants throughout a simulation. Liveness is checked in [`super::converge`].
 //!
 //! * Stored state never regresses, and data is stored before it is sent.
 //! * A private agent's addresses reach only trusted peers.
@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 
 use homing_base::cbor;
 use homing_base::limits::RECORD_BYTES_MAX;
-use homing_base::{AgentRecord, NodeId, StatementKind, UnverifiedRecord, sign1};
+use homing_base::{AgentRecord, Mono, NodeId, StatementKind, UnverifiedRecord, sign1};
 use homing_core::Message;
 use homing_core::io::{Answer, DialTarget, Door, Event as Notice, Failure, Write};
 
-use crate::clock::WorldTime;
-use crate::link::LinkIx;
-use crate::run::RunIx;
-use crate::world::{Canary, World};
+use super::clock::timestamp;
+use super::link::LinkIx;
+use super::mesh::{Canary, Mesh};
+use super::run::RunIx;
 
 /// Maximum outputs per input, in addition to [`OUTPUTS_PER_LINK_MAX`] per link.
 const OUTPUTS_MAX: u64 = 160;
@@ -33,7 +33,7 @@ const EXPIRY_SECONDS_MAX: u32 = 3;
 #[derive(Clone, Debug)]
 pub struct Finding {
     /// The time of the violation.
-    pub at: WorldTime,
+    pub at: Mono,
     /// The run responsible, if any.
     pub run: Option<RunIx>,
     /// A description of the violation.
@@ -43,8 +43,8 @@ pub struct Finding {
 impl std::fmt::Display for Finding {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.run {
-            Some(run) => write!(f, "at {} in run {}: {}", self.at, run.0, self.what),
-            None => write!(f, "at {}: {}", self.at, self.what),
+            Some(run) => write!(f, "at {} in run {}: {}", timestamp(self.at), run.0, self.what),
+            None => write!(f, "at {}: {}", timestamp(self.at), self.what),
         }
     }
 }
@@ -101,7 +101,7 @@ impl Checks {
     }
 }
 
-impl World {
+impl Mesh {
     /// Records a violation, which stops the simulation.
     pub fn found(&mut self, run: RunIx, what: String) {
         let at = self.now();
@@ -162,8 +162,8 @@ impl World {
             .filter(|(_, _, waiting)| waiting.until < now)
             .collect();
         for (run, request, waiting) in late {
-            let what = format!("{request:?} issued at {} was not answered in time", waiting.since);
-            self.found(run, what);
+            let since = timestamp(waiting.since);
+            self.found(run, format!("{request:?} issued at {since} was not answered in time"));
         }
     }
 

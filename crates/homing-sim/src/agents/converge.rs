@@ -12,9 +12,9 @@ use homing_base::NodeId;
 use homing_core::io::{Answer, Command, TrustState};
 use homing_core::view::PeerView;
 
-use crate::link::LinkIx;
-use crate::run::{AgentIx, RunIx};
-use crate::world::World;
+use super::link::LinkIx;
+use super::mesh::Mesh;
+use super::run::{AgentIx, RunIx};
 
 /// Two agents with a trust request between them.
 #[derive(Clone, Copy, Debug)]
@@ -35,13 +35,13 @@ struct Views {
     peers: BTreeMap<(RunIx, NodeId), PeerView>,
 }
 
-impl World {
+impl Mesh {
     /// Sends a trust request from `a` to `b` and tracks the pair.
     pub fn establish_trust(&mut self, a: AgentIx, b: AgentIx) {
         self.establish_trust_for(a, b, None);
     }
 
-    /// Like [`World::establish_trust`], for a limited time.
+    /// Like [`Mesh::establish_trust`], for a limited time.
     pub fn establish_trust_for(&mut self, a: AgentIx, b: AgentIx, lifetime: Option<Duration>) {
         let known = |pair: &Pair| (pair.a, pair.b) == (a, b) || (pair.b, pair.a) == (a, b);
         match self.pairs.iter_mut().find(|pair| known(pair)) {
@@ -290,9 +290,8 @@ impl World {
             asked.push((run, self.command(run, Command::Ping { peer, timeout })));
         }
         let pings = asked.clone();
-        self.run_until(timeout + Duration::from_millis(300), |world| {
-            let open =
-                |(run, request): &(RunIx, _)| world.runs[run.0].waiting.contains_key(request);
+        self.run_until(timeout + Duration::from_millis(300), |mesh| {
+            let open = |(run, request): &(RunIx, _)| mesh.runs[run.0].waiting.contains_key(request);
             !pings.iter().any(open)
         });
         for (run, request) in asked {

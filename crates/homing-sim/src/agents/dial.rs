@@ -9,10 +9,10 @@ use std::time::Duration;
 use homing_base::{InstanceId, RelayRef};
 use homing_core::io::{DialError, DialId, DialTarget, Door, Input, LinkId};
 
-use crate::link::{End, Lane, Link, LinkIx, Paths, RelayIx};
-use crate::network::{HostIx, Network};
-use crate::run::RunIx;
-use crate::world::{Event, World};
+use super::link::{End, Lane, Link, LinkIx, Paths, RelayIx};
+use super::mesh::{Event, Mesh};
+use super::network::{HostIx, Network};
+use super::run::RunIx;
 
 /// Send times of a dial's packets, relative to its start.
 const RETRIES_MS: [u64; 4] = [0, 1_000, 3_000, 7_000];
@@ -29,7 +29,7 @@ struct Route {
     paths: Paths,
 }
 
-impl World {
+impl Mesh {
     /// Sends one packet of a connection attempt.
     pub(crate) fn attempt(&mut self, run: RunIx, dial: DialId, number: u32) {
         let Some(attempt) = self.runs[run.0].dials.get(&dial).cloned() else { return };
@@ -47,7 +47,7 @@ impl World {
             self.feed(run, Input::DialFailed { dial, error: DialError::NoAddress });
             return;
         }
-        let lost = self.rng.chance(self.options.loss.bad / 8);
+        let lost = self.world.random.chance(self.options.loss.bad / 8);
         match self.route(run, &attempt.target).filter(|_| !lost) {
             Some(route) => self.establish(run, dial, route),
             None => self.attempt_later(run, dial, number, limit(&attempt.target)),
@@ -58,7 +58,7 @@ impl World {
         let since = self.runs[run.0].dials[&dial].since;
         let next = RETRIES_MS.get(number as usize + 1).map(|ms| Duration::from_millis(*ms));
         let at = since.after(next.unwrap_or(limit).min(limit));
-        self.schedule(at, Event::Attempt(run, dial, number + 1));
+        self.world.schedule(at, Event::Attempt(run, dial, number + 1));
     }
 
     fn has_address(&self, run: RunIx, target: &DialTarget) -> bool {
@@ -176,15 +176,15 @@ impl World {
         let acceptor_up = self.now().after(one_way * 3);
         let lanes = [Lane::opened(acceptor_up), Lane::opened(dialler_up)];
         self.links.push(Link { ends, paths, broken_since: None, lanes });
-        self.schedule(acceptor_up, Event::LinkUp(ix, 1));
-        if self.rng.chance(self.options.ghosts) {
+        self.world.schedule(acceptor_up, Event::LinkUp(ix, 1));
+        if self.world.random.chance(self.options.ghosts) {
             // Simulate a half-open connection while the dialler keeps trying.
             self.attempt_later(run, dial, 0, DIAL_TIMEOUT);
             return;
         }
-        self.schedule(dialler_up, Event::LinkUp(ix, 0));
+        self.world.schedule(dialler_up, Event::LinkUp(ix, 0));
         if paths.relay.is_some() && !paths.direct && self.may_punch(ix) {
-            self.schedule(acceptor_up.after(one_way), Event::Punch(ix));
+            self.world.schedule(acceptor_up.after(one_way), Event::Punch(ix));
         }
     }
 
@@ -210,7 +210,7 @@ impl World {
             self.links[ix.0].paths.direct = true;
             self.check_introduction(ix);
         } else if self.could_punch(a, b) {
-            self.later(PUNCH_AGAIN, Event::Punch(ix));
+            self.world.later(PUNCH_AGAIN, Event::Punch(ix));
         }
         self.inspect(ix);
     }
@@ -262,7 +262,7 @@ impl World {
             (true, true) => *broken = None,
             (false, false) => {
                 *broken = Some(now);
-                self.later(crate::link::IDLE_TIMEOUT, Event::Idle(ix));
+                self.world.later(super::link::IDLE_TIMEOUT, Event::Idle(ix));
             }
             _ => {}
         }

@@ -12,7 +12,7 @@ use homing_core::audit::witness::{Fork, StoredCheckpoint, WitnessWrite};
 use homing_core::dht::{Contact, Reach};
 use homing_core::io::{Batch, Stored, StoredReferences, Write};
 
-use crate::mailbox::Mailbox;
+use super::mailbox::Mailbox;
 
 /// The durable rows of one agent home.
 #[derive(Clone, Debug, Default)]

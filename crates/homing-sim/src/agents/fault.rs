@@ -1,24 +1,15 @@
 //! Injects and repairs infrastructure faults: crashes, moves, partitions, relay outages and clock
-//! errors. Attacks are in [`crate::hostile`].
+//! errors. Attacks are in [`super::hostile`].
 
 use std::time::Duration;
 
 use homing_core::io::Command;
 
-use crate::link::{Frame, LinkIx, RelayIx};
-use crate::nat::NatKind;
-use crate::network::HostIx;
-use crate::run::{AgentIx, CommandKind, Process, RunIx};
-use crate::world::{Event, World};
-
-/// A deferred action.
-pub struct Plan(pub(crate) Box<dyn FnOnce(&mut World) + Send>);
-
-impl std::fmt::Debug for Plan {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Plan")
-    }
-}
+use super::link::{Frame, LinkIx, RelayIx};
+use super::mesh::{Event, Mesh};
+use super::nat::NatKind;
+use super::network::HostIx;
+use super::run::{AgentIx, CommandKind, Process, RunIx};
 
 /// The state that an agent keeps when it moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +20,7 @@ pub enum MovedState {
     IdentityOnly,
 }
 
-impl World {
+impl Mesh {
     /// Kills an agent's latest run without notifying its peers.
     pub fn kill(&mut self, agent: AgentIx) {
         self.kill_run(self.run_of(agent));
@@ -41,12 +32,12 @@ impl World {
             return;
         }
         self.release_run(run);
-        let silent = crate::link::IDLE_TIMEOUT;
+        let silent = super::link::IDLE_TIMEOUT;
         for ix in 0..self.streams.len() {
             for side in [0, 1] {
                 if self.streams[ix].runs[side] == run && self.streams[ix].open[side] {
                     self.streams[ix].open[side] = false;
-                    self.later(silent, Event::StreamEnd(ix, 1 - side));
+                    self.world.later(silent, Event::StreamEnd(ix, 1 - side));
                 }
             }
         }
@@ -66,7 +57,7 @@ impl World {
 
     /// Starts an agent after `delay`, unless it is already running.
     pub fn start_later(&mut self, agent: AgentIx, delay: Duration) {
-        self.plan(delay, move |world| world.start_if_down(agent));
+        self.plan(delay, move |mesh| mesh.start_if_down(agent));
     }
 
     /// Starts an agent unless its latest run is alive. Superseded runs are ignored.
@@ -81,9 +72,9 @@ impl World {
     pub fn crash_soon(&mut self, agent: AgentIx, outputs: u64, pause: Duration) {
         let run = self.run_of(agent);
         self.runs[run.0].crash_at = Some(self.runs[run.0].outputs + outputs);
-        self.plan(Duration::from_secs(2), move |world| {
-            world.runs[run.0].crash_at = None;
-            world.start_later(agent, pause);
+        self.plan(Duration::from_secs(2), move |mesh| {
+            mesh.runs[run.0].crash_at = None;
+            mesh.start_later(agent, pause);
         });
     }
 
@@ -115,7 +106,7 @@ impl World {
 
     /// Temporarily partitions the hosts, in one or both directions.
     pub fn partition(&mut self, one_way: bool, seed: u64, length: Duration) {
-        let mut rng = crate::random::Random::new(seed);
+        let mut rng = crate::world::Random::new(seed);
         let share = 100 + u32::try_from(rng.below(400)).expect("small");
         for host in self.network.hosts() {
             self.network.host_mut(host).island = u8::from(rng.chance(share));
@@ -124,9 +115,9 @@ impl World {
         if !one_way {
             self.block(1, 0);
         }
-        self.plan(length, |world| {
-            world.network.blocked.clear();
-            world.paths_changed((0..world.runs.len()).map(RunIx).collect());
+        self.plan(length, |mesh| {
+            mesh.network.blocked.clear();
+            mesh.paths_changed((0..mesh.runs.len()).map(RunIx).collect());
         });
     }
 
@@ -206,11 +197,11 @@ impl World {
             for ix in self.runs[run.0].links.values().copied().collect::<Vec<_>>() {
                 self.links[ix.0].paths.direct = false;
                 self.inspect(ix);
-                let found = Duration::from_millis(300 + self.rng.below(300));
-                self.later(found, Event::Punch(ix));
+                let found = Duration::from_millis(300 + self.world.random.below(300));
+                self.world.later(found, Event::Punch(ix));
             }
             self.attach(run, Duration::from_millis(250));
-            self.plan(Duration::from_millis(350), move |world| world.network_changed(run));
+            self.plan(Duration::from_millis(350), move |mesh| mesh.network_changed(run));
         }
     }
 
@@ -271,20 +262,20 @@ impl World {
     pub(crate) fn relay_lost(&mut self, relay: RelayIx) {
         self.links_through(relay);
         for run in self.clients_of(relay) {
-            let notices = Duration::from_millis(800 + self.rng.below(1_500));
-            self.later(notices, Event::Facts(run));
+            let notices = Duration::from_millis(800 + self.world.random.below(1_500));
+            self.world.later(notices, Event::Facts(run));
         }
     }
 
     /// Reconnects clients to a restarted relay at staggered times.
     pub(crate) fn relay_returns(&mut self, relay: RelayIx) {
         for run in self.clients_of(relay) {
-            let back = Duration::from_millis(100 + self.rng.below(900));
+            let back = Duration::from_millis(100 + self.world.random.below(900));
             let at = self.now().after(back);
             let since = self.runs[run.0].attached.entry(relay).or_insert(at);
             *since = (*since).max(at);
-            self.later(back + Duration::from_millis(1), Event::Inspect(run));
-            self.later(back + Duration::from_millis(2), Event::Facts(run));
+            self.world.later(back + Duration::from_millis(1), Event::Inspect(run));
+            self.world.later(back + Duration::from_millis(2), Event::Facts(run));
         }
         self.links_through(relay);
     }

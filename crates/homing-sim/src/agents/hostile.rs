@@ -15,10 +15,10 @@ use homing_core::message::{
     Network as Measurements, TrustSync,
 };
 
-use crate::link::Frame;
-use crate::random::Random;
-use crate::run::{Attempt, Process, RunIx};
-use crate::world::{Event, World};
+use super::link::Frame;
+use super::mesh::{Event, Mesh};
+use super::run::{Attempt, Process, RunIx};
+use crate::world::Random;
 
 /// Maximum number of signed objects kept for replay.
 const ARCHIVE_MAX: usize = 4_096;
@@ -153,14 +153,14 @@ fn damaged(mut bytes: Vec<u8>, rng: &mut Random) -> Vec<u8> {
     bytes
 }
 
-impl World {
+impl Mesh {
     /// Adds an adversary with the given relays and starts it.
-    pub fn add_hostile(&mut self, relays: &[crate::link::RelayIx]) -> crate::run::AgentIx {
-        let host = self.add_host(crate::nat::NatKind::Public);
+    pub fn add_hostile(&mut self, relays: &[super::link::RelayIx]) -> super::run::AgentIx {
+        let host = self.add_host(super::nat::NatKind::Public);
         let agent = self.add_agent(host, relays);
         self.identities[agent.0].hostile = true;
         let run = self.start(agent);
-        self.plan(PAUSE, move |world| world.dial_victim(run));
+        self.plan(PAUSE, move |mesh| mesh.dial_victim(run));
         agent
     }
 
@@ -169,7 +169,7 @@ impl World {
         if !self.runs[run.0].alive() {
             return;
         }
-        let victim = self.rng.index(self.identities.len());
+        let victim = self.world.random.index(self.identities.len());
         let target = self.identities[victim].run.filter(|to| *to != run).and_then(|to| {
             let record = self.runs[to.0].core()?.own_record()?;
             Some(DialTarget::Endpoint {
@@ -183,9 +183,9 @@ impl World {
             let dial = DialId(self.runs[run.0].fresh_number());
             let since = self.now();
             self.runs[run.0].dials.insert(dial, Attempt { target, since });
-            self.later(Duration::ZERO, Event::Attempt(run, dial, 0));
+            self.world.later(Duration::ZERO, Event::Attempt(run, dial, 0));
         }
-        self.plan(PAUSE, move |world| world.dial_victim(run));
+        self.plan(PAUSE, move |mesh| mesh.dial_victim(run));
     }
 
     pub(crate) fn feed_hostile(&mut self, run: RunIx, input: Input) {
@@ -193,11 +193,11 @@ impl World {
             Input::LinkUp(up) => {
                 let now = self.now_of(run);
                 let Process::Hostile(process) = &mut self.runs[run.0].process else { return };
-                let hello = process.hello(now, &self.archive, &mut self.rng);
+                let hello = process.hello(now, &self.archive, &mut self.world.random);
                 self.send_raw(run, up.link, hello);
-                for i in 1..=self.rng.below(8) {
+                for i in 1..=self.world.random.below(8) {
                     let delay = Duration::from_millis(i * 120);
-                    self.plan(delay, move |world| world.send_attack(run, up.link));
+                    self.plan(delay, move |mesh| mesh.send_attack(run, up.link));
                 }
             }
             Input::Message { link, message } => {
@@ -212,7 +212,7 @@ impl World {
     fn send_attack(&mut self, run: RunIx, link: LinkId) {
         let now = self.now_of(run);
         let Process::Hostile(process) = &mut self.runs[run.0].process else { return };
-        let bytes = process.attack(now, &self.archive, &mut self.rng);
+        let bytes = process.attack(now, &self.archive, &mut self.world.random);
         self.send_raw(run, link, bytes);
     }
 

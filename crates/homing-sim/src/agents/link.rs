@@ -6,12 +6,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use homing_base::InstanceId;
+use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialId, Door, LinkId};
 
-use crate::clock::WorldTime;
-use crate::random::Random;
-use crate::run::RunIx;
+use super::run::RunIx;
+use crate::world::Random;
 
 /// How long a connection survives without a path, matching iroh's default.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -63,8 +62,8 @@ pub enum Frame {
 #[derive(Debug, Default)]
 pub struct Lane {
     /// Queued frames with their earliest arrival times.
-    pub frames: VecDeque<(WorldTime, Frame)>,
-    last_due: WorldTime,
+    pub frames: VecDeque<(Mono, Frame)>,
+    last_due: Mono,
     losing: bool,
 }
 
@@ -76,7 +75,7 @@ pub struct Link {
     /// The paths available to a link.
     pub paths: Paths,
     /// When the link lost its last path.
-    pub broken_since: Option<WorldTime>,
+    pub broken_since: Option<Mono>,
     /// Frames in flight, indexed by sender.
     pub lanes: [Lane; 2],
 }
@@ -104,22 +103,22 @@ impl Loss {
 impl Lane {
     /// Creates a lane whose first frame arrives after `opened`.
     #[must_use]
-    pub fn opened(opened: WorldTime) -> Self {
+    pub fn opened(opened: Mono) -> Self {
         Self { frames: VecDeque::new(), last_due: opened, losing: false }
     }
 
     /// Queues a frame and returns when it arrives: never before the frame ahead of it.
-    pub fn push(
+    pub(crate) fn push(
         &mut self,
-        now: WorldTime,
+        now: Mono,
         one_way: Duration,
         loss: Loss,
         rng: &mut Random,
         frame: Frame,
-    ) -> WorldTime {
+    ) -> Mono {
         let jitter = Duration::from_micros(rng.below(one_way.as_micros() as u64 / 8 + 50));
         let delay = one_way + jitter + self.retransmissions(one_way, loss, rng);
-        let due = now.after(delay).max(WorldTime(self.last_due.0 + 1));
+        let due = now.after(delay).max(Mono(self.last_due.0 + 1));
         self.last_due = due;
         self.frames.push_back((due, frame));
         due
@@ -164,16 +163,16 @@ mod tests {
     #[test]
     fn frames_keep_their_order_whatever_is_lost() {
         let mut rng = Random::new(1);
-        let mut lane = Lane::opened(WorldTime(0));
+        let mut lane = Lane::opened(Mono(0));
         let ms = Duration::from_millis(30);
         let due: Vec<_> = (0..500)
             .map(|i| {
-                let now = WorldTime(i * 1_000);
+                let now = Mono(i * 1_000);
                 lane.push(now, ms, Loss::WIRELESS, &mut rng, Frame::Message(vec![]))
             })
             .collect();
         assert!(due.windows(2).all(|pair| pair[0] < pair[1]));
-        let late = due.iter().zip(0..).filter(|(due, i)| due.since(WorldTime(i * 1_000)) > ms * 2);
+        let late = due.iter().zip(0..).filter(|(due, i)| due.since(Mono(i * 1_000)) > ms * 2);
         assert!(late.count() > 10, "a lossy lane is sometimes slow");
     }
 }

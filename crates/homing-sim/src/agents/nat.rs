@@ -10,9 +10,8 @@
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
+use homing_base::Mono;
 use serde::Deserialize;
-
-use crate::clock::WorldTime;
 
 /// How external ports are assigned (RFC 4787 §4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,8 +127,8 @@ struct Entry {
     /// The one destination, for dependent mappings.
     towards: Option<SocketAddr>,
     port: u16,
-    last_out: WorldTime,
-    permitted: Vec<(SocketAddr, WorldTime)>,
+    last_out: Mono,
+    permitted: Vec<(SocketAddr, Mono)>,
 }
 
 impl NatBox {
@@ -140,7 +139,7 @@ impl NatBox {
     }
 
     /// Translates an outbound packet and returns its external source address.
-    pub fn outbound(&mut self, now: WorldTime, from: SocketAddr, to: SocketAddr) -> SocketAddr {
+    pub fn outbound(&mut self, now: Mono, from: SocketAddr, to: SocketAddr) -> SocketAddr {
         let expiry = self.rules.expiry;
         self.mappings.retain(|m| now.since(m.last_out) < expiry);
         let towards = match self.rules.mapping {
@@ -158,15 +157,15 @@ impl NatBox {
 
     fn add(&mut self, inside: SocketAddr, towards: Option<SocketAddr>) -> usize {
         self.next_port += 1;
-        let (port, last_out) = (self.next_port, WorldTime::default());
+        let (port, last_out) = (self.next_port, Mono::default());
         self.mappings.push(Entry { inside, towards, port, last_out, permitted: Vec::new() });
         self.mappings.len() - 1
     }
 
     /// Returns the internal destination of an inbound packet, or `None` if it is filtered.
     #[must_use]
-    pub fn inbound(&self, now: WorldTime, to: SocketAddr, from: SocketAddr) -> Option<SocketAddr> {
-        let live = |last: WorldTime| now.since(last) < self.rules.expiry;
+    pub fn inbound(&self, now: Mono, to: SocketAddr, from: SocketAddr) -> Option<SocketAddr> {
+        let live = |last: Mono| now.since(last) < self.rules.expiry;
         let mapping =
             self.mappings.iter().find(|m| self.address(m.port) == to && live(m.last_out))?;
         let mut permitted = mapping.permitted.iter().filter(|(_, last)| live(*last));
@@ -198,12 +197,12 @@ mod tests {
     #[test]
     fn a_symmetric_box_gives_every_destination_its_own_port() {
         let mut nat = boxed(NatKind::Symmetric);
-        let one = nat.outbound(WorldTime(0), addr(1, 1), addr(8, 8));
-        let two = nat.outbound(WorldTime(0), addr(1, 1), addr(9, 9));
+        let one = nat.outbound(Mono(0), addr(1, 1), addr(8, 8));
+        let two = nat.outbound(Mono(0), addr(1, 1), addr(9, 9));
         assert_ne!(one, two);
         let mut cone = boxed(NatKind::PortRestricted);
-        let one = cone.outbound(WorldTime(0), addr(1, 1), addr(8, 8));
-        let two = cone.outbound(WorldTime(0), addr(1, 1), addr(9, 9));
+        let one = cone.outbound(Mono(0), addr(1, 1), addr(8, 8));
+        let two = cone.outbound(Mono(0), addr(1, 1), addr(9, 9));
         assert_eq!(one, two);
     }
 
@@ -216,8 +215,8 @@ mod tests {
         ];
         for (kind, stranger, other_port) in expectations {
             let mut nat = boxed(kind);
-            let outside = nat.outbound(WorldTime(0), addr(1, 1), addr(8, 8));
-            let lets_in = |from| nat.inbound(WorldTime(1), outside, from).is_some();
+            let outside = nat.outbound(Mono(0), addr(1, 1), addr(8, 8));
+            let lets_in = |from| nat.inbound(Mono(1), outside, from).is_some();
             assert!(lets_in(addr(8, 8)), "{kind:?}: the one that was sent to");
             assert_eq!(lets_in(addr(9, 9)), stranger, "{kind:?}: a stranger");
             assert_eq!(lets_in(addr(8, 7)), other_port, "{kind:?}: another port");
@@ -227,8 +226,8 @@ mod tests {
     #[test]
     fn a_mapping_expires_after_its_last_packet_out() {
         let mut nat = boxed(NatKind::FullCone);
-        let outside = nat.outbound(WorldTime(0), addr(1, 1), addr(8, 8));
-        let late = WorldTime(0).after(Duration::from_secs(121));
+        let outside = nat.outbound(Mono(0), addr(1, 1), addr(8, 8));
+        let late = Mono(0).after(Duration::from_secs(121));
         assert_eq!(nat.inbound(late, outside, addr(8, 8)), None);
     }
 }

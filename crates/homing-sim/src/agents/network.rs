@@ -3,15 +3,17 @@
 //! ```text
 //! host (LAN address) ── site: 0, 1 or 2 NAT boxes ── public address ── internet ── …
 //! ```
-//! UDP packets traverse each [`crate::nat`] in turn. TCP to a relay succeeds unless a partition
+//! UDP packets traverse each [`super::nat`] in turn. TCP to a relay succeeds unless a partition
 //! blocks it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::clock::{HostClock, WorldTime};
-use crate::nat::{NatBox, NatKind};
+use homing_base::Mono;
+
+use super::clock::HostClock;
+use super::nat::{NatBox, NatKind};
 
 /// The index of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -141,12 +143,12 @@ impl Network {
     }
 
     /// Returns a socket's external address, creating or refreshing its mapping.
-    pub fn reflexive(&mut self, now: WorldTime, socket: Socket) -> Option<SocketAddr> {
+    pub fn reflexive(&mut self, now: Mono, socket: Socket) -> Option<SocketAddr> {
         self.leave(now, socket, SocketAddr::from(DISCOVERY))
     }
 
     /// Returns the addresses that a node would discover for this socket.
-    pub fn candidates(&mut self, now: WorldTime, socket: Socket) -> Vec<SocketAddr> {
+    pub fn candidates(&mut self, now: Mono, socket: Socket) -> Vec<SocketAddr> {
         let local = self.local(socket);
         let mut candidates = vec![local];
         candidates.extend(self.reflexive(now, socket).filter(|outside| *outside != local));
@@ -164,7 +166,7 @@ impl Network {
     /// Routes a UDP packet and returns the receiving socket and the source address it sees.
     pub fn send(
         &mut self,
-        now: WorldTime,
+        now: Mono,
         from: Socket,
         to: SocketAddr,
     ) -> Option<(Socket, SocketAddr)> {
@@ -179,7 +181,7 @@ impl Network {
         self.passes(from.host, arrived.host).then_some((arrived, source))
     }
 
-    fn leave(&mut self, now: WorldTime, from: Socket, to: SocketAddr) -> Option<SocketAddr> {
+    fn leave(&mut self, now: Mono, from: Socket, to: SocketAddr) -> Option<SocketAddr> {
         let mut source = self.local(from);
         let site = &mut self.sites[self.hosts[from.host.0].site.0];
         if !site.kind.udp() {
@@ -191,7 +193,7 @@ impl Network {
         Some(source)
     }
 
-    fn enter(&self, now: WorldTime, to: SocketAddr, source: SocketAddr) -> Option<Socket> {
+    fn enter(&self, now: Mono, to: SocketAddr, source: SocketAddr) -> Option<Socket> {
         let std::net::IpAddr::V4(public) = to.ip() else { return None };
         let ix = *self.by_public.get(&public)?;
         let site = &self.sites[ix.0];
@@ -206,7 +208,7 @@ impl Network {
     }
 
     /// Attempts hole punching between two sockets and returns whether it succeeded.
-    pub fn punch(&mut self, now: WorldTime, a: Socket, b: Socket) -> bool {
+    pub fn punch(&mut self, now: Mono, a: Socket, b: Socket) -> bool {
         let mut known = [self.candidates(now, b), self.candidates(now, a)];
         for _ in 0..PUNCH_ROUNDS {
             for (side, from, to) in [(0, a, b), (1, b, a)] {
@@ -260,7 +262,7 @@ mod tests {
             let site = network.add_site(kind);
             Socket { host: network.add_host(site, 0, HostClock::default()), port: 41_641 }
         });
-        network.punch(WorldTime(1), a, b)
+        network.punch(Mono(1), a, b)
     }
 
     #[test]
@@ -295,8 +297,8 @@ mod tests {
         let site = network.add_site(NatKind::Symmetric);
         let [a, b] = [1, 2]
             .map(|port| Socket { host: network.add_host(site, 0, HostClock::default()), port });
-        assert!(network.punch(WorldTime(1), a, b));
+        assert!(network.punch(Mono(1), a, b));
         network.host_mut(a.host).unplugged = true;
-        assert!(!network.punch(WorldTime(1), a, b));
+        assert!(!network.punch(Mono(1), a, b));
     }
 }

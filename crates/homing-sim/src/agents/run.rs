@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{InstanceId, NodeId};
+use homing_base::{InstanceId, Mono, NodeId};
 use homing_core::Agent;
 use homing_core::io::{Answer, DialId, DialTarget, Door, Failure, LinkId, RequestId};
 
-use crate::clock::WorldTime;
-use crate::hostile::Hostile;
-use crate::link::{LinkIx, RelayIx};
-use crate::network::Socket;
+use super::hostile::Hostile;
+use super::link::{LinkIx, RelayIx};
+use super::network::Socket;
 
 /// The index of an identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,9 +33,9 @@ pub enum Process {
 #[derive(Clone, Copy, Debug)]
 pub struct PendingCommand {
     /// When the command was issued.
-    pub since: WorldTime,
+    pub since: Mono,
     /// The deadline for the reply.
-    pub until: WorldTime,
+    pub until: Mono,
     /// The command's type, which determines how its reply is handled.
     pub about: CommandKind,
 }
@@ -63,16 +62,16 @@ pub struct Attempt {
     /// The endpoint being dialled.
     pub target: DialTarget,
     /// The start time.
-    pub since: WorldTime,
+    pub since: Mono,
 }
 
 /// A command's result and timing.
 #[derive(Clone, Debug)]
 pub struct CommandResult {
     /// When the command was issued.
-    pub asked: WorldTime,
+    pub asked: Mono,
     /// When it was answered.
-    pub at: WorldTime,
+    pub at: Mono,
     /// The core's reply.
     pub answer: Result<Answer, Failure>,
 }
@@ -96,7 +95,7 @@ pub struct Run {
     /// The program being run.
     pub process: Process,
     /// The start time.
-    pub since: WorldTime,
+    pub since: Mono,
     /// The key of the relay-only endpoint.
     pub front: InstanceId,
     /// The main endpoint's key, equal to `front` if there is only one endpoint.
@@ -114,9 +113,7 @@ pub struct Run {
     /// Commands that were answered.
     pub answered: BTreeMap<RequestId, CommandResult>,
     /// The time from which each relay forwards packets to this run.
-    pub attached: BTreeMap<RelayIx, WorldTime>,
-    /// The earliest scheduled wakeup.
-    pub wake: WorldTime,
+    pub attached: BTreeMap<RelayIx, Mono>,
     /// Outputs performed so far.
     pub outputs: u64,
     /// Messages sent so far.

@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 
-use crate::nat::NatKind;
+use super::nat::NatKind;
 
 /// A type of injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]

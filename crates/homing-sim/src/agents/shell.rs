@@ -12,9 +12,10 @@ use homing_core::io::{
 };
 use homing_core::message::Network as Measurements;
 
-use crate::link::{Frame, LinkIx};
-use crate::run::{Attempt, CommandKind, CommandResult, PendingCommand, Process, RunIx};
-use crate::world::{Canary, Event, World};
+use super::clock::timestamp;
+use super::link::{Frame, LinkIx};
+use super::mesh::{Canary, Event, Mesh};
+use super::run::{Attempt, CommandKind, CommandResult, PendingCommand, Process, RunIx};
 
 /// Grace period after a command's timeout.
 const ANSWER_GRACE: Duration = Duration::from_millis(250);
@@ -23,7 +24,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(6);
 /// Delay between `Expel` and force-closing the remaining links.
 const EXPEL_GRACE: Duration = Duration::from_secs(2);
 
-impl World {
+impl Mesh {
     pub(crate) fn feed(&mut self, run: RunIx, input: Input) {
         let now = self.now_of(run);
         self.trace_input(run, &input);
@@ -56,15 +57,13 @@ impl World {
     }
 
     pub(crate) fn perform(&mut self, run: RunIx, output: Output) {
-        if !matches!(output, Output::Send { .. }) {
-            self.trace_output(run, &output);
-        }
+        self.trace_output(run, &output);
         match output {
             Output::Persist(batch) => self.persist(run, batch),
             Output::Dial { dial, target } => self.start_dial(run, dial, target),
             Output::Send { link, message } => {
                 let bytes = message.encode();
-                self.trace_sent(run, link, &message, &bytes);
+                self.trace(run, 34, &bytes, || format!("-> {link:?} {}", shortened(&message)));
                 self.send(run, link, &message, bytes);
             }
             Output::Close { link, reason } => self.close(run, link, &format!("{reason:?}")),
@@ -89,7 +88,7 @@ impl World {
     fn persist(&mut self, run: RunIx, batch: Batch) {
         let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
         let touches_trust = batch.iter().any(|write| matches!(write, Write::Statement(_)));
-        if self.options.canary == Some(Canary::ForgetPersist) && self.rng.chance(300) {
+        if self.options.canary == Some(Canary::ForgetPersist) && self.world.random.chance(300) {
             return;
         }
         let disk = self.homes.get_mut(&home).expect("every run has a home");
@@ -106,8 +105,8 @@ impl World {
         if before.is_some() {
             self.found(run, format!("{dial:?} was used twice"));
         }
-        let setup = Duration::from_micros(300 + self.rng.below(700));
-        self.later(setup, Event::Attempt(run, dial, 0));
+        let setup = Duration::from_micros(300 + self.world.random.below(700));
+        self.world.later(setup, Event::Attempt(run, dial, 0));
     }
 
     /// Sends a message, dropping it if the link has closed.
@@ -126,9 +125,9 @@ impl World {
         let link = &mut self.links[ix.0];
         let side = usize::from(link.ends[0].run != run);
         let lane = &mut link.lanes[side];
-        let due = lane.push(now, one_way, loss, &mut self.rng, frame);
+        let due = lane.push(now, one_way, loss, &mut self.world.random, frame);
         if lane.frames.len() == 1 {
-            self.schedule(due, Event::Deliver(ix, side));
+            self.world.schedule(due, Event::Deliver(ix, side));
         }
     }
 
@@ -142,7 +141,7 @@ impl World {
             self.live_links.remove(&ix);
         }
         if self.options.echo_close {
-            self.later(Duration::from_micros(10), Event::LinkDown(ix, side, "closed here"));
+            self.world.later(Duration::from_micros(10), Event::LinkDown(ix, side, "closed here"));
         }
     }
 
@@ -154,7 +153,7 @@ impl World {
             let side = self.links[ix.0].side_of(run, id).expect("the run's own link");
             let ours = self.links[ix.0].ends[side];
             if ours.door == Door::Main && self.links[ix.0].ends[1 - side].endpoint == endpoint {
-                self.plan(EXPEL_GRACE, move |world| world.cut_expelled(run, id, endpoint));
+                self.plan(EXPEL_GRACE, move |mesh| mesh.cut_expelled(run, id, endpoint));
             }
         }
     }
@@ -229,7 +228,7 @@ impl World {
             (CommandKind::Connect, Ok(Answer::Connected { peer, target, .. })) => {
                 self.open_stream(run, *peer, target.clone());
             }
-            (CommandKind::Stop, _) => self.plan(Duration::ZERO, move |world| world.stopped(run)),
+            (CommandKind::Stop, _) => self.plan(Duration::ZERO, move |mesh| mesh.stopped(run)),
             _ => {}
         }
         let answered = CommandResult { asked: waiting.since, at, answer };
@@ -240,13 +239,13 @@ impl World {
         self.checks.count_notice(notice);
         let pending = matches!(notice, Notice::TrustChanged { to: TrustState::Pending, .. });
         if pending && self.options.approve {
-            let thinks = Duration::from_millis(50 + self.rng.below(700));
-            self.later(thinks, Event::Review(run));
+            let thinks = Duration::from_millis(50 + self.world.random.below(700));
+            self.world.later(thinks, Event::Review(run));
         }
     }
 
     /// Approves all pending trust requests.
-    pub fn review_now(&mut self, agent: crate::run::AgentIx) {
+    pub fn review_now(&mut self, agent: super::run::AgentIx) {
         self.review(self.run_of(agent));
     }
 
@@ -302,6 +301,15 @@ impl World {
         }
     }
 
+    /// Adds one step to the trace, and to the history if it is kept.
+    fn trace(&mut self, run: RunIx, kind: u8, bytes: &[u8], describe: impl FnOnce() -> String) {
+        let (at, number) = (self.now(), run.0 as u32);
+        self.world.trace.add([&at.0.to_be_bytes(), &number.to_be_bytes(), &[kind], bytes]);
+        if let Some(history) = &mut self.history {
+            history.push(format!("{} run {number} {}", timestamp(at), describe()));
+        }
+    }
+
     fn trace_input(&mut self, run: RunIx, input: &Input) {
         let (kind, number) = match input {
             Input::LinkUp(up) => (1, up.link.0),
@@ -315,21 +323,14 @@ impl World {
             Input::Audit(_) => (9, 0),
             Input::Ports(_) => (10, 0),
         };
-        let at = self.now();
-        let describe = || format!("<- {}", shortened(input));
-        self.trace.step(at, run, kind, &number.to_be_bytes(), describe);
-    }
-
-    fn trace_sent(&mut self, run: RunIx, link: LinkId, message: &Message, bytes: &[u8]) {
-        let at = self.now();
-        let describe = || format!("-> {link:?} {}", shortened(message));
-        self.trace.step(at, run, 34, bytes, describe);
+        self.trace(run, kind, &number.to_be_bytes(), || format!("<- {}", shortened(input)));
     }
 
     fn trace_output(&mut self, run: RunIx, output: &Output) {
         let (kind, bytes) = match output {
             Output::Persist(batch) => (32, persisted_bytes(batch)),
             Output::Dial { dial, .. } => (33, dial.0.to_be_bytes().to_vec()),
+            // `perform` traces a message once it is encoded.
             Output::Send { .. } => return,
             Output::Close { link, .. } => (35, link.0.to_be_bytes().to_vec()),
             Output::Sever { peer } => (36, peer.0.to_vec()),
@@ -343,8 +344,7 @@ impl World {
             Output::AuditLog(_) => (43, Vec::new()),
             Output::Ports(_) => (44, Vec::new()),
         };
-        let at = self.now();
-        self.trace.step(at, run, kind, &bytes, || format!("-> {}", shortened(output)));
+        self.trace(run, kind, &bytes, || format!("-> {}", shortened(output)));
     }
 }
 

@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
-use homing_base::{InstanceId, NodeId, Service};
+use homing_base::{InstanceId, Mono, NodeId, Service};
 use homing_core::io::{Command, DialTarget, Door, PeerRef};
 
-use crate::clock::WorldTime;
-use crate::run::{CommandKind, RunIx};
-use crate::world::{Canary, Event, World};
+use super::mesh::{Canary, Event, Mesh};
+use super::run::{CommandKind, RunIx};
 
 /// One stream. Side 0 opened it.
 #[derive(Clone, Debug)]
@@ -24,7 +23,7 @@ pub struct Stream {
     /// The requested service.
     pub service: Service,
     /// When the stream was accepted.
-    pub since: Option<WorldTime>,
+    pub since: Option<Mono>,
 }
 
 #[must_use]
@@ -32,7 +31,7 @@ pub(crate) fn service() -> Service {
     "echo".parse().expect("a label")
 }
 
-impl World {
+impl Mesh {
     /// Opens a stream to a peer.
     pub fn connect(&mut self, run: RunIx, peer: NodeId) {
         let timeout = Duration::from_secs(5);
@@ -64,7 +63,7 @@ impl World {
             service: service(),
             since: None,
         });
-        self.later(Duration::from_millis(40), Event::StreamKnock(self.streams.len() - 1));
+        self.world.later(Duration::from_millis(40), Event::StreamKnock(self.streams.len() - 1));
     }
 
     /// Asks the accepting core to authorise a stream.
@@ -115,13 +114,9 @@ impl World {
                 let stream = &self.streams[ix];
                 if stream.runs[side] == run && stream.open[side] && which(stream, side) {
                     self.streams[ix].open[side] = false;
-                    self.later(Duration::from_millis(50), Event::StreamEnd(ix, 1 - side));
+                    self.world.later(Duration::from_millis(50), Event::StreamEnd(ix, 1 - side));
                 }
             }
         }
-    }
-
-    pub(crate) fn stream_end(&mut self, ix: usize, side: usize) {
-        self.streams[ix].open[side] = false;
     }
 }

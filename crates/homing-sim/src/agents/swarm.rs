@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 use homing_core::io::{DhtSettings, GossipSettings};
 use serde::Serialize;
 
-use crate::error_log::ErrorLog;
-use crate::fault::MovedState;
-use crate::link::{Loss, RelayIx};
-use crate::nat::NatKind;
-use crate::random::Random;
+use super::error_log::ErrorLog;
+use super::fault::MovedState;
+use super::link::{Loss, RelayIx};
+use super::mesh::{Canary, Mesh};
+use super::nat::NatKind;
+use super::run::AgentIx;
+use super::scenario::{Fault, LossProfile, Scenario};
 use crate::resource_usage::thread_cpu_seconds;
-use crate::run::AgentIx;
-use crate::scenario::{Fault, LossProfile, Scenario};
-use crate::world::{Canary, World};
+use crate::world::Random;
 
 /// Hourly message budget: 8 links probed every 0.8 s from both ends, doubled for other traffic.
 const MESSAGES_PER_AGENT_HOUR_MAX: u64 = 8 * 2 * 4_500 * 2;
@@ -89,39 +89,37 @@ pub fn run_with(
     seed: u64,
     canary: Option<Canary>,
     lines: bool,
-) -> (Outcome, World) {
+) -> (Outcome, Mesh) {
     let (error_log, watch, cpu) = (ErrorLog::default(), Stopwatch::now(), thread_cpu_seconds());
-    let (mut world, healed) = error_log.listen(|| {
-        let mut world = World::new(seed);
-        if lines {
-            world.trace.keep_lines();
-        }
-        world.options.canary = canary;
-        let healed = Swarm::new(scenario, seed).play(&mut world);
-        (world, healed)
+    let (mut mesh, healed) = error_log.listen(|| {
+        let mut mesh = Mesh::new(seed);
+        mesh.history = lines.then(Vec::new);
+        mesh.options.canary = canary;
+        let healed = Swarm::new(scenario, seed).play(&mut mesh);
+        (mesh, healed)
     });
     for error in error_log.take() {
-        world.found_anywhere(format!("error!: {error}"));
+        mesh.found_anywhere(format!("error!: {error}"));
     }
     let spent = cpu.zip(thread_cpu_seconds()).map(|(before, after)| after - before);
     let cpu_s = spent.unwrap_or_else(|| watch.elapsed().as_secs_f64());
-    (outcome(scenario, &world, healed, cpu_s), world)
+    (outcome(scenario, &mesh, healed, cpu_s), mesh)
 }
 
-fn outcome(scenario: &Scenario, world: &World, healed: Option<Duration>, cpu_s: f64) -> Outcome {
+fn outcome(scenario: &Scenario, mesh: &Mesh, healed: Option<Duration>, cpu_s: f64) -> Outcome {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Outcome {
-        seed: world.seed,
+        seed: mesh.seed,
         scenario: scenario.name.clone(),
         agents: scenario.agents,
-        events: world.events(),
-        messages: world.runs.iter().map(|run| run.messages).sum(),
-        virtual_ms: world.now().0 / 1_000,
+        events: mesh.world.events,
+        messages: mesh.runs.iter().map(|run| run.messages).sum(),
+        virtual_ms: mesh.now().0 / 1_000,
         healed_ms: healed.map(ms),
-        pairs: (world.pairs.len(), world.pairs.iter().filter(|p| p.established).count()),
+        pairs: (mesh.pairs.len(), mesh.pairs.iter().filter(|p| p.established).count()),
         cpu_s,
-        trace: world.trace.hash().to_string(),
-        findings: world.findings().iter().map(ToString::to_string).collect(),
+        trace: mesh.world.trace.hash(),
+        findings: mesh.findings().iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -148,48 +146,48 @@ impl<'s> Swarm<'s> {
         Self { scenario, rng, faults, networks, agents, relays, wiped }
     }
 
-    fn play(mut self, world: &mut World) -> Option<Duration> {
-        self.build(world);
-        self.establish_trust(world);
-        self.inject_faults(world);
-        world.run_for(ASKED + Duration::from_secs(self.scenario.misfortune_s));
-        self.heal(world);
-        let healed = world.require_convergence(Duration::from_secs(self.scenario.bound_s));
-        if world.findings().is_empty() {
-            world.require_pings(PINGS_MAX);
-            self.check_totals(world);
+    fn play(mut self, mesh: &mut Mesh) -> Option<Duration> {
+        self.build(mesh);
+        self.establish_trust(mesh);
+        self.inject_faults(mesh);
+        mesh.run_for(ASKED + Duration::from_secs(self.scenario.misfortune_s));
+        self.heal(mesh);
+        let healed = mesh.require_convergence(Duration::from_secs(self.scenario.bound_s));
+        if mesh.findings().is_empty() {
+            mesh.require_pings(PINGS_MAX);
+            self.check_totals(mesh);
         }
         healed
     }
 
-    fn build(&mut self, world: &mut World) {
+    fn build(&mut self, mesh: &mut Mesh) {
         let wireless = match self.scenario.weather {
             LossProfile::Calm => false,
             LossProfile::Wireless => true,
             LossProfile::Either => self.rng.chance(500),
         };
         if wireless {
-            world.options.loss = Loss::WIRELESS;
-            world.options.ghosts = 5;
+            mesh.options.loss = Loss::WIRELESS;
+            mesh.options.ghosts = 5;
         }
-        world.options.dht = self.scenario.dht.then(DhtSettings::default);
-        world.options.gossip = self.scenario.gossip.then(GossipSettings::default);
-        world.options.echo_close = self.rng.chance(500);
-        self.relays = (0..self.scenario.relays).map(|_| world.add_relay()).collect();
+        mesh.options.dht = self.scenario.dht.then(DhtSettings::default);
+        mesh.options.gossip = self.scenario.gossip.then(GossipSettings::default);
+        mesh.options.echo_close = self.rng.chance(500);
+        self.relays = (0..self.scenario.relays).map(|_| mesh.add_relay()).collect();
         for _ in 0..self.scenario.agents {
             let kind = self.rng.pick(&self.networks);
-            let host = world.add_host(kind);
+            let host = mesh.add_host(kind);
             let first = self.rng.index(self.relays.len());
             let second = (first + 1) % self.relays.len();
-            let agent = world.add_agent(host, &[self.relays[first], self.relays[second]]);
+            let agent = mesh.add_agent(host, &[self.relays[first], self.relays[second]]);
             self.agents.push(agent);
             let when = self.rng.between(Duration::ZERO, STARTED / 2);
-            world.start_later(agent, when);
+            mesh.start_later(agent, when);
         }
     }
 
     /// Sends one trust request per agent (two for every fourth), giving 2.5 peers on average.
-    fn establish_trust(&mut self, world: &mut World) {
+    fn establish_trust(&mut self, mesh: &mut Mesh) {
         for i in 0..self.agents.len() {
             let asks = 1 + usize::from(i % 4 == 0);
             for _ in 0..asks {
@@ -198,10 +196,10 @@ impl<'s> Swarm<'s> {
                 let when = self.rng.between(STARTED, ASKED);
                 let short = self.faults.contains(&Fault::Expire) && self.rng.chance(50);
                 let lifetime = short.then(|| Duration::from_secs(6 + self.rng.below(20)));
-                world.plan(when, move |world| ask(world, a, b, lifetime, 3));
+                mesh.plan(when, move |mesh| ask(mesh, a, b, lifetime, 3));
                 if self.rng.chance(250) {
                     let open = when + Duration::from_secs(2 + self.rng.below(6));
-                    world.plan(open, move |world| open_stream(world, a, b));
+                    mesh.plan(open, move |mesh| open_stream(mesh, a, b));
                 }
             }
         }
@@ -216,7 +214,7 @@ impl<'s> Swarm<'s> {
         }
     }
 
-    fn inject_faults(&mut self, world: &mut World) {
+    fn inject_faults(&mut self, mesh: &mut Mesh) {
         if self.faults.is_empty() {
             return;
         }
@@ -226,11 +224,11 @@ impl<'s> Swarm<'s> {
             // Include the handshake phase, where partial state is most likely.
             let when = self.rng.between(STARTED, ASKED + length);
             let fault = self.rng.pick(&self.faults);
-            self.plan_fault(world, when, fault);
+            self.plan_fault(mesh, when, fault);
         }
     }
 
-    fn plan_fault(&mut self, world: &mut World, when: Duration, fault: Fault) {
+    fn plan_fault(&mut self, mesh: &mut Mesh, when: Duration, fault: Fault) {
         let victim = self.rng.pick(&self.agents);
         let pause = self.rng.between(Duration::from_millis(50), Duration::from_secs(4));
         let kind = self.rng.pick(&self.networks);
@@ -238,7 +236,7 @@ impl<'s> Swarm<'s> {
         match fault {
             Fault::MoveIdentityOnly => {
                 if self.may_wipe(victim) {
-                    world.plan(when, move |w| w.wipe_and_move(victim, kind));
+                    mesh.plan(when, move |w| w.wipe_and_move(victim, kind));
                 }
             }
             Fault::RelayRestart | Fault::RelayDeath => {
@@ -246,12 +244,12 @@ impl<'s> Swarm<'s> {
                 let doomed = &self.relays[..self.relays.len() - 1];
                 if let Some(relay) = doomed.get((number as usize) % doomed.len().max(1)).copied() {
                     let back = (fault == Fault::RelayRestart).then_some(pause);
-                    world.plan(when, move |w| w.kill_relay(relay, back));
+                    mesh.plan(when, move |w| w.kill_relay(relay, back));
                 }
             }
             Fault::Hostile => {
                 let relays = self.relays.clone();
-                world.plan(when, move |w| {
+                mesh.plan(when, move |w| {
                     if w.identities.iter().filter(|i| i.hostile).count() < 3 {
                         w.add_hostile(&relays);
                     }
@@ -259,7 +257,7 @@ impl<'s> Swarm<'s> {
             }
             // The expiry is set in `establish_trust`.
             Fault::Expire => {}
-            _ => world.plan(when, move |w| apply_fault(w, fault, victim, pause, kind, number)),
+            _ => mesh.plan(when, move |w| apply_fault(w, fault, victim, pause, kind, number)),
         }
     }
 
@@ -268,48 +266,48 @@ impl<'s> Swarm<'s> {
         self.wiped.len() < self.agents.len() / 10 && self.wiped.insert(victim)
     }
 
-    fn heal(&mut self, world: &mut World) {
-        for run in &mut world.runs {
+    fn heal(&mut self, mesh: &mut Mesh) {
+        for run in &mut mesh.runs {
             run.crash_at = None;
         }
-        world.heal();
-        world.options.loss = Loss::NONE;
-        world.options.ghosts = 0;
-        for ix in 0..world.identities.len() {
+        mesh.heal();
+        mesh.options.loss = Loss::NONE;
+        mesh.options.ghosts = 0;
+        for ix in 0..mesh.identities.len() {
             let agent = AgentIx(ix);
-            if world.identities[ix].hostile {
+            if mesh.identities[ix].hostile {
                 continue;
             }
             let when = self.rng.between(Duration::ZERO, Duration::from_secs(1));
-            world.start_later(agent, when);
+            mesh.start_later(agent, when);
         }
-        world.run_for(Duration::from_secs(1));
+        mesh.run_for(Duration::from_secs(1));
         // Retry requests that the faults prevented.
-        let missing = world.pairs.iter().filter(|pair| !pair.established && !pair.ended);
+        let missing = mesh.pairs.iter().filter(|pair| !pair.established && !pair.ended);
         let missing: Vec<_> = missing.map(|pair| (pair.a, pair.b)).collect();
         for (a, b) in missing {
             let when = self.rng.between(Duration::ZERO, Duration::from_secs(1));
-            world.plan(when, move |world| ask(world, a, b, None, 12));
+            mesh.plan(when, move |mesh| ask(mesh, a, b, None, 12));
         }
     }
 
-    fn check_totals(&self, world: &mut World) {
-        let all: u64 = world.runs.iter().map(|run| run.messages).sum();
-        let dht = world.checks.dht_messages;
-        let per_run = dht / (world.runs.len() as u64).max(1);
+    fn check_totals(&self, mesh: &mut Mesh) {
+        let all: u64 = mesh.runs.iter().map(|run| run.messages).sum();
+        let dht = mesh.checks.dht_messages;
+        let per_run = dht / (mesh.runs.len() as u64).max(1);
         if per_run > DHT_MESSAGES_PER_RUN_MAX {
-            world.found_anywhere(format!("{per_run} DHT messages per run"));
+            mesh.found_anywhere(format!("{per_run} DHT messages per run"));
         }
-        let gossip = world.checks.gossip_messages;
-        let per_run = gossip / (world.runs.len() as u64).max(1);
+        let gossip = mesh.checks.gossip_messages;
+        let per_run = gossip / (mesh.runs.len() as u64).max(1);
         if per_run > GOSSIP_MESSAGES_PER_RUN_MAX {
-            world.found_anywhere(format!("{per_run} gossip messages per run"));
+            mesh.found_anywhere(format!("{per_run} gossip messages per run"));
         }
         let messages = all - (dht + gossip).min(all);
         let agents = (self.agents.len() + self.relays.len()) as u64;
-        let per_hour = messages * 3_600_000 / (agents * (world.now().0 / 1_000).max(1));
+        let per_hour = messages * 3_600_000 / (agents * (mesh.now().0 / 1_000).max(1));
         if per_hour > MESSAGES_PER_AGENT_HOUR_MAX {
-            world.found_anywhere(format!("{per_hour} messages per agent-hour"));
+            mesh.found_anywhere(format!("{per_hour} messages per agent-hour"));
         }
     }
 }
@@ -324,14 +322,14 @@ fn subset<T: Copy>(all: &[T], rng: &mut Random) -> Vec<T> {
 }
 
 /// Requests trust, retrying if the peer is not found.
-fn ask(world: &mut World, a: AgentIx, b: AgentIx, lifetime: Option<Duration>, more: u32) {
-    if !world.any_run(a) {
-        world.plan(Duration::from_secs(2), move |w| ask(w, a, b, lifetime, more));
+fn ask(mesh: &mut Mesh, a: AgentIx, b: AgentIx, lifetime: Option<Duration>, more: u32) {
+    if !mesh.any_run(a) {
+        mesh.plan(Duration::from_secs(2), move |w| ask(w, a, b, lifetime, more));
         return;
     }
-    world.establish_trust_for(a, b, lifetime);
+    mesh.establish_trust_for(a, b, lifetime);
     if more > 0 {
-        world.plan(Duration::from_secs(4), move |w| {
+        mesh.plan(Duration::from_secs(4), move |w| {
             let ended =
                 w.pairs.iter().any(|p| (p.a, p.b) == (a, b) && p.ended && lifetime.is_none());
             let none = w.trust_state(a, b) == homing_core::io::TrustState::None;
@@ -342,63 +340,63 @@ fn ask(world: &mut World, a: AgentIx, b: AgentIx, lifetime: Option<Duration>, mo
     }
 }
 
-fn open_stream(world: &mut World, a: AgentIx, b: AgentIx) {
-    let run = world.run_of(a);
-    if world.runs_agent(run) {
-        let peer = world.id(b);
-        world.connect(run, peer);
+fn open_stream(mesh: &mut Mesh, a: AgentIx, b: AgentIx) {
+    let run = mesh.run_of(a);
+    if mesh.runs_agent(run) {
+        let peer = mesh.id(b);
+        mesh.connect(run, peer);
     }
 }
 
 fn apply_fault(
-    world: &mut World,
+    mesh: &mut Mesh,
     fault: Fault,
     victim: AgentIx,
     pause: Duration,
     kind: NatKind,
     number: u64,
 ) {
-    if !world.any_run(victim) {
+    if !mesh.any_run(victim) {
         return;
     }
-    let host = world.identities[victim.0].host;
+    let host = mesh.identities[victim.0].host;
     match fault {
-        Fault::Kill => world.restart(victim, pause),
-        Fault::CrashBetweenOutputs => world.crash_soon(victim, number % 24, pause),
+        Fault::Kill => mesh.restart(victim, pause),
+        Fault::CrashBetweenOutputs => mesh.crash_soon(victim, number % 24, pause),
         Fault::Stop => {
-            world.stop(victim);
-            world.plan(pause, move |w| w.start_if_down(victim));
+            mesh.stop(victim);
+            mesh.plan(pause, move |w| w.start_if_down(victim));
         }
         Fault::Move => {
-            world.move_to_new_ip(victim, kind, MovedState::Home);
+            mesh.move_to_new_ip(victim, kind, MovedState::Home);
         }
         Fault::Twin | Fault::Takeover => {
-            world.start_twin(victim, kind, fault == Fault::Takeover);
+            mesh.start_twin(victim, kind, fault == Fault::Takeover);
         }
         Fault::Partition | Fault::OneWay => {
-            world.partition(fault == Fault::OneWay, number, pause * 3)
+            mesh.partition(fault == Fault::OneWay, number, pause * 3)
         }
-        Fault::Address => world.change_address(host, kind),
+        Fault::Address => mesh.change_address(host, kind),
         Fault::Unplug => {
-            world.unplug(host, true);
-            world.plan(pause * 3, move |w| w.unplug(host, false));
+            mesh.unplug(host, true);
+            mesh.plan(pause * 3, move |w| w.unplug(host, false));
         }
         Fault::ClockMinutes | Fault::ClockHour => {
             let minutes = if fault == Fault::ClockHour { 60 } else { 1 + number % 8 };
             let skew = i64::try_from(minutes * 60_000).expect("small");
-            world.set_clock(host, if number & 64 == 0 { skew } else { -skew });
-            world.plan(pause * 2, move |w| w.set_clock(host, 0));
+            mesh.set_clock(host, if number & 64 == 0 { skew } else { -skew });
+            mesh.plan(pause * 2, move |w| w.set_clock(host, 0));
         }
-        Fault::Revoke => revoke_some(world, number),
+        Fault::Revoke => revoke_some(mesh, number),
         _ => {}
     }
 }
 
-fn revoke_some(world: &mut World, number: u64) {
-    if world.pairs.is_empty() {
+fn revoke_some(mesh: &mut Mesh, number: u64) {
+    if mesh.pairs.is_empty() {
         return;
     }
-    let pair = world.pairs[number as usize % world.pairs.len()];
+    let pair = mesh.pairs[number as usize % mesh.pairs.len()];
     let (a, b) = if number & 1024 == 0 { (pair.a, pair.b) } else { (pair.b, pair.a) };
-    world.revoke(a, b);
+    mesh.revoke(a, b);
 }

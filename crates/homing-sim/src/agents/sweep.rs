@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::scenario::Scenario;
-use crate::swarm::{Outcome, run};
+use super::scenario::Scenario;
+use super::swarm::{Outcome, run};
 
 /// First seed of sweeps, so that sweeps of any length share their seeds.
 pub const FIRST_SEED: u64 = 0x5eed_0000;

@@ -14,7 +14,7 @@ const LIE_CONTACTS: usize = 20;
 
 /// How a node responds to requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     /// Follows the protocol.
     Honest,
     /// Returns only colluders, and acknowledges stores without keeping them.
@@ -27,22 +27,21 @@ pub enum Role {
 
 impl Role {
     /// Returns whether the role is malicious.
-    #[must_use]
-    pub fn lies(self) -> bool {
+    pub(crate) fn lies(self) -> bool {
         matches!(self, Role::Liar | Role::Forger)
     }
 }
 
 /// The set of malicious nodes.
 #[derive(Clone, Debug, Default)]
-pub struct Colluders {
+pub(crate) struct Colluders {
     keys: Vec<u64>,
     contacts: Vec<Contact<SimLocator>>,
 }
 
 impl Colluders {
     /// Registers a malicious node.
-    pub fn add(&mut self, contact: &Contact<SimLocator>) {
+    pub(crate) fn add(&mut self, contact: &Contact<SimLocator>) {
         let key = id_prefix(&contact.id);
         let at = self.keys.partition_point(|k| *k < key);
         self.keys.insert(at, key);
@@ -59,8 +58,7 @@ impl Colluders {
     }
 
     /// Returns a malicious reply, or `None` to handle the message honestly.
-    #[must_use]
-    pub fn answer<V: SimValue>(
+    pub(crate) fn answer<V: SimValue>(
         &self,
         role: Role,
         key: &V::Key,

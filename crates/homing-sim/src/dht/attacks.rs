@@ -5,13 +5,12 @@ use std::collections::{BTreeSet, VecDeque};
 
 use homing_base::{Name, Seq};
 use homing_core::dht::{Body, Class, DhtCommand, Message, Outcome, Slot};
-use rand_core::Rng;
 
 use super::adversary::Role;
+use super::network::Op;
 use super::report::{Attack, Claims};
 use super::run::{Runner, upkeep};
 use super::value::SimValue;
-use super::world::Op;
 
 const NAME: &str = "planner";
 /// Interval between name claims.
@@ -25,8 +24,8 @@ impl<V: SimValue> Runner<'_, V> {
         if forged + flood == 0 {
             return;
         }
-        let attacker = self.world.spawn_random(Role::Honest);
-        self.world.run(5.0);
+        let attacker = self.network.spawn_random(Role::Honest);
+        self.network.run(5.0);
         let mut attack = Attack::default();
         let honest = self.honest();
         for owner in honest.iter().take(self.scenario.publishers) {
@@ -45,19 +44,19 @@ impl<V: SimValue> Runner<'_, V> {
     }
 
     fn values_of(&self, handle: u32) -> usize {
-        self.world.node(handle).dht.as_ref().map_or(0, |d| d.values().len())
+        self.network.node(handle).dht.as_ref().map_or(0, |d| d.values().len())
     }
 
     fn inject_store(&mut self, from: u32, to: u32, id: u32, slot: Slot, value: V::Wire) {
         let message = Message { id, server: true, body: Body::Store { slot, value } };
-        self.world.inject(to, from, Class::Command, Box::new(message));
+        self.network.inject(to, from, Class::Command, Box::new(message));
     }
 
     fn forge(&mut self, from: u32, owner: u32, count: usize) -> usize {
-        let id = self.world.node(owner).agent;
-        let wall = self.world.now().wall;
-        let key = V::key(&mut self.world.rng);
-        let victims = self.world.alive.closest(&id, count, Some(from));
+        let id = self.network.node(owner).agent;
+        let wall = self.network.world.now().wall;
+        let key = V::key(&mut self.network.world.random);
+        let victims = self.network.alive.closest(&id, count, Some(from));
         for victim in &victims {
             let value = V::forge(id, &key, wall);
             self.inject_store(from, *victim, 1, Slot::agent(id), value);
@@ -66,20 +65,20 @@ impl<V: SimValue> Runner<'_, V> {
     }
 
     fn forged_kept(&self) -> usize {
-        let nodes = self.world.nodes.iter().filter_map(|n| n.dht.as_ref());
+        let nodes = self.network.nodes.iter().filter_map(|n| n.dht.as_ref());
         let forged = |v: &V| v.sequence() == Seq(u64::MAX);
         nodes.map(|d| d.values().iter().filter(|(_, h)| forged(&h.value)).count()).sum()
     }
 
     /// Sends `count` valid records with throwaway keys within one second.
     fn flood(&mut self, from: u32, to: u32, count: usize) {
-        let wall = self.world.now().wall;
+        let wall = self.network.world.now().wall;
         for i in 0..count {
-            let key = V::key(&mut self.world.rng);
+            let key = V::key(&mut self.network.world.random);
             let value = V::mint(&key, Seq(wall.0), wall).wire();
             self.inject_store(from, to, 2, Slot::agent(V::id(&key)), value);
             if i % 1_000 == 999 {
-                self.world.run(1_000.0 / count as f64);
+                self.network.run(1_000.0 / count as f64);
             }
         }
     }
@@ -95,24 +94,24 @@ impl<V: SimValue> Runner<'_, V> {
         for _ in 0..count {
             let poisoned = self.scenario.poisoned_seeds;
             let pick = |play: &mut Self, from: &[u32]| {
-                let handle = from[play.world.below(from.len())];
-                play.world.node(handle).contact.clone()
+                let handle = from[play.network.world.random.short_index(from.len())];
+                play.network.node(handle).contact.clone()
             };
             let mut seeds: Vec<_> = (0..poisoned).map(|_| pick(self, &liars)).collect();
             let sound = self.scenario.seeds_per_join - poisoned;
             seeds.extend((0..sound).map(|_| pick(self, &honest)));
-            let (key, group) = self.world.random_identity();
-            born.push(self.world.spawn_via(key, group, Role::Honest, seeds, None));
-            self.world.run(1.0 / self.scenario.join_per_second);
+            let (key, group) = self.network.random_identity();
+            born.push(self.network.spawn_via(key, group, Role::Honest, seeds, None));
+            self.network.run(1.0 / self.scenario.join_per_second);
         }
-        self.world.run(60.0);
+        self.network.run(60.0);
         let found = self.find_values_by(&born, &honest);
         self.measured.newcomers = Some(found);
     }
 
     fn liars(&self) -> Vec<u32> {
-        let lies = |h: &&u32| self.world.node(**h).role.lies();
-        self.world.alive.handles().iter().filter(lies).copied().collect()
+        let lies = |h: &&u32| self.network.node(**h).role.lies();
+        self.network.alive.handles().iter().filter(lies).copied().collect()
     }
 
     /// Measures lookups of a name claimed by both honest and Sybil identities.
@@ -127,21 +126,26 @@ impl<V: SimValue> Runner<'_, V> {
             self.claim_by_sybils(&name, flood);
         }
         for node in &honest[..claimants] {
-            self.world.claim(*node, &name, None);
-            self.world.run(CLAIM_SECONDS);
+            self.network.claim(*node, &name, None);
+            self.network.run(CLAIM_SECONDS);
         }
         if !self.scenario.flood_first {
             self.claim_by_sybils(&name, flood);
         }
-        self.world.run(self.scenario.heal_seconds);
+        self.network.run(self.scenario.heal_seconds);
         self.take_completions();
         for _ in 0..self.scenario.finds {
-            let by = honest[claimants + self.world.below(honest.len() - claimants)];
-            self.world.command(by, Op::FindName, DhtCommand::FindValue { slot: Slot::name(&name) });
-            self.world.run(self.scenario.find_window_seconds / self.scenario.finds as f64);
+            let by =
+                honest[claimants + self.network.world.random.short_index(honest.len() - claimants)];
+            self.network.command(
+                by,
+                Op::FindName,
+                DhtCommand::FindValue { slot: Slot::name(&name) },
+            );
+            self.network.run(self.scenario.find_window_seconds / self.scenario.finds as f64);
         }
-        self.world.run(31.0);
-        let agents = honest[..claimants].iter().map(|h| self.world.node(*h).agent);
+        self.network.run(31.0);
+        let agents = honest[..claimants].iter().map(|h| self.network.node(*h).agent);
         let wanted: BTreeSet<_> = agents.collect();
         let ended = self.take_completions();
         let lookups: Vec<_> = ended.iter().filter(|e| e.op == Op::FindName).collect();
@@ -164,16 +168,16 @@ impl<V: SimValue> Runner<'_, V> {
     /// Publishes claims with new keys through random nodes.
     fn claim_by_sybils(&mut self, name: &Name, count: usize) {
         for _ in 0..count {
-            let (key, _) = self.world.random_identity();
-            let by = self.world.random_node();
-            self.world.claim(by, name, Some(&key));
-            self.world.run(CLAIM_SECONDS);
+            let (key, _) = self.network.random_identity();
+            let by = self.network.random_node();
+            self.network.claim(by, name, Some(&key));
+            self.network.run(CLAIM_SECONDS);
         }
     }
 
     fn claims_held(&self, slot: &Slot) -> usize {
-        let now = self.world.now();
-        let nodes = self.world.nodes.iter().filter_map(|n| n.dht.as_ref());
+        let now = self.network.world.now();
+        let nodes = self.network.nodes.iter().filter_map(|n| n.dht.as_ref());
         nodes.map(|d| d.values().find(slot, now).count()).max().unwrap_or(0)
     }
 
@@ -183,18 +187,18 @@ impl<V: SimValue> Runner<'_, V> {
             return;
         }
         let honest = self.honest();
-        self.world.partitioned = true;
-        self.world.run(self.scenario.partition_seconds / 2.0);
+        self.network.partitioned = true;
+        self.network.run(self.scenario.partition_seconds / 2.0);
         for (i, node) in honest.iter().enumerate() {
             // Publish every second record from the other side of the partition.
             let other = honest[(i + 1) % honest.len()];
             let twin = if i % 2 == 1 { other } else { *node };
-            self.world.publish(twin, *node);
-            self.world.run(0.02);
+            self.network.publish(twin, *node);
+            self.network.run(0.02);
         }
-        self.world.run(self.scenario.partition_seconds / 2.0);
-        self.world.partitioned = false;
-        self.world.run(self.scenario.heal_seconds);
+        self.network.run(self.scenario.partition_seconds / 2.0);
+        self.network.partitioned = false;
+        self.network.run(self.scenario.heal_seconds);
         let found = self.find_values(&honest);
         self.measured.healed = Some(found);
     }
@@ -206,23 +210,23 @@ impl<V: SimValue> Runner<'_, V> {
             return;
         }
         let owner = self.honest()[0];
-        let target = self.world.node(owner).agent;
+        let target = self.network.node(owner).agent;
         let mut living = VecDeque::new();
-        self.world.take_traffic();
+        self.network.world.take_traffic();
         let births = (self.scenario.churned_seconds * count as f64 / life) as usize;
         for _ in 0..births {
-            let key = V::key_near(&target, CHURNED_BITS, &mut self.world.rng);
-            let group = self.world.rng.next_u32() | 1;
-            living.push_back(self.world.spawn(key, group, Role::Honest));
-            self.world.run(life / count as f64);
+            let key = V::key_near(&target, CHURNED_BITS, &mut self.network.world.random);
+            let group = self.network.world.random.word() | 1;
+            living.push_back(self.network.spawn(key, group, Role::Honest));
+            self.network.run(life / count as f64);
             if living.len() > count {
                 let oldest = living.pop_front().expect("longer than count");
-                self.world.kill(oldest);
+                self.network.kill(oldest);
             }
         }
-        self.measured.churned_upkeep = Some(upkeep(self.world.take_traffic()));
+        self.measured.churned_upkeep = Some(upkeep(self.network.world.take_traffic()));
         let found = self.find_values(&[owner]);
         self.measured.churned = Some(found);
-        living.into_iter().for_each(|node| self.world.kill(node));
+        living.into_iter().for_each(|node| self.network.kill(node));
     }
 }

@@ -137,8 +137,8 @@ fn split_states(depths: &[(u64, u8)]) -> BTreeMap<(u8, u64), bool> {
 #[cfg(feature = "scenarios")]
 impl<V: SimValue> Runner<'_, V> {
     pub(super) fn clusters(&self) -> Option<Clusters> {
-        let regions = self.world.regions.as_ref()?;
-        let depths = self.world.cluster_depths();
+        let regions = self.network.regions.as_ref()?;
+        let depths = self.network.cluster_depths();
         let split_states = split_states(&depths);
         let whole = |prefix: u64| {
             (0..=DEPTH_MAX).find(|d| split_states.get(&(*d, label(prefix, *d))) == Some(&false))
@@ -167,7 +167,7 @@ impl<V: SimValue> Runner<'_, V> {
     }
 
     fn steps(&self) -> (u64, u64) {
-        let living = self.world.nodes.iter().filter_map(|n| n.dht.as_ref());
+        let living = self.network.nodes.iter().filter_map(|n| n.dht.as_ref());
         living
             .map(|d| d.cluster_changes())
             .fold((0, 0), |(own, followed), c| (own + c.splits + c.merges, followed + c.follows))
@@ -175,15 +175,15 @@ impl<V: SimValue> Runner<'_, V> {
 
     /// Returns the mean Jaccard similarity between known and actual cluster members.
     fn likeness(&self) -> f64 {
-        let all = self.world.alive.handles();
+        let all = self.network.alive.handles();
         let step = all.len().div_ceil(VIEWS_MAX).max(1);
         let likeness = |h: &u32| {
-            let node = self.world.node(*h);
+            let node = self.network.node(*h);
             let dht = node.dht.as_ref()?;
             let depth = dht.leaf()?.depth;
             let ours = label(id_prefix(&node.contact.id), depth);
             let is_member = |o: &&u32| {
-                let other = &self.world.node(**o).contact;
+                let other = &self.network.node(**o).contact;
                 label(id_prefix(&other.id), depth) == ours && *o != h
             };
             let known: Vec<_> = dht.table().entries()[dht.table().members()].iter().collect();

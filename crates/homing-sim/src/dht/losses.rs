@@ -22,23 +22,23 @@ impl<V: SimValue> Runner<'_, V> {
             return;
         }
         let published = self.honest();
-        let one = self.world.random_node();
-        let node = self.world.node(one);
+        let one = self.network.random_node();
+        let node = self.network.node(one);
         let leaf = node.dht.as_ref().and_then(|d| d.leaf());
         let depth = leaf.map_or(0, |l| u32::from(l.depth));
         let bits = id_prefix(&node.contact.id);
         let within = |prefix: u64| (prefix ^ bits).leading_zeros() >= depth;
-        let id_of = |h: &u32| id_prefix(&self.world.node(*h).contact.id);
-        let all = self.world.alive.handles().iter();
+        let id_of = |h: &u32| id_prefix(&self.network.node(*h).contact.id);
+        let all = self.network.alive.handles().iter();
         let members: Vec<u32> = all.filter(|h| within(id_of(h))).copied().collect();
-        let agent_of = |h: &u32| id_prefix(&self.world.node(*h).agent);
+        let agent_of = |h: &u32| id_prefix(&self.network.node(*h).agent);
         let stored: Vec<u32> = published.into_iter().filter(|h| within(agent_of(h))).collect();
         let dying = ((members.len() as f64 * share).ceil() as usize).min(members.len() - 1);
         for _ in 0..dying {
             let left: Vec<u32> =
-                members.iter().copied().filter(|h| self.world.is_alive(*h)).collect();
-            let victim = left[self.world.below(left.len())];
-            self.world.kill(victim);
+                members.iter().copied().filter(|h| self.network.is_alive(*h)).collect();
+            let victim = self.network.world.random.short_pick(&left);
+            self.network.kill(victim);
         }
         self.measured.cluster_loss = Some(self.find_values(&stored));
     }
@@ -50,37 +50,38 @@ impl<V: SimValue> Runner<'_, V> {
             return;
         }
         let published = self.honest();
-        let owner = published[self.world.below(self.scenario.publishers.max(1))];
-        let agent = self.world.node(owner).agent;
-        let mut holders = self.world.alive.closest(&agent, self.scenario.k, None);
+        let owner =
+            published[self.network.world.random.short_index(self.scenario.publishers.max(1))];
+        let agent = self.network.node(owner).agent;
+        let mut holders = self.network.alive.closest(&agent, self.scenario.k, None);
         // Kill the owner too, or it would republish the record.
-        self.world.kill(owner);
+        self.network.kill(owner);
         holders.retain(|h| *h != owner);
         while holders.len() > spared {
-            let at = self.world.below(holders.len());
-            self.world.kill(holders.swap_remove(at));
+            let at = self.network.world.random.short_index(holders.len());
+            self.network.kill(holders.swap_remove(at));
         }
         self.measured.holder_loss = Some(self.find_values(&[owner]));
-        self.world.run(self.scenario.repair_seconds);
+        self.network.run(self.scenario.repair_seconds);
         self.measured.holder_repaired = Some(self.placement(&[owner]));
     }
 
     /// Measures lookups during a burst of joins.
     pub(super) fn crowd(&mut self) {
-        let alive = self.world.alive.len() as f64;
+        let alive = self.network.alive.len() as f64;
         let births = (alive * self.scenario.crowd) as usize;
         if births == 0 {
             return;
         }
-        self.world.lookups.clear();
-        self.world.enable_lookups(true);
+        self.network.lookups.clear();
+        self.network.enable_lookups(true);
         for _ in 0..births {
-            self.world.spawn_random(Role::Honest);
-            self.world.run(self.scenario.crowd_seconds / births as f64);
+            self.network.spawn_random(Role::Honest);
+            self.network.run(self.scenario.crowd_seconds / births as f64);
         }
-        self.world.run(AFTER_CROWD_SECONDS);
-        self.world.enable_lookups(false);
-        self.measured.crowd = Some(FindValue::of(&self.world.lookups));
+        self.network.run(AFTER_CROWD_SECONDS);
+        self.network.enable_lookups(false);
+        self.measured.crowd = Some(FindValue::of(&self.network.lookups));
     }
 
     /// Switches the mode if a migration is due before sample `nth`.
@@ -92,22 +93,24 @@ impl<V: SimValue> Runner<'_, V> {
         let due = (1..=migrations).find(|m| 1 + m * samples / (migrations + 1) == nth);
         if let Some(due) = due {
             let mode = if due % 2 == 1 { self.scenario.clustered() } else { Mode::Kademlia };
-            self.world.migrate(mode, Duration::from_secs_f64(self.scenario.migrate_seconds));
+            self.network.migrate(mode, Duration::from_secs_f64(self.scenario.migrate_seconds));
         }
     }
 
     /// Chooses the mode from the oldest node's estimates.
     fn advise(&mut self) {
-        let Some(dht) = self.world.nodes.iter().find_map(|node| node.dht.as_ref()) else { return };
+        let Some(dht) = self.network.nodes.iter().find_map(|node| node.dht.as_ref()) else {
+            return;
+        };
         let (size, session) = (dht.estimates().size(), dht.estimates().session());
         let measured = mode::Measurements { size, session, deaths: dht.stats().evicted };
-        let (current, now) = (self.world.settings.config.mode, self.world.now().mono);
+        let (current, now) = (self.network.settings.config.mode, self.network.world.time);
         if let Some(mode) = self.advisor.observe(&measured, current, now) {
             self.measured.choices.push(Choice {
                 at_s: now.since(Mono::default()).as_secs_f64(),
                 mode: mode.setting(),
             });
-            self.world.migrate(mode, Duration::from_secs_f64(self.scenario.migrate_seconds));
+            self.network.migrate(mode, Duration::from_secs_f64(self.scenario.migrate_seconds));
         }
     }
 }

@@ -1,17 +1,17 @@
 //! Deterministic simulations of thousands of DHT nodes.
 //!
-//! One simulated world serves both the scenarios in `scenarios/dht` and [`crate::lab`]. It runs the
+//! One simulated network serves both the scenarios in `scenarios/dht` and [`crate::lab`]. It runs the
 //! real [`homing_core::dht::Dht`], without connections, disks or the rest of the agent.
 
-pub mod adversary;
+pub(crate) mod adversary;
 #[cfg(feature = "scenarios")]
 mod attacks;
 pub mod clusters;
-pub mod fit;
 #[cfg(feature = "scenarios")]
 mod losses;
 pub(crate) mod machine;
-pub mod oracle;
+pub(crate) mod network;
+pub(crate) mod oracle;
 pub mod plot;
 pub mod report;
 #[cfg(feature = "scenarios")]
@@ -23,10 +23,7 @@ pub(crate) mod settings;
 #[cfg(feature = "scenarios")]
 pub mod study;
 pub mod topology;
-mod trace;
-pub(crate) mod traffic;
 pub mod value;
-pub(crate) mod world;
 
 pub use report::Measurements;
 #[cfg(feature = "scenarios")]

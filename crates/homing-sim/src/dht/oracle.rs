@@ -6,32 +6,29 @@ use homing_core::dht::table::descend;
 
 /// All live nodes, sorted by ID.
 #[derive(Clone, Debug, Default)]
-pub struct Oracle {
+pub(crate) struct Oracle {
     keys: Vec<u64>,
     handles: Vec<u32>,
 }
 
 impl Oracle {
     /// Returns the number of live nodes.
-    #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.keys.len()
     }
 
     /// Returns whether there are no live nodes.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
     /// Returns the node handles in ID order.
-    #[must_use]
-    pub fn handles(&self) -> &[u32] {
+    pub(crate) fn handles(&self) -> &[u32] {
         &self.handles
     }
 
     /// Adds a node.
-    pub fn add(&mut self, id: &NodeId, handle: u32) {
+    pub(crate) fn add(&mut self, id: &NodeId, handle: u32) {
         let key = id_prefix(id);
         let at = self.keys.partition_point(|k| *k < key);
         self.keys.insert(at, key);
@@ -39,7 +36,7 @@ impl Oracle {
     }
 
     /// Removes a node.
-    pub fn remove(&mut self, id: &NodeId, handle: u32) {
+    pub(crate) fn remove(&mut self, id: &NodeId, handle: u32) {
         let key = id_prefix(id);
         let start = self.keys.partition_point(|k| *k < key);
         if let Some(at) = (start..self.keys.len()).find(|i| self.handles[*i] == handle) {
@@ -49,8 +46,7 @@ impl Oracle {
     }
 
     /// Returns the `n` nodes closest to `target`, excluding `except`.
-    #[must_use]
-    pub fn closest(&self, target: &NodeId, n: usize, except: Option<u32>) -> Vec<u32> {
+    pub(crate) fn closest(&self, target: &NodeId, n: usize, except: Option<u32>) -> Vec<u32> {
         let mut found = Vec::with_capacity(n);
         descend(&self.keys, 0..self.keys.len(), id_prefix(target), &mut |i| {
             if Some(self.handles[i]) != except {
@@ -62,8 +58,7 @@ impl Oracle {
     }
 
     /// Returns the `n` successors of `id` on the ring.
-    #[must_use]
-    pub fn after(&self, id: &NodeId, n: usize) -> Vec<u32> {
+    pub(crate) fn after(&self, id: &NodeId, n: usize) -> Vec<u32> {
         let start = self.keys.partition_point(|k| *k <= id_prefix(id));
         let others = self.handles.len().saturating_sub(1);
         let ring = self.handles[start..].iter().chain(&self.handles[..start]);

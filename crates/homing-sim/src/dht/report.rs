@@ -6,6 +6,7 @@ use std::fmt::{self, Display};
 use serde::Serialize;
 
 use super::clusters::Clusters;
+use crate::statistics::{mean, quantiles};
 
 /// The results of a scenario. Phases that did not run are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -169,18 +170,9 @@ pub struct Latencies {
     pub p99: f64,
 }
 
-/// Returns a quantile of sorted values, or `None` if there are none.
-pub(crate) fn quantile<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
-    let index = (sorted.len() as f64 * share) as usize;
-    sorted.get(index.min(sorted.len().saturating_sub(1))).copied()
-}
-
 impl Latencies {
-    /// Computes percentiles from unsorted samples.
-    #[must_use]
-    pub fn of(mut ms: Vec<f64>) -> Self {
-        ms.sort_unstable_by(f64::total_cmp);
-        let at = |share: f64| quantile(&ms, share).unwrap_or(0.0);
+    pub(crate) fn of(ms: impl Iterator<Item = f64>) -> Self {
+        let at = quantiles(ms);
         Self { p50: at(0.5), p90: at(0.9), p95: at(0.95), p99: at(0.99) }
     }
 }
@@ -269,15 +261,9 @@ impl FindValue {
             requests: mean(lookups.iter().map(|l| l.requests)),
             timeouts: mean(lookups.iter().map(|l| l.timeouts)),
             regions: mean(lookups.iter().map(|l| l.region)),
-            latency_ms: Latencies::of(successful().map(|l| l.ms).collect()),
+            latency_ms: Latencies::of(successful().map(|l| l.ms)),
         }
     }
-}
-
-/// Returns the arithmetic mean, or zero if there are no values.
-pub(crate) fn mean(values: impl IntoIterator<Item = impl Into<f64>>) -> f64 {
-    let (sum, count) = values.into_iter().fold((0.0_f64, 0_u64), |(s, n), v| (s + v.into(), n + 1));
-    sum / count.max(1) as f64
 }
 
 /// Traffic rates per node.

@@ -3,11 +3,10 @@
 use std::f64::consts::{LN_2, TAU};
 use std::time::Duration;
 
-use rand_core::Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::random::{unit, weighted_index};
 use crate::span::Span;
+use crate::world::Random;
 
 /// Session length limits as multiples of the median, so that heavy tails cannot overflow the clock.
 const FACTORS: (f64, f64) = (1e-3, 1e4);
@@ -145,8 +144,8 @@ impl Lifetimes {
     }
 
     /// Samples the length of a new session.
-    pub(crate) fn draw(&self, rng: &mut impl Rng) -> Duration {
-        let (u, v) = (unit(rng).max(1e-12), unit(rng));
+    pub(crate) fn draw(&self, rng: &mut Random) -> Duration {
+        let (u, v) = (rng.unit().max(1e-12), rng.unit());
         let shape = self.shape();
         let factor = match self.model {
             Model::Exponential => -u.ln() / LN_2,
@@ -159,12 +158,12 @@ impl Lifetimes {
     }
 
     /// Samples the remainder of a session in progress, which is biased towards long sessions.
-    pub(crate) fn draw_remaining(&self, rng: &mut impl Rng) -> Duration {
+    pub(crate) fn draw_remaining(&self, rng: &mut Random) -> Duration {
         if self.model == Model::Exponential {
             return self.draw(rng);
         }
         let lengths: Vec<f64> = (0..CANDIDATES).map(|_| self.draw(rng).as_secs_f64()).collect();
-        Duration::from_secs_f64(lengths[weighted_index(&lengths, rng)] * unit(rng))
+        Duration::from_secs_f64(lengths[rng.weighted_index(&lengths)] * rng.unit())
     }
 }
 
@@ -191,8 +190,6 @@ fn gamma(x: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use rand_chacha::ChaCha8Rng;
-    use rand_core::SeedableRng;
 
     use super::*;
 
@@ -202,7 +199,7 @@ mod tests {
 
     #[test]
     fn medians_and_means_are_as_promised() {
-        let mut rng = ChaCha8Rng::seed_from_u64(7);
+        let mut rng = Random::new(7);
         let cases = [
             of(Model::Exponential, None),
             of(Model::Weibull, Some(0.8)),
@@ -225,7 +222,7 @@ mod tests {
 
     #[test]
     fn half_of_all_sessions_are_shorter_than_the_median() {
-        let mut rng = ChaCha8Rng::seed_from_u64(7);
+        let mut rng = Random::new(7);
         for model in [Model::Exponential, Model::Weibull, Model::LogNormal] {
             let drawn = (0..10_000).map(|_| of(model, None).draw(&mut rng));
             let shorter = drawn.filter(|session| session.as_secs() < 600).count();

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::fit::Line;
 use super::plot::{Axis, Chart, Series, Style, svg};
 use super::report::Measurements;
 use super::{Scenario, play};
+use crate::statistics::Line;
 
 /// The available studies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

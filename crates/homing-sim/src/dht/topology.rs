@@ -6,11 +6,10 @@
 use std::time::Duration;
 
 use homing_base::Mono;
-use rand_core::Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::random::{unit, weighted_index};
 use crate::span::Span;
+use crate::world::Random;
 
 /// Median distance between two random points in the unit square.
 const MEDIAN_DISTANCE: f64 = 0.512;
@@ -121,18 +120,18 @@ pub(crate) struct Topology {
 
 impl Topology {
     /// Picks a random location for a new node.
-    pub(crate) fn locate(&self, rng: &mut impl Rng) -> Location {
+    pub(crate) fn locate(&self, rng: &mut Random) -> Location {
         let nat_shares = [self.nat.public, self.nat.mapped, self.nat.symmetric];
         Location {
-            region: weighted_index(&self.region_shares, rng),
-            nat: [Nat::Public, Nat::Mapped, Nat::Symmetric][weighted_index(&nat_shares, rng)],
-            point: [unit(rng) as f32, unit(rng) as f32],
+            region: rng.weighted_index(&self.region_shares),
+            nat: [Nat::Public, Nat::Mapped, Nat::Symmetric][rng.weighted_index(&nat_shares)],
+            point: [rng.unit() as f32, rng.unit() as f32],
         }
     }
 
     /// Returns a message's one-way delay with ±5 % jitter, or `None` if it is lost.
-    pub(crate) fn delay(&self, a: Location, b: Location, rng: &mut impl Rng) -> Option<Duration> {
-        if self.loss > 0.0 && unit(rng) < self.loss {
+    pub(crate) fn delay(&self, a: Location, b: Location, rng: &mut Random) -> Option<Duration> {
+        if self.loss > 0.0 && rng.unit() < self.loss {
             return None;
         }
         let mut rtt_ms = match (self.region_rtt_ms.get(a.region), self.latency) {
@@ -147,7 +146,7 @@ impl Topology {
         if a.nat == Nat::Symmetric && b.nat == Nat::Symmetric {
             rtt_ms += self.relay_rtt_ms;
         }
-        let jitter = 0.05 * (2.0 * unit(rng) - 1.0);
+        let jitter = 0.05 * (2.0 * rng.unit() - 1.0);
         Some(Duration::from_secs_f64(rtt_ms / 2_000.0 * (1.0 + jitter)))
     }
 }
@@ -162,7 +161,7 @@ pub(crate) struct Uplink {
 
 impl Uplink {
     /// Returns when a message finishes sending, or `None` if the queue is full.
-    pub(crate) fn departure(&self, bytes: usize, idle_at: Mono, now: Mono) -> Option<Mono> {
+    pub(crate) fn departure(&self, bytes: u64, idle_at: Mono, now: Mono) -> Option<Mono> {
         let transmission = Duration::from_secs_f64(bytes as f64 / self.rate);
         (idle_at.since(now) <= self.queue).then(|| idle_at.max(now).after(transmission))
     }

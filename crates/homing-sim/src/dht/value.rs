@@ -10,7 +10,8 @@ use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Now, Recor
 use homing_core::dht::contact::id_prefix;
 use homing_core::dht::value::id_fits;
 use homing_core::dht::{InvalidValue, Kind, Locator, Slot, Value};
-use rand_core::Rng;
+
+use crate::world::Random;
 
 /// Size of a typical signed record with a name, a relay and a few tags.
 const RECORD_BYTES_TYPICAL: usize = 350;
@@ -38,14 +39,14 @@ impl Locator for SimLocator {
 }
 
 /// A value that the simulator can sign and forge.
-pub trait SimValue: Value {
+pub(crate) trait SimValue: Value {
     /// The signing key.
     type Key: Clone;
     /// Generates a random key.
-    fn key(random: &mut impl Rng) -> Self::Key;
+    fn key(random: &mut Random) -> Self::Key;
     /// Generates a key whose ID shares `bits` leading bits with `near`, by brute force for real
     /// keys.
-    fn key_near(near: &NodeId, bits: usize, random: &mut impl Rng) -> Self::Key;
+    fn key_near(near: &NodeId, bits: usize, random: &mut Random) -> Self::Key;
     /// Returns a key's node ID.
     fn id(key: &Self::Key) -> NodeId;
     /// Creates a value signed by `key`.
@@ -58,17 +59,22 @@ pub trait SimValue: Value {
 
 /// A simulated record that is cheap to verify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Token {
+pub(crate) struct Token {
     signer: NodeId,
     sequence: Seq,
     issued: Wall,
     expires: Wall,
     /// The prefix of the claimed name's slot, or zero for no claim.
     claims: u64,
-    seal: u64,
+    pub seal: u64,
 }
 
 impl Token {
+    /// Returns a copy that fails verification.
+    pub(crate) fn corrupted(self) -> Self {
+        Self { seal: self.seal ^ 1, ..self }
+    }
+
     fn seal_of(&self) -> u64 {
         let head = |at: usize| {
             u64::from_be_bytes(self.signer.0[at..at + 8].try_into().expect("eight bytes"))
@@ -130,12 +136,6 @@ impl Value for Token {
     }
 }
 
-fn random_id(random: &mut impl Rng) -> NodeId {
-    let mut id = [0; 32];
-    random.fill_bytes(&mut id);
-    NodeId(id)
-}
-
 fn share_bits(id: &mut NodeId, near: &NodeId, bits: usize) {
     for bit in 0..bits {
         let mask = 0x80 >> (bit % 8);
@@ -146,12 +146,12 @@ fn share_bits(id: &mut NodeId, near: &NodeId, bits: usize) {
 impl SimValue for Token {
     type Key = NodeId;
 
-    fn key(random: &mut impl Rng) -> NodeId {
-        random_id(random)
+    fn key(random: &mut Random) -> NodeId {
+        NodeId(random.bytes())
     }
 
-    fn key_near(near: &NodeId, bits: usize, random: &mut impl Rng) -> NodeId {
-        let mut id = random_id(random);
+    fn key_near(near: &NodeId, bits: usize, random: &mut Random) -> NodeId {
+        let mut id = Self::key(random);
         share_bits(&mut id, near, bits);
         id
     }
@@ -173,19 +173,18 @@ impl SimValue for Token {
     }
 
     fn forge(id: NodeId, _: &NodeId, wall: Wall) -> Token {
-        let honest = Self::mint(&id, Seq(u64::MAX), wall);
-        Self { seal: honest.seal ^ 1, ..honest }
+        Self::mint(&id, Seq(u64::MAX), wall).corrupted()
     }
 }
 
 impl SimValue for Record {
     type Key = IdentityKey;
 
-    fn key(random: &mut impl Rng) -> IdentityKey {
-        IdentityKey::from_seed(random_id(random).0)
+    fn key(random: &mut Random) -> IdentityKey {
+        IdentityKey::from_seed(random.bytes())
     }
 
-    fn key_near(near: &NodeId, bits: usize, random: &mut impl Rng) -> IdentityKey {
+    fn key_near(near: &NodeId, bits: usize, random: &mut Random) -> IdentityKey {
         loop {
             let key = Self::key(random);
             let id = key.node_id();

@@ -5,7 +5,7 @@ use homing_base::{IdentityKey, NodeId, Wall};
 use homing_core::fleets::wire::{Exchange, FleetHello, FleetMessage, Summary};
 use serde::Serialize;
 
-use super::world::{World, name};
+use super::fleet::{Fleet, name};
 
 /// A way to claim more than the fleet has granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -43,15 +43,15 @@ impl Attack {
     ];
 }
 
-impl World {
+impl Fleet {
     pub(super) fn attack(&mut self, actor: usize, victim: usize) {
         let tried: u64 = self.report.attacks.values().map(|attempts| attempts.tried).sum();
         let attack = Attack::ALL[tried as usize % Attack::ALL.len()];
         let key = match attack {
             Attack::Removed => self.last_removed.clone(),
-            _ => IdentityKey::from_seed(self.random.bytes()),
+            _ => self.network.new_key(),
         };
-        let database = self.random.index(self.honest) / 10 * 10;
+        let database = self.network.world.random.index(self.honest) / 10 * 10;
         let (membership, notices) = self.fabricate(attack, &key, actor, database);
         let admitted = self.present(victim, key.node_id(), &membership, &notices);
         let accepted = match attack {
@@ -70,7 +70,7 @@ impl World {
         actor: usize,
         database: usize,
     ) -> (Vec<u8>, Vec<Notice>) {
-        let (now, insider) = (self.network.now.wall, &self.slots[actor].key);
+        let (now, insider) = (self.network.wall(), &self.slots[actor].key);
         let token =
             if attack == Attack::Revoked { &self.revoked_token } else { &self.worker_token };
         let mut terms = Terms::new(now, key.public(), token.invitation());
@@ -81,7 +81,7 @@ impl World {
                 terms =
                     terms.renewed(Wall(now.0 - token.invitation().lifetime_ms), token.invitation())
             }
-            Attack::Widened if self.random.chance(500) => terms.tags.push(name("db")),
+            Attack::Widened if self.network.world.random.chance(500) => terms.tags.push(name("db")),
             Attack::Widened => terms.until = token.invitation().expires,
             Attack::Replayed => return (self.slots[database].membership.bytes().to_vec(), notices),
             Attack::Issued => {

@@ -5,10 +5,10 @@
 //! The figures therefore cover the fleet protocol, not links, gossip or the DHT.
 
 mod attacks;
+mod fleet;
 mod network;
 #[cfg(test)]
 mod tests;
-mod world;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -74,16 +74,16 @@ pub struct Attempts {
 
 /// Runs a scenario and reports the fraction completed to `progress`, which can cancel the run.
 pub fn run(scenario: Scenario, progress: &mut dyn FnMut(f64) -> ControlFlow<()>) -> Option<Report> {
-    let mut world = world::World::new(scenario);
+    let mut fleet = fleet::Fleet::new(scenario);
     for slot in 0..scenario.members {
-        world.start_member(slot);
+        fleet.start_member(slot);
         progress(0.3 * slot as f64 / scenario.members as f64).continue_value()?;
     }
-    world.network.member_bytes = 0;
+    fleet.network.member_bytes = 0;
     let seconds = scenario.minutes * 60;
     for second in 0..seconds {
-        world.step(second);
+        fleet.step(second);
         progress(0.3 + 0.7 * f64::from(second) / f64::from(seconds)).continue_value()?;
     }
-    Some(world.finish())
+    Some(fleet.finish())
 }

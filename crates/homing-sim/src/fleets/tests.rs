@@ -3,7 +3,7 @@
 use homing_base::IdentityKey;
 use homing_base::fleet::{Membership, Terms};
 
-use super::world::World;
+use super::fleet::Fleet;
 use super::*;
 
 fn scenario(members: usize) -> Scenario {
@@ -27,10 +27,10 @@ fn no_attack_succeeds_and_costs_do_not_grow_with_the_fleet() {
 
 #[test]
 fn a_genuine_membership_sent_the_same_way_as_an_attack_is_accepted() {
-    let mut world = World::new(scenario(10));
-    world.start_member(0);
-    let (key, token) = (IdentityKey::from_seed([1; 32]), &world.worker_token);
-    let terms = Terms::new(world.network.now.wall, key.public(), token.invitation());
+    let mut fleet = Fleet::new(scenario(10));
+    fleet.start_member(0);
+    let (key, token) = (IdentityKey::from_seed([1; 32]), &fleet.worker_token);
+    let terms = Terms::new(fleet.network.wall(), key.public(), token.invitation());
     let genuine = Membership::sign_unchecked(&key, token.notice(), token.secret(), terms);
-    assert!(world.present(0, key.node_id(), &genuine, &[]));
+    assert!(fleet.present(0, key.node_id(), &genuine, &[]));
 }

@@ -1,8 +1,8 @@
 //! Topologies for gossip simulations.
 
-use rand_chacha::ChaCha8Rng;
-use rand_core::Rng;
 use serde::{Deserialize, Serialize};
+
+use crate::world::Random;
 
 /// The network topology.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,15 +18,9 @@ pub enum Graph {
     Random,
 }
 
-/// Returns a random number below `n`.
-pub fn below(rng: &mut ChaCha8Rng, n: usize) -> usize {
-    usize::try_from(rng.next_u64() % n as u64).expect("below a usize")
-}
-
 impl Graph {
     /// Returns the graph's edges. In a random graph, each node opens `links` of them.
-    #[must_use]
-    pub fn edges(self, nodes: usize, links: usize, rng: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+    pub(super) fn edges(self, nodes: usize, links: usize, rng: &mut Random) -> Vec<(usize, usize)> {
         match self {
             Graph::Line => (1..nodes).map(|n| (n - 1, n)).collect(),
             Graph::Tree => (1..nodes).map(|n| ((n - 1) / 2, n)).collect(),
@@ -43,10 +37,10 @@ impl Graph {
 }
 
 /// Picks up to `count` distinct numbers below `n`.
-pub fn some_below(n: usize, count: usize, rng: &mut ChaCha8Rng) -> Vec<usize> {
+pub(super) fn some_below(n: usize, count: usize, rng: &mut Random) -> Vec<usize> {
     let mut chosen: Vec<usize> = Vec::new();
     while chosen.len() < count.min(n) {
-        let other = below(rng, n);
+        let other = rng.index(n);
         if !chosen.contains(&other) {
             chosen.push(other);
         }

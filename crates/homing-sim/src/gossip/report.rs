@@ -1,13 +1,8 @@
 //! The results of a gossip scenario.
 
 use std::fmt;
-use std::time::Duration;
 
-use homing_core::gossip::Stats;
 use serde::Serialize;
-
-use super::world::{AttackStats, Traffic};
-use crate::dht::report::quantile;
 
 /// The time and traffic needed to deliver a set of records.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -90,38 +85,17 @@ pub struct Repair {
     pub rounds: u64,
 }
 
-impl Repair {
-    pub(super) fn add(&mut self, stats: &Stats) {
-        self.duplicates += stats.duplicates;
-        self.resent += stats.resent;
-        self.prunes += stats.prunes;
-        self.grafts += stats.grafts;
-        self.rounds += stats.rounds;
-    }
-}
-
-impl Spread {
-    pub(super) fn of(
-        (missing, wrong): (usize, usize),
-        took: Duration,
-        times: &[Duration],
-        traffic: Traffic,
-        deliveries: usize,
-    ) -> Self {
-        let at = |share: f64| quantile(times, share).map_or(0.0, |time| time.as_secs_f64());
-        let per_delivery = |bytes: u64| bytes as f64 / deliveries.max(1) as f64;
-        let Traffic { push_bytes, records_bytes, have_bytes, ranges_bytes, .. } = traffic;
-        Self {
-            missing,
-            wrong,
-            seconds: took.as_secs_f64(),
-            record_p50: at(0.5),
-            record_max: at(1.0),
-            bytes_per_node_second: traffic.bytes as f64 / traffic.node_seconds.max(1e-9),
-            bytes_per_delivery: per_delivery(traffic.bytes),
-            bytes_by_kind: [push_bytes, records_bytes, have_bytes, ranges_bytes].map(per_delivery),
-        }
-    }
+/// The effects of attacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct AttackStats {
+    /// Hostile records sent.
+    pub sent: u64,
+    /// Malicious records accepted, summed over honest nodes.
+    pub accepted: u64,
+    /// Number of times a peer was muted.
+    pub mutes: u64,
+    /// Number of equivocations reported.
+    pub equivocations: u64,
 }
 
 impl fmt::Display for Spread {

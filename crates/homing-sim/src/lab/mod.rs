@@ -1,4 +1,4 @@
-//! The library behind `homing lab`, which simulates fleets in the [`crate::dht`] world.
+//! The library behind `homing lab`, which simulates fleets in the [`crate::dht`] network.
 //!
 //! A [`fleet`] describes the scenario, a [`trial`] simulates one seed, and a [`run`] executes
 //! trials in parallel. [`table`], [`plan`] and [`report`] present the results.

@@ -21,6 +21,7 @@ use super::limits::TRIALS_MAX;
 use super::strategy::Strategy;
 use super::trial::{Figures, Stop, Trial, play};
 use crate::references::{self, ReferenceScenario};
+use crate::world::hex;
 
 /// The version of `run.json`.
 const FORMAT: u32 = 1;
@@ -380,5 +381,5 @@ fn write(path: &Path, text: &str) -> std::io::Result<()> {
 
 fn hash_of(path: &Path) -> Option<String> {
     let bytes = std::fs::read(path).ok()?;
-    Some(Sha256::digest(bytes).iter().map(|b| format!("{b:02x}")).collect())
+    Some(hex(&Sha256::digest(bytes)))
 }

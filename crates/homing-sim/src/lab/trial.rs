@@ -14,13 +14,14 @@ use super::strategy::Strategy;
 use crate::dht::adversary::Role;
 use crate::dht::clusters::Regions;
 use crate::dht::machine::{Kademlia, Machine};
-use crate::dht::report::{FindValue, Lookup, mean, quantile};
+use crate::dht::network::{Network, STEP_SECONDS};
+use crate::dht::report::{FindValue, Lookup};
 use crate::dht::sessions::Lifetimes;
-use crate::dht::traffic::Traffic;
 use crate::dht::value::Token;
-use crate::dht::world::{STEP_SECONDS, World};
 use crate::resource_usage::{memory_peak_bytes, thread_cpu_seconds};
+use crate::statistics::{mean, quantiles};
 use crate::strategies::chord::Chord;
+use crate::world::Traffic;
 
 /// Quiet time after the last join.
 const SETTLE_SECONDS: f64 = 60.0;
@@ -187,7 +188,7 @@ struct Runner<'a, M: Machine> {
     fleet: &'a Fleet,
     log: Option<&'a EventLog>,
     stop: &'a Stop,
-    world: World<M>,
+    network: Network<M>,
     figures: Figures,
     total_seconds: f64,
     next_observation: f64,
@@ -198,42 +199,42 @@ impl<'a, M: Machine> Runner<'a, M> {
         let converge = if fleet.reclaim > 0.0 { CONVERGE_SECONDS } else { 0.0 };
         let total_seconds = JOIN_SECONDS + SETTLE_SECONDS + fleet.total_seconds() + converge;
         let events_max = total_seconds * fleet.agents as f64 * EVENTS_PER_AGENT_SECOND_MAX;
-        let world = World::new(fleet.settings(log, (events_max as u64).max(EVENTS_MIN)), seed);
+        let network = Network::new(fleet.settings(log, (events_max as u64).max(EVENTS_MIN)), seed);
         let figures = Figures::default();
-        Self { fleet, log, stop, world, figures, total_seconds, next_observation: 0.0 }
+        Self { fleet, log, stop, network, figures, total_seconds, next_observation: 0.0 }
     }
 
     fn run(mut self) -> Option<Figures> {
         let finished = self.warm_up().and_then(|()| self.measure()).and_then(|()| self.shock());
-        self.world.take_traffic();
+        self.network.world.take_traffic();
         let figures = Figures {
-            simulated_seconds: self.world.elapsed_seconds(),
-            simulator_events: self.world.total.events,
-            diverged: self.world.has_diverged(),
+            simulated_seconds: self.network.world.elapsed_seconds(),
+            simulator_events: self.network.world.events,
+            diverged: self.network.has_diverged(),
             partial: finished.is_none(),
-            trace: self.world.trace.hash(),
+            trace: self.network.world.trace.hash(),
             ..self.figures
         };
         if figures.partial {
             // The process is about to exit, and freeing a large world would delay it by seconds.
-            std::mem::forget(self.world);
+            std::mem::forget(self.network);
         }
         (!figures.samples.is_empty()).then_some(figures)
     }
 
     /// Advances the world in short steps, reporting progress and checking for interruption.
     fn advance(&mut self, mut seconds: f64) -> Option<()> {
-        while seconds > 0.0 && !self.world.has_diverged() {
+        while seconds > 0.0 && !self.network.has_diverged() {
             if self.stop.now.load(Ordering::Relaxed) {
                 return None;
             }
-            self.world.run(seconds.min(STEP_SECONDS));
+            self.network.run(seconds.min(STEP_SECONDS));
             seconds -= STEP_SECONDS;
-            let elapsed = self.world.elapsed_seconds();
+            let elapsed = self.network.world.elapsed_seconds();
             if elapsed >= self.next_observation {
                 self.next_observation += OBSERVE_SECONDS;
-                self.world.observe_clusters();
-                self.world.completions.clear();
+                self.network.observe_clusters();
+                self.network.completions.clear();
                 let progress = (1_000.0 * elapsed / self.total_seconds).min(999.0);
                 self.stop.progress.store(progress as u32, Ordering::Relaxed);
             }
@@ -245,39 +246,40 @@ impl<'a, M: Machine> Runner<'a, M> {
         let agents = self.log.map_or(self.fleet.agents, |log| log.present.len());
         for index in 0..agents {
             match self.log {
-                Some(log) => self.world.replay(log.present[index], true),
-                None => _ = self.world.spawn_random(Role::Honest),
+                Some(log) => self.network.replay(log.present[index], true),
+                None => _ = self.network.spawn_random(Role::Honest),
             }
             self.advance((JOIN_SECONDS / agents as f64).min(1.0))?;
         }
         self.advance(SETTLE_SECONDS)?;
-        self.world.start_churn(Lifetimes::draw_remaining);
+        self.network.start_churn(Lifetimes::draw_remaining);
         let Some(log) = self.log else { return self.advance(self.fleet.warmup.as_seconds()) };
         for change in &log.changes {
-            self.world.schedule_replay(change.at, change.agent, change.joins);
+            self.network.schedule_replay(change.at, change.agent, change.joins);
         }
         Some(())
     }
 
     fn measure(&mut self) -> Option<()> {
-        self.world.start_measuring();
-        let (start, length) = (self.world.elapsed_seconds(), self.fleet.duration.as_seconds());
+        self.network.start_measuring();
+        let (start, length) =
+            (self.network.world.elapsed_seconds(), self.fleet.duration.as_seconds());
         let samples = (length / OBSERVE_SECONDS).floor().clamp(1.0, SAMPLES);
         let (mut total, mut all, mut finished) = (Traffic::default(), Vec::new(), Some(()));
         for _ in 0..samples as u32 {
             finished = self.advance(length / samples);
-            let (traffic, lookups) = (self.world.take_traffic(), self.take_lookups());
+            let (traffic, lookups) = (self.network.world.take_traffic(), self.take_lookups());
             total += traffic;
             self.figures.samples.push(Sample {
-                at: ((self.world.elapsed_seconds() - start) * 1e3).round() / 1e3,
-                agents: self.world.alive.len(),
+                at: ((self.network.world.elapsed_seconds() - start) * 1e3).round() / 1e3,
+                agents: self.network.alive.len(),
                 bytes: traffic.bytes_per_node_second(),
                 success: success(&lookups).unwrap_or(1.0),
                 events: total.joins + total.leaves,
                 changes: self.topology_changes(total),
             });
             all.extend(lookups);
-            if finished.is_none() || self.world.has_diverged() {
+            if finished.is_none() || self.network.has_diverged() {
                 break;
             }
         }
@@ -287,20 +289,18 @@ impl<'a, M: Machine> Runner<'a, M> {
 
     /// Takes the completed lookups, ignoring those whose target left in the meantime.
     fn take_lookups(&mut self) -> Vec<Lookup> {
-        self.world.lookups.drain(..).filter(|lookup| lookup.owner_alive).collect()
+        self.network.lookups.drain(..).filter(|lookup| lookup.owner_alive).collect()
     }
 
     fn topology_changes(&self, total: Traffic) -> u64 {
-        self.world.regions.as_ref().map_or(total.joins + total.leaves, Regions::changes)
+        self.network.regions.as_ref().map_or(total.joins + total.leaves, Regions::changes)
     }
 
     fn summarise(&mut self, total: Traffic, lookups: &[Lookup]) {
         let (summary, changes) = (FindValue::of(lookups), self.topology_changes(total));
-        let mut ms: Vec<f64> = lookups.iter().filter(|l| l.found).map(|l| l.ms).collect();
-        ms.sort_unstable_by(f64::total_cmp);
-        let latency = |q| quantile(&ms, f64::from(q) / f64::from(QUANTILES)).unwrap_or(0.0);
+        let latency = quantiles(lookups.iter().filter(|l| l.found).map(|l| l.ms));
         self.figures = Figures {
-            agents: self.world.alive.len(),
+            agents: self.network.alive.len(),
             turnover_per_hour: total.per_node_second(total.leaves) * 3_600.0,
             joins: total.joins,
             leaves: total.leaves,
@@ -312,7 +312,9 @@ impl<'a, M: Machine> Runner<'a, M> {
             hops: summary.hops,
             requests: summary.requests,
             timeouts: summary.timeouts,
-            latency_ms: (0..=QUANTILES).map(latency).collect(),
+            latency_ms: (0..=QUANTILES)
+                .map(|q| latency(f64::from(q) / f64::from(QUANTILES)))
+                .collect(),
             latency_p50_ms: summary.latency_ms.p50,
             latency_p95_ms: summary.latency_ms.p95,
             latency_p99_ms: summary.latency_ms.p99,
@@ -322,21 +324,21 @@ impl<'a, M: Machine> Runner<'a, M> {
             dropped: total.dropped,
             topology_changes: changes,
             events_per_change: (total.joins + total.leaves) as f64 / changes.max(1) as f64,
-            records_lost: self.world.records_lost(),
+            records_lost: self.network.records_lost(),
             ..std::mem::take(&mut self.figures)
         };
     }
 
     /// Kills part of the fleet at once and measures how quickly the rest recovers.
     fn shock(&mut self) -> Option<()> {
-        if self.fleet.reclaim == 0.0 || self.world.has_diverged() {
+        if self.fleet.reclaim == 0.0 || self.network.has_diverged() {
             return Some(());
         }
-        self.world.stop_churn();
-        self.world.kill_share(self.fleet.reclaim);
+        self.network.stop_churn();
+        self.network.kill_share(self.fleet.reclaim);
         let mut at = 0.0;
         while at < CONVERGE_SECONDS {
-            let views = self.world.sample_neighbours(SAMPLED_AGENTS_MAX);
+            let views = self.network.sample_neighbours(SAMPLED_AGENTS_MAX);
             let missing =
                 views.iter().flat_map(|(known, all)| all.iter().map(|n| !known.contains(n)));
             let share = 1.0 - mean(missing);

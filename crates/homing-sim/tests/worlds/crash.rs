@@ -1,7 +1,7 @@
 //! Tests that a crash at any step of a handshake leaves a consistent state.
 
 use homing_core::io::TrustState;
-use homing_sim::{AgentIx, NatKind, RunIx, World};
+use homing_sim::{AgentIx, Mesh, NatKind, RunIx};
 
 use crate::{Expectations, Two, ms, secs, strangers};
 
@@ -40,7 +40,7 @@ fn dies_after(asker: bool, outputs: u64) {
     world.holds();
 }
 
-fn restart(world: &mut World, agent: AgentIx) {
+fn restart(world: &mut Mesh, agent: AgentIx) {
     world.kill(agent);
     world.run_for(ms(200));
     world.start(agent);

@@ -1,12 +1,12 @@
 //! Agents that have no common relay find each other through the DHT.
 
 use homing_core::io::{Answer, Command, DhtKey, DhtSettings, Resolution};
-use homing_sim::{AgentIx, MovedState, NatKind, World};
+use homing_sim::{AgentIx, Mesh, MovedState, NatKind};
 
 use crate::{Expectations, ms, secs};
 
 /// Creates public agents without relays, each bootstrapping from an earlier one.
-fn swarm_of(world: &mut World, count: usize) -> Vec<AgentIx> {
+fn swarm_of(world: &mut Mesh, count: usize) -> Vec<AgentIx> {
     let mut agents: Vec<AgentIx> = Vec::new();
     for i in 0..count {
         let before = i.checked_sub(1).map(|last| agents[last / 2]);
@@ -16,7 +16,7 @@ fn swarm_of(world: &mut World, count: usize) -> Vec<AgentIx> {
     agents
 }
 
-fn newcomer(world: &mut World, through: Option<AgentIx>) -> AgentIx {
+fn newcomer(world: &mut Mesh, through: Option<AgentIx>) -> AgentIx {
     let host = world.add_host(NatKind::Public);
     let agent = world.add_agent(host, &[]);
     let hint = through.map(|through| world.ticket(through).expect("it runs"));
@@ -25,14 +25,14 @@ fn newcomer(world: &mut World, through: Option<AgentIx>) -> AgentIx {
     agent
 }
 
-fn with_dht(seed: u64) -> World {
-    let mut world = World::new(seed);
+fn with_dht(seed: u64) -> Mesh {
+    let mut world = Mesh::new(seed);
     world.options.dht = Some(DhtSettings::default());
     world
 }
 
 /// Resolves `to` from `from` and reports which layer answered.
-fn resolve(world: &mut World, from: AgentIx, to: AgentIx) -> Result<Resolution, String> {
+fn resolve(world: &mut Mesh, from: AgentIx, to: AgentIx) -> Result<Resolution, String> {
     let (run, peer) = (world.run_of(from), world.peer(to));
     let request = world.command(run, Command::Resolve { peer, timeout: secs(5) });
     world.run_until(secs(6), |w| w.runs[run.0].answered.contains_key(&request));
@@ -44,7 +44,7 @@ fn resolve(world: &mut World, from: AgentIx, to: AgentIx) -> Result<Resolution, 
 }
 
 /// Returns whether the DHT itself holds the record of `to`, as seen from `from`.
-fn holds(world: &mut World, from: AgentIx, to: AgentIx) -> bool {
+fn holds(world: &mut Mesh, from: AgentIx, to: AgentIx) -> bool {
     let (run, key) = (world.run_of(from), DhtKey::NodeId(world.id(to)));
     let request = world.command(run, Command::DhtLookup { key, timeout: secs(5) });
     world.run_until(secs(6), |w| w.runs[run.0].answered.contains_key(&request));
@@ -52,7 +52,7 @@ fn holds(world: &mut World, from: AgentIx, to: AgentIx) -> bool {
     matches!(answered.map(|a| &a.answer), Some(Ok(Answer::DhtLookup(found))) if !found.values.is_empty())
 }
 
-fn meet(world: &mut World, one: AgentIx, other: AgentIx) {
+fn meet(world: &mut Mesh, one: AgentIx, other: AgentIx) {
     let hint = world.ticket(other).expect("it runs");
     let run = world.run_of(one);
     world.command(run, Command::AddPeer(hint));
@@ -117,7 +117,7 @@ fn friends_that_moved_at_the_same_moment_find_each_other_again() {
 
 #[test]
 fn switched_off_it_sends_nothing() {
-    let mut world = World::new(0xd475);
+    let mut world = Mesh::new(0xd475);
     let agents = swarm_of(&mut world, 12);
     let relay = world.add_relay();
     world.agent(NatKind::PortRestricted, &[relay]);

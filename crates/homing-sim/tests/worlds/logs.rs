@@ -1,13 +1,13 @@
 //! Tests that witnesses detect a forked audit log.
 
 use homing_core::audit::witness::proves_fork;
-use homing_sim::{AgentIx, NatKind, World};
+use homing_sim::{AgentIx, Mesh, NatKind};
 
 use crate::{Expectations, ms, secs};
 
 /// Creates mutually trusting agents with audit logs.
-fn trusted_group(seed: u64, count: usize) -> (World, Vec<AgentIx>) {
-    let mut world = World::new(seed);
+fn trusted_group(seed: u64, count: usize) -> (Mesh, Vec<AgentIx>) {
+    let mut world = Mesh::new(seed);
     world.options.audit = true;
     let relay = world.add_relay();
     world.run_for(ms(300));
@@ -27,7 +27,7 @@ fn trusted_group(seed: u64, count: usize) -> (World, Vec<AgentIx>) {
     (world, agents)
 }
 
-fn forks(world: &World, agent: AgentIx) -> usize {
+fn forks(world: &Mesh, agent: AgentIx) -> usize {
     let host = world.identities[agent.0].host;
     world.homes[&(agent, host)].forks.len()
 }
@@ -59,7 +59,7 @@ fn a_log_that_forks_is_noticed_by_every_node_that_saw_it() {
         // Show a forked history to two of the four witnesses.
         world.forge_log(owner, &agents[3..]);
         world.append_log_entry(owner);
-        let noticed = |w: &World| agents[1..].iter().all(|witness| forks(w, *witness) == 1);
+        let noticed = |w: &Mesh| agents[1..].iter().all(|witness| forks(w, *witness) == 1);
         assert!(world.run_until(secs(120), noticed), "seed {seed}");
         assert!(world.checks.notices("log_forked") >= before + 4, "seed {seed}");
         for witness in &agents[1..] {

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use homing_core::io::{Answer, Command};
 use homing_sim::link::RelayIx;
-use homing_sim::{AgentIx, NatKind, World, WorldTime};
+use homing_sim::{AgentIx, Mesh, NatKind};
 
 fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
@@ -41,7 +41,7 @@ fn ms(n: u64) -> Duration {
 
 /// A world with two agents and their relays.
 struct Two {
-    world: World,
+    world: Mesh,
     a: AgentIx,
     b: AgentIx,
     relays: Vec<RelayIx>,
@@ -49,7 +49,7 @@ struct Two {
 
 /// Creates two agents with no trust between them.
 fn strangers(seed: u64, a: NatKind, b: NatKind, relays: usize) -> Two {
-    let mut world = World::new(seed);
+    let mut world = Mesh::new(seed);
     let relays: Vec<_> = (0..relays).map(|_| world.add_relay()).collect();
     world.run_for(ms(300));
     let a = world.agent(a, &relays);
@@ -73,7 +73,7 @@ trait Expectations {
     fn ping(&mut self, from: AgentIx, to: AgentIx) -> Result<Answer, String>;
 }
 
-impl Expectations for World {
+impl Expectations for Mesh {
     fn demand_convergence_of_friends(&mut self, a: AgentIx, b: AgentIx) {
         let mutual = self.run_until(secs(20), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a));
         self.holds();
@@ -114,7 +114,7 @@ impl Expectations for World {
         self.run_for(secs(4));
         let answered = self.runs[run.0].answered.get(&request);
         let answered = answered.ok_or("no answer at all".to_owned())?;
-        assert!(answered.at > WorldTime(0));
+        assert!(answered.at > homing_base::Mono(0));
         answered.answer.clone().map_err(|failure| format!("{failure:?}"))
     }
 }

@@ -4,7 +4,7 @@ use homing_base::{MessageId, NodeId};
 use homing_core::io::{Answer, Command, Draft, MessageCommand, MessageKind, TrustState};
 use homing_core::messages::limits::LIFETIME;
 use homing_sim::link::Loss;
-use homing_sim::{AgentIx, MovedState, NatKind, World};
+use homing_sim::{AgentIx, Mesh, MovedState, NatKind};
 
 use crate::{Expectations, Two, friends, ms, secs};
 
@@ -26,7 +26,7 @@ fn draft(body: Vec<u8>) -> Draft {
 }
 
 /// Sends a message and returns its ID if it was accepted.
-fn send(world: &mut World, from: AgentIx, to: AgentIx, body: Vec<u8>) -> Option<MessageId> {
+fn send(world: &mut Mesh, from: AgentIx, to: AgentIx, body: Vec<u8>) -> Option<MessageId> {
     let (run, peer) = (world.run_of(from), world.peer(to));
     if !world.runs[run.0].alive() {
         return None;
@@ -39,7 +39,7 @@ fn send(world: &mut World, from: AgentIx, to: AgentIx, body: Vec<u8>) -> Option<
 }
 
 /// Drains an agent's inbox.
-fn read(world: &mut World, agent: AgentIx) {
+fn read(world: &mut Mesh, agent: AgentIx) {
     let run = world.run_of(agent);
     let Some(core) = world.runs[run.0].core() else { return };
     let all: Vec<_> = core.inbox().map(|message| (message.from, message.parcel.id)).collect();
@@ -49,13 +49,13 @@ fn read(world: &mut World, agent: AgentIx) {
 }
 
 /// Returns the messages from `from` that `to` has stored, including duplicates.
-fn arrived(world: &World, from: NodeId, to: AgentIx) -> Vec<MessageId> {
+fn arrived(world: &Mesh, from: NodeId, to: AgentIx) -> Vec<MessageId> {
     let host = world.identities[to.0].host;
     let all = &world.homes[&(to, host)].mailbox.arrived;
     all.iter().filter(|(sender, _)| *sender == from).map(|(_, id)| *id).collect()
 }
 
-fn assert_delivered(world: &World, from: AgentIx, to: AgentIx, accepted: &[MessageId]) {
+fn assert_delivered(world: &Mesh, from: AgentIx, to: AgentIx, accepted: &[MessageId]) {
     let arrived = arrived(world, world.id(from), to);
     let mut once = arrived.clone();
     once.sort();
@@ -66,12 +66,12 @@ fn assert_delivered(world: &World, from: AgentIx, to: AgentIx, accepted: &[Messa
     assert_eq!(known, accepted, "seed {:#x}: from {from:?} to {to:?}", world.seed);
 }
 
-fn is_settled(world: &World, agents: [AgentIx; 2]) -> bool {
+fn is_settled(world: &Mesh, agents: [AgentIx; 2]) -> bool {
     let empty = |agent: AgentIx| world.core(agent).is_some_and(|core| core.outbox().count() == 0);
     agents.into_iter().all(empty)
 }
 
-fn clear_faults(world: &mut World, agents: [AgentIx; 2]) {
+fn clear_faults(world: &mut Mesh, agents: [AgentIx; 2]) {
     world.heal();
     for agent in agents {
         let run = world.run_of(agent);

@@ -2,12 +2,12 @@
 
 use homing_core::Failure;
 use homing_core::io::{Answer, Command, GossipSettings, Layer, ReferenceCommand, ReferenceKey};
-use homing_sim::{AgentIx, NatKind, World};
+use homing_sim::{AgentIx, Mesh, NatKind};
 
 use crate::{Expectations, secs};
 
 /// Creates a chain of agents that trust only their neighbours.
-fn row(world: &mut World, count: usize) -> Vec<AgentIx> {
+fn row(world: &mut Mesh, count: usize) -> Vec<AgentIx> {
     let mut agents: Vec<AgentIx> = Vec::new();
     for _ in 0..count {
         let host = world.add_host(NatKind::Public);
@@ -23,26 +23,26 @@ fn row(world: &mut World, count: usize) -> Vec<AgentIx> {
     }
     let pairs: Vec<_> = agents.windows(2).map(|pair| (pair[0], pair[1])).collect();
     let all =
-        |w: &World| pairs.iter().all(|(a, b)| w.reports_mutual(*a, *b) && w.reports_mutual(*b, *a));
+        |w: &Mesh| pairs.iter().all(|(a, b)| w.reports_mutual(*a, *b) && w.reports_mutual(*b, *a));
     assert!(world.run_until(secs(30), all), "seed {:#x}: trust", world.seed);
     agents
 }
 
-fn publish(world: &mut World, owner: AgentIx, value: &str) {
+fn publish(world: &mut Mesh, owner: AgentIx, value: &str) {
     let (name, value) = ("planner/checkpoint".parse().expect("a name"), value.to_owned());
     let publish =
         ReferenceCommand::Publish { name, value, lifetime: None, ttl: None, keepers: None };
     tell(world, owner, publish);
 }
 
-fn tell(world: &mut World, owner: AgentIx, command: ReferenceCommand) {
+fn tell(world: &mut Mesh, owner: AgentIx, command: ReferenceCommand) {
     let run = world.run_of(owner);
     let request = world.command(run, Command::Reference(command));
     let answered = &world.runs[run.0].answered[&request];
     assert!(answered.answer.is_ok(), "{:?}", answered.answer);
 }
 
-fn resolve(world: &mut World, reader: AgentIx, owner: AgentIx) -> Result<Answer, Failure> {
+fn resolve(world: &mut Mesh, reader: AgentIx, owner: AgentIx) -> Result<Answer, Failure> {
     let name = "planner/checkpoint".parse().expect("a name");
     let key = ReferenceKey::Bound { owner: world.id(owner), name };
     let run = world.run_of(reader);
@@ -60,7 +60,7 @@ fn value(answer: Result<Answer, Failure>) -> (String, Layer) {
 
 #[test]
 fn a_reference_and_its_end_reach_an_agent_that_only_gossip_connects_with_the_owner() {
-    let mut world = World::new(81);
+    let mut world = Mesh::new(81);
     world.options.gossip = Some(GossipSettings::default());
     let agents = row(&mut world, 5);
     let (owner, reader) = (agents[0], agents[4]);
@@ -76,7 +76,7 @@ fn a_reference_and_its_end_reach_an_agent_that_only_gossip_connects_with_the_own
     world.run_for(secs(2));
     publish(&mut world, owner, "/checkpoints/2");
     world.start(agents[1]);
-    let newest = |w: &World| {
+    let newest = |w: &Mesh| {
         let name = "planner/checkpoint".parse().expect("a name");
         let key = ReferenceKey::Bound { owner: w.id(owner), name };
         let known = w.core(reader).and_then(|core| core.known_reference(&key));

@@ -1,6 +1,6 @@
 //! Tests for relay failures and NAT traversal.
 
-use homing_sim::{MovedState, NatKind, World};
+use homing_sim::{Mesh, MovedState, NatKind};
 
 use crate::{Expectations, friends, ms, secs};
 
@@ -66,7 +66,7 @@ fn without_relay_and_bootstrap_last_addresses_still_connect() {
 
 #[test]
 fn two_public_agents_need_no_relay_at_all() {
-    let mut world = World::new(55);
+    let mut world = Mesh::new(55);
     let a = world.agent(NatKind::Public, &[]);
     world.run_for(secs(1));
     let hint = world.ticket(a).expect("it has published");

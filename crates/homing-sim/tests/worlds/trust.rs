@@ -74,7 +74,7 @@ fn an_agent_that_lost_everything_but_its_identity_gets_its_trust_back() {
 
 #[test]
 fn a_revoked_peer_is_not_restored_with_the_identity() {
-    let mut world = homing_sim::World::new(35);
+    let mut world = homing_sim::Mesh::new(35);
     let relay = world.add_relay();
     world.run_for(secs(1));
     let agents = [(); 3].map(|()| world.agent(NatKind::PortRestricted, &[relay]));
@@ -128,7 +128,7 @@ fn a_request_reaches_a_peer_that_lost_its_store_after_it_had_arrived() {
 
 #[test]
 fn an_open_request_outlives_the_revocation_of_another_peer_and_the_loss_of_the_store() {
-    let mut world = homing_sim::World::new(38);
+    let mut world = homing_sim::Mesh::new(38);
     let relay = world.add_relay();
     world.run_for(secs(1));
     let [a, b, c] = [(); 3].map(|()| world.agent(NatKind::PortRestricted, &[relay]));

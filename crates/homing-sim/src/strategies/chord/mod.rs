@@ -23,14 +23,13 @@ use std::time::Duration;
 use homing_base::{Mono, NodeId, Now};
 use homing_core::dht::contact::id_prefix;
 use homing_core::dht::{Class, CommandId, Contact, DhtCommand, Outcome, Report, Value};
-use rand_chacha::ChaCha8Rng;
-use rand_core::{Rng, SeedableRng};
 
 use crate::dht::adversary::{Colluders, Role};
 use crate::dht::machine::{Machine, Output};
 use crate::dht::oracle::Oracle;
 use crate::dht::settings::Settings;
 use crate::dht::value::{SimLocator, Token};
+use crate::world::Random;
 use lookup::{Lookup, Purpose};
 pub(crate) use message::{Body, Message};
 use ring::{Peer, between};
@@ -86,7 +85,7 @@ pub(crate) struct Chord {
     deviation: f64,
     born: Mono,
     due: Mono,
-    rng: ChaCha8Rng,
+    rng: Random,
     out: VecDeque<Output<Self>>,
 }
 
@@ -205,11 +204,11 @@ impl Machine for Chord {
         seed: [u8; 32],
         now: Now,
     ) -> Self {
-        let mut rng = ChaCha8Rng::from_seed(seed);
+        let mut rng = Random::from_bytes(seed);
         let (least, most) = INTERVAL;
         let interval = (settings.session_hint.as_secs_f64() / PER_SESSION).clamp(least, most);
         let interval = Duration::from_secs_f64(interval);
-        let first = interval.mul_f64(f64::from(rng.next_u32()) / f64::from(u32::MAX));
+        let first = interval.mul_f64(f64::from(rng.word()) / f64::from(u32::MAX));
         Self {
             me: Peer::of(&me),
             k: settings.config.k,
@@ -265,7 +264,7 @@ impl Machine for Chord {
     fn wake(&mut self, now: Now) {
         self.expire_requests(now);
         if self.due <= now.mono {
-            let jitter = 0.75 + f64::from(self.rng.next_u32()) / f64::from(u32::MAX) / 2.0;
+            let jitter = 0.75 + f64::from(self.rng.word()) / f64::from(u32::MAX) / 2.0;
             let young = now.mono.since(self.born) / AGE_PER_INTERVAL;
             let interval = young.clamp(Duration::from_secs(1), self.interval);
             self.due = now.mono.after(interval.mul_f64(jitter));

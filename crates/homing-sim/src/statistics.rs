@@ -1,8 +1,29 @@
-//! Least-squares linear regression.
+//! Means, quantiles and linear regression.
+
+/// Returns `part / whole`, treating a `whole` of zero as one.
+pub(crate) fn ratio(part: usize, whole: usize) -> f64 {
+    part as f64 / whole.max(1) as f64
+}
+
+/// Returns the arithmetic mean, or zero if there are no values.
+pub(crate) fn mean(values: impl IntoIterator<Item = impl Into<f64>>) -> f64 {
+    let (sum, count) = values.into_iter().fold((0.0_f64, 0_u64), |(s, n), v| (s + v.into(), n + 1));
+    sum / count.max(1) as f64
+}
+
+/// Returns the quantile function of the values, which is zero if there are none.
+pub(crate) fn quantiles(values: impl Iterator<Item = f64>) -> Box<dyn Fn(f64) -> f64> {
+    let mut sorted: Vec<f64> = values.collect();
+    sorted.sort_unstable_by(f64::total_cmp);
+    Box::new(move |share| {
+        let index = (sorted.len() as f64 * share) as usize;
+        sorted.get(index).or(sorted.last()).copied().unwrap_or(0.0)
+    })
+}
 
 /// `y = intercept + slope · x`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Line {
+pub(crate) struct Line {
     /// Growth of y per unit of x.
     pub slope: f64,
     /// y at x = 0.
@@ -13,13 +34,8 @@ pub struct Line {
 
 impl Line {
     /// Fits a line, or returns `None` if the points do not determine one.
-    #[must_use]
-    pub fn through(points: &[(f64, f64)]) -> Option<Self> {
-        let n = points.len() as f64;
-        let (mean_x, mean_y) = (
-            points.iter().map(|p| p.0).sum::<f64>() / n,
-            points.iter().map(|p| p.1).sum::<f64>() / n,
-        );
+    pub(crate) fn through(points: &[(f64, f64)]) -> Option<Self> {
+        let (mean_x, mean_y) = (mean(points.iter().map(|p| p.0)), mean(points.iter().map(|p| p.1)));
         let sum = |f: &dyn Fn(f64, f64) -> f64| {
             points.iter().map(|(x, y)| f(x - mean_x, y - mean_y)).sum::<f64>()
         };
@@ -33,8 +49,7 @@ impl Line {
     }
 
     /// Evaluates the line at `x`.
-    #[must_use]
-    pub fn at(&self, x: f64) -> f64 {
+    pub(crate) fn at(&self, x: f64) -> f64 {
         self.intercept + self.slope * x
     }
 }

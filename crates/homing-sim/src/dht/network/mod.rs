@@ -1,10 +1,7 @@
-//! The discrete-event simulation behind both the DHT scenarios and `homing lab`.
+//! The network of DHT nodes behind both the DHT scenarios and `homing lab`.
 //!
-//! ```text
-//! Wheel ─► event ─► Machine ─► outputs ─► uplink, loss, latency ─► Wheel
-//! ```
-//! This file advances time and delivers messages. Connection setup is not modelled, so a request
-//! takes one round trip. Changing the order of random draws changes the result of every seed.
+//! A message passes the sender's uplink and may then be lost or delayed. Connection setup is not
+//! modelled, so a request takes one round trip.
 
 mod membership;
 mod workload;
@@ -14,8 +11,6 @@ use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now, Seq, Wall};
 use homing_core::dht::{Class, Contact, Mode};
-use rand_chacha::ChaCha8Rng;
-use rand_core::SeedableRng;
 
 use super::adversary::{Colluders, Role};
 use super::clusters::Regions;
@@ -24,23 +19,15 @@ use super::oracle::Oracle;
 use super::report::{Lookup, Miss};
 use super::settings::Settings;
 use super::topology::Location;
-use super::trace::Trace;
-use super::traffic::Traffic;
 use super::value::SimLocator;
-use crate::random::unit;
-use crate::wheel::Wheel;
+use crate::world::{Model, World};
 pub(crate) use workload::{Completion, Op};
 
-/// Per-message overhead: IP and UDP headers (28), QUIC header, tag and acknowledgements (52).
-pub(crate) const OVERHEAD_BYTES: usize = 80;
-/// Wall-clock time at which a simulation starts.
-pub(crate) const EPOCH_MS: u64 = 1_800_000_000_000;
 /// Simulated time between checks for divergence or interruption.
 pub(crate) const STEP_SECONDS: f64 = 0.25;
 
-enum Event<M> {
+pub(crate) enum Event<M> {
     Deliver { to: u32, from: u32, class: Class, message: M },
-    Wake { node: u32 },
     Leave { node: u32 },
     Join,
     Replay { agent: u32, joins: bool },
@@ -70,13 +57,12 @@ pub(crate) struct Node<M: Machine> {
     skew_ms: i64,
     started: Mono,
     stored: Mono,
-    wake: Mono,
     uplink_free: Mono,
 }
 
-pub(crate) struct World<M: Machine> {
+pub(crate) struct Network<M: Machine> {
+    pub(crate) world: World<Event<M::Message>>,
     pub(crate) settings: Settings,
-    pub(crate) rng: ChaCha8Rng,
     pub(crate) nodes: Vec<Node<M>>,
     pub(crate) alive: Oracle,
     /// Whether messages between odd and even handles are dropped.
@@ -88,122 +74,29 @@ pub(crate) struct World<M: Machine> {
     pub(crate) misses: Vec<Miss>,
     /// Cluster history, if the world started in cluster mode.
     pub(crate) regions: Option<Regions>,
-    /// The sum of all results of [`World::take_traffic`].
-    pub(crate) total: Traffic,
-    pub(crate) trace: Trace,
-    traffic: Traffic,
     servers: Oracle,
     colluders: Colluders,
     /// The latest node of each agent in a replayed event log.
     replayed: BTreeMap<u32, u32>,
     pending: BTreeMap<u64, Op>,
     next_command: u64,
-    queue: Wheel<Event<M::Message>>,
-    now: Mono,
-    counted_to: Mono,
     churn_enabled: bool,
     lookups_enabled: bool,
 }
 
-impl<M: Machine> World<M> {
-    pub(crate) fn new(settings: Settings, seed: u64) -> Self {
-        let mut bytes = [0; 32];
-        bytes[..8].copy_from_slice(&seed.to_be_bytes());
-        Self {
-            regions: (settings.config.mode != Mode::Kademlia).then(Regions::default),
-            settings,
-            rng: ChaCha8Rng::from_seed(bytes),
-            nodes: Vec::new(),
-            alive: Oracle::default(),
-            partitioned: false,
-            lookups: Vec::new(),
-            completions: Vec::new(),
-            misses: Vec::new(),
-            total: Traffic::default(),
-            trace: Trace::default(),
-            traffic: Traffic::default(),
-            servers: Oracle::default(),
-            colluders: Colluders::default(),
-            replayed: BTreeMap::new(),
-            pending: BTreeMap::new(),
-            next_command: 0,
-            queue: Wheel::default(),
-            now: Mono(1),
-            counted_to: Mono(1),
-            churn_enabled: false,
-            lookups_enabled: false,
-        }
+impl<M: Machine> Model for Network<M> {
+    type Event = Event<M::Message>;
+
+    fn world(&mut self) -> &mut World<Self::Event> {
+        &mut self.world
     }
 
-    pub(crate) fn now(&self) -> Now {
-        Now { mono: self.now, wall: Wall(EPOCH_MS + self.now.0 / 1_000) }
-    }
-
-    pub(crate) fn elapsed_seconds(&self) -> f64 {
-        self.now.0 as f64 / 1e6
-    }
-
-    /// Returns the time on a node's own, possibly skewed, clock.
-    fn local_time(&self, node: u32) -> Now {
-        let Now { mono, wall } = self.now();
-        Now { mono, wall: Wall(wall.0.saturating_add_signed(self.node(node).skew_ms)) }
-    }
-
-    pub(crate) fn node(&self, handle: u32) -> &Node<M> {
-        &self.nodes[handle as usize]
-    }
-
-    pub(crate) fn is_alive(&self, node: u32) -> bool {
-        self.node(node).dht.is_some()
-    }
-
-    /// Returns a random index below `n`.
-    pub(crate) fn below(&mut self, n: usize) -> usize {
-        (unit(&mut self.rng) * n as f64) as usize
-    }
-
-    pub(crate) fn has_diverged(&self) -> bool {
-        self.total.events + self.traffic.events > self.settings.events_max
-    }
-
-    /// Advances simulated time, stopping early if the world diverges.
-    pub(crate) fn run(&mut self, mut seconds: f64) {
-        while seconds > 0.0 && !self.has_diverged() {
-            let until = self.now.after(Duration::from_secs_f64(seconds.min(STEP_SECONDS)));
-            while let Some((at, event)) = self.queue.pop_until(until) {
-                self.now = self.now.max(at);
-                self.on_event(event);
-            }
-            self.now = until;
-            self.count_time();
-            seconds -= STEP_SECONDS;
-        }
-    }
-
-    /// Returns the traffic since the previous call.
-    pub(crate) fn take_traffic(&mut self) -> Traffic {
-        self.total += self.traffic;
-        std::mem::take(&mut self.traffic)
-    }
-
-    fn count_time(&mut self) {
-        let elapsed = self.now.since(self.counted_to).as_secs_f64();
-        self.traffic.node_seconds += elapsed * self.alive.len() as f64;
-        self.counted_to = self.now;
-    }
-
-    fn on_event(&mut self, event: Event<M::Message>) {
-        self.traffic.events += 1;
+    fn on_event(&mut self, event: Self::Event) {
         match event {
             Event::Deliver { to, from, class, message } => self.deliver(to, from, class, message),
-            Event::Wake { node } if self.node(node).wake <= self.now => {
-                self.nodes[node as usize].wake = Mono::MAX;
-                self.trace.note(b"W", node, 0, self.now.0);
-                self.drive(node, Class::Maintenance, M::wake);
-            }
             Event::Leave { node } if self.churn_enabled && self.is_alive(node) => {
                 self.kill(node);
-                self.queue.push(self.now, Event::Join);
+                self.world.later(Duration::ZERO, Event::Join);
             }
             Event::Join => _ = self.spawn_random(Role::Honest),
             Event::Replay { agent, joins } if self.churn_enabled => self.replay(agent, joins),
@@ -215,18 +108,79 @@ impl<M: Machine> World<M> {
             }
             Event::Publish { node } => self.publish(node, node),
             Event::Lookup if self.lookups_enabled => self.random_lookup(),
-            Event::Wake { .. } | Event::Leave { .. } | Event::Replay { .. } | Event::Lookup => {}
+            Event::Leave { .. } | Event::Replay { .. } | Event::Lookup => {}
         }
+    }
+
+    fn on_wake(&mut self, node: usize) {
+        self.trace(b"W", node as u32, 0);
+        self.drive(node as u32, Class::Maintenance, M::wake);
+    }
+}
+
+impl<M: Machine> Network<M> {
+    pub(crate) fn new(settings: Settings, seed: u64) -> Self {
+        Self {
+            regions: (settings.config.mode != Mode::Kademlia).then(Regions::default),
+            settings,
+            world: World::for_scenario(seed),
+            nodes: Vec::new(),
+            alive: Oracle::default(),
+            partitioned: false,
+            lookups: Vec::new(),
+            completions: Vec::new(),
+            misses: Vec::new(),
+            servers: Oracle::default(),
+            colluders: Colluders::default(),
+            replayed: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            next_command: 0,
+            churn_enabled: false,
+            lookups_enabled: false,
+        }
+    }
+
+    /// Returns the time on a node's own, possibly skewed, clock.
+    fn local_time(&self, node: u32) -> Now {
+        let Now { mono, wall } = self.world.now();
+        Now { mono, wall: Wall(wall.0.saturating_add_signed(self.node(node).skew_ms)) }
+    }
+
+    pub(crate) fn node(&self, handle: u32) -> &Node<M> {
+        &self.nodes[handle as usize]
+    }
+
+    pub(crate) fn is_alive(&self, node: u32) -> bool {
+        self.node(node).dht.is_some()
+    }
+
+    pub(crate) fn has_diverged(&self) -> bool {
+        self.world.events > self.settings.events_max
+    }
+
+    /// Advances simulated time, stopping early if the world diverges.
+    pub(crate) fn run(&mut self, mut seconds: f64) {
+        while seconds > 0.0 && !self.has_diverged() {
+            self.advance(Duration::from_secs_f64(seconds.min(STEP_SECONDS)));
+            seconds -= STEP_SECONDS;
+        }
+    }
+
+    /// Adds an event at a node to the trace.
+    fn trace(&mut self, kind: &[u8; 1], node: u32, detail: u32) {
+        let at = self.world.time.0.to_be_bytes();
+        self.world.trace.add([kind, &node.to_be_bytes(), &detail.to_be_bytes(), &at]);
     }
 
     fn deliver(&mut self, to: u32, from: u32, class: Class, message: M::Message) {
         if !self.is_alive(to) || (self.partitioned && (to ^ from) & 1 == 1) {
             return;
         }
-        self.trace.note(b"M", to, from, self.now.0);
+        self.trace(b"M", to, from);
         let node = self.node(to);
         if node.role.lies()
-            && let Some(lie) = M::lie(&message, &self.colluders, node.role, &node.key, self.now())
+            && let Some(lie) =
+                M::lie(&message, &self.colluders, node.role, &node.key, self.world.now())
         {
             return self.send(to, from, class, lie);
         }
@@ -252,41 +206,29 @@ impl<M: Machine> World<M> {
                 Output::Done { id, outcome, report } => self.on_done(node, id, outcome, report),
             }
         }
-        let wake = dht.next_wakeup().unwrap_or(Mono::MAX);
-        let this = &mut self.nodes[node as usize];
-        this.dht = Some(dht);
-        if wake < this.wake {
-            this.wake = wake;
-            self.queue.push(wake.max(self.now), Event::Wake { node });
-        }
+        self.world.wake_at(node as usize, dht.next_wakeup());
+        self.nodes[node as usize].dht = Some(dht);
     }
 
     fn send(&mut self, from: u32, to: u32, class: Class, message: M::Message) {
-        let bytes = OVERHEAD_BYTES + M::wire_len(&message);
-        self.traffic.messages += 1;
-        match class {
-            Class::Maintenance => {
-                self.traffic.maintenance_bytes += bytes as u64;
-                if let Some(kind) = M::kind(&message) {
-                    self.traffic.by_kind[kind] += bytes as u64;
-                }
-            }
-            Class::Command => self.traffic.command_bytes += bytes as u64,
-        }
-        let mut departure = self.now;
+        let bytes =
+            self.world.traffic.count_message(class, M::kind(&message), M::wire_len(&message));
+        let mut departure = self.world.time;
         if let Some(uplink) = self.settings.uplink {
             let free = &mut self.nodes[from as usize].uplink_free;
-            let Some(at) = uplink.departure(bytes, *free, self.now) else {
-                self.traffic.dropped += 1;
+            let Some(at) = uplink.departure(bytes, *free, self.world.time) else {
+                self.world.traffic.dropped += 1;
                 return;
             };
             (*free, departure) = (at, at);
         }
         let (a, b) = (self.node(from).location, self.node(to).location);
-        let Some(mut delay) = self.settings.topology.delay(a, b, &mut self.rng) else { return };
+        let Some(mut delay) = self.settings.topology.delay(a, b, &mut self.world.random) else {
+            return;
+        };
         if self.node(from).role == Role::Slow && M::is_answer(&message) {
             delay += self.settings.slow;
         }
-        self.queue.push(departure.after(delay), Event::Deliver { to, from, class, message });
+        self.world.schedule(departure.after(delay), Event::Deliver { to, from, class, message });
     }
 }

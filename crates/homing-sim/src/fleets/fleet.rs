@@ -5,14 +5,14 @@ use std::time::Duration;
 use homing_base::fleet::{
     Action, Body, FleetId, Invitation, Ledger, Membership, Policy, Rule, Selector, Token,
 };
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Now, Seq};
+use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Seq};
 use homing_core::fleets::Interest;
 use homing_core::io::RequestId;
 use homing_core::message::LookupKey;
 
 use super::network::Network;
 use super::{Report, Scenario};
-use crate::Random;
+use crate::world::{Model, Random};
 
 /// Stays below the daemon's limit on links.
 const MEMBERS_PER_RELAY: usize = 1_000;
@@ -29,10 +29,9 @@ pub(super) struct Slot {
     pub membership: Membership,
 }
 
-pub(super) struct World {
+pub(super) struct Fleet {
     scenario: Scenario,
     pub network: Network,
-    pub random: Random,
     pub report: Report,
     pub ledger: Ledger,
     root: IdentityKey,
@@ -51,30 +50,33 @@ pub(super) fn name(text: &str) -> Name {
     text.parse().expect("a valid name")
 }
 
-impl World {
+impl Fleet {
     pub(super) fn new(scenario: Scenario) -> Self {
-        let (mut network, mut random) = (Network::new(), Random::new(scenario.seed));
-        let mut key = || IdentityKey::from_seed(random.bytes());
-        let (root, now) = (key(), network.now.wall);
+        let mut network = Network::new(Random::new(scenario.seed));
+        let (root, now) = (network.new_key(), network.wall());
         let mut ledger = Ledger::new(FleetId(root.public()), name("research"));
         let [database_token, worker_token, revoked_token] = ["db", "worker", "worker"].map(|tag| {
-            let secret = key();
+            let secret = network.new_key();
             let mut invitation = Invitation::new(secret.public(), now.after(INVITATION_LIFETIME));
             invitation.tags = vec![name(tag)];
             ledger.sign(now, &root, Body::Invitation(invitation)).expect("the fleet's own key");
             Token::new(&ledger, secret).expect("the invitation was just added")
         });
-        let relays: Vec<_> = (0..scenario.members.div_ceil(MEMBERS_PER_RELAY))
-            .map(|_| network.add(key(), true))
-            .collect();
-        let (admin, last_removed) = (network.add(key(), false), key());
-        relays[1..].iter().chain([&admin]).for_each(|node| network.connect(*node, relays[0]));
+        let mut start = |is_relay| {
+            let key = network.new_key();
+            network.add(key, is_relay)
+        };
+        let relays: Vec<_> =
+            (0..scenario.members.div_ceil(MEMBERS_PER_RELAY)).map(|_| start(true)).collect();
+        let (admin, last_removed) = (start(false), network.new_key());
+        for node in relays[1..].iter().chain([&admin]) {
+            network.connect(*node, relays[0]);
+        }
         let honest = scenario.members - (scenario.members as f64 * scenario.hostile) as usize;
         let (report, slots) = (Report::default(), Vec::new());
-        let mut world = Self {
+        let mut fleet = Self {
             scenario,
             network,
-            random,
             report,
             ledger,
             root,
@@ -94,13 +96,13 @@ impl World {
             Selector::Tag(name("db")),
             vec![port],
         ));
-        world.publish(world.ledger.next_policy(policy));
-        world.publish(Body::Revocation { invitation: world.revoked_token.invitation().key });
-        world
+        fleet.publish(fleet.ledger.next_policy(policy));
+        fleet.publish(Body::Revocation { invitation: fleet.revoked_token.invitation().key });
+        fleet
     }
 
     fn publish(&mut self, body: Body) {
-        self.ledger.sign(self.network.now.wall, &self.root, body).expect("the fleet's own key");
+        self.ledger.sign(self.network.wall(), &self.root, body).expect("the fleet's own key");
         let notices = self.ledger.notices().cloned().collect();
         self.network
             .call(self.admin, |fleets, now| fleets.publish(now, notices))
@@ -121,7 +123,7 @@ impl World {
 
     /// Starts a new identity under the slot's name; the previous one vanishes without notice.
     pub(super) fn start_member(&mut self, slot: usize) {
-        let key = IdentityKey::from_seed(self.random.bytes());
+        let key = self.network.new_key();
         let node = self.network.add(key.clone(), false);
         let token = if self.is_database(slot) { &self.database_token } else { &self.worker_token };
         let membership = self.network.call(node, |fleets, now| {
@@ -131,7 +133,7 @@ impl World {
             fleets.own(now).next().cloned().expect("the agent has just joined")
         });
         let record =
-            AgentRecord::new(key.public(), InstanceId(node.0), Seq(1), self.network.now.wall);
+            AgentRecord::new(key.public(), InstanceId(node.0), Seq(1), self.network.wall());
         let record = record.sign(&key).expect("a minimal record");
         let record = Membership::attach(record, &key, std::slice::from_ref(&membership));
         self.network.records.insert(node, record.bytes().to_vec());
@@ -161,9 +163,11 @@ impl World {
                 |second: u32| (per_hour * members as f64 * f64::from(second) / 3_600.0) as u64;
             total(second + 1) - total(second)
         };
+        let random = &mut self.network.world.random;
         let mut replaced: Vec<_> =
-            (0..due(self.scenario.turnover)).map(|_| self.random.index(members)).collect();
-        self.advance(Duration::from_millis(1_000_u64.saturating_sub(replaced.len() as u64)));
+            (0..due(self.scenario.turnover)).map(|_| random.index(members)).collect();
+        self.network
+            .advance(Duration::from_millis(1_000_u64.saturating_sub(replaced.len() as u64)));
         if second.is_multiple_of(REMOVAL_INTERVAL_SECONDS) {
             self.last_removed = self.slots[members - 1].key.clone();
             self.publish(Body::Removal { members: vec![self.last_removed.node_id()] });
@@ -171,11 +175,12 @@ impl World {
             replaced.push(members - 1);
         }
         for slot in replaced {
-            self.advance(Duration::from_millis(1));
+            self.network.advance(Duration::from_millis(1));
             self.start_member(slot);
         }
         for _ in 0..due(ACTIONS_PER_HOUR) {
-            match (self.random.index(members), self.random.index(self.honest)) {
+            let random = &mut self.network.world.random;
+            match (random.index(members), random.index(self.honest)) {
                 (actor, victim) if actor >= self.honest => self.attack(actor, victim),
                 (caller, target) if caller != target => self.call(caller, target),
                 _ => {}
@@ -186,11 +191,6 @@ impl World {
         for node in waking.chain(self.relays.iter().copied()).collect::<Vec<_>>() {
             self.network.call(node, |fleets, now| fleets.handle_wakeup(now));
         }
-    }
-
-    fn advance(&mut self, step: Duration) {
-        let Now { mono, wall } = self.network.now;
-        self.network.now = Now { mono: mono.after(step), wall: wall.after(step) };
     }
 
     /// Resolves the target's name at the caller, as a command does.

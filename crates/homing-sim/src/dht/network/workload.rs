@@ -5,12 +5,11 @@ use std::time::Duration;
 use homing_base::{Mono, Name, NodeId, Seq};
 use homing_core::dht::{Class, CommandId, DhtCommand, Outcome, Report, Slot, Value};
 
-use super::{Event, World};
+use super::{Event, Network};
 use crate::dht::adversary::Role;
 use crate::dht::machine::{Key, Machine};
 use crate::dht::report::{Lookup, Miss};
 use crate::dht::value::{SimLocator, SimValue};
-use crate::random::unit;
 
 /// Number of failed lookups for which diagnostics are kept.
 const MISSES_MAX: usize = 100;
@@ -34,7 +33,7 @@ pub(crate) struct Completion<V> {
     pub(crate) report: Report,
 }
 
-impl<M: Machine> World<M> {
+impl<M: Machine> Network<M> {
     pub(crate) fn command(&mut self, node: u32, op: Op, command: DhtCommand<SimLocator, M::Value>) {
         let id = CommandId(self.next_command);
         self.next_command += 1;
@@ -68,15 +67,15 @@ impl<M: Machine> World<M> {
     /// Starts or stops a Poisson process of lookups between random live nodes.
     pub(crate) fn enable_lookups(&mut self, enabled: bool) {
         if enabled && !self.lookups_enabled && self.settings.lookups_per_node_second > 0.0 {
-            self.queue.push(self.now, Event::Lookup);
+            self.world.later(Duration::ZERO, Event::Lookup);
         }
         self.lookups_enabled = enabled;
     }
 
     pub(super) fn random_lookup(&mut self) {
         let rate = self.settings.lookups_per_node_second * self.alive.len().max(1) as f64;
-        let gap = Duration::try_from_secs_f64(-unit(&mut self.rng).max(1e-9).ln() / rate);
-        self.queue.push(self.now.after(gap.unwrap_or(Duration::MAX)), Event::Lookup);
+        let gap = Duration::try_from_secs_f64(-self.world.random.unit().max(1e-9).ln() / rate);
+        self.world.later(gap.unwrap_or(Duration::MAX), Event::Lookup);
         if self.alive.len() < 2 {
             return;
         }
@@ -97,7 +96,7 @@ impl<M: Machine> World<M> {
         report: Report,
     ) {
         let Some(op) = self.pending.remove(&id.0) else { return };
-        self.trace.note(b"D", by, matches!(outcome, Outcome::Values(_)).into(), self.now.0);
+        self.trace(b"D", by, matches!(outcome, Outcome::Values(_)).into());
         let node = &mut self.nodes[by as usize];
         match (op, &outcome) {
             (Op::Find { owner }, Outcome::Values(values)) => {
@@ -107,11 +106,11 @@ impl<M: Machine> World<M> {
             (Op::Join, _) => {
                 node.joined = true;
                 if node.publishes && node.role == Role::Honest {
-                    self.queue.push(self.now, Event::Publish { node: by });
+                    self.world.later(Duration::ZERO, Event::Publish { node: by });
                 }
             }
             (Op::Publish, Outcome::Stored { replicas, .. }) => {
-                (node.stored, node.replicas) = (self.now, *replicas);
+                (node.stored, node.replicas) = (self.world.time, *replicas);
                 node.published |= *replicas > 0;
             }
             _ => {}
@@ -135,7 +134,7 @@ impl<M: Machine> World<M> {
             ms: report.elapsed.as_secs_f64() * 1e3,
         });
         if values.is_empty() && self.misses.len() < MISSES_MAX {
-            let age = |since: Mono| self.now.since(since).as_secs_f64();
+            let age = |since: Mono| self.world.time.since(since).as_secs_f64();
             let miss = Miss {
                 asker_age: age(self.node(by).started),
                 record_age: age(target.stored),
@@ -151,7 +150,7 @@ impl<M: Machine> World<M> {
 
     fn holds(&self, node: u32, owner: u32) -> bool {
         let dht = self.node(node).dht.as_ref();
-        dht.is_some_and(|dht| dht.holds(self.now(), &self.node(owner).agent))
+        dht.is_some_and(|dht| dht.holds(self.world.now(), &self.node(owner).agent))
     }
 
     /// Counts the copies of a record on the k servers closest to it.

@@ -5,36 +5,33 @@ use std::time::Duration;
 use homing_base::{Mono, Seq};
 use homing_core::dht::contact::id_prefix;
 use homing_core::dht::{Contact, DhtCommand, Mode};
-use rand_chacha::ChaCha8Rng;
-use rand_core::Rng;
 
-use super::{Event, Node, Op, World};
+use super::{Event, Network, Node, Op};
 use crate::dht::adversary::Role;
 use crate::dht::clusters::Regions;
 use crate::dht::machine::{Key, Machine};
 use crate::dht::sessions::Lifetimes;
 use crate::dht::topology::Nat;
 use crate::dht::value::{SimLocator, SimValue};
-use crate::random::unit;
+use crate::world::Random;
 
-type SessionSampler = fn(&Lifetimes, &mut ChaCha8Rng) -> Duration;
+type SessionSampler = fn(&Lifetimes, &mut Random) -> Duration;
 
-impl<M: Machine> World<M> {
+impl<M: Machine> Network<M> {
     /// Returns a new key and a random /24.
     pub(crate) fn random_identity(&mut self) -> (Key<M>, u32) {
-        (M::Value::key(&mut self.rng), self.rng.next_u32() | 1)
+        (M::Value::key(&mut self.world.random), self.world.random.word() | 1)
     }
 
     pub(crate) fn random_node(&mut self) -> u32 {
-        let index = self.below(self.alive.len());
-        self.alive.handles()[index]
+        self.world.random.short_pick(self.alive.handles())
     }
 
     fn random_seeds(&mut self) -> Vec<Contact<SimLocator>> {
         let count = self.settings.seeds.min(self.servers.len());
         let seed = |_| {
-            let index = self.below(self.servers.len());
-            self.node(self.servers.handles()[index]).contact.clone()
+            let server = self.world.random.short_pick(self.servers.handles());
+            self.node(server).contact.clone()
         };
         (0..count).map(seed).collect()
     }
@@ -61,18 +58,17 @@ impl<M: Machine> World<M> {
     ) -> u32 {
         let handle = u32::try_from(self.nodes.len()).expect("fewer than 2^32 nodes");
         let contact = Contact { id: M::Value::id(&key), place: SimLocator { handle, group } };
-        let (now, mut seed) = (self.now(), [0; 32]);
-        let (settings, rng) = (&mut self.settings, &mut self.rng);
-        rng.fill_bytes(&mut seed);
+        let (now, seed) = (self.world.now(), self.world.random.bytes());
+        let (settings, rng) = (&mut self.settings, &mut self.world.random);
         let previous = previous.map(|node| &self.nodes[node as usize]);
         let (location, agent_key, publishes) = match previous {
             Some(node) => (node.location, node.agent_key.clone(), node.publishes),
             None => (settings.topology.locate(rng), M::Value::key(rng), settings.publishers > 0),
         };
-        let skew = if settings.skew_ms == 0 { 0.0 } else { 2.0 * unit(rng) - 1.0 };
+        let skew = if settings.skew_ms == 0 { 0.0 } else { 2.0 * rng.unit() - 1.0 };
         // The network needs a first server, and a few honest nodes to bootstrap from.
         let serves = settings.all_serve || location.nat == Nat::Public || self.servers.is_empty();
-        if serves && handle > 3 && settings.adversaries > 0.0 && unit(rng) < settings.adversaries {
+        if serves && handle > 3 && settings.adversaries > 0.0 && rng.unit() < settings.adversaries {
             role = if settings.forge { Role::Forger } else { Role::Liar };
         }
         settings.publishers -= usize::from(publishes && previous.is_none() && role == Role::Honest);
@@ -93,7 +89,6 @@ impl<M: Machine> World<M> {
             skew_ms: (skew * settings.skew_ms as f64) as i64,
             started: now.mono,
             stored: now.mono,
-            wake: Mono::MAX,
             uplink_free: Mono(0),
         };
         self.register(handle, node);
@@ -103,9 +98,8 @@ impl<M: Machine> World<M> {
     }
 
     fn register(&mut self, handle: u32, node: Node<M>) {
-        self.count_time();
-        self.traffic.joins += 1;
-        self.trace.note(b"A", handle, 0, self.now.0);
+        self.world.count_join();
+        self.trace(b"A", handle, 0);
         let id = node.contact.id;
         self.alive.add(&id, handle);
         if node.serves {
@@ -120,16 +114,15 @@ impl<M: Machine> World<M> {
 
     /// Stops a node without notifying its peers.
     pub(crate) fn kill(&mut self, handle: u32) {
-        self.count_time();
         let node = &mut self.nodes[handle as usize];
         if node.dht.take().is_none() {
             return;
         }
-        self.traffic.leaves += 1;
-        self.trace.note(b"L", handle, 0, self.now.0);
-        let id = node.contact.id;
+        let (id, serves) = (node.contact.id, node.serves);
+        self.world.count_leave();
+        self.trace(b"L", handle, 0);
         self.alive.remove(&id, handle);
-        if node.serves {
+        if serves {
             self.servers.remove(&id, handle);
             self.regions.iter_mut().for_each(|regions| regions.count_event(id_prefix(&id)));
         }
@@ -156,13 +149,13 @@ impl<M: Machine> World<M> {
 
     fn schedule_leave(&mut self, node: u32, sample: SessionSampler) {
         if let Some(sessions) = self.settings.sessions.filter(|_| self.churn_enabled) {
-            let at = self.now.after(sample(&sessions, &mut self.rng));
-            self.queue.push(at, Event::Leave { node });
+            let session = sample(&sessions, &mut self.world.random);
+            self.world.later(session, Event::Leave { node });
         }
     }
 
     pub(crate) fn schedule_replay(&mut self, delay: Duration, agent: u32, joins: bool) {
-        self.queue.push(self.now.after(delay), Event::Replay { agent, joins });
+        self.world.later(delay, Event::Replay { agent, joins });
     }
 
     /// Applies one entry of an event log. An agent that rejoins keeps its identity.
@@ -182,8 +175,8 @@ impl<M: Machine> World<M> {
     pub(crate) fn migrate(&mut self, mode: Mode, window: Duration) {
         self.settings.config.mode = mode;
         for &node in self.alive.handles() {
-            let at = self.now.after(window.mul_f64(unit(&mut self.rng)));
-            self.queue.push(at, Event::SwitchMode { node });
+            let delay = window.mul_f64(self.world.random.unit());
+            self.world.later(delay, Event::SwitchMode { node });
         }
     }
 
@@ -217,7 +210,7 @@ impl<M: Machine> World<M> {
 
     /// Discards the results of the warm-up and starts the lookup workload.
     pub(crate) fn start_measuring(&mut self) {
-        self.take_traffic();
+        self.world.take_traffic();
         self.lookups.clear();
         self.regions = self.regions.as_ref().map(|_| Regions::default());
         self.observe_clusters();

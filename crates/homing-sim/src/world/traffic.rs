@@ -2,12 +2,16 @@
 
 use std::ops::AddAssign;
 
+use homing_core::dht::Class;
+
+/// Per-message overhead: IP and UDP headers (28), QUIC header, tag and acknowledgements (52).
+const OVERHEAD_BYTES: usize = 80;
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Traffic {
-    pub(crate) events: u64,
     pub(crate) messages: u64,
     pub(crate) maintenance_bytes: u64,
-    /// Maintenance bytes for each of [`homing_core::dht::Body::KINDS`].
+    /// Maintenance bytes for each kind of message, as numbered by the model.
     pub(crate) by_kind: [u64; 7],
     pub(crate) command_bytes: u64,
     /// Messages dropped at full uplinks.
@@ -18,6 +22,25 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
+    /// Counts a message of `length` bytes and returns its size with the overhead.
+    pub(crate) fn count_message(
+        &mut self,
+        class: Class,
+        kind: Option<usize>,
+        length: usize,
+    ) -> u64 {
+        let bytes = (OVERHEAD_BYTES + length) as u64;
+        self.messages += 1;
+        match class {
+            Class::Maintenance => self.maintenance_bytes += bytes,
+            Class::Command => self.command_bytes += bytes,
+        }
+        if let (Class::Maintenance, Some(kind)) = (class, kind) {
+            self.by_kind[kind] += bytes;
+        }
+        bytes
+    }
+
     pub(crate) fn per_node_second(&self, count: u64) -> f64 {
         count as f64 / self.node_seconds.max(1.0)
     }
@@ -29,10 +52,9 @@ impl Traffic {
 
 impl AddAssign for Traffic {
     fn add_assign(&mut self, other: Self) {
-        self.events += other.events;
         self.messages += other.messages;
         self.maintenance_bytes += other.maintenance_bytes;
-        self.by_kind.iter_mut().zip(other.by_kind).for_each(|(sum, bytes)| *sum += bytes);
+        self.by_kind = std::array::from_fn(|kind| self.by_kind[kind] + other.by_kind[kind]);
         self.command_bytes += other.command_bytes;
         self.dropped += other.dropped;
         self.joins += other.joins;

@@ -1,12 +1,12 @@
-//! The state and event loop of the full-agent simulation.
+//! The state and the events of the full-agent simulation.
 //!
 //! ```text
-//! queue ─pop─► event ─► input ─► the real core ─► outputs ─► shell ─► new events
+//! World ─────► event ─► input ─► the real core ─► outputs ─► shell ─► new events
 //!                                   │                          │
 //!                                   └──────── trace ───────────┴──► checkers
 //! ```
-//! [`crate::build`] creates hosts, [`crate::shell`] performs outputs, [`crate::dial`] routes
-//! connections and [`crate::check`] verifies invariants.
+//! [`super::build`] creates hosts, [`super::shell`] performs outputs, [`super::dial`] routes
+//! connections and [`super::check`] verifies invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,19 +16,17 @@ use homing_core::io::{
     DhtSettings, DialId, Door, GossipSettings, Input, LinkUp, LogEvent, PeerHint,
 };
 
-use crate::audit::AuditLog;
-use crate::check::{Checks, Finding};
-use crate::clock::WorldTime;
-use crate::converge::Pair;
-use crate::disk::Disk;
-use crate::fault::Plan;
-use crate::hostile::Archive;
-use crate::link::{Frame, Link, LinkIx, Loss, RelayIx};
-use crate::network::{HostIx, Network, Socket};
-use crate::random::Random;
-use crate::run::{AgentIx, Process, Run, RunIx};
-use crate::stream::Stream;
-use crate::trace::Trace;
+use super::audit::AuditLog;
+use super::check::{Checks, Finding};
+use super::clock::EPOCH;
+use super::converge::Pair;
+use super::disk::Disk;
+use super::hostile::Archive;
+use super::link::{Frame, Link, LinkIx, Loss, RelayIx};
+use super::network::{HostIx, Network, Socket};
+use super::run::{AgentIx, Process, Run, RunIx};
+use super::stream::Stream;
+use crate::world::{Model, Random, World};
 
 /// A deliberately injected bug, used to test the checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,10 +76,7 @@ impl Default for Options {
 }
 
 /// A scheduled event.
-#[derive(Debug)]
-pub enum Event {
-    /// A core's deadline.
-    Wake(RunIx),
+pub(crate) enum Event {
     /// Delivers the next frame sent by this side.
     Deliver(LinkIx, usize),
     /// The connection is established on this side.
@@ -107,7 +102,7 @@ pub enum Event {
     /// Approves all pending trust requests.
     Review(RunIx),
     /// An action scheduled by the scenario.
-    Plan(Plan),
+    Plan(Box<dyn FnOnce(&mut Mesh) + Send>),
     /// Checks command deadlines and streams once a second.
     Tick,
 }
@@ -145,7 +140,8 @@ pub struct Relay {
 }
 
 /// A deterministic simulation of complete agents.
-pub struct World {
+#[derive(Default)]
+pub struct Mesh {
     /// The random seed.
     pub seed: u64,
     /// Settings for the whole simulation.
@@ -168,9 +164,9 @@ pub struct World {
     pub audits: BTreeMap<(AgentIx, HostIx), AuditLog>,
     /// The invariant checkers and their findings.
     pub checks: Checks,
-    /// The trace of all inputs and outputs.
-    pub trace: Trace,
-    pub(crate) rng: Random,
+    /// All inputs and outputs as text, if they are kept.
+    pub history: Option<Vec<String>>,
+    pub(crate) world: World<Event>,
     pub(crate) endpoints: BTreeMap<InstanceId, (RunIx, Door)>,
     pub(crate) sockets: BTreeMap<Socket, RunIx>,
     pub(crate) live_links: BTreeSet<LinkIx>,
@@ -181,61 +177,67 @@ pub struct World {
     pub(crate) wiped: BTreeSet<AgentIx>,
     /// Pairs that asked for trust.
     pub pairs: Vec<Pair>,
-    queue: crate::wheel::Wheel<Event>,
-    now: WorldTime,
-    events: u64,
 }
 
-impl World {
-    /// Creates an empty world.
+impl Model for Mesh {
+    type Event = Event;
+
+    fn world(&mut self) -> &mut World<Event> {
+        &mut self.world
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Deliver(link, side) => self.deliver(link, side),
+            Event::LinkUp(link, side) => self.link_up(link, side),
+            Event::LinkDown(link, side, why) => self.link_down(link, side, why),
+            Event::Idle(link) => self.idle(link),
+            Event::Punch(link) => self.punch(link),
+            Event::Attempt(run, dial, number) => self.attempt(run, dial, number),
+            Event::Facts(run) => self.report_facts(run),
+            Event::Log(run, event) if self.runs[run.0].alive() => {
+                self.feed(run, Input::Audit(event))
+            }
+            Event::Log(..) => {}
+            Event::Inspect(run) => self.inspect_run(run),
+            Event::StreamKnock(stream) => self.authorize_stream(stream),
+            Event::StreamEnd(stream, side) => self.streams[stream].open[side] = false,
+            Event::Review(run) => self.review(run),
+            Event::Plan(plan) => plan(self),
+            Event::Tick => self.tick(),
+        }
+    }
+
+    fn on_wake(&mut self, run: usize) {
+        let run = RunIx(run);
+        match self.runs[run.0].core().and_then(homing_core::Agent::next_wakeup) {
+            Some(due) if due <= self.now_of(run).mono => self.feed(run, Input::Wakeup),
+            // The deadline has moved since the wakeup was scheduled.
+            _ => self.schedule_wake(run),
+        }
+    }
+}
+
+impl Mesh {
+    /// Creates a mesh without hosts.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         homing_base::verification::cache_on_this_thread();
-        let mut world = Self {
-            seed,
-            options: Options::default(),
-            network: Network::default(),
-            identities: Vec::new(),
-            runs: Vec::new(),
-            links: Vec::new(),
-            relays: Vec::new(),
-            streams: Vec::new(),
-            homes: BTreeMap::new(),
-            audits: BTreeMap::new(),
-            checks: Checks::default(),
-            trace: Trace::default(),
-            rng: Random::new(seed),
-            endpoints: BTreeMap::new(),
-            sockets: BTreeMap::new(),
-            live_links: BTreeSet::new(),
-            by_node: BTreeMap::new(),
-            archive: Archive::default(),
-            pairs: Vec::new(),
-            wiped: BTreeSet::new(),
-            queue: crate::wheel::Wheel::default(),
-            now: WorldTime::default(),
-            events: 0,
-        };
+        let mut world = World::new(Random::new(seed), EPOCH);
         world.later(Duration::from_secs(1), Event::Tick);
-        world
+        Self { seed, world, ..Self::default() }
     }
 
     /// Returns the current simulated time.
     #[must_use]
-    pub fn now(&self) -> WorldTime {
-        self.now
-    }
-
-    /// Returns the number of events processed.
-    #[must_use]
-    pub fn events(&self) -> u64 {
-        self.events
+    pub fn now(&self) -> Mono {
+        self.world.time
     }
 
     /// Returns the time on a run's host.
     #[must_use]
     pub fn now_of(&self, run: RunIx) -> Now {
-        self.network.host(self.runs[run.0].socket.host).clock.now(self.now)
+        self.network.host(self.runs[run.0].socket.host).clock.now(self.world.time)
     }
 
     /// Returns the invariant violations in chronological order.
@@ -244,33 +246,22 @@ impl World {
         self.checks.findings()
     }
 
-    pub(crate) fn schedule(&mut self, at: WorldTime, event: Event) {
-        self.queue.push(Mono(at.0), event);
-    }
-
-    pub(crate) fn later(&mut self, delay: Duration, event: Event) {
-        self.schedule(self.now.after(delay), event);
-    }
-
     /// Schedules an action after `delay`.
-    pub fn plan(&mut self, delay: Duration, what: impl FnOnce(&mut World) + Send + 'static) {
-        self.later(delay, Event::Plan(Plan(Box::new(what))));
+    pub fn plan(&mut self, delay: Duration, what: impl FnOnce(&mut Mesh) + Send + 'static) {
+        self.world.later(delay, Event::Plan(Box::new(what)));
     }
 
     /// Advances time, stopping at the first violation.
     pub fn run_for(&mut self, duration: Duration) {
-        let until = self.now.after(duration);
-        while self.findings().is_empty() {
-            let Some((at, event)) = self.queue.pop_until(Mono(until.0)) else { break };
-            self.step(WorldTime(at.0), event);
-        }
-        self.now = self.now.max(until);
+        let until = self.world.time.after(duration);
+        self.advance_until(duration, |mesh| !mesh.findings().is_empty());
+        self.world.time = until;
     }
 
     /// Advances time in 10 ms steps until `done` holds. Returns `false` if `limit` passes first.
     pub fn run_until(&mut self, limit: Duration, mut done: impl FnMut(&Self) -> bool) -> bool {
-        let end = self.now.after(limit);
-        while self.findings().is_empty() && self.now < end {
+        let end = self.world.time.after(limit);
+        while self.findings().is_empty() && self.world.time < end {
             if done(self) {
                 return true;
             }
@@ -279,53 +270,11 @@ impl World {
         done(self)
     }
 
-    fn step(&mut self, at: WorldTime, event: Event) {
-        self.now = at;
-        self.events += 1;
-        match event {
-            Event::Wake(run) => self.wake(run),
-            Event::Deliver(link, side) => self.deliver(link, side),
-            Event::LinkUp(link, side) => self.link_up(link, side),
-            Event::LinkDown(link, side, why) => self.link_down(link, side, why),
-            Event::Idle(link) => self.idle(link),
-            Event::Punch(link) => self.punch(link),
-            Event::Attempt(run, dial, number) => self.attempt(run, dial, number),
-            Event::Facts(run) => self.report_facts(run),
-            Event::Log(run, log_event) => self.on_log(run, log_event),
-            Event::Inspect(run) => self.inspect_run(run),
-            Event::StreamKnock(stream) => self.authorize_stream(stream),
-            Event::StreamEnd(stream, side) => self.stream_end(stream, side),
-            Event::Review(run) => self.review(run),
-            Event::Plan(plan) => (plan.0)(self),
-            Event::Tick => self.tick(),
-        }
-    }
-
-    fn wake(&mut self, run: RunIx) {
-        let now = self.now;
-        let state = &mut self.runs[run.0];
-        if state.wake != now {
-            return;
-        }
-        state.wake = WorldTime(u64::MAX);
-        let due = state.core().and_then(homing_core::Agent::next_wakeup);
-        match due {
-            Some(due) if due <= self.now_of(run).mono => self.feed(run, Input::Wakeup),
-            Some(_) => self.schedule_wake(run),
-            None => {}
-        }
-    }
-
-    /// Schedules only the earliest wakeup; an early one reschedules itself.
     pub(crate) fn schedule_wake(&mut self, run: RunIx) {
-        let clock = self.network.host(self.runs[run.0].socket.host).clock;
-        let state = &mut self.runs[run.0];
-        let Some(due) = state.core().and_then(homing_core::Agent::next_wakeup) else { return };
-        let at = clock.when(due).max(self.now);
-        if at.0 < u64::MAX && at < state.wake {
-            state.wake = at;
-            self.schedule(at, Event::Wake(run));
-        }
+        let state = &self.runs[run.0];
+        let clock = self.network.host(state.socket.host).clock;
+        let due = state.core().and_then(homing_core::Agent::next_wakeup);
+        self.world.wake_at(run.0, due.map(|due| clock.when(due).max(self.world.time)));
     }
 
     fn link_up(&mut self, ix: LinkIx, side: usize) {
@@ -375,14 +324,14 @@ impl World {
                 self.links[ix.0].lanes[side].frames.clear();
                 return;
             }
-            let again = Duration::from_millis(150 + self.rng.below(150));
-            self.later(again, Event::Deliver(ix, side));
+            let again = Duration::from_millis(150 + self.world.random.below(150));
+            self.world.later(again, Event::Deliver(ix, side));
             return;
         }
         let lane = &mut self.links[ix.0].lanes[side];
         let Some((_, frame)) = lane.frames.pop_front() else { return };
         if let Some(&(due, _)) = lane.frames.front() {
-            self.schedule(due.max(self.now), Event::Deliver(ix, side));
+            self.world.schedule(due.max(self.world.time), Event::Deliver(ix, side));
         }
         match frame {
             Frame::Message(bytes) => self.receive(receiver.run, receiver.id, &bytes),
@@ -392,9 +341,9 @@ impl World {
 
     fn idle(&mut self, ix: LinkIx) {
         let Some(since) = self.links[ix.0].broken_since else { return };
-        let end = since.after(crate::link::IDLE_TIMEOUT);
-        if end > self.now {
-            self.schedule(end, Event::Idle(ix));
+        let end = since.after(super::link::IDLE_TIMEOUT);
+        if end > self.world.time {
+            self.world.schedule(end, Event::Idle(ix));
             return;
         }
         for side in [0, 1] {
@@ -409,7 +358,7 @@ impl World {
         self.check_streams();
         self.check_links();
         self.watch_pairs();
-        self.later(Duration::from_secs(1), Event::Tick);
+        self.world.later(Duration::from_secs(1), Event::Tick);
     }
 
     #[must_use]
