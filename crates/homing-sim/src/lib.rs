@@ -1,8 +1,7 @@
 //! Deterministic simulations that run the real core over simulated networks, disks and clocks.
 //!
 //! ```text
-//! seed ─► World (clock, events, wakeups, randomness) ◄─► a model ─► results
-//!                                                        agents · dht · gossip · references · fleets
+//! seed ─► World (clock, events, wakeups, randomness) ◄─► Model (nodes, network) ─► results
 //! ```
 //! Start with `world`, in which every model runs. [`Mesh`] and [`swarm`] simulate complete agents.
 //! [`dht`], [`gossip`], [`references`] and [`fleets`] simulate single protocols at a larger scale,
@@ -12,6 +11,7 @@
 
 #[cfg(feature = "scenarios")]
 mod agents;
+mod defaults;
 pub mod dht;
 pub mod fleets;
 #[cfg(feature = "scenarios")]

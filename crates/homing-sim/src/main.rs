@@ -113,8 +113,7 @@ impl WorldArgs {
     fn scenario(&self) -> anyhow::Result<Scenario> {
         let path = Path::new(&self.scenario);
         let mut scenario = if path.extension().is_some_and(|e| e == "toml") {
-            let text = std::fs::read_to_string(path)
-                .with_context(|| format!("reading {}", path.display()))?;
+            let text = scenario_file::read(path)?;
             Scenario::parse(&text).with_context(|| format!("in {}", path.display()))?
         } else {
             Scenario::named(&self.scenario)?
@@ -144,8 +143,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Run { file, changes, seed, mut world, trace, canary } => {
             if let Some(file) = file {
                 let file = scenario_file::locate(&file);
-                let text = std::fs::read_to_string(&file)
-                    .with_context(|| format!("reading {}", file.display()))?;
+                let text = scenario_file::read(&file)?;
                 if let Some(kind) = scenario_file::world_kind(&text) {
                     anyhow::ensure!(
                         !trace && canary.is_none() && world.agents.is_none(),
@@ -208,11 +206,7 @@ fn show(outcome: &Outcome, json: bool) -> anyhow::Result<()> {
     let verdict = if outcome.passed() { "pass" } else { "FAIL" };
     println!("seed {:#x}  {}  {verdict}", outcome.seed, outcome.scenario);
     println!("  trace     {}", outcome.trace);
-    println!(
-        "  events    {} ({} per CPU-second)",
-        outcome.events,
-        rate(outcome.events, outcome.cpu_s)
-    );
+    println!("  events    {}", events(outcome.events, outcome.cpu_s));
     println!("  messages  {}", outcome.messages);
     println!("  pairs     {} asked, {} trusted", outcome.pairs.0, outcome.pairs.1);
     let healed = outcome.healed_ms.map_or("never".into(), |ms| format!("in {ms} ms"));
@@ -225,17 +219,17 @@ fn show(outcome: &Outcome, json: bool) -> anyhow::Result<()> {
 
 fn total(outcomes: &[Outcome], wall_s: f64) {
     let failed = outcomes.iter().filter(|outcome| !outcome.passed()).count();
-    let events = outcomes.iter().map(|outcome| outcome.events).sum();
+    let count = outcomes.iter().map(|outcome| outcome.events).sum();
     let messages: u64 = outcomes.iter().map(|outcome| outcome.messages).sum();
     let cpu: f64 = outcomes.iter().map(|outcome| outcome.cpu_s).sum();
     let slowest = outcomes.iter().filter_map(|outcome| outcome.healed_ms).max().unwrap_or(0);
     println!("{} seeds, {failed} failed", outcomes.len());
-    println!("  events    {events} ({} per CPU-second)", rate(events, cpu));
+    println!("  events    {}", events(count, cpu));
     println!("  messages  {messages}");
     println!("  healed    slowest in {slowest} ms");
     println!("  time      {wall_s:.1} s wall, {cpu:.1} s CPU");
 }
 
-fn rate(events: u64, cpu_s: f64) -> u64 {
-    (events as f64 / cpu_s.max(1e-9)) as u64
+fn events(count: u64, cpu_s: f64) -> String {
+    format!("{count} ({} per CPU-second)", (count as f64 / cpu_s.max(1e-9)) as u64)
 }

@@ -25,6 +25,7 @@ use homing_core::references::wire::ReferenceMessage;
 use homing_core::references::{PeerRole, References, ReferencesInput, ReferencesOutput};
 use homing_core::{Answer, Failure};
 
+use crate::defaults::with_defaults;
 use crate::dht::value::SimLocator;
 use crate::world::{Model, Random, World};
 
@@ -39,31 +40,24 @@ const ABSENCE: Duration = Duration::from_mins(10);
 /// Interval between lookups.
 const SAMPLE_MINUTES: usize = 30;
 
-/// Parameters of a reference simulation.
-#[derive(Clone, Copy, Debug)]
-pub struct ReferenceScenario {
-    /// The random seed.
-    pub seed: u64,
-    /// Number of DHT nodes that act as keepers.
-    pub keepers: usize,
-    /// Number of other DHT nodes.
-    pub helpers: usize,
-    /// Fraction of nodes that leave per hour.
-    pub turnover: f64,
-    /// How long a record is valid.
-    pub lifetime: Duration,
-    /// Number of days to simulate.
-    pub days: u64,
-    /// Number of days on which the owner comes online for an hour.
-    pub owner_days: u64,
-}
-
-impl Default for ReferenceScenario {
-    /// Returns a month-long scenario without keepers.
-    fn default() -> Self {
-        let lifetime = Duration::from_secs(12 * 3_600);
-        let (keepers, helpers, turnover) = (0, 0, 0.2);
-        Self { seed: 2_026, keepers, helpers, turnover, lifetime, days: 30, owner_days: 30 }
+with_defaults! {
+    /// Parameters of a reference simulation.
+    #[derive(Clone, Copy, Debug)]
+    pub struct ReferenceScenario {
+        /// The random seed.
+        pub seed: u64 = 2_026,
+        /// Number of DHT nodes that act as keepers.
+        pub keepers: usize = 0,
+        /// Number of other DHT nodes.
+        pub helpers: usize = 0,
+        /// Fraction of nodes that leave per hour.
+        pub turnover: f64 = 0.2,
+        /// How long a record is valid.
+        pub lifetime: Duration = Duration::from_hours(12),
+        /// Number of days to simulate.
+        pub days: u64 = 30,
+        /// Number of days on which the owner comes online for an hour.
+        pub owner_days: u64 = 30,
     }
 }
 

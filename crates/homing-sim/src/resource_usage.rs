@@ -1,7 +1,16 @@
 //! Reads CPU and memory usage from `/proc`.
 
-/// Returns this thread's CPU time, if available.
-pub(crate) fn thread_cpu_seconds() -> Option<f64> {
+use std::time::Instant;
+
+/// Runs `work` and returns its CPU time in seconds, or the elapsed time if that is unavailable.
+pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
+    let (start, before) = (Instant::now(), thread_cpu_seconds());
+    let result = work();
+    let cpu = before.zip(thread_cpu_seconds()).map(|(before, after)| after - before);
+    (result, cpu.unwrap_or_else(|| start.elapsed().as_secs_f64()))
+}
+
+fn thread_cpu_seconds() -> Option<f64> {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     let nanos: u64 = text.split_whitespace().next()?.parse().ok()?;
     Some(nanos as f64 / 1e9)

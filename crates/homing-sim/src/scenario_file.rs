@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::Serialize;
 
-use crate::resource_usage::{memory_peak_bytes, thread_cpu_seconds};
+use crate::resource_usage::{memory_peak_bytes, timed};
 
 /// Version of the JSON report. Fields are only added within a version.
 const JSON_VERSION: u32 = 1;
@@ -16,6 +16,11 @@ const JSON_VERSION: u32 = 1;
 pub fn locate(path: &Path) -> PathBuf {
     let fallback = path.file_name().map(|name| path.with_file_name("dht").join(name));
     fallback.filter(|other| !path.exists() && other.exists()).unwrap_or_else(|| path.into())
+}
+
+/// Reads a scenario file, naming it in the error.
+pub fn read(path: &Path) -> Result<String> {
+    std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))
 }
 
 /// Returns the `world` field, which selects the simulator for a scenario.
@@ -41,8 +46,8 @@ pub fn report<S: Serialize, R: Serialize + Display>(
     seed: u64,
     as_json: bool,
 ) -> String {
-    let results = simulate(scenario, seed);
-    let (cpu, memory) = (thread_cpu_seconds().unwrap_or(0.0), memory_peak_bytes());
+    let (results, cpu) = timed(|| simulate(scenario, seed));
+    let memory = memory_peak_bytes();
     let mut json = serde_json::json!({
         "version": JSON_VERSION, "seed": seed, "scenario": scenario, "measured": results,
     });

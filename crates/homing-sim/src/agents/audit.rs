@@ -47,7 +47,9 @@ impl AuditLog {
 
     fn head(&self, leaves: &[Hash]) -> SignedNote {
         let mut frontier = Frontier::default();
-        leaves.iter().for_each(|leaf| frontier.push(*leaf));
+        for leaf in leaves {
+            frontier.push(*leaf);
+        }
         let name = &self.signer.key().name;
         Checkpoint::new(name, frontier.size(), frontier.root()).sign(&self.signer)
     }
@@ -87,8 +89,7 @@ impl Mesh {
     }
 
     fn log_of(&mut self, run: RunIx) -> Option<&mut AuditLog> {
-        let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
-        self.audits.get_mut(&home)
+        self.audits.get_mut(&self.runs[run.0].home())
     }
 
     pub(crate) fn log_fact(&mut self, run: RunIx, time: Wall, fact: &Fact) {

@@ -3,7 +3,7 @@
 //! An agent with relays uses two endpoints to hide its addresses. Other agents use one and publish
 //! their addresses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use homing_base::limits::RECORD_LIFETIME_MAX;
@@ -123,7 +123,7 @@ impl Mesh {
     }
 
     /// Starts an agent on a host, or returns the run already there. Runs on other hosts continue.
-    pub fn start_on(&mut self, agent: AgentIx, host: HostIx, takeover: bool) -> RunIx {
+    pub(crate) fn start_on(&mut self, agent: AgentIx, host: HostIx, takeover: bool) -> RunIx {
         let here = |run: &Run| run.alive() && run.agent == agent && run.socket.host == host;
         if let Some(there) = self.runs.iter().position(here) {
             return RunIx(there);
@@ -172,15 +172,13 @@ impl Mesh {
             since: self.now(),
             front,
             main,
-            public: self.identities[agent.0].serves.is_some(),
             links: BTreeMap::new(),
             dials: BTreeMap::new(),
-            admitted: BTreeMap::new(),
+            admitted: BTreeSet::new(),
             waiting: BTreeMap::new(),
             answered: BTreeMap::new(),
             attached: BTreeMap::new(),
             outputs: 0,
-            messages: 0,
             crash_at: None,
             next_number: 0,
         }
@@ -226,7 +224,7 @@ impl Mesh {
 
     /// Connects a run to its relays after a handshake delay.
     pub(crate) fn attach(&mut self, run: RunIx, at_least: Duration) {
-        let (agent, host) = (self.runs[run.0].agent, self.runs[run.0].socket.host);
+        let (agent, host) = self.runs[run.0].home();
         for relay in self.identities[agent.0].relays.clone() {
             let own = self.identities[agent.0].serves == Some(relay);
             let trips = self.network.latency(host, self.relay_host(relay)) * 6;

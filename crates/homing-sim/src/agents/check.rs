@@ -14,6 +14,7 @@ use homing_core::Message;
 use homing_core::io::{Answer, DialTarget, Door, Event as Notice, Failure, Write};
 
 use super::clock::timestamp;
+use super::hostile::keep;
 use super::link::LinkIx;
 use super::mesh::{Canary, Mesh};
 use super::run::RunIx;
@@ -52,14 +53,12 @@ impl std::fmt::Display for Finding {
 /// The state of the invariant checkers.
 #[derive(Debug, Default)]
 pub struct Checks {
-    findings: Vec<Finding>,
+    pub(super) findings: Vec<Finding>,
     notices: BTreeMap<&'static str, u64>,
     /// Whether the current input caused a statement to be written.
     pub(crate) trust_touched: bool,
     /// Seconds that each stream has been open without trust, keyed by index and side.
     untrusted: BTreeMap<(usize, usize), u32>,
-    /// The largest number of outputs from one input.
-    pub burst_max: u64,
     /// Number of streams accepted.
     pub authorized: u64,
     /// DHT messages sent.
@@ -69,12 +68,6 @@ pub struct Checks {
 }
 
 impl Checks {
-    /// Returns the violations in chronological order.
-    #[must_use]
-    pub fn findings(&self) -> &[Finding] {
-        &self.findings
-    }
-
     /// Returns the number of notifications of a kind.
     #[must_use]
     pub fn notices(&self, kind: &str) -> u64 {
@@ -103,29 +96,18 @@ impl Checks {
 
 impl Mesh {
     /// Records a violation, which stops the simulation.
-    pub fn found(&mut self, run: RunIx, what: String) {
-        let at = self.now();
-        self.checks.findings.push(Finding { at, run: Some(run), what });
-    }
-
-    /// Records a violation that is not tied to a run.
-    pub fn found_anywhere(&mut self, what: String) {
-        let at = self.now();
-        self.checks.findings.push(Finding { at, run: None, what });
+    pub(super) fn found(&mut self, run: impl Into<Option<RunIx>>, what: String) {
+        self.checks.findings.push(Finding { at: self.now(), run: run.into(), what });
     }
 
     /// Returns whether a run's store shows mutual trust with `peer`.
     #[must_use]
     pub fn trusts(&self, run: RunIx, peer: NodeId) -> bool {
-        let now = self.now_of(run);
-        let state = &self.runs[run.0];
-        let home = self.homes.get(&(state.agent, state.socket.host));
-        home.is_some_and(|disk| disk.mutual(state.node_id, peer, now))
+        self.disk(run).mutual(self.runs[run.0].node_id, peer, self.now_of(run))
     }
 
     pub(crate) fn check_burst(&mut self, run: RunIx, outputs: u64) {
         let links = self.runs[run.0].links.len() as u64;
-        self.checks.burst_max = self.checks.burst_max.max(outputs);
         if outputs > OUTPUTS_MAX + OUTPUTS_PER_LINK_MAX * links {
             self.found(run, format!("one input caused {outputs} outputs with {links} links"));
         }
@@ -135,16 +117,11 @@ impl Mesh {
     }
 
     pub(crate) fn check_links(&mut self) {
-        for ix in (0..self.runs.len()).map(RunIx) {
+        for ix in self.runs_where(|run| run.core().is_some()) {
             let run = &self.runs[ix.0];
-            if !self.runs_agent(ix) {
-                continue;
-            }
             let mut by_peer: BTreeMap<RunIx, usize> = BTreeMap::new();
-            for (id, link) in &run.links {
-                let link = &self.links[link.0];
-                let side = link.side_of(ix, *id).expect("the run's own link");
-                *by_peer.entry(link.ends[1 - side].run).or_default() += 1;
+            for link in run.links.values() {
+                *by_peer.entry(self.links[link.0].far_end(ix).run).or_default() += 1;
             }
             let most = by_peer.values().copied().max().unwrap_or(0);
             if run.links.len() > LINKS_MAX || most > LINKS_PER_PEER_MAX {
@@ -193,7 +170,7 @@ impl Mesh {
         let ends = self.streams.iter().enumerate().flat_map(|(ix, _)| [(ix, 0), (ix, 1)]);
         ends.filter(|(ix, side)| {
             let (stream, run) = (&self.streams[*ix], self.streams[*ix].runs[*side]);
-            let open = stream.open[*side] && stream.since.is_some() && self.runs_agent(run);
+            let open = stream.open[*side] && stream.accepted && self.runs_agent(run);
             let asked = of.is_none_or(|of| of == run);
             open && asked && !self.trusts(run, stream.peers[1 - *side])
         })
@@ -209,16 +186,13 @@ impl Mesh {
         let Ok(Answer::Authorized { peer }) = answer else { return };
         self.checks.authorized += 1;
         let opener = self.streams[stream].peers[0];
-        let service = self.streams[stream].service.clone();
+        let service = super::stream::service();
         let me = self.runs[run.0].node_id;
-        let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
-        let ours = self.homes.get(&home).and_then(|disk| disk.statements.get(&(me, *peer)));
+        let ours = self.disk(run).statements.get(&(me, *peer));
         let covered = ours.is_some_and(|ours| ours.scope().covers(&service));
         if *peer != opener || !self.trusts(run, *peer) || !covered {
-            self.found(
-                run,
-                format!("{opener:?} was admitted as {peer:?} without trust for {service}"),
-            );
+            let what = format!("{opener:?} was admitted as {peer:?} without trust for {service}");
+            self.found(run, what);
         }
     }
 
@@ -233,10 +207,14 @@ impl Mesh {
         match message {
             Message::Hello(hello) => self.check_record(run, &hello.record),
             Message::Records(records) => {
-                records.iter().for_each(|record| self.check_record(run, record));
+                for record in records {
+                    self.check_record(run, record);
+                }
             }
             Message::Answer(answer) => {
-                answer.records.iter().for_each(|record| self.check_record(run, record));
+                for record in &answer.records {
+                    self.check_record(run, record);
+                }
             }
             Message::Trust(sync) => {
                 if let Some(mine) = &sync.mine {
@@ -256,14 +234,10 @@ impl Mesh {
                 }
             }
             Message::Candidates(_) => {
-                let link = &self.links[ix.0];
-                let other = link.ends.iter().find(|end| end.run != run).expect("two runs");
-                let peer = self.runs[other.run.0].node_id;
+                let peer = self.runs[self.links[ix.0].far_end(run).run.0].node_id;
                 if self.is_private(self.runs[run.0].node_id) && !self.trusts(run, peer) {
-                    self.found(
-                        run,
-                        format!("direct addresses were sent to the untrusted peer {peer:?}"),
-                    );
+                    let what = format!("direct addresses were sent to the untrusted peer {peer:?}");
+                    self.found(run, what);
                 }
             }
             _ => {}
@@ -290,22 +264,20 @@ impl Mesh {
     /// Checks that a run stores its record before sending it. A superseded run may forward its
     /// successor's.
     fn check_own_record(&mut self, run: RunIx, record: &AgentRecord, bytes: &[u8]) {
-        let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
-        let durable = self.homes[&home].own.as_ref();
+        let durable = self.disk(run).own.as_ref();
         let mine = [self.runs[run.0].front, self.runs[run.0].main].contains(&record.instance);
         if mine && durable.is_none_or(|own| own.sequence < record.sequence) {
             self.found(run, format!("own record {:?} sent before it was durable", record.sequence));
         }
-        self.archive.keep_record(bytes);
+        keep(&mut self.archive.records, bytes);
     }
 
     fn check_statement(&mut self, run: RunIx, bytes: &[u8]) {
         if !self.runs_agent(run) {
             return;
         }
-        let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
-        let durable = self.homes[&home].statements.values().any(|s| s.bytes() == bytes);
-        self.archive.keep_statement(bytes);
+        let durable = self.disk(run).statements.values().any(|s| s.bytes() == bytes);
+        keep(&mut self.archive.statements, bytes);
         if !durable {
             self.found(run, "a statement was sent before it was durable".into());
         }
@@ -323,25 +295,20 @@ impl Mesh {
         }
     }
 
-    /// Returns whether a run has ever trusted a peer and so may have revealed its addresses.
-    fn ever_trusted(&self, run: RunIx, peer: NodeId) -> bool {
-        let state = &self.runs[run.0];
-        let disk = &self.homes[&(state.agent, state.socket.host)];
-        let ours = disk.statements.get(&(state.node_id, peer));
-        ours.is_some_and(|ours| ours.kind != StatementKind::Reject)
-    }
-
     /// Checks that hole punching reveals addresses only to trusted peers.
     pub(crate) fn check_introduction(&mut self, ix: LinkIx) {
         let link = &self.links[ix.0];
         if !link.paths.direct || link.paths.relay.is_none() {
             return;
         }
-        let [a, b] = [0, 1].map(|side| link.ends[side].run);
+        let [a, b] = link.runs();
         for (run, other) in [(a, b), (b, a)] {
             let peer = self.runs[other.0].node_id;
             let private = self.runs[run.0].two_doors() && self.runs_agent(run);
-            if private && self.links[ix.0].alive() && !self.ever_trusted(run, peer) {
+            // A run that has ever trusted the peer may have revealed its addresses.
+            let ours = self.disk(run).statements.get(&(self.runs[run.0].node_id, peer));
+            let ever_trusted = ours.is_some_and(|ours| ours.kind != StatementKind::Reject);
+            if private && self.links[ix.0].alive() && !ever_trusted {
                 self.found(run, format!("a direct path leaks the address to {peer:?}"));
             }
         }
@@ -353,18 +320,13 @@ impl Mesh {
             return;
         }
         let Message::Records(records) = message else { return };
-        let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
         for bytes in records {
             let parsed =
                 UnverifiedRecord::parse(bytes).and_then(UnverifiedRecord::verify_signature);
             let Ok(record) = parsed else { continue };
-            let disk = self.homes.get_mut(&home).expect("every run has a home");
-            let stored = disk.records.get(&record.node_id());
-            if stored.is_none_or(|stored| record.precedence(stored).is_ge()) {
-                continue;
-            }
-            if let Err(regression) = disk.write(vec![Write::Record(record)]) {
-                self.found(run, format!("stored state regressed: {regression}"));
+            let stored = self.disk(run).records.get(&record.node_id());
+            if stored.is_some_and(|stored| record.precedence(stored).is_lt()) {
+                self.write(run, vec![Write::Record(record)]);
             }
         }
     }

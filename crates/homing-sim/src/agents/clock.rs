@@ -17,8 +17,6 @@ pub struct HostClock {
     pub skew_ms: i64,
     /// The rate error of both clocks, in parts per million.
     pub drift_ppm: i64,
-    /// When the wall clock was last changed. The agent is not notified.
-    pub set_at: Mono,
 }
 
 impl HostClock {
@@ -31,8 +29,7 @@ impl HostClock {
     }
 
     /// Returns the first world time at which the monotonic clock shows `mono` or more.
-    #[must_use]
-    pub fn when(&self, mono: Mono) -> Mono {
+    pub(crate) fn when(&self, mono: Mono) -> Mono {
         if mono.0 >= 1 << 60 {
             return Mono::MAX;
         }
@@ -58,7 +55,7 @@ mod tests {
     #[test]
     fn a_deadline_is_reached_at_the_world_time_that_when_gives() {
         for drift_ppm in [-200, -1, 0, 3, 200] {
-            let clock = HostClock { skew_ms: -3_600_000, drift_ppm, ..HostClock::default() };
+            let clock = HostClock { skew_ms: -3_600_000, drift_ppm };
             for mono in [0, 1, 999_999, 1_000_001, 86_400_000_000] {
                 let at = clock.when(Mono(mono));
                 assert!(clock.now(at).mono.0 >= mono);

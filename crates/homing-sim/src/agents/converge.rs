@@ -14,7 +14,7 @@ use homing_core::view::PeerView;
 
 use super::link::LinkIx;
 use super::mesh::Mesh;
-use super::run::{AgentIx, RunIx};
+use super::run::{AgentIx, Run, RunIx};
 
 /// Two agents with a trust request between them.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +27,12 @@ pub struct Pair {
     pub established: bool,
     /// Whether the trust was revoked or has expired.
     pub ended: bool,
+}
+
+impl Pair {
+    pub(super) fn peer_of(&self, agent: AgentIx) -> Option<AgentIx> {
+        [(self.a, self.b), (self.b, self.a)].iter().find(|p| p.0 == agent).map(|p| p.1)
+    }
 }
 
 /// The peer list of each identity's active run.
@@ -43,13 +49,10 @@ impl Mesh {
 
     /// Like [`Mesh::establish_trust`], for a limited time.
     pub fn establish_trust_for(&mut self, a: AgentIx, b: AgentIx, lifetime: Option<Duration>) {
-        let known = |pair: &Pair| (pair.a, pair.b) == (a, b) || (pair.b, pair.a) == (a, b);
-        match self.pairs.iter_mut().find(|pair| known(pair)) {
-            Some(pair) => pair.ended |= lifetime.is_some(),
-            None => {
-                let ended = lifetime.is_some();
-                self.pairs.push(Pair { a, b, established: false, ended });
-            }
+        let ended = lifetime.is_some();
+        match self.pairs.iter_mut().find(|pair| pair.peer_of(a) == Some(b)) {
+            Some(pair) => pair.ended |= ended,
+            None => self.pairs.push(Pair { a, b, established: false, ended }),
         }
         let run = self.active(a);
         if self.runs_agent(run) {
@@ -69,7 +72,7 @@ impl Mesh {
         // The revocation may have been stored even if the run crashed before replying.
         let answered = self.runs[run.0].answered.get(&request);
         let done = answered.is_none_or(|answered| answered.answer.is_ok());
-        let pair = self.pairs.iter_mut().find(|p| (p.a, p.b) == (a, b) || (p.b, p.a) == (a, b));
+        let pair = self.pairs.iter_mut().find(|p| p.peer_of(a) == Some(b));
         if let Some(pair) = pair.filter(|_| done) {
             pair.ended = true;
             self.void_what_it_does_not_hold(a, run);
@@ -81,8 +84,8 @@ impl Mesh {
     fn void_what_it_does_not_hold(&mut self, a: AgentIx, run: RunIx) {
         let me = self.id(a);
         let disk = &self.homes[&(a, self.runs[run.0].socket.host)];
-        for pair in self.pairs.iter_mut().filter(|pair| pair.a == a || pair.b == a) {
-            let other = if pair.a == a { pair.b } else { pair.a };
+        for pair in &mut self.pairs {
+            let Some(other) = pair.peer_of(a) else { continue };
             let held = disk.statements.contains_key(&(me, self.identities[other.0].node_id));
             pair.ended |= !held;
         }
@@ -113,41 +116,36 @@ impl Mesh {
     fn linked_runs(&self, a: RunIx, b: RunIx) -> Option<LinkIx> {
         let whole = |ix: &&LinkIx| {
             let link = &self.links[ix.0];
-            let between = [link.ends[0].run, link.ends[1].run];
-            let both = between == [a, b] || between == [b, a];
-            both && link.ends.iter().all(|end| end.open) && link.broken_since.is_none()
+            link.far_end(a).run == b
+                && link.ends.iter().all(|end| end.open)
+                && link.broken_since.is_none()
         };
         let links = self.runs[a.0].links.values().filter(whole);
         links.copied().max_by_key(|ix| self.links[ix.0].paths.direct)
     }
 
     pub(crate) fn watch_pairs(&mut self) {
-        let runs = self.active_runs();
         for i in 0..self.pairs.len() {
-            let pair = self.pairs[i];
-            let (Some(a), Some(b)) = (runs[pair.a.0], runs[pair.b.0]) else { continue };
-            if !pair.established && self.trusts(a, self.id(pair.b)) {
-                self.pairs[i].established = self.trusts(b, self.id(pair.a));
-            }
+            let Pair { a, b, established: false, .. } = self.pairs[i] else { continue };
+            let trusts = |a, b| self.latest_active(a).is_some_and(|a| self.trusts(a, self.id(b)));
+            self.pairs[i].established = trusts(a, b) && trusts(b, a);
         }
     }
 
-    /// Returns each identity's latest run that is alive and not superseded.
-    fn active_runs(&self) -> Vec<Option<RunIx>> {
-        let mut runs = vec![None; self.identities.len()];
-        for (ix, run) in self.runs.iter().enumerate() {
-            if run.core().is_some_and(|core| core.superseded_by().is_none()) {
-                runs[run.agent.0] = Some(RunIx(ix));
-            }
-        }
-        runs
+    fn latest_active(&self, agent: AgentIx) -> Option<RunIx> {
+        self.runs.iter().rposition(|run| run.agent == agent && run.is_active()).map(RunIx)
+    }
+
+    /// Returns the agent's latest run that is not superseded, or else its latest.
+    fn active(&self, agent: AgentIx) -> RunIx {
+        self.latest_active(agent).unwrap_or_else(|| self.run_of(agent))
     }
 
     /// Checks all convergence conditions.
     ///
     /// # Errors
     /// Describes the first condition that fails.
-    pub fn converged(&self) -> Result<(), String> {
+    pub(crate) fn converged(&self) -> Result<(), String> {
         let views = self.views()?;
         for pair in &self.pairs {
             self.pair_converged(&views, pair)?;
@@ -157,10 +155,8 @@ impl Mesh {
 
     fn views(&self) -> Result<Views, String> {
         let mut current = BTreeMap::new();
-        for ix in (0..self.identities.len()).map(AgentIx) {
-            if !self.identities[ix.0].hostile {
-                current.insert(ix, self.active_run(ix)?);
-            }
+        for agent in self.honest_agents() {
+            current.insert(agent, self.active_run(agent)?);
         }
         let mut peers = BTreeMap::new();
         for run in current.values().copied() {
@@ -174,25 +170,14 @@ impl Mesh {
 
     /// Returns an identity's only active run, checking that it has the latest record.
     fn active_run(&self, agent: AgentIx) -> Result<RunIx, String> {
-        let runs = (0..self.runs.len()).map(RunIx).filter(|run| self.runs[run.0].agent == agent);
-        let live: Vec<_> = runs.filter(|run| self.runs_agent(*run)).collect();
-        let sequence = |run: RunIx| {
-            let record = self.runs[run.0].core().and_then(|core| core.own_record());
-            record.map(|record| record.sequence)
-        };
-        let mine = |run: RunIx| {
-            let core = self.runs[run.0].core();
-            core.is_some_and(|core| core.superseded_by().is_none())
-        };
-        let active: Vec<_> = live.iter().copied().filter(|run| mine(*run)).collect();
+        let active = self.runs_where(|run| run.agent == agent && run.is_active());
         let [one] = active[..] else {
-            return Err(format!(
-                "agent {} should have one active run, but has {active:?}",
-                agent.0
-            ));
+            let agent = agent.0;
+            return Err(format!("agent {agent} should have one active run, but has {active:?}"));
         };
-        let newest = live.iter().copied().max_by_key(|run| sequence(*run));
-        if sequence(one).is_none() || newest.map(sequence) != Some(sequence(one)) {
+        let sequence = |run: &Run| Some(run.core()?.own_record()?.sequence);
+        let newest = self.runs.iter().filter(|run| run.agent == agent).filter_map(sequence).max();
+        if newest.is_none() || newest != sequence(&self.runs[one.0]) {
             return Err(format!("run {} of agent {} lacks the latest record", one.0, agent.0));
         }
         Ok(one)
@@ -221,16 +206,9 @@ impl Mesh {
         if revoked && self.open_streams(ia, ib) > 0 {
             return Err(format!("{named}: a stream outlived the trust"));
         }
-        if mutual { self.pair_linked(views, (a, ib), (b, ia), &named) } else { Ok(()) }
-    }
-
-    fn pair_linked(
-        &self,
-        views: &Views,
-        (a, ib): (RunIx, NodeId),
-        (b, ia): (RunIx, NodeId),
-        named: &str,
-    ) -> Result<(), String> {
+        if !mutual {
+            return Ok(());
+        }
         let Some(link) = self.linked_runs(a, b) else {
             return Err(format!("{named}: not linked"));
         };
@@ -245,10 +223,10 @@ impl Mesh {
     }
 
     fn strangers_stay_strangers(&self, views: &Views) -> Result<(), String> {
-        let hostile: Vec<_> =
-            self.identities.iter().filter(|i| i.hostile).map(|i| i.node_id).collect();
+        let is_hostile =
+            |peer| self.by_node.get(peer).is_some_and(|a| self.identities[a.0].hostile);
         for ((run, peer), view) in &views.peers {
-            if hostile.contains(peer) && view.trust.state != TrustState::None {
+            if is_hostile(peer) && view.trust.state != TrustState::None {
                 let state = view.trust.state;
                 return Err(format!("run {} has trust state {state:?} with the attacker", run.0));
             }
@@ -270,7 +248,7 @@ impl Mesh {
                 (Err(missing), _) => {
                     since = None;
                     if self.now().since(start) >= bound {
-                        self.found_anywhere(format!("not converged after {bound:?}: {missing}"));
+                        self.found(None, format!("not converged after {bound:?}: {missing}"));
                     }
                 }
             }
@@ -289,10 +267,8 @@ impl Mesh {
             let (run, peer) = (self.active(pair.a), self.peer(pair.b));
             asked.push((run, self.command(run, Command::Ping { peer, timeout })));
         }
-        let pings = asked.clone();
         self.run_until(timeout + Duration::from_millis(300), |mesh| {
-            let open = |(run, request): &(RunIx, _)| mesh.runs[run.0].waiting.contains_key(request);
-            !pings.iter().any(open)
+            !asked.iter().any(|(run, request)| mesh.runs[run.0].waiting.contains_key(request))
         });
         for (run, request) in asked {
             let answered = self.runs[run.0].answered.get(&request);
@@ -301,15 +277,5 @@ impl Mesh {
                 self.found(run, format!("a trusted peer did not answer a ping: {answer:?}"));
             }
         }
-    }
-
-    /// Returns the agent's latest run that is not superseded.
-    fn active(&self, agent: AgentIx) -> RunIx {
-        let counts = |run: &RunIx| {
-            let run = &self.runs[run.0];
-            run.agent == agent && run.core().is_some_and(|core| core.superseded_by().is_none())
-        };
-        let newest = (0..self.runs.len()).rev().map(RunIx).find(counts);
-        newest.unwrap_or_else(|| self.run_of(agent))
     }
 }

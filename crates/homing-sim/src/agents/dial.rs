@@ -33,19 +33,15 @@ impl Mesh {
     /// Sends one packet of a connection attempt.
     pub(crate) fn attempt(&mut self, run: RunIx, dial: DialId, number: u32) {
         let Some(attempt) = self.runs[run.0].dials.get(&dial).cloned() else { return };
-        if self.now().since(attempt.since) >= limit(&attempt.target) {
+        let is_late = self.now().since(attempt.since) >= limit(&attempt.target);
+        if is_late || !self.has_address(run, &attempt.target) {
             self.runs[run.0].dials.remove(&dial);
             let error = match &attempt.target {
+                _ if !is_late => DialError::NoAddress,
                 DialTarget::Relay(relay) => DialError::Relay(format!("{relay} does not answer")),
                 _ => DialError::Unreachable("nobody answered".into()),
             };
-            self.feed(run, Input::DialFailed { dial, error });
-            return;
-        }
-        if !self.has_address(run, &attempt.target) {
-            self.runs[run.0].dials.remove(&dial);
-            self.feed(run, Input::DialFailed { dial, error: DialError::NoAddress });
-            return;
+            return self.feed(run, Input::DialFailed { dial, error });
         }
         let lost = self.world.random.chance(self.options.loss.bad / 8);
         match self.route(run, &attempt.target).filter(|_| !lost) {
@@ -123,7 +119,7 @@ impl Mesh {
     /// admission.
     fn accepts_relayed(&self, to: RunIx, door: Door, dialler: InstanceId) -> bool {
         let to = &self.runs[to.0];
-        !to.two_doors() || door == Door::Front || to.admitted.contains_key(&dialler)
+        !to.two_doors() || door == Door::Front || to.admitted.contains(&dialler)
     }
 
     fn has_udp(&self, run: RunIx, door: Door) -> bool {
@@ -200,7 +196,7 @@ impl Mesh {
 
     /// Attempts hole punching on a relayed link.
     pub(crate) fn punch(&mut self, ix: LinkIx) {
-        let [a, b] = [0, 1].map(|side| self.links[ix.0].ends[side].run);
+        let [a, b] = self.links[ix.0].runs();
         let is_linked = self.links[ix.0].ends.iter().all(|end| end.open);
         if !is_linked || !self.may_punch(ix) {
             return;

@@ -23,8 +23,6 @@ pub struct Disk {
     pub records: BTreeMap<NodeId, Record>,
     /// Newest statements by (from, to).
     pub statements: BTreeMap<(NodeId, NodeId), SignedStatement>,
-    /// Conflicting records with the same sequence.
-    pub evidence: Vec<(Record, Record)>,
     aliases: BTreeMap<Name, NodeId>,
     pins: BTreeMap<Name, NodeId>,
     last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
@@ -43,37 +41,13 @@ pub struct Disk {
 
 /// A write that replaces stored data with an older version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Regression {
-    /// The agent's own record did not advance.
+pub(super) enum Regression {
     #[error("own record {got:?} written over {have:?}")]
-    OwnRecord {
-        /// The stored sequence.
-        have: Seq,
-        /// The sequence being written.
-        got: Seq,
-    },
-    /// A peer's record is older than the stored one.
+    OwnRecord { have: Seq, got: Seq },
     #[error("record {got:?} of {peer:?} written over {have:?}")]
-    Record {
-        /// The record's owner.
-        peer: NodeId,
-        /// The stored sequence.
-        have: Seq,
-        /// The sequence being written.
-        got: Seq,
-    },
-    /// A statement that is older than the stored one.
+    Record { peer: NodeId, have: Seq, got: Seq },
     #[error("statement {got:?} of {from:?} about {to:?} written over {have:?}")]
-    Statement {
-        /// The statement's issuer.
-        from: NodeId,
-        /// The statement's subject.
-        to: NodeId,
-        /// The stored sequence.
-        have: Seq,
-        /// The sequence being written.
-        got: Seq,
-    },
+    Statement { from: NodeId, to: NodeId, have: Seq, got: Seq },
 }
 
 impl Disk {
@@ -82,7 +56,7 @@ impl Disk {
     /// # Errors
     /// Returns [`Regression`] if it overwrites newer data. The batch is still applied, as on a real
     /// disk.
-    pub fn write(&mut self, batch: Batch) -> Result<(), Regression> {
+    pub(super) fn write(&mut self, batch: Batch) -> Result<(), Regression> {
         let mut outcome = Ok(());
         for write in batch {
             outcome = outcome.and(self.write_one(write));
@@ -95,22 +69,13 @@ impl Disk {
             Write::OwnRecord(record) => return self.write_own(record),
             Write::Record(record) => return self.write_record(record),
             Write::Statement(statement) => return self.write_statement(statement),
-            Write::Evidence { first, second } => self.evidence.push((first, second)),
-            Write::Alias { name, peer: Some(peer) } => {
-                self.aliases.insert(name, peer);
-            }
-            Write::Alias { name, peer: None } => {
-                self.aliases.remove(&name);
-            }
-            Write::Pin { name, peer } => {
-                self.pins.insert(name, peer);
-            }
-            Write::LastAddresses { peer, direct } => {
-                self.last_addresses.insert(peer, direct);
-            }
-            Write::LastSeen { peer, at } => {
-                self.last_seen.insert(peer, at);
-            }
+            // A new run does not load evidence.
+            Write::Evidence { .. } => {}
+            Write::Alias { name, peer: Some(peer) } => _ = self.aliases.insert(name, peer),
+            Write::Alias { name, peer: None } => _ = self.aliases.remove(&name),
+            Write::Pin { name, peer } => _ = self.pins.insert(name, peer),
+            Write::LastAddresses { peer, direct } => _ = self.last_addresses.insert(peer, direct),
+            Write::LastSeen { peer, at } => _ = self.last_seen.insert(peer, at),
             Write::ForgetRecord(peer) => {
                 self.records.remove(&peer);
                 self.last_addresses.remove(&peer);
@@ -118,16 +83,14 @@ impl Disk {
             }
             Write::DhtContacts(contacts) => self.dht_contacts = contacts,
             Write::GossipEntry { record, local } => {
-                self.gossip.insert(record.node_id(), (record, local));
+                _ = self.gossip.insert(record.node_id(), (record, local))
             }
-            Write::ForgetGossip(peer) => {
-                self.gossip.remove(&peer);
-            }
+            Write::ForgetGossip(peer) => _ = self.gossip.remove(&peer),
             Write::Message(write) => self.mailbox.write(write),
             Write::Reference(write) => self.references.apply(write),
             Write::Fleet(write) => write.apply(&mut self.fleets),
             Write::Witness(WitnessWrite::Head { origin, held }) => {
-                self.heads.insert(origin, held);
+                _ = self.heads.insert(origin, held)
             }
             Write::Witness(WitnessWrite::Fork(fork)) => self.forks.push(fork),
         }
@@ -165,8 +128,7 @@ impl Disk {
     }
 
     /// Returns the state that a new run loads at startup.
-    #[must_use]
-    pub fn stored(&self) -> Stored {
+    pub(crate) fn stored(&self) -> Stored {
         Stored {
             own_record: self.own.clone(),
             records: self.records.values().cloned().collect(),
@@ -186,8 +148,7 @@ impl Disk {
     }
 
     /// Returns whether the stored statements show mutual trust between `me` and `peer`.
-    #[must_use]
-    pub fn mutual(&self, me: NodeId, peer: NodeId, now: Now) -> bool {
+    pub(crate) fn mutual(&self, me: NodeId, peer: NodeId, now: Now) -> bool {
         let consents = |from, to| {
             self.statements.get(&(from, to)).is_some_and(|statement| statement.consents(now))
         };

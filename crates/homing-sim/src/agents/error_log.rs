@@ -2,46 +2,30 @@
 //! no cost.
 
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex};
+use std::sync::mpsc::{Sender, channel};
 
-use tracing::field::{Field, Visit};
+use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, Registry};
 
-/// The errors logged so far.
-#[derive(Clone, Debug, Default)]
-pub struct ErrorLog(Arc<Mutex<Vec<String>>>);
-
-impl ErrorLog {
-    /// Runs `work` and captures the errors it logs.
-    pub fn listen<T>(&self, work: impl FnOnce() -> T) -> T {
-        let ear = ErrorLayer(self.clone()).with_filter(LevelFilter::ERROR);
-        tracing::subscriber::with_default(Registry::default().with(ear), work)
-    }
-
-    /// Drains the captured errors.
-    #[must_use]
-    pub fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().expect("the lock is not poisoned"))
-    }
+/// Runs `work` and also returns the errors that it logs.
+pub(super) fn capture_errors<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
+    let (sender, errors) = channel();
+    let layer = ErrorLayer(sender).with_filter(LevelFilter::ERROR);
+    let result = tracing::subscriber::with_default(Registry::default().with(layer), work);
+    (result, errors.try_iter().collect())
 }
 
-struct ErrorLayer(ErrorLog);
+struct ErrorLayer(Sender<String>);
 
 impl<S: tracing::Subscriber> Layer<S> for ErrorLayer {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
-        let mut text = Text(event.metadata().target().to_owned());
-        event.record(&mut text);
-        self.0.0.lock().expect("the lock is not poisoned").push(text.0);
-    }
-}
-
-struct Text(String);
-
-impl Visit for Text {
-    fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
-        let _ = write!(self.0, " {}={value:?}", field.name());
+        let mut text = event.metadata().target().to_owned();
+        event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| {
+            let _ = write!(text, " {}={value:?}", field.name());
+        });
+        let _ = self.0.send(text);
     }
 }
 
@@ -51,12 +35,10 @@ mod tests {
 
     #[test]
     fn errors_are_captured_and_warnings_are_not() {
-        let error_log = ErrorLog::default();
-        error_log.listen(|| {
+        let ((), heard) = capture_errors(|| {
             tracing::warn!("odd but working");
             tracing::error!(seq = 7, "broken");
         });
-        let heard = error_log.take();
         assert_eq!(heard.len(), 1);
         assert!(heard[0].contains("broken") && heard[0].contains("seq=7"), "{heard:?}");
     }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use homing_core::io::Command;
 
-use super::link::{Frame, LinkIx, RelayIx};
+use super::link::{Frame, IDLE_TIMEOUT, LinkIx, RelayIx};
 use super::mesh::{Event, Mesh};
 use super::nat::NatKind;
 use super::network::HostIx;
-use super::run::{AgentIx, CommandKind, Process, RunIx};
+use super::run::{AgentIx, CommandKind, Process, Run, RunIx};
+use super::stream::CLOSE_DELAY;
 
 /// The state that an agent keeps when it moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,21 +33,16 @@ impl Mesh {
             return;
         }
         self.release_run(run);
-        let silent = super::link::IDLE_TIMEOUT;
-        for ix in 0..self.streams.len() {
-            for side in [0, 1] {
-                if self.streams[ix].runs[side] == run && self.streams[ix].open[side] {
-                    self.streams[ix].open[side] = false;
-                    self.world.later(silent, Event::StreamEnd(ix, 1 - side));
-                }
-            }
+        self.end_streams(run, IDLE_TIMEOUT, |_, _| true);
+        for ix in std::mem::take(&mut self.runs[run.0].links).into_values() {
+            self.abandon_link(run, ix);
         }
-        let links: Vec<_> = std::mem::take(&mut self.runs[run.0].links).into_iter().collect();
-        for (id, ix) in links {
-            let side = self.links[ix.0].side_of(run, id).expect("the run's own link");
-            self.links[ix.0].ends[side].open = false;
-            self.inspect(ix);
-        }
+    }
+
+    fn abandon_link(&mut self, run: RunIx, ix: LinkIx) {
+        let link = &mut self.links[ix.0];
+        link.ends[link.side_of(run)].open = false;
+        self.inspect(ix);
     }
 
     /// Returns whether the agent is running on any host.
@@ -79,19 +75,15 @@ impl Mesh {
     }
 
     /// Moves an agent without its store, unless a peer's store was already wiped.
-    pub fn wipe_and_move(&mut self, agent: AgentIx, kind: NatKind) {
-        let peers = self.pairs.iter().filter_map(|pair| match pair {
-            pair if pair.a == agent => Some(pair.b),
-            pair if pair.b == agent => Some(pair.a),
-            _ => None,
-        });
-        let lonely = peers.into_iter().any(|peer| self.wiped.contains(&peer));
+    pub(crate) fn wipe_and_move(&mut self, agent: AgentIx, kind: NatKind) {
+        let mut peers = self.pairs.iter().filter_map(|pair| pair.peer_of(agent));
+        let lonely = peers.any(|peer| self.wiped.contains(&peer));
         if lonely || !self.any_run(agent) {
             return;
         }
         self.wiped.insert(agent);
         // Undelivered revocations are lost with the store.
-        self.pairs.retain(|pair| !(pair.ended && (pair.a == agent || pair.b == agent)));
+        self.pairs.retain(|pair| !(pair.ended && pair.peer_of(agent).is_some()));
         self.move_to_new_ip(agent, kind, MovedState::IdentityOnly);
     }
 
@@ -117,7 +109,7 @@ impl Mesh {
         }
         self.plan(length, |mesh| {
             mesh.network.blocked.clear();
-            mesh.paths_changed((0..mesh.runs.len()).map(RunIx).collect());
+            mesh.paths_changed(|_| true);
         });
     }
 
@@ -134,25 +126,21 @@ impl Mesh {
         if !self.runs[run.0].alive() {
             return;
         }
-        self.end_all_streams(run);
-        let links: Vec<_> = std::mem::take(&mut self.runs[run.0].links).into_iter().collect();
-        for (id, ix) in links {
-            let side = self.links[ix.0].side_of(run, id).expect("the run's own link");
-            self.push_frame(run, ix, Frame::Close("stopping".into()));
-            self.links[ix.0].ends[side].open = false;
-            self.inspect(ix);
+        self.end_streams(run, CLOSE_DELAY, |_, _| true);
+        for ix in std::mem::take(&mut self.runs[run.0].links).into_values() {
+            self.push_frame(run, ix, Frame::Close);
+            self.abandon_link(run, ix);
         }
         self.release_run(run);
     }
 
     fn release_run(&mut self, run: RunIx) {
-        self.runs[run.0].process = Process::Exited;
-        self.runs[run.0].dials.clear();
-        self.runs[run.0].waiting.clear();
-        let socket = self.runs[run.0].socket;
-        self.sockets.remove(&socket);
-        let agent = self.runs[run.0].agent;
-        if let Some(relay) = self.identities[agent.0].serves {
+        let run = &mut self.runs[run.0];
+        run.process = Process::Exited;
+        run.dials.clear();
+        run.waiting.clear();
+        self.sockets.remove(&run.socket);
+        if let Some(relay) = self.identities[run.agent.0].serves {
             self.relay_lost(relay);
         }
     }
@@ -192,8 +180,7 @@ impl Mesh {
     pub fn change_address(&mut self, host: HostIx, kind: NatKind) {
         let site = self.network.add_site(kind);
         self.network.replug(host, site);
-        let runs: Vec<_> = self.runs_on(host).collect();
-        for run in runs {
+        for run in self.runs_where(|run| run.alive() && run.socket.host == host) {
             for ix in self.runs[run.0].links.values().copied().collect::<Vec<_>>() {
                 self.links[ix.0].paths.direct = false;
                 self.inspect(ix);
@@ -201,30 +188,22 @@ impl Mesh {
                 self.world.later(found, Event::Punch(ix));
             }
             self.attach(run, Duration::from_millis(250));
-            self.plan(Duration::from_millis(350), move |mesh| mesh.network_changed(run));
+            self.plan(Duration::from_millis(350), move |mesh| {
+                if mesh.runs_agent(run) {
+                    mesh.command(run, Command::NetworkChanged);
+                }
+            });
         }
-    }
-
-    fn network_changed(&mut self, run: RunIx) {
-        if self.runs_agent(run) {
-            self.command(run, Command::NetworkChanged);
-        }
-    }
-
-    fn runs_on(&self, host: HostIx) -> impl Iterator<Item = RunIx> + use<'_> {
-        let here =
-            move |run: &RunIx| self.runs[run.0].alive() && self.runs[run.0].socket.host == host;
-        (0..self.runs.len()).map(RunIx).filter(here)
     }
 
     /// Disconnects or reconnects a host.
-    pub fn unplug(&mut self, host: HostIx, out: bool) {
+    pub(crate) fn unplug(&mut self, host: HostIx, out: bool) {
         self.network.host_mut(host).unplugged = out;
-        self.paths_changed(self.runs_on(host).collect());
+        self.paths_changed(|run| run.socket.host == host);
     }
 
     /// Drops all packets from one partition group to another.
-    pub fn block(&mut self, from: u8, to: u8) {
+    pub(crate) fn block(&mut self, from: u8, to: u8) {
         self.network.blocked.insert((from, to));
         self.inspect_all();
     }
@@ -233,18 +212,16 @@ impl Mesh {
     pub fn heal(&mut self) {
         self.network.blocked.clear();
         for host in self.network.hosts() {
-            if self.network.host(host).clock.skew_ms != 0 {
-                self.set_clock(host, 0);
-            }
+            self.set_clock(host, 0);
             let state = self.network.host_mut(host);
             state.island = 0;
             state.unplugged = false;
         }
-        self.paths_changed((0..self.runs.len()).map(RunIx).collect());
+        self.paths_changed(|_| true);
     }
 
-    fn paths_changed(&mut self, runs: Vec<RunIx>) {
-        for run in runs.into_iter().filter(|run| self.runs[run.0].alive()).collect::<Vec<_>>() {
+    fn paths_changed(&mut self, affected: impl Fn(&Run) -> bool) {
+        for run in self.runs_where(|run| run.alive() && affected(run)) {
             self.attach(run, Duration::from_millis(100));
         }
         self.inspect_all();
@@ -252,10 +229,7 @@ impl Mesh {
 
     /// Sets a host's wall-clock error.
     pub fn set_clock(&mut self, host: HostIx, skew_ms: i64) {
-        let set_at = self.now();
-        let clock = &mut self.network.host_mut(host).clock;
-        clock.skew_ms = skew_ms;
-        clock.set_at = set_at;
+        self.network.host_mut(host).clock.skew_ms = skew_ms;
     }
 
     /// Stalls the links through a failed relay and notifies its clients after a delay.
@@ -282,12 +256,10 @@ impl Mesh {
 
     fn clients_of(&self, relay: RelayIx) -> Vec<RunIx> {
         let served_by = self.relays[relay.0].agent;
-        let is_client = |run: &RunIx| {
-            let run = &self.runs[run.0];
+        self.runs_where(|run| {
             let relays = &self.identities[run.agent.0].relays;
             run.alive() && run.agent != served_by && relays.contains(&relay)
-        };
-        (0..self.runs.len()).map(RunIx).filter(is_client).collect()
+        })
     }
 
     fn links_through(&mut self, relay: RelayIx) {

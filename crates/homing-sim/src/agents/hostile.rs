@@ -27,22 +27,13 @@ const PAUSE: Duration = Duration::from_millis(400);
 
 /// Signed objects captured for replay attacks.
 #[derive(Debug, Default)]
-pub struct Archive {
-    records: Vec<Vec<u8>>,
-    statements: Vec<Vec<u8>>,
+pub(crate) struct Archive {
+    pub records: Vec<Vec<u8>>,
+    pub statements: Vec<Vec<u8>>,
 }
 
-impl Archive {
-    pub(crate) fn keep_record(&mut self, bytes: &[u8]) {
-        keep(&mut self.records, bytes);
-    }
-
-    pub(crate) fn keep_statement(&mut self, bytes: &[u8]) {
-        keep(&mut self.statements, bytes);
-    }
-}
-
-fn keep(list: &mut Vec<Vec<u8>>, bytes: &[u8]) {
+/// Adds an object to one of the archive's lists.
+pub(super) fn keep(list: &mut Vec<Vec<u8>>, bytes: &[u8]) {
     if list.len() < ARCHIVE_MAX && list.last().is_none_or(|last| last != bytes) {
         list.push(bytes.to_vec());
     }
@@ -58,8 +49,7 @@ pub struct Hostile {
 
 impl Hostile {
     /// Creates an attacker with the given keys.
-    #[must_use]
-    pub fn new(key: IdentityKey, instance: InstanceId) -> Self {
+    pub(crate) fn new(key: IdentityKey, instance: InstanceId) -> Self {
         Self { key, instance, sequence: Seq(0) }
     }
 

@@ -55,7 +55,7 @@ pub enum Frame {
     /// An encoded message.
     Message(Vec<u8>),
     /// The sender closes the connection.
-    Close(String),
+    Close,
 }
 
 /// One direction of a link.
@@ -102,8 +102,7 @@ impl Loss {
 
 impl Lane {
     /// Creates a lane whose first frame arrives after `opened`.
-    #[must_use]
-    pub fn opened(opened: Mono) -> Self {
+    pub(crate) fn opened(opened: Mono) -> Self {
         Self { frames: VecDeque::new(), last_due: opened, losing: false }
     }
 
@@ -143,15 +142,22 @@ impl Lane {
 }
 
 impl Link {
-    /// Returns the index of the end with link ID `id` in `run`.
-    #[must_use]
-    pub fn side_of(&self, run: RunIx, id: LinkId) -> Option<usize> {
-        self.ends.iter().position(|end| end.run == run && end.id == id)
+    /// Returns the index of the end that belongs to `run`.
+    pub(crate) fn side_of(&self, run: RunIx) -> usize {
+        usize::from(self.ends[0].run != run)
+    }
+
+    /// Returns the end opposite `run`.
+    pub(crate) fn far_end(&self, run: RunIx) -> &End {
+        &self.ends[1 - self.side_of(run)]
+    }
+
+    pub(super) fn runs(&self) -> [RunIx; 2] {
+        self.ends.map(|end| end.run)
     }
 
     /// Returns whether either end is still open.
-    #[must_use]
-    pub fn alive(&self) -> bool {
+    pub(crate) fn alive(&self) -> bool {
         self.ends.iter().any(|end| end.open)
     }
 }

@@ -1,6 +1,6 @@
 //! Simulated storage for messages between agents.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{MessageId, NodeId, Topic};
 use homing_core::io::{Incoming, MessageWrite, Outgoing, StoredMessages, StoredReceipt};
@@ -11,7 +11,7 @@ pub struct Mailbox {
     outgoing: BTreeMap<u64, Outgoing>,
     incoming: BTreeMap<u64, Incoming>,
     seen: BTreeMap<(NodeId, MessageId), StoredReceipt>,
-    subscribers: BTreeMap<(NodeId, Topic), ()>,
+    subscribers: BTreeSet<(NodeId, Topic)>,
     /// Received messages in the order they were stored, including duplicates.
     pub arrived: Vec<(NodeId, MessageId)>,
 }
@@ -20,44 +20,31 @@ impl Mailbox {
     /// Performs one change.
     pub fn write(&mut self, write: MessageWrite) {
         match write {
-            MessageWrite::Outgoing(message) => {
-                self.outgoing.insert(message.number, message);
-            }
-            MessageWrite::ForgetOutgoing(number) => {
-                self.outgoing.remove(&number);
-            }
+            MessageWrite::Outgoing(message) => _ = self.outgoing.insert(message.number, message),
+            MessageWrite::ForgetOutgoing(number) => _ = self.outgoing.remove(&number),
             MessageWrite::Incoming(message) => {
                 let arrival = (message.from, message.parcel.id);
                 if self.incoming.insert(message.number, message).is_none() {
                     self.arrived.push(arrival);
                 }
             }
-            MessageWrite::ForgetIncoming(number) => {
-                self.incoming.remove(&number);
-            }
-            MessageWrite::Seen(seen) => {
-                self.seen.insert((seen.from, seen.id), seen);
-            }
-            MessageWrite::ForgetSeen(from, id) => {
-                self.seen.remove(&(from, id));
-            }
-            MessageWrite::Subscriber(peer, topic) => {
-                self.subscribers.insert((peer, topic), ());
-            }
+            MessageWrite::ForgetIncoming(number) => _ = self.incoming.remove(&number),
+            MessageWrite::Seen(seen) => _ = self.seen.insert((seen.from, seen.id), seen),
+            MessageWrite::ForgetSeen(from, id) => _ = self.seen.remove(&(from, id)),
+            MessageWrite::Subscriber(peer, topic) => _ = self.subscribers.insert((peer, topic)),
             MessageWrite::ForgetSubscriber(peer, topic) => {
-                self.subscribers.remove(&(peer, topic));
+                _ = self.subscribers.remove(&(peer, topic))
             }
         }
     }
 
     /// Returns the state that a new run loads at startup.
-    #[must_use]
-    pub fn stored(&self) -> StoredMessages {
+    pub(crate) fn stored(&self) -> StoredMessages {
         StoredMessages {
             outgoing: self.outgoing.values().cloned().collect(),
             incoming: self.incoming.values().cloned().collect(),
             seen: self.seen.values().copied().collect(),
-            subscribers: self.subscribers.keys().cloned().collect(),
+            subscribers: self.subscribers.iter().cloned().collect(),
         }
     }
 }

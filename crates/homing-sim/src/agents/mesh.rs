@@ -1,9 +1,7 @@
 //! The state and the events of the full-agent simulation.
 //!
 //! ```text
-//! World ─────► event ─► input ─► the real core ─► outputs ─► shell ─► new events
-//!                                   │                          │
-//!                                   └──────── trace ───────────┴──► checkers
+//! World ─► event ─► input ─► the real core ─► outputs ─► shell ─► new events, trace, checkers
 //! ```
 //! [`super::build`] creates hosts, [`super::shell`] performs outputs, [`super::dial`] routes
 //! connections and [`super::check`] verifies invariants.
@@ -22,10 +20,11 @@ use super::clock::EPOCH;
 use super::converge::Pair;
 use super::disk::Disk;
 use super::hostile::Archive;
-use super::link::{Frame, Link, LinkIx, Loss, RelayIx};
+use super::link::{End, Frame, Link, LinkIx, Loss, RelayIx};
 use super::network::{HostIx, Network, Socket};
 use super::run::{AgentIx, Process, Run, RunIx};
 use super::stream::Stream;
+use crate::defaults::with_defaults;
 use crate::world::{Model, Random, World};
 
 /// A deliberately injected bug, used to test the checkers.
@@ -39,39 +38,26 @@ pub enum Canary {
     KeepStreamsAfterRevoke,
 }
 
-/// Settings for the whole simulation.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// How links lose packets.
-    pub loss: Loss,
-    /// Whether to report a closed link to the core even if the core closed it.
-    pub echo_close: bool,
-    /// Half-open connections per thousand, which only the acceptor sees.
-    pub ghosts: u32,
-    /// Whether trust requests are approved automatically.
-    pub approve: bool,
-    /// The bug to inject, if any.
-    pub canary: Option<Canary>,
-    /// DHT settings for new runs, or `None` to disable the DHT.
-    pub dht: Option<DhtSettings>,
-    /// Gossip settings for new runs, or `None` to disable gossip.
-    pub gossip: Option<GossipSettings>,
-    /// Whether new runs keep an audit log.
-    pub audit: bool,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            loss: Loss::NONE,
-            echo_close: false,
-            ghosts: 0,
-            approve: true,
-            canary: None,
-            dht: None,
-            gossip: None,
-            audit: false,
-        }
+with_defaults! {
+    /// Settings for the whole simulation.
+    #[derive(Clone, Copy, Debug)]
+    pub struct Options {
+        /// How links lose packets.
+        pub loss: Loss = Loss::NONE,
+        /// Whether to report a closed link to the core even if the core closed it.
+        pub echo_close: bool = false,
+        /// Half-open connections per thousand, which only the acceptor sees.
+        pub ghosts: u32 = 0,
+        /// Whether trust requests are approved automatically.
+        pub approve: bool = true,
+        /// The bug to inject, if any.
+        pub canary: Option<Canary> = None,
+        /// DHT settings for new runs, or `None` to disable the DHT.
+        pub dht: Option<DhtSettings> = None,
+        /// Gossip settings for new runs, or `None` to disable gossip.
+        pub gossip: Option<GossipSettings> = None,
+        /// Whether new runs keep an audit log.
+        pub audit: bool = false,
     }
 }
 
@@ -243,7 +229,7 @@ impl Mesh {
     /// Returns the invariant violations in chronological order.
     #[must_use]
     pub fn findings(&self) -> &[Finding] {
-        self.checks.findings()
+        &self.checks.findings
     }
 
     /// Schedules an action after `delay`.
@@ -298,14 +284,18 @@ impl Mesh {
         self.feed(run, Input::LinkUp(up));
     }
 
-    pub(crate) fn link_down(&mut self, ix: LinkIx, side: usize, why: &str) {
+    pub(super) fn close_end(&mut self, ix: LinkIx, side: usize) {
         let end = &mut self.links[ix.0].ends[side];
-        let (run, id) = (end.run, end.id);
         end.open = false;
-        self.runs[run.0].links.remove(&id);
+        self.runs[end.run.0].links.remove(&end.id);
         if !self.links[ix.0].alive() {
             self.live_links.remove(&ix);
         }
+    }
+
+    pub(crate) fn link_down(&mut self, ix: LinkIx, side: usize, why: &str) {
+        let End { run, id, .. } = self.links[ix.0].ends[side];
+        self.close_end(ix, side);
         if self.runs[run.0].alive() {
             self.feed(run, Input::LinkDown { link: id, reason: why.to_owned() });
         }
@@ -335,7 +325,7 @@ impl Mesh {
         }
         match frame {
             Frame::Message(bytes) => self.receive(receiver.run, receiver.id, &bytes),
-            Frame::Close(_) => self.link_down(ix, 1 - side, "closed by the peer"),
+            Frame::Close => self.link_down(ix, 1 - side, "closed by the peer"),
         }
     }
 
@@ -361,7 +351,19 @@ impl Mesh {
         self.world.later(Duration::from_secs(1), Event::Tick);
     }
 
-    #[must_use]
+    /// Returns a run's store.
+    pub(super) fn disk(&self, run: RunIx) -> &Disk {
+        &self.homes[&self.runs[run.0].home()]
+    }
+
+    pub(super) fn runs_where(&self, wanted: impl Fn(&Run) -> bool) -> Vec<RunIx> {
+        (0..self.runs.len()).map(RunIx).filter(|run| wanted(&self.runs[run.0])).collect()
+    }
+
+    pub(super) fn honest_agents(&self) -> Vec<AgentIx> {
+        (0..self.identities.len()).filter(|ix| !self.identities[*ix].hostile).map(AgentIx).collect()
+    }
+
     pub(crate) fn runs_agent(&self, run: RunIx) -> bool {
         matches!(self.runs[run.0].process, Process::Agent(_))
     }

@@ -1,24 +1,24 @@
 //! Simulations of complete agents with their links, NATs, disks and clocks.
 
-pub mod audit;
-pub mod build;
-pub mod check;
-pub mod clock;
-pub mod converge;
-pub mod dial;
-pub mod disk;
-pub mod error_log;
-pub mod fault;
-pub mod hostile;
+mod audit;
+mod build;
+mod check;
+mod clock;
+mod converge;
+mod dial;
+mod disk;
+mod error_log;
+mod fault;
+mod hostile;
 pub mod link;
-pub mod mailbox;
-pub mod mesh;
-pub mod nat;
-pub mod network;
-pub mod run;
-pub mod scenario;
-pub mod shell;
-pub mod stream;
+mod mailbox;
+mod mesh;
+mod nat;
+mod network;
+mod run;
+mod scenario;
+mod shell;
+mod stream;
 pub mod swarm;
 pub mod sweep;
 

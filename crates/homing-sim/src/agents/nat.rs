@@ -13,9 +13,12 @@ use std::time::Duration;
 use homing_base::Mono;
 use serde::Deserialize;
 
+/// How long a mapping lasts after the last outbound packet (RFC 4787 §4.3).
+const EXPIRY: Duration = Duration::from_secs(120);
+
 /// How external ports are assigned (RFC 4787 §4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mapping {
+pub(crate) enum Mapping {
     /// The same port is used for all destinations.
     EndpointIndependent,
     /// Each destination gets a different port (a symmetric NAT).
@@ -24,7 +27,7 @@ pub enum Mapping {
 
 /// Which inbound packets are accepted (RFC 4787 §5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Filtering {
+pub(crate) enum Filtering {
     /// Accepts packets from any source.
     EndpointIndependent,
     /// Accepts packets from any port of a previously contacted address.
@@ -35,17 +38,15 @@ pub enum Filtering {
 
 /// The behaviour of one NAT device.
 #[derive(Clone, Copy, Debug)]
-pub struct NatRules {
+pub(crate) struct NatRules {
     /// How external ports are assigned (RFC 4787 §4.1).
     pub mapping: Mapping,
     /// Which inbound packets are accepted (RFC 4787 §5).
     pub filtering: Filtering,
-    /// How long a mapping lasts after the last outbound packet (RFC 4787 §4.3).
-    pub expiry: Duration,
 }
 
 /// The type of network that a host is on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum NatKind {
     /// A public address without NAT.
@@ -67,27 +68,11 @@ pub enum NatKind {
 }
 
 impl NatKind {
-    /// All network types.
-    pub const ALL: [NatKind; 8] = [
-        NatKind::Public,
-        NatKind::FullCone,
-        NatKind::AddressRestricted,
-        NatKind::PortRestricted,
-        NatKind::Symmetric,
-        NatKind::Cgnat,
-        NatKind::CgnatSymmetric,
-        NatKind::UdpBlocked,
-    ];
-
     /// Returns the NAT devices between the host and the internet, innermost first.
-    #[must_use]
-    pub fn layers(self) -> Vec<NatRules> {
+    pub(crate) fn layers(self) -> Vec<NatRules> {
         use Filtering::{AddressAndPortDependent as Port, AddressDependent as Addr};
         use Mapping::{AddressAndPortDependent as Varies, EndpointIndependent as One};
-        let rules = |mapping, filtering| {
-            let expiry = Duration::from_secs(120);
-            NatRules { mapping, filtering, expiry }
-        };
+        let rules = |mapping, filtering| NatRules { mapping, filtering };
         match self {
             NatKind::Public | NatKind::UdpBlocked => Vec::new(),
             NatKind::FullCone => vec![rules(One, Filtering::EndpointIndependent)],
@@ -100,21 +85,19 @@ impl NatKind {
     }
 
     /// Returns whether outbound UDP is allowed.
-    #[must_use]
-    pub fn udp(self) -> bool {
+    pub(crate) fn udp(self) -> bool {
         self != NatKind::UdpBlocked
     }
 
     /// Returns whether the external port depends on the destination.
-    #[must_use]
-    pub fn mapping_varies(self) -> bool {
+    pub(crate) fn mapping_varies(self) -> bool {
         self.layers().iter().any(|rules| rules.mapping == Mapping::AddressAndPortDependent)
     }
 }
 
 /// A NAT device and its mapping table.
 #[derive(Clone, Debug)]
-pub struct NatBox {
+pub(crate) struct NatBox {
     rules: NatRules,
     outside: Ipv4Addr,
     next_port: u16,
@@ -133,39 +116,39 @@ struct Entry {
 
 impl NatBox {
     /// Creates a NAT with the given external address.
-    #[must_use]
-    pub fn new(rules: NatRules, outside: Ipv4Addr) -> Self {
+    pub(crate) fn new(rules: NatRules, outside: Ipv4Addr) -> Self {
         Self { rules, outside, next_port: 20_000, mappings: Vec::new() }
     }
 
     /// Translates an outbound packet and returns its external source address.
-    pub fn outbound(&mut self, now: Mono, from: SocketAddr, to: SocketAddr) -> SocketAddr {
-        let expiry = self.rules.expiry;
-        self.mappings.retain(|m| now.since(m.last_out) < expiry);
+    pub(crate) fn outbound(&mut self, now: Mono, from: SocketAddr, to: SocketAddr) -> SocketAddr {
+        self.mappings.retain(|m| now.since(m.last_out) < EXPIRY);
         let towards = match self.rules.mapping {
             Mapping::EndpointIndependent => None,
             Mapping::AddressAndPortDependent => Some(to),
         };
         let found = self.mappings.iter().position(|m| m.inside == from && m.towards == towards);
-        let at = found.unwrap_or_else(|| self.add(from, towards));
+        let at = found.unwrap_or_else(|| {
+            self.next_port += 1;
+            let (port, permitted) = (self.next_port, Vec::new());
+            self.mappings.push(Entry { inside: from, towards, port, last_out: now, permitted });
+            self.mappings.len() - 1
+        });
         let mapping = &mut self.mappings[at];
         mapping.last_out = now;
-        mapping.permitted.retain(|(peer, last)| *peer != to && now.since(*last) < expiry);
+        mapping.permitted.retain(|(peer, last)| *peer != to && now.since(*last) < EXPIRY);
         mapping.permitted.push((to, now));
         self.address(self.mappings[at].port)
     }
 
-    fn add(&mut self, inside: SocketAddr, towards: Option<SocketAddr>) -> usize {
-        self.next_port += 1;
-        let (port, last_out) = (self.next_port, Mono::default());
-        self.mappings.push(Entry { inside, towards, port, last_out, permitted: Vec::new() });
-        self.mappings.len() - 1
-    }
-
     /// Returns the internal destination of an inbound packet, or `None` if it is filtered.
-    #[must_use]
-    pub fn inbound(&self, now: Mono, to: SocketAddr, from: SocketAddr) -> Option<SocketAddr> {
-        let live = |last: Mono| now.since(last) < self.rules.expiry;
+    pub(crate) fn inbound(
+        &self,
+        now: Mono,
+        to: SocketAddr,
+        from: SocketAddr,
+    ) -> Option<SocketAddr> {
+        let live = |last: Mono| now.since(last) < EXPIRY;
         let mapping =
             self.mappings.iter().find(|m| self.address(m.port) == to && live(m.last_out))?;
         let mut permitted = mapping.permitted.iter().filter(|(_, last)| live(*last));

@@ -74,7 +74,7 @@ pub struct Network {
 
 impl Network {
     /// Adds a site with a public address in its own /24, so that subnet limits do not apply.
-    pub fn add_site(&mut self, kind: NatKind) -> SiteIx {
+    pub(crate) fn add_site(&mut self, kind: NatKind) -> SiteIx {
         let ix = self.sites.len();
         let number = u32::try_from(ix).expect("sites fit") + 1;
         let public = Ipv4Addr::from_bits(u32::from(Ipv4Addr::new(5, 0, 0, 1)) + (number << 8));
@@ -97,7 +97,7 @@ impl Network {
     }
 
     /// Moves a host to another site, giving it a new address.
-    pub fn replug(&mut self, host: HostIx, site: SiteIx) {
+    pub(crate) fn replug(&mut self, host: HostIx, site: SiteIx) {
         let old = (self.hosts[host.0].site, self.hosts[host.0].ip);
         self.by_lan.remove(&old);
         let ip = self.plug_in(site, host);
@@ -121,12 +121,12 @@ impl Network {
     }
 
     /// Returns a mutable reference to a host.
-    pub fn host_mut(&mut self, host: HostIx) -> &mut Host {
+    pub(crate) fn host_mut(&mut self, host: HostIx) -> &mut Host {
         &mut self.hosts[host.0]
     }
 
     /// Iterates over all hosts.
-    pub fn hosts(&self) -> impl Iterator<Item = HostIx> + use<> {
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = HostIx> + use<> {
         (0..self.hosts.len()).map(HostIx)
     }
 
@@ -137,13 +137,12 @@ impl Network {
     }
 
     /// Returns a socket's local address.
-    #[must_use]
-    pub fn local(&self, socket: Socket) -> SocketAddr {
+    pub(crate) fn local(&self, socket: Socket) -> SocketAddr {
         SocketAddr::from((self.hosts[socket.host.0].ip, socket.port))
     }
 
     /// Returns a socket's external address, creating or refreshing its mapping.
-    pub fn reflexive(&mut self, now: Mono, socket: Socket) -> Option<SocketAddr> {
+    pub(crate) fn reflexive(&mut self, now: Mono, socket: Socket) -> Option<SocketAddr> {
         self.leave(now, socket, SocketAddr::from(DISCOVERY))
     }
 
@@ -156,8 +155,7 @@ impl Network {
     }
 
     /// Returns whether both hosts are connected and not partitioned from each other.
-    #[must_use]
-    pub fn passes(&self, from: HostIx, to: HostIx) -> bool {
+    pub(crate) fn passes(&self, from: HostIx, to: HostIx) -> bool {
         let (a, b) = (&self.hosts[from.0], &self.hosts[to.0]);
         let apart = !self.blocked.is_empty() && self.blocked.contains(&(a.island, b.island));
         !a.unplugged && !b.unplugged && !apart
@@ -208,7 +206,7 @@ impl Network {
     }
 
     /// Attempts hole punching between two sockets and returns whether it succeeded.
-    pub fn punch(&mut self, now: Mono, a: Socket, b: Socket) -> bool {
+    pub(crate) fn punch(&mut self, now: Mono, a: Socket, b: Socket) -> bool {
         let mut known = [self.candidates(now, b), self.candidates(now, a)];
         for _ in 0..PUNCH_ROUNDS {
             for (side, from, to) in [(0, a, b), (1, b, a)] {
@@ -228,8 +226,7 @@ impl Network {
     }
 
     /// Returns whether hole punching works between these network types.
-    #[must_use]
-    pub fn can_punch(a: NatKind, b: NatKind) -> bool {
+    pub(crate) fn can_punch(a: NatKind, b: NatKind) -> bool {
         let open = |kind| {
             use NatKind::{AddressRestricted, FullCone, Public};
             matches!(kind, Public | FullCone | AddressRestricted)
@@ -239,8 +236,7 @@ impl Network {
     }
 
     /// Returns the minimum one-way latency between two hosts.
-    #[must_use]
-    pub fn latency(&self, a: HostIx, b: HostIx) -> Duration {
+    pub(crate) fn latency(&self, a: HostIx, b: HostIx) -> Duration {
         let (a, b) = (&self.hosts[a.0], &self.hosts[b.0]);
         if a.site == b.site {
             return Duration::from_micros(300);
@@ -254,6 +250,8 @@ impl Network {
 
 #[cfg(test)]
 mod tests {
+    use clap::ValueEnum;
+
     use super::*;
 
     fn punches(a: NatKind, b: NatKind) -> bool {
@@ -280,8 +278,8 @@ mod tests {
             (Symmetric, CgnatSymmetric),
             (CgnatSymmetric, CgnatSymmetric),
         ];
-        for a in NatKind::ALL {
-            for b in NatKind::ALL {
+        for &a in NatKind::value_variants() {
+            for &b in NatKind::value_variants() {
                 let stays = relayed.contains(&(a, b)) || relayed.contains(&(b, a));
                 let blocked = a == UdpBlocked || b == UdpBlocked;
                 assert_eq!(punches(a, b), !stays && !blocked, "{a:?} × {b:?}");

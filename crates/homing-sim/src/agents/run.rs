@@ -1,7 +1,6 @@
 //! The state of one simulated process: an agent's core and its driver.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{InstanceId, Mono, NodeId};
 use homing_core::Agent;
@@ -9,7 +8,7 @@ use homing_core::io::{Answer, DialId, DialTarget, Door, Failure, LinkId, Request
 
 use super::hostile::Hostile;
 use super::link::{LinkIx, RelayIx};
-use super::network::Socket;
+use super::network::{HostIx, Socket};
 
 /// The index of an identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,23 +64,13 @@ pub struct Attempt {
     pub since: Mono,
 }
 
-/// A command's result and timing.
+/// A command's result.
 #[derive(Clone, Debug)]
 pub struct CommandResult {
-    /// When the command was issued.
-    pub asked: Mono,
     /// When it was answered.
     pub at: Mono,
     /// The core's reply.
     pub answer: Result<Answer, Failure>,
-}
-
-impl CommandResult {
-    /// Returns the command's latency.
-    #[must_use]
-    pub fn took(&self) -> Duration {
-        self.at.since(self.asked)
-    }
 }
 
 /// One run of an agent, from start to exit.
@@ -100,14 +89,12 @@ pub struct Run {
     pub front: InstanceId,
     /// The main endpoint's key, equal to `front` if there is only one endpoint.
     pub main: InstanceId,
-    /// Whether the node is public.
-    pub public: bool,
     /// Links by their ID in the core.
     pub links: BTreeMap<LinkId, LinkIx>,
     /// Connection attempts in progress.
     pub dials: BTreeMap<DialId, Attempt>,
     /// Endpoints that the main door accepts.
-    pub admitted: BTreeMap<InstanceId, NodeId>,
+    pub admitted: BTreeSet<InstanceId>,
     /// Commands awaiting a reply.
     pub waiting: BTreeMap<RequestId, PendingCommand>,
     /// Commands that were answered.
@@ -116,8 +103,6 @@ pub struct Run {
     pub attached: BTreeMap<RelayIx, Mono>,
     /// Outputs performed so far.
     pub outputs: u64,
-    /// Messages sent so far.
-    pub messages: u64,
     /// The output number at which the run crashes.
     pub crash_at: Option<u64>,
     /// Number of the next link or command.
@@ -126,14 +111,12 @@ pub struct Run {
 
 impl Run {
     /// Returns whether the run has a separate relay-only endpoint.
-    #[must_use]
-    pub fn two_doors(&self) -> bool {
+    pub(crate) fn two_doors(&self) -> bool {
         self.front != self.main
     }
 
     /// Returns the key of one of the run's endpoints.
-    #[must_use]
-    pub fn endpoint(&self, door: Door) -> InstanceId {
+    pub(crate) fn endpoint(&self, door: Door) -> InstanceId {
         if door == Door::Front { self.front } else { self.main }
     }
 
@@ -152,8 +135,18 @@ impl Run {
         }
     }
 
+    /// Returns whether this is a running agent that no newer run has superseded.
+    pub(crate) fn is_active(&self) -> bool {
+        self.core().is_some_and(|core| core.superseded_by().is_none())
+    }
+
+    /// Returns the key of the run's store and audit log.
+    pub fn home(&self) -> (AgentIx, HostIx) {
+        (self.agent, self.socket.host)
+    }
+
     /// Allocates an ID for a link or command.
-    pub fn fresh_number(&mut self) -> u64 {
+    pub(crate) fn fresh_number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number
     }

@@ -6,9 +6,10 @@
 use serde::Deserialize;
 
 use super::nat::NatKind;
+use crate::defaults::with_defaults;
 
 /// A type of injected fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
     /// Kills an agent and restarts it on the same host.
@@ -49,30 +50,6 @@ pub enum Fault {
     Expire,
 }
 
-impl Fault {
-    /// All fault types.
-    pub const ALL: [Fault; 18] = [
-        Fault::Kill,
-        Fault::CrashBetweenOutputs,
-        Fault::Stop,
-        Fault::Move,
-        Fault::MoveIdentityOnly,
-        Fault::Twin,
-        Fault::Takeover,
-        Fault::RelayRestart,
-        Fault::RelayDeath,
-        Fault::Partition,
-        Fault::OneWay,
-        Fault::Address,
-        Fault::Unplug,
-        Fault::ClockMinutes,
-        Fault::ClockHour,
-        Fault::Hostile,
-        Fault::Revoke,
-        Fault::Expire,
-    ];
-}
-
 /// How links lose packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -85,52 +62,35 @@ pub enum LossProfile {
     Either,
 }
 
-/// Parameters of a full-agent simulation.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Scenario {
-    /// Its name on the command line.
-    pub name: String,
-    /// Number of agents, excluding relays.
-    pub agents: usize,
-    /// Number of relays; each agent is configured with two.
-    pub relays: usize,
-    /// Whether to use a random subset of `faults` and `networks` for each seed.
-    pub swarm: bool,
-    /// The faults to inject; empty means all.
-    pub faults: Vec<Fault>,
-    /// Faults per hundred agents.
-    pub faults_per_hundred: u32,
-    /// The network types to use; empty means all.
-    pub networks: Vec<NatKind>,
-    /// How links lose packets.
-    pub weather: LossProfile,
-    /// Whether agents take part in the DHT.
-    pub dht: bool,
-    /// Whether agents take part in gossip.
-    pub gossip: bool,
-    /// Length of the fault period in simulated seconds.
-    pub misfortune_s: u64,
-    /// Time limit for convergence in simulated seconds.
-    pub bound_s: u64,
-}
-
-impl Default for Scenario {
-    fn default() -> Self {
-        Self {
-            name: "swarm".into(),
-            agents: 200,
-            relays: 3,
-            swarm: true,
-            faults: Vec::new(),
-            faults_per_hundred: 30,
-            networks: Vec::new(),
-            weather: LossProfile::Either,
-            dht: false,
-            gossip: false,
-            misfortune_s: 8,
-            bound_s: 60,
-        }
+with_defaults! {
+    /// Parameters of a full-agent simulation.
+    #[derive(Clone, Debug, PartialEq, Deserialize)]
+    #[serde(deny_unknown_fields, default)]
+    pub struct Scenario {
+        /// Its name on the command line.
+        pub name: String = "swarm".into(),
+        /// Number of agents, excluding relays.
+        pub agents: usize = 200,
+        /// Number of relays; each agent is configured with two.
+        pub relays: usize = 3,
+        /// Whether to use a random subset of `faults` and `networks` for each seed.
+        pub swarm: bool = true,
+        /// The faults to inject; empty means all.
+        pub faults: Vec<Fault> = Vec::new(),
+        /// Faults per hundred agents.
+        pub faults_per_hundred: u32 = 30,
+        /// The network types to use; empty means all.
+        pub networks: Vec<NatKind> = Vec::new(),
+        /// How links lose packets.
+        pub weather: LossProfile = LossProfile::Either,
+        /// Whether agents take part in the DHT.
+        pub dht: bool = false,
+        /// Whether agents take part in gossip.
+        pub gossip: bool = false,
+        /// Length of the fault period in simulated seconds.
+        pub misfortune_s: u64 = 8,
+        /// Time limit for convergence in simulated seconds.
+        pub bound_s: u64 = 60,
     }
 }
 
@@ -149,11 +109,10 @@ impl Scenario {
     /// # Errors
     /// Fails if the name is unknown.
     pub fn named(name: &str) -> anyhow::Result<Self> {
-        let known = || BUILT_IN.map(|(name, _)| name).join(", ");
-        let found = BUILT_IN.iter().find(|(known, _)| *known == name);
-        let (_, text) = found.ok_or_else(|| {
-            anyhow::anyhow!("unknown scenario {name:?}; expected one of {}", known())
-        })?;
+        let Some((_, text)) = BUILT_IN.iter().find(|(known, _)| *known == name) else {
+            let known = BUILT_IN.map(|(name, _)| name).join(", ");
+            anyhow::bail!("unknown scenario {name:?}; expected one of {known}");
+        };
         Self::parse(text)
     }
 
@@ -166,18 +125,6 @@ impl Scenario {
         anyhow::ensure!(scenario.agents >= 2, "at least 2 agents are required");
         anyhow::ensure!((1..=8).contains(&scenario.relays), "relays must be between 1 and 8");
         Ok(scenario)
-    }
-
-    /// Returns the enabled faults.
-    #[must_use]
-    pub fn possible_faults(&self) -> Vec<Fault> {
-        if self.faults.is_empty() && self.swarm { Fault::ALL.to_vec() } else { self.faults.clone() }
-    }
-
-    /// Returns the enabled network types.
-    #[must_use]
-    pub fn possible_networks(&self) -> Vec<NatKind> {
-        if self.networks.is_empty() { NatKind::ALL.to_vec() } else { self.networks.clone() }
     }
 }
 

@@ -61,18 +61,12 @@ impl Mesh {
         match output {
             Output::Persist(batch) => self.persist(run, batch),
             Output::Dial { dial, target } => self.start_dial(run, dial, target),
-            Output::Send { link, message } => {
-                let bytes = message.encode();
-                self.trace(run, 34, &bytes, || format!("-> {link:?} {}", shortened(&message)));
-                self.send(run, link, &message, bytes);
-            }
-            Output::Close { link, reason } => self.close(run, link, &format!("{reason:?}")),
-            Output::Sever { peer } => self.sever(run, peer),
+            Output::Send { link, message } => self.send(run, link, &message),
+            Output::Close { link, .. } => self.close(run, link),
+            Output::Sever { peer } => self.sever(run, |stream, far| stream.peers[far] == peer),
             // All simulated streams use the same service.
             Output::Confine { .. } | Output::Attestation(_) => {}
-            Output::Admit { endpoint, peer } => {
-                self.runs[run.0].admitted.insert(endpoint, peer);
-            }
+            Output::Admit { endpoint, .. } => _ = self.runs[run.0].admitted.insert(endpoint),
             Output::Expel { endpoint } => self.expel(run, endpoint),
             Output::Reply { request, answer } => self.reply(run, request, answer),
             Output::Notify(notice) => self.notice(run, &notice),
@@ -86,16 +80,19 @@ impl Mesh {
     }
 
     fn persist(&mut self, run: RunIx, batch: Batch) {
-        let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
         let touches_trust = batch.iter().any(|write| matches!(write, Write::Statement(_)));
         if self.options.canary == Some(Canary::ForgetPersist) && self.world.random.chance(300) {
             return;
         }
-        let disk = self.homes.get_mut(&home).expect("every run has a home");
+        self.write(run, batch);
+        self.checks.trust_touched |= touches_trust;
+    }
+
+    pub(super) fn write(&mut self, run: RunIx, batch: Batch) {
+        let disk = self.homes.get_mut(&self.runs[run.0].home()).expect("every run has a home");
         if let Err(regression) = disk.write(batch) {
             self.found(run, format!("stored state regressed: {regression}"));
         }
-        self.checks.trust_touched |= touches_trust;
     }
 
     fn start_dial(&mut self, run: RunIx, dial: DialId, target: DialTarget) {
@@ -110,8 +107,10 @@ impl Mesh {
     }
 
     /// Sends a message, dropping it if the link has closed.
-    fn send(&mut self, run: RunIx, link: LinkId, message: &Message, bytes: Vec<u8>) {
-        self.runs[run.0].messages += 1;
+    fn send(&mut self, run: RunIx, link: LinkId, message: &Message) {
+        let bytes = message.encode();
+        self.trace(run, 34, &bytes, || format!("-> {link:?} {}", shortened(message)));
+        self.world.traffic.messages += 1;
         let Some(ix) = self.runs[run.0].links.get(&link).copied() else { return };
         self.check_message(run, ix, message);
         self.push_frame(run, ix, Frame::Message(bytes));
@@ -120,10 +119,10 @@ impl Mesh {
     /// Sends a raw frame, which may be malformed.
     pub(crate) fn push_frame(&mut self, run: RunIx, ix: LinkIx, frame: Frame) {
         let (now, loss) = (self.now(), self.options.loss);
-        let [a, b] = [0, 1].map(|side| self.links[ix.0].ends[side].run);
+        let [a, b] = self.links[ix.0].runs();
         let one_way = self.one_way(a, b, self.links[ix.0].paths);
         let link = &mut self.links[ix.0];
-        let side = usize::from(link.ends[0].run != run);
+        let side = link.side_of(run);
         let lane = &mut link.lanes[side];
         let due = lane.push(now, one_way, loss, &mut self.world.random, frame);
         if lane.frames.len() == 1 {
@@ -132,14 +131,11 @@ impl Mesh {
     }
 
     /// Closes a link after its queued frames are delivered.
-    pub(crate) fn close(&mut self, run: RunIx, link: LinkId, why: &str) {
-        let Some(ix) = self.runs[run.0].links.remove(&link) else { return };
-        self.push_frame(run, ix, Frame::Close(why.to_owned()));
-        let side = self.links[ix.0].side_of(run, link).expect("the run's own link");
-        self.links[ix.0].ends[side].open = false;
-        if !self.links[ix.0].alive() {
-            self.live_links.remove(&ix);
-        }
+    pub(crate) fn close(&mut self, run: RunIx, link: LinkId) {
+        let Some(ix) = self.runs[run.0].links.get(&link).copied() else { return };
+        self.push_frame(run, ix, Frame::Close);
+        let side = self.links[ix.0].side_of(run);
+        self.close_end(ix, side);
         if self.options.echo_close {
             self.world.later(Duration::from_micros(10), Event::LinkDown(ix, side, "closed here"));
         }
@@ -147,12 +143,12 @@ impl Mesh {
 
     fn expel(&mut self, run: RunIx, endpoint: homing_base::InstanceId) {
         self.runs[run.0].admitted.remove(&endpoint);
-        self.end_streams_with(run, endpoint);
-        let links: Vec<_> = self.runs[run.0].links.iter().map(|(id, ix)| (*id, *ix)).collect();
-        for (id, ix) in links {
-            let side = self.links[ix.0].side_of(run, id).expect("the run's own link");
-            let ours = self.links[ix.0].ends[side];
-            if ours.door == Door::Main && self.links[ix.0].ends[1 - side].endpoint == endpoint {
+        self.sever(run, |stream, far| stream.endpoints[far] == endpoint);
+        for (id, ix) in self.runs[run.0].links.clone() {
+            let link = &self.links[ix.0];
+            if link.ends[link.side_of(run)].door == Door::Main
+                && link.far_end(run).endpoint == endpoint
+            {
                 self.plan(EXPEL_GRACE, move |mesh| mesh.cut_expelled(run, id, endpoint));
             }
         }
@@ -160,12 +156,12 @@ impl Mesh {
 
     /// Force-closes a link to an expelled peer.
     fn cut_expelled(&mut self, run: RunIx, link: LinkId, endpoint: homing_base::InstanceId) {
-        if self.runs[run.0].admitted.contains_key(&endpoint) {
+        if self.runs[run.0].admitted.contains(&endpoint) {
             return;
         }
         let Some(ix) = self.runs[run.0].links.get(&link).copied() else { return };
-        let side = self.links[ix.0].side_of(run, link).expect("the run's own link");
-        self.push_frame(run, ix, Frame::Close("expelled".into()));
+        let side = self.links[ix.0].side_of(run);
+        self.push_frame(run, ix, Frame::Close);
         self.link_down(ix, side, "expelled");
     }
 
@@ -221,9 +217,8 @@ impl Mesh {
         };
         match (waiting.about, &answer) {
             (CommandKind::Authorize { stream }, answer) => {
-                let yes = answer.is_ok();
                 self.check_authorized(run, stream, answer);
-                self.stream_decided(stream, yes);
+                self.stream_decided(stream, answer.is_ok());
             }
             (CommandKind::Connect, Ok(Answer::Connected { peer, target, .. })) => {
                 self.open_stream(run, *peer, target.clone());
@@ -231,8 +226,7 @@ impl Mesh {
             (CommandKind::Stop, _) => self.plan(Duration::ZERO, move |mesh| mesh.stopped(run)),
             _ => {}
         }
-        let answered = CommandResult { asked: waiting.since, at, answer };
-        self.runs[run.0].answered.insert(request, answered);
+        self.runs[run.0].answered.insert(request, CommandResult { at, answer });
     }
 
     fn notice(&mut self, run: RunIx, notice: &Notice) {
@@ -330,7 +324,7 @@ impl Mesh {
         let (kind, bytes) = match output {
             Output::Persist(batch) => (32, persisted_bytes(batch)),
             Output::Dial { dial, .. } => (33, dial.0.to_be_bytes().to_vec()),
-            // `perform` traces a message once it is encoded.
+            // `send` traces a message once it is encoded.
             Output::Send { .. } => return,
             Output::Close { link, .. } => (35, link.0.to_be_bytes().to_vec()),
             Output::Sever { peer } => (36, peer.0.to_vec()),
@@ -363,7 +357,5 @@ fn persisted_bytes(batch: &Batch) -> Vec<u8> {
 }
 
 fn shortened(thing: &impl std::fmt::Debug) -> String {
-    let text = format!("{thing:?}");
-    let cut = text.char_indices().nth(600).map_or(text.len(), |(at, _)| at);
-    text[..cut].to_owned()
+    format!("{thing:?}").chars().take(600).collect()
 }

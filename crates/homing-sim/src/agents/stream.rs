@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono, NodeId, Service};
+use homing_base::{InstanceId, NodeId, Service};
 use homing_core::io::{Command, DialTarget, Door, PeerRef};
 
 use super::mesh::{Canary, Event, Mesh};
 use super::run::{CommandKind, RunIx};
+
+/// Time until a peer learns that a stream was closed.
+pub(super) const CLOSE_DELAY: Duration = Duration::from_millis(50);
 
 /// One stream. Side 0 opened it.
 #[derive(Clone, Debug)]
@@ -20,13 +23,10 @@ pub struct Stream {
     pub peers: [NodeId; 2],
     /// Which ends still have it open.
     pub open: [bool; 2],
-    /// The requested service.
-    pub service: Service,
-    /// When the stream was accepted.
-    pub since: Option<Mono>,
+    /// Whether the stream was accepted.
+    pub accepted: bool,
 }
 
-#[must_use]
 pub(crate) fn service() -> Service {
     "echo".parse().expect("a label")
 }
@@ -60,8 +60,7 @@ impl Mesh {
             endpoints: [main, endpoint],
             peers: [self.runs[run.0].node_id, peer],
             open: [true, false],
-            service: service(),
-            since: None,
+            accepted: false,
         });
         self.world.later(Duration::from_millis(40), Event::StreamKnock(self.streams.len() - 1));
     }
@@ -74,47 +73,38 @@ impl Mesh {
             self.streams[ix].open = [false, false];
             return;
         }
-        let command = Command::Authorize { endpoint: stream.endpoints[0], service: stream.service };
+        let command = Command::Authorize { endpoint: stream.endpoints[0], service: service() };
         self.command_about(acceptor, command, CommandKind::Authorize { stream: ix });
     }
 
     pub(crate) fn stream_decided(&mut self, ix: usize, yes: bool) {
-        let now = self.now();
         let stream = &mut self.streams[ix];
         if yes && stream.open[0] {
-            stream.open[1] = true;
-            stream.since = Some(now);
+            (stream.open[1], stream.accepted) = (true, true);
         } else {
             stream.open = [false, false];
         }
     }
 
-    pub(crate) fn sever(&mut self, run: RunIx, peer: NodeId) {
-        if self.options.canary == Some(Canary::KeepStreamsAfterRevoke) {
-            return;
+    /// Closes the streams that a run no longer trusts. `which` receives the far side's index.
+    pub(super) fn sever(&mut self, run: RunIx, which: impl Fn(&Stream, usize) -> bool) {
+        if self.options.canary != Some(Canary::KeepStreamsAfterRevoke) {
+            self.end_streams(run, CLOSE_DELAY, which);
         }
-        self.end_streams(run, |stream, side| stream.peers[1 - side] == peer);
     }
 
-    pub(crate) fn end_streams_with(&mut self, run: RunIx, endpoint: InstanceId) {
-        if self.options.canary == Some(Canary::KeepStreamsAfterRevoke) {
-            return;
-        }
-        self.end_streams(run, |stream, side| stream.endpoints[1 - side] == endpoint);
-    }
-
-    /// Closes an exited run's streams. Peers notice when their transport does.
-    pub(crate) fn end_all_streams(&mut self, run: RunIx) {
-        self.end_streams(run, |_, _| true);
-    }
-
-    fn end_streams(&mut self, run: RunIx, which: impl Fn(&Stream, usize) -> bool) {
-        for ix in 0..self.streams.len() {
+    /// Closes a run's ends of streams, which the far sides notice after `delay`.
+    pub(super) fn end_streams(
+        &mut self,
+        run: RunIx,
+        delay: Duration,
+        which: impl Fn(&Stream, usize) -> bool,
+    ) {
+        for (ix, stream) in self.streams.iter_mut().enumerate() {
             for side in [0, 1] {
-                let stream = &self.streams[ix];
-                if stream.runs[side] == run && stream.open[side] && which(stream, side) {
-                    self.streams[ix].open[side] = false;
-                    self.world.later(Duration::from_millis(50), Event::StreamEnd(ix, 1 - side));
+                if stream.runs[side] == run && stream.open[side] && which(stream, 1 - side) {
+                    stream.open[side] = false;
+                    self.world.later(delay, Event::StreamEnd(ix, 1 - side));
                 }
             }
         }

@@ -4,35 +4,33 @@
 //! stop, they must converge and answer pings.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use clap::ValueEnum;
 use homing_core::io::{DhtSettings, GossipSettings};
 use serde::Serialize;
 
-use super::error_log::ErrorLog;
+use super::error_log::capture_errors;
 use super::fault::MovedState;
 use super::link::{Loss, RelayIx};
 use super::mesh::{Canary, Mesh};
 use super::nat::NatKind;
 use super::run::AgentIx;
 use super::scenario::{Fault, LossProfile, Scenario};
-use crate::resource_usage::thread_cpu_seconds;
+use crate::resource_usage::timed;
 use crate::world::Random;
 
 /// Hourly message budget: 8 links probed every 0.8 s from both ends, doubled for other traffic.
 const MESSAGES_PER_AGENT_HOUR_MAX: u64 = 8 * 2 * 4_500 * 2;
-/// DHT message budget per run, covering its own join and publish and those of its peers.
-const DHT_MESSAGES_PER_RUN_MAX: u64 = 3_000;
-/// Gossip message budget per run. Each restart or relay change sends a new record to every peer.
-const GOSSIP_MESSAGES_PER_RUN_MAX: u64 = 3_000;
+/// Budget per run for DHT messages, which cover its join and publish and those of its peers, and for
+/// gossip, where each restart or relay change sends a new record to every peer.
+const MESSAGES_PER_RUN_MAX: u64 = 3_000;
 /// Time by which all agents have started.
 const STARTED: Duration = Duration::from_millis(1_200);
 /// Time by which all trust requests have been sent.
 const ASKED: Duration = Duration::from_millis(2_500);
 /// Maximum number of pairs in the final ping check.
 const PINGS_MAX: usize = 40;
-/// A real clock, used only to report the simulator's speed.
-type Stopwatch = Instant;
 
 /// The result of simulating one seed.
 #[derive(Clone, Debug, Serialize)]
@@ -90,37 +88,28 @@ pub fn run_with(
     canary: Option<Canary>,
     lines: bool,
 ) -> (Outcome, Mesh) {
-    let (error_log, watch, cpu) = (ErrorLog::default(), Stopwatch::now(), thread_cpu_seconds());
-    let (mut mesh, healed) = error_log.listen(|| {
-        let mut mesh = Mesh::new(seed);
-        mesh.history = lines.then(Vec::new);
-        mesh.options.canary = canary;
-        let healed = Swarm::new(scenario, seed).play(&mut mesh);
-        (mesh, healed)
-    });
-    for error in error_log.take() {
-        mesh.found_anywhere(format!("error!: {error}"));
+    let mut mesh = Mesh::new(seed);
+    mesh.history = lines.then(Vec::new);
+    mesh.options.canary = canary;
+    let play = || Swarm::new(scenario, seed).play(&mut mesh);
+    let ((healed, errors), cpu_s) = timed(|| capture_errors(play));
+    for error in errors {
+        mesh.found(None, format!("error!: {error}"));
     }
-    let spent = cpu.zip(thread_cpu_seconds()).map(|(before, after)| after - before);
-    let cpu_s = spent.unwrap_or_else(|| watch.elapsed().as_secs_f64());
-    (outcome(scenario, &mesh, healed, cpu_s), mesh)
-}
-
-fn outcome(scenario: &Scenario, mesh: &Mesh, healed: Option<Duration>, cpu_s: f64) -> Outcome {
-    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    Outcome {
-        seed: mesh.seed,
+    let outcome = Outcome {
+        seed,
         scenario: scenario.name.clone(),
         agents: scenario.agents,
         events: mesh.world.events,
-        messages: mesh.runs.iter().map(|run| run.messages).sum(),
+        messages: mesh.world.traffic.messages,
         virtual_ms: mesh.now().0 / 1_000,
-        healed_ms: healed.map(ms),
+        healed_ms: healed.map(|time| time.as_millis() as u64),
         pairs: (mesh.pairs.len(), mesh.pairs.iter().filter(|p| p.established).count()),
         cpu_s,
         trace: mesh.world.trace.hash(),
         findings: mesh.findings().iter().map(ToString::to_string).collect(),
-    }
+    };
+    (outcome, mesh)
 }
 
 struct Swarm<'s> {
@@ -136,12 +125,14 @@ struct Swarm<'s> {
 impl<'s> Swarm<'s> {
     fn new(scenario: &'s Scenario, seed: u64) -> Self {
         let mut rng = Random::new(seed ^ 0x5eed_5eed);
-        let (faults, networks) = (scenario.possible_faults(), scenario.possible_networks());
-        let (faults, networks) = if scenario.swarm {
-            (subset(&faults, &mut rng), subset(&networks, &mut rng))
-        } else {
-            (faults, networks)
-        };
+        let (mut faults, mut networks) = (scenario.faults.clone(), scenario.networks.clone());
+        if networks.is_empty() {
+            networks = NatKind::value_variants().to_vec();
+        }
+        if scenario.swarm {
+            let possible = if faults.is_empty() { Fault::value_variants() } else { &faults };
+            (faults, networks) = (subset(possible, &mut rng), subset(&networks, &mut rng));
+        }
         let (agents, relays, wiped) = (Vec::new(), Vec::new(), BTreeSet::new());
         Self { scenario, rng, faults, networks, agents, relays, wiped }
     }
@@ -273,11 +264,7 @@ impl<'s> Swarm<'s> {
         mesh.heal();
         mesh.options.loss = Loss::NONE;
         mesh.options.ghosts = 0;
-        for ix in 0..mesh.identities.len() {
-            let agent = AgentIx(ix);
-            if mesh.identities[ix].hostile {
-                continue;
-            }
+        for agent in mesh.honest_agents() {
             let when = self.rng.between(Duration::ZERO, Duration::from_secs(1));
             mesh.start_later(agent, when);
         }
@@ -292,22 +279,18 @@ impl<'s> Swarm<'s> {
     }
 
     fn check_totals(&self, mesh: &mut Mesh) {
-        let all: u64 = mesh.runs.iter().map(|run| run.messages).sum();
-        let dht = mesh.checks.dht_messages;
-        let per_run = dht / (mesh.runs.len() as u64).max(1);
-        if per_run > DHT_MESSAGES_PER_RUN_MAX {
-            mesh.found_anywhere(format!("{per_run} DHT messages per run"));
+        let (dht, gossip) = (mesh.checks.dht_messages, mesh.checks.gossip_messages);
+        for (what, sent) in [("DHT", dht), ("gossip", gossip)] {
+            let per_run = sent / (mesh.runs.len() as u64).max(1);
+            if per_run > MESSAGES_PER_RUN_MAX {
+                mesh.found(None, format!("{per_run} {what} messages per run"));
+            }
         }
-        let gossip = mesh.checks.gossip_messages;
-        let per_run = gossip / (mesh.runs.len() as u64).max(1);
-        if per_run > GOSSIP_MESSAGES_PER_RUN_MAX {
-            mesh.found_anywhere(format!("{per_run} gossip messages per run"));
-        }
-        let messages = all - (dht + gossip).min(all);
+        let messages = mesh.world.traffic.messages.saturating_sub(dht + gossip);
         let agents = (self.agents.len() + self.relays.len()) as u64;
         let per_hour = messages * 3_600_000 / (agents * (mesh.now().0 / 1_000).max(1));
         if per_hour > MESSAGES_PER_AGENT_HOUR_MAX {
-            mesh.found_anywhere(format!("{per_hour} messages per agent-hour"));
+            mesh.found(None, format!("{per_hour} messages per agent-hour"));
         }
     }
 }
@@ -343,8 +326,7 @@ fn ask(mesh: &mut Mesh, a: AgentIx, b: AgentIx, lifetime: Option<Duration>, more
 fn open_stream(mesh: &mut Mesh, a: AgentIx, b: AgentIx) {
     let run = mesh.run_of(a);
     if mesh.runs_agent(run) {
-        let peer = mesh.id(b);
-        mesh.connect(run, peer);
+        mesh.connect(run, mesh.id(b));
     }
 }
 
@@ -365,17 +347,13 @@ fn apply_fault(
         Fault::CrashBetweenOutputs => mesh.crash_soon(victim, number % 24, pause),
         Fault::Stop => {
             mesh.stop(victim);
-            mesh.plan(pause, move |w| w.start_if_down(victim));
+            mesh.start_later(victim, pause);
         }
-        Fault::Move => {
-            mesh.move_to_new_ip(victim, kind, MovedState::Home);
-        }
-        Fault::Twin | Fault::Takeover => {
-            mesh.start_twin(victim, kind, fault == Fault::Takeover);
-        }
-        Fault::Partition | Fault::OneWay => {
-            mesh.partition(fault == Fault::OneWay, number, pause * 3)
-        }
+        Fault::Move => _ = mesh.move_to_new_ip(victim, kind, MovedState::Home),
+        Fault::Twin => _ = mesh.start_twin(victim, kind, false),
+        Fault::Takeover => _ = mesh.start_twin(victim, kind, true),
+        Fault::Partition => mesh.partition(false, number, pause * 3),
+        Fault::OneWay => mesh.partition(true, number, pause * 3),
         Fault::Address => mesh.change_address(host, kind),
         Fault::Unplug => {
             mesh.unplug(host, true);

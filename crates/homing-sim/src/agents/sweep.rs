@@ -1,7 +1,7 @@
 //! Runs many seeds of a scenario in parallel. The thread count does not affect the results.
 
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::scenario::Scenario;
 use super::swarm::{Outcome, run};
@@ -15,23 +15,16 @@ pub const FIRST_SEED: u64 = 0x5eed_0000;
 /// Panics if a simulation panics.
 #[must_use]
 pub fn sweep(scenario: &Scenario, seeds: u64, jobs: usize) -> Vec<Outcome> {
-    let next = AtomicU64::new(0);
-    let outcomes = Mutex::new(Vec::new());
+    let outcomes: Vec<_> = (0..seeds).map(|nth| (FIRST_SEED + nth, OnceLock::new())).collect();
+    let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
             scope.spawn(|| {
-                loop {
-                    let number = next.fetch_add(1, Ordering::Relaxed);
-                    if number >= seeds {
-                        break;
-                    }
-                    let outcome = run(scenario, FIRST_SEED + number);
-                    outcomes.lock().expect("the lock is not poisoned").push(outcome);
+                while let Some((seed, slot)) = outcomes.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    slot.get_or_init(|| run(scenario, *seed));
                 }
             });
         }
     });
-    let mut outcomes = outcomes.into_inner().expect("the lock is not poisoned");
-    outcomes.sort_by_key(|outcome: &Outcome| outcome.seed);
-    outcomes
+    outcomes.into_iter().filter_map(|(_, slot)| slot.into_inner()).collect()
 }

@@ -3,14 +3,12 @@
 
 use homing_base::{NodeId, Wall};
 use homing_core::cluster::Leaf;
-use homing_core::dht::contact::id_prefix;
-use homing_core::dht::table::descend;
-use homing_core::dht::{Body, Contact, Value, Verdict};
+use homing_core::dht::{Body, Verdict};
 
-use super::value::{SimLocator, SimValue};
+use super::value::{Contact, SimLocator, SimValue};
 
 /// Number of colluders in a malicious reply.
-const LIE_CONTACTS: usize = 20;
+pub(crate) const LIE_CONTACTS: usize = 20;
 
 /// How a node responds to requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,45 +30,28 @@ impl Role {
     }
 }
 
-/// The set of malicious nodes.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Colluders {
-    keys: Vec<u64>,
-    contacts: Vec<Contact<SimLocator>>,
+/// What a malicious node knows when it replies.
+pub(crate) struct Liar<'a, V: SimValue> {
+    pub role: Role,
+    pub key: &'a V::Key,
+    pub wall: Wall,
+    /// Returns the malicious nodes that are closest to an ID.
+    pub colluders: &'a dyn Fn(&NodeId) -> Vec<Contact>,
 }
 
-impl Colluders {
-    /// Registers a malicious node.
-    pub(crate) fn add(&mut self, contact: &Contact<SimLocator>) {
-        let key = id_prefix(&contact.id);
-        let at = self.keys.partition_point(|k| *k < key);
-        self.keys.insert(at, key);
-        self.contacts.insert(at, contact.clone());
-    }
-
-    fn closest(&self, target: &NodeId) -> Vec<Contact<SimLocator>> {
-        let mut found = Vec::new();
-        descend(&self.keys, 0..self.keys.len(), id_prefix(target), &mut |i| {
-            found.push(self.contacts[i].clone());
-            found.len() < LIE_CONTACTS
-        });
-        found
-    }
-
+impl<V: SimValue> Liar<'_, V> {
     /// Returns a malicious reply, or `None` to handle the message honestly.
-    pub(crate) fn answer<V: SimValue>(
+    pub(crate) fn answer(
         &self,
-        role: Role,
-        key: &V::Key,
-        body: &Body<SimLocator, V::Wire>,
-        wall: Wall,
-    ) -> Option<Body<SimLocator, <V as Value>::Wire>> {
-        match body {
-            Body::FindNode { target } => Some(Body::Nodes { contacts: self.closest(target) }),
+        to: &Body<SimLocator, V::Wire>,
+    ) -> Option<Body<SimLocator, V::Wire>> {
+        let Self { role, key, wall, colluders } = *self;
+        match to {
+            Body::FindNode { target } => Some(Body::Nodes { contacts: colluders(target) }),
             Body::FindValue { slot } => {
                 let forged = (role == Role::Forger).then(|| V::forge(slot.key, key, wall));
                 let values = forged.into_iter().collect();
-                Some(Body::Values { values, contacts: self.closest(&slot.key) })
+                Some(Body::Values { values, contacts: colluders(&slot.key) })
             }
             Body::Store { .. } => Some(Body::Stored { verdict: Verdict::Kept }),
             // Report every listed member as dead and understate the cluster's size.

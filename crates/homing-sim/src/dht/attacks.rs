@@ -31,7 +31,8 @@ impl<V: SimValue> Runner<'_, V> {
         for owner in honest.iter().take(self.scenario.publishers) {
             attack.forged_sent += self.forge(attacker, *owner, forged);
         }
-        attack.forged_kept = self.forged_kept();
+        let held = self.network.machines().flat_map(|dht| dht.values().iter());
+        attack.forged_kept = held.filter(|(_, h)| h.value.sequence() == Seq(u64::MAX)).count();
         if flood > 0 {
             let victim = honest[0];
             let before = self.values_of(victim);
@@ -64,12 +65,6 @@ impl<V: SimValue> Runner<'_, V> {
         victims.len()
     }
 
-    fn forged_kept(&self) -> usize {
-        let nodes = self.network.nodes.iter().filter_map(|n| n.dht.as_ref());
-        let forged = |v: &V| v.sequence() == Seq(u64::MAX);
-        nodes.map(|d| d.values().iter().filter(|(_, h)| forged(&h.value)).count()).sum()
-    }
-
     /// Sends `count` valid records with throwaway keys within one second.
     fn flood(&mut self, from: u32, to: u32, count: usize) {
         let wall = self.network.world.now().wall;
@@ -89,29 +84,21 @@ impl<V: SimValue> Runner<'_, V> {
         if count == 0 {
             return;
         }
-        let (honest, liars) = (self.honest(), self.liars());
+        let (honest, liars) = (self.honest(), self.network.select(|node| node.role.lies()));
         let mut born = Vec::new();
         for _ in 0..count {
-            let poisoned = self.scenario.poisoned_seeds;
-            let pick = |play: &mut Self, from: &[u32]| {
-                let handle = from[play.network.world.random.short_index(from.len())];
-                play.network.node(handle).contact.clone()
+            let seed = |nth| {
+                let among = if nth < self.scenario.poisoned_seeds { &liars } else { &honest };
+                let handle = self.network.world.random.short_pick(among);
+                self.network.node(handle).contact.clone()
             };
-            let mut seeds: Vec<_> = (0..poisoned).map(|_| pick(self, &liars)).collect();
-            let sound = self.scenario.seeds_per_join - poisoned;
-            seeds.extend((0..sound).map(|_| pick(self, &honest)));
+            let seeds = (0..self.scenario.seeds_per_join).map(seed).collect();
             let (key, group) = self.network.random_identity();
             born.push(self.network.spawn_via(key, group, Role::Honest, seeds, None));
             self.network.run(1.0 / self.scenario.join_per_second);
         }
         self.network.run(60.0);
-        let found = self.find_values_by(&born, &honest);
-        self.measured.newcomers = Some(found);
-    }
-
-    fn liars(&self) -> Vec<u32> {
-        let lies = |h: &&u32| self.network.node(**h).role.lies();
-        self.network.alive.handles().iter().filter(lies).copied().collect()
+        self.measured.newcomers = Some(self.find_values_by(&born, &honest));
     }
 
     /// Measures lookups of a name claimed by both honest and Sybil identities.
@@ -121,7 +108,7 @@ impl<V: SimValue> Runner<'_, V> {
             return;
         }
         let name: Name = NAME.parse().expect("a name");
-        let honest = self.honest();
+        let (slot, honest) = (Slot::name(&name), self.honest());
         if self.scenario.flood_first {
             self.claim_by_sybils(&name, flood);
         }
@@ -135,13 +122,8 @@ impl<V: SimValue> Runner<'_, V> {
         self.network.run(self.scenario.heal_seconds);
         self.take_completions();
         for _ in 0..self.scenario.finds {
-            let by =
-                honest[claimants + self.network.world.random.short_index(honest.len() - claimants)];
-            self.network.command(
-                by,
-                Op::FindName,
-                DhtCommand::FindValue { slot: Slot::name(&name) },
-            );
+            let by = self.network.world.random.short_pick(&honest[claimants..]);
+            self.network.command(by, Op::FindName, DhtCommand::FindValue { slot });
             self.network.run(self.scenario.find_window_seconds / self.scenario.finds as f64);
         }
         self.network.run(31.0);
@@ -150,18 +132,17 @@ impl<V: SimValue> Runner<'_, V> {
         let ended = self.take_completions();
         let lookups: Vec<_> = ended.iter().filter(|e| e.op == Op::FindName).collect();
         let complete = lookups.iter().filter(|e| match &e.outcome {
-            Outcome::Values(found) => {
-                let signers: BTreeSet<_> = found.iter().map(V::signer).collect();
-                wanted.is_subset(&signers)
-            }
+            Outcome::Values(found) => wanted.is_subset(&found.iter().map(V::signer).collect()),
             _ => false,
         });
+        let now = self.network.world.now();
+        let held = self.network.machines().map(|dht| dht.values().find(&slot, now).count());
         self.measured.claims = Some(Claims {
             honest: claimants,
             flood,
             lookups: lookups.len(),
             complete: complete.count(),
-            held_max: self.claims_held(&Slot::name(&name)),
+            held_max: held.max().unwrap_or(0),
         });
     }
 
@@ -173,12 +154,6 @@ impl<V: SimValue> Runner<'_, V> {
             self.network.claim(by, name, Some(&key));
             self.network.run(CLAIM_SECONDS);
         }
-    }
-
-    fn claims_held(&self, slot: &Slot) -> usize {
-        let now = self.network.world.now();
-        let nodes = self.network.nodes.iter().filter_map(|n| n.dht.as_ref());
-        nodes.map(|d| d.values().find(slot, now).count()).max().unwrap_or(0)
     }
 
     /// Partitions the network, publishes on both sides and measures lookups after it heals.
@@ -199,8 +174,7 @@ impl<V: SimValue> Runner<'_, V> {
         self.network.run(self.scenario.partition_seconds / 2.0);
         self.network.partitioned = false;
         self.network.run(self.scenario.heal_seconds);
-        let found = self.find_values(&honest);
-        self.measured.healed = Some(found);
+        self.measured.healed = Some(self.find_values(&honest));
     }
 
     /// Churns short-lived nodes around one record's key.
@@ -215,9 +189,7 @@ impl<V: SimValue> Runner<'_, V> {
         self.network.world.take_traffic();
         let births = (self.scenario.churned_seconds * count as f64 / life) as usize;
         for _ in 0..births {
-            let key = V::key_near(&target, CHURNED_BITS, &mut self.network.world.random);
-            let group = self.network.world.random.word() | 1;
-            living.push_back(self.network.spawn(key, group, Role::Honest));
+            living.push_back(self.network.spawn_near(&target, CHURNED_BITS, Role::Honest));
             self.network.run(life / count as f64);
             if living.len() > count {
                 let oldest = living.pop_front().expect("longer than count");
@@ -225,8 +197,9 @@ impl<V: SimValue> Runner<'_, V> {
             }
         }
         self.measured.churned_upkeep = Some(upkeep(self.network.world.take_traffic()));
-        let found = self.find_values(&[owner]);
-        self.measured.churned = Some(found);
-        living.into_iter().for_each(|node| self.network.kill(node));
+        self.measured.churned = Some(self.find_values(&[owner]));
+        for node in living {
+            self.network.kill(node);
+        }
     }
 }

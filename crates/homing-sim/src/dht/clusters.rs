@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
-#[cfg(feature = "scenarios")]
-use homing_core::dht::contact::id_prefix;
 use serde::Serialize;
 
 #[cfg(feature = "scenarios")]
-use super::run::Runner;
-#[cfg(feature = "scenarios")]
-use super::value::SimValue;
+use {
+    super::{run::Runner, value::SimValue},
+    crate::statistics::{mean, ratio},
+    homing_core::dht::contact::id_prefix,
+};
 
 /// Maximum depth tracked, enough for 2^20 clusters.
 const DEPTH_MAX: u8 = 20;
@@ -46,19 +46,14 @@ pub struct Clusters {
 
 impl Display for Clusters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (min, mean, max) = self.members;
-        let (own, followed) = self.steps;
+        let Self { clusters, agreement, likeness, changes, events, events_per_change, .. } = self;
+        let ((min, mean, max), (own, followed)) = (self.members, self.steps);
+        let gap = self.gap_min.map_or("-".to_owned(), |gap| gap.to_string());
         write!(
             f,
-            "{} of {min}/{mean:.1}/{max} members, agreement {:.3}, likeness {:.3}, {} changes in {} events = \
-             1 in {:.0}, gap {}, {own} own steps, {followed} followed",
-            self.clusters,
-            self.agreement,
-            self.likeness,
-            self.changes,
-            self.events,
-            self.events_per_change,
-            self.gap_min.map_or("-".to_owned(), |gap| gap.to_string())
+            "{clusters} of {min}/{mean:.1}/{max} members, agreement {agreement:.3}, \
+             likeness {likeness:.3}, {changes} changes in {events} events = \
+             1 in {events_per_change:.0}, gap {gap}, {own} own steps, {followed} followed"
         )
     }
 }
@@ -75,7 +70,7 @@ struct Region {
 pub(crate) struct Regions {
     regions: BTreeMap<(u8, u64), Region>,
     events: u64,
-    changes: u64,
+    pub(crate) changes: u64,
     gap_min: Option<u64>,
 }
 
@@ -95,25 +90,16 @@ impl Regions {
     /// Updates the regions from each node's ID prefix and cluster depth.
     pub(crate) fn observe(&mut self, depths: &[(u64, u8)]) {
         for (at, divided) in split_states(depths) {
-            self.note(at, divided);
+            let region = self.regions.entry(at).or_insert(Region { divided, ..Region::default() });
+            if region.divided == divided {
+                continue;
+            }
+            self.changes += 1;
+            if region.changed {
+                self.gap_min = Some(self.gap_min.map_or(region.events, |g| g.min(region.events)));
+            }
+            *region = Region { divided, events: 0, changed: true };
         }
-    }
-
-    pub(crate) fn changes(&self) -> u64 {
-        self.changes
-    }
-
-    fn note(&mut self, at: (u8, u64), divided: bool) {
-        let fresh = Region { divided, ..Region::default() };
-        let region = self.regions.entry(at).or_insert(fresh);
-        if region.divided == divided {
-            return;
-        }
-        self.changes += 1;
-        if region.changed {
-            self.gap_min = Some(self.gap_min.map_or(region.events, |g| g.min(region.events)));
-        }
-        *region = Region { divided, events: 0, changed: true };
     }
 }
 
@@ -150,27 +136,20 @@ impl<V: SimValue> Runner<'_, V> {
             *sizes.entry((at, label(*prefix, at))).or_default() += 1;
             agreeing += usize::from(at == *depth);
         }
-        let mean = depths.len() as f64 / sizes.len().max(1) as f64;
+        let steps = || self.network.machines().map(|dht| dht.cluster_changes());
         let smallest = sizes.values().min().copied().unwrap_or(0);
         let largest = sizes.values().max().copied().unwrap_or(0);
         Some(Clusters {
             clusters: sizes.len(),
-            members: (smallest, mean, largest),
-            agreement: agreeing as f64 / depths.len().max(1) as f64,
+            members: (smallest, ratio(depths.len(), sizes.len()), largest),
+            agreement: ratio(agreeing, depths.len()),
             likeness: self.likeness(),
             events: regions.events,
             changes: regions.changes,
             events_per_change: regions.events as f64 / regions.changes.max(1) as f64,
             gap_min: regions.gap_min,
-            steps: self.steps(),
+            steps: (steps().map(|s| s.splits + s.merges).sum(), steps().map(|s| s.follows).sum()),
         })
-    }
-
-    fn steps(&self) -> (u64, u64) {
-        let living = self.network.nodes.iter().filter_map(|n| n.dht.as_ref());
-        living
-            .map(|d| d.cluster_changes())
-            .fold((0, 0), |(own, followed), c| (own + c.splits + c.merges, followed + c.follows))
     }
 
     /// Returns the mean Jaccard similarity between known and actual cluster members.
@@ -182,17 +161,14 @@ impl<V: SimValue> Runner<'_, V> {
             let dht = node.dht.as_ref()?;
             let depth = dht.leaf()?.depth;
             let ours = label(id_prefix(&node.contact.id), depth);
-            let is_member = |o: &&u32| {
-                let other = &self.network.node(**o).contact;
-                label(id_prefix(&other.id), depth) == ours && *o != h
-            };
-            let known: Vec<_> = dht.table().entries()[dht.table().members()].iter().collect();
-            let living: Vec<_> = all.iter().filter(is_member).collect();
-            let both = known.iter().filter(|e| living.contains(&&e.contact.place.handle)).count();
+            let mut living =
+                self.network.select(|n| label(id_prefix(&n.contact.id), depth) == ours);
+            living.retain(|other| other != h);
+            let known = &dht.table().entries()[dht.table().members()];
+            let both = known.iter().filter(|e| living.contains(&e.contact.place.handle)).count();
             let either = known.len() + living.len() - both;
             Some(if either == 0 { 1.0 } else { both as f64 / either as f64 })
         };
-        let views: Vec<f64> = all.iter().step_by(step).filter_map(likeness).collect();
-        views.iter().sum::<f64>() / views.len().max(1) as f64
+        mean(all.iter().step_by(step).filter_map(likeness))
     }
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
 use homing_core::dht::contact::id_prefix;
 use homing_core::dht::{Mode, mode};
 
@@ -28,17 +27,13 @@ impl<V: SimValue> Runner<'_, V> {
         let depth = leaf.map_or(0, |l| u32::from(l.depth));
         let bits = id_prefix(&node.contact.id);
         let within = |prefix: u64| (prefix ^ bits).leading_zeros() >= depth;
-        let id_of = |h: &u32| id_prefix(&self.network.node(*h).contact.id);
-        let all = self.network.alive.handles().iter();
-        let members: Vec<u32> = all.filter(|h| within(id_of(h))).copied().collect();
+        let mut members = self.network.select(|node| within(id_prefix(&node.contact.id)));
         let agent_of = |h: &u32| id_prefix(&self.network.node(*h).agent);
         let stored: Vec<u32> = published.into_iter().filter(|h| within(agent_of(h))).collect();
         let dying = ((members.len() as f64 * share).ceil() as usize).min(members.len() - 1);
         for _ in 0..dying {
-            let left: Vec<u32> =
-                members.iter().copied().filter(|h| self.network.is_alive(*h)).collect();
-            let victim = self.network.world.random.short_pick(&left);
-            self.network.kill(victim);
+            let victim = self.network.world.random.short_index(members.len());
+            self.network.kill(members.remove(victim));
         }
         self.measured.cluster_loss = Some(self.find_values(&stored));
     }
@@ -99,17 +94,15 @@ impl<V: SimValue> Runner<'_, V> {
 
     /// Chooses the mode from the oldest node's estimates.
     fn advise(&mut self) {
-        let Some(dht) = self.network.nodes.iter().find_map(|node| node.dht.as_ref()) else {
+        let Some(dht) = self.network.machines().next() else {
             return;
         };
         let (size, session) = (dht.estimates().size(), dht.estimates().session());
         let measured = mode::Measurements { size, session, deaths: dht.stats().evicted };
         let (current, now) = (self.network.settings.config.mode, self.network.world.time);
         if let Some(mode) = self.advisor.observe(&measured, current, now) {
-            self.measured.choices.push(Choice {
-                at_s: now.since(Mono::default()).as_secs_f64(),
-                mode: mode.setting(),
-            });
+            let at_s = Duration::from_micros(now.0).as_secs_f64();
+            self.measured.choices.push(Choice { at_s, mode: mode.setting() });
             self.network.migrate(mode, Duration::from_secs_f64(self.scenario.migrate_seconds));
         }
     }

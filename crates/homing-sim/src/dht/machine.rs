@@ -2,14 +2,13 @@
 
 use homing_base::{Mono, NodeId, Now};
 use homing_core::dht::{
-    Class, CommandId, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Message, Mode, Outcome,
-    Report, Slot,
+    Class, CommandId, Dht, DhtCommand, DhtInput, DhtOutput, Message, Mode, Outcome, Report, Slot,
 };
 
-use super::adversary::{Colluders, Role};
+use super::adversary::Liar;
 use super::oracle::Oracle;
 use super::settings::Settings;
-use super::value::{SimLocator, SimValue};
+use super::value::{Contact, SimLocator, SimValue};
 
 /// The daemon's DHT, in any of its modes.
 pub(crate) type Kademlia<V> = Dht<SimLocator, V>;
@@ -26,34 +25,22 @@ pub(crate) trait Machine: Sized {
     type Value: SimValue;
     type Message;
 
-    fn start(
-        of: &Settings,
-        me: Contact<SimLocator>,
-        server: bool,
-        seed: [u8; 32],
-        now: Now,
-    ) -> Self;
+    fn start(of: &Settings, me: Contact, server: bool, seed: [u8; 32], now: Now) -> Self;
     fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimLocator, Self::Value>);
-    fn receive(&mut self, now: Now, from: Contact<SimLocator>, message: Self::Message);
+    fn receive(&mut self, now: Now, from: Contact, message: Self::Message);
     fn wake(&mut self, now: Now);
     fn poll(&mut self) -> Option<Output<Self>>;
     fn next_wakeup(&self) -> Option<Mono>;
     /// Returns the handles of the closest nodes in this node's routing state.
     fn neighbours(&self) -> Vec<u32>;
     /// Returns the neighbours that a node with perfect knowledge would have.
-    fn true_neighbours(servers: &Oracle, me: &Contact<SimLocator>, k: usize) -> Vec<u32>;
+    fn true_neighbours(servers: &Oracle, me: &Contact, k: usize) -> Vec<u32>;
     /// Returns whether this node stores the agent's record.
     fn holds(&self, now: Now, agent: &NodeId) -> bool;
     fn is_answer(message: &Self::Message) -> bool;
     fn wire_len(message: &Self::Message) -> usize;
     /// Returns a malicious node's reply, or `None` if it answers this request honestly.
-    fn lie(
-        request: &Self::Message,
-        colluders: &Colluders,
-        role: Role,
-        key: &Key<Self>,
-        now: Now,
-    ) -> Option<Self::Message>;
+    fn lie(request: &Self::Message, liar: &Liar<'_, Self::Value>) -> Option<Self::Message>;
 
     /// Returns the message's index in [`homing_core::dht::Body::KINDS`], if it has one.
     fn kind(_: &Self::Message) -> Option<usize> {
@@ -71,13 +58,7 @@ impl<V: SimValue> Machine for Kademlia<V> {
     type Value = V;
     type Message = Box<Message<SimLocator, V::Wire>>;
 
-    fn start(
-        of: &Settings,
-        me: Contact<SimLocator>,
-        server: bool,
-        seed: [u8; 32],
-        now: Now,
-    ) -> Self {
+    fn start(of: &Settings, me: Contact, server: bool, seed: [u8; 32], now: Now) -> Self {
         Dht::new(of.config.clone(), me, server, seed, now)
     }
 
@@ -85,7 +66,7 @@ impl<V: SimValue> Machine for Kademlia<V> {
         self.handle(now, DhtInput::Command { id, command });
     }
 
-    fn receive(&mut self, now: Now, from: Contact<SimLocator>, message: Self::Message) {
+    fn receive(&mut self, now: Now, from: Contact, message: Self::Message) {
         self.handle(now, DhtInput::Message { from, message: *message });
     }
 
@@ -111,7 +92,7 @@ impl<V: SimValue> Machine for Kademlia<V> {
         self.table().siblings().map(|e| e.contact.place.handle).collect()
     }
 
-    fn true_neighbours(servers: &Oracle, me: &Contact<SimLocator>, k: usize) -> Vec<u32> {
+    fn true_neighbours(servers: &Oracle, me: &Contact, k: usize) -> Vec<u32> {
         servers.closest(&me.id, k, Some(me.place.handle))
     }
 
@@ -127,14 +108,8 @@ impl<V: SimValue> Machine for Kademlia<V> {
         message.wire_len::<V>()
     }
 
-    fn lie(
-        request: &Self::Message,
-        colluders: &Colluders,
-        role: Role,
-        key: &V::Key,
-        now: Now,
-    ) -> Option<Self::Message> {
-        let body = colluders.answer::<V>(role, key, &request.body, now.wall)?;
+    fn lie(request: &Self::Message, liar: &Liar<'_, V>) -> Option<Self::Message> {
+        let body = liar.answer(&request.body)?;
         Some(Box::new(Message { id: request.id, server: true, body }))
     }
 

@@ -8,6 +8,7 @@ const LEFT: f64 = 64.0;
 const RIGHT: f64 = 14.0;
 const TOP: f64 = 40.0;
 const BOTTOM: f64 = 52.0;
+const FONT: &str = r#"font-family="sans-serif" font-size="11""#;
 const COLOURS: [&str; 6] = ["#1b6ca8", "#c0392b", "#27824a", "#8e5ea2", "#b9770e", "#555555"];
 
 /// A chart axis.
@@ -21,6 +22,16 @@ pub struct Axis {
     pub ticks: Vec<f64>,
 }
 
+impl Axis {
+    pub(crate) fn linear(label: &'static str) -> Self {
+        Self { label, log: false, ticks: Vec::new() }
+    }
+
+    pub(crate) fn log(label: &'static str, ticks: &[f64]) -> Self {
+        Self { label, log: true, ticks: ticks.to_vec() }
+    }
+}
+
 /// How points are drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
@@ -28,6 +39,12 @@ pub enum Style {
     Dots,
     /// A connected line.
     Line,
+}
+
+impl Style {
+    pub(crate) fn series(self, name: &str, colour: usize, points: Vec<(f64, f64)>) -> Series {
+        Series { name: name.to_owned(), points, look: self, colour }
+    }
 }
 
 /// A data series.
@@ -57,23 +74,19 @@ pub struct Chart {
 }
 
 /// Renders a chart for embedding in HTML, using the page's text colour.
-#[must_use]
-pub fn inline(chart: &Chart) -> String {
-    let mut out = format!(
-        "<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" font-family=\"sans-serif\" font-size=\"11\" fill=\"currentColor\">\n"
-    );
+pub(crate) fn inline(chart: &Chart) -> String {
+    let mut out = format!("<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" {FONT} fill=\"currentColor\">\n");
     panel(&mut out, chart, 0.0);
     out.push_str("</svg>");
     out
 }
 
 /// Renders charts side by side as an SVG document.
-#[must_use]
-pub fn svg(charts: &[Chart]) -> String {
+pub(crate) fn svg(charts: &[Chart]) -> String {
     let width = WIDTH * charts.len() as f64;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {HEIGHT}\" width=\"{width}\" \
-         height=\"{HEIGHT}\" font-family=\"sans-serif\" font-size=\"11\">\n\
+         height=\"{HEIGHT}\" {FONT}>\n\
          <rect width=\"{width}\" height=\"{HEIGHT}\" fill=\"white\"/>\n"
     );
     for (i, chart) in charts.iter().enumerate() {
@@ -163,20 +176,15 @@ fn draw(out: &mut String, series: &Series, x: Scale, y: Scale) {
     let places = series.points.iter().map(|(px, py)| (x.at(*px), y.at(*py)));
     match series.look {
         Style::Dots => {
+            let paint = format!(r#"fill="{colour}" fill-opacity="0.65""#);
             for (px, py) in places {
-                let _ = writeln!(
-                    out,
-                    "<circle cx=\"{px:.1}\" cy=\"{py:.1}\" r=\"3\" fill=\"{colour}\" fill-opacity=\"0.65\"/>"
-                );
+                let _ = writeln!(out, r#"<circle cx="{px:.1}" cy="{py:.1}" r="3" {paint}/>"#);
             }
         }
         Style::Line => {
             let path: Vec<_> = places.map(|(px, py)| format!("{px:.1},{py:.1}")).collect();
-            let path = path.join(" ");
-            let _ = writeln!(
-                out,
-                "<polyline points=\"{path}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"1.6\"/>"
-            );
+            let paint = format!(r#"fill="none" stroke="{colour}" stroke-width="1.6""#);
+            let _ = writeln!(out, r#"<polyline points="{}" {paint}/>"#, path.join(" "));
         }
     }
 }
@@ -185,30 +193,22 @@ fn legend(out: &mut String, chart: &Chart, offset: f64) {
     let mut left = offset + LEFT;
     for series in chart.series.iter().filter(|s| !s.name.is_empty()) {
         let colour = COLOURS[series.colour % COLOURS.len()];
-        let _ = writeln!(
-            out,
-            "<rect x=\"{left:.1}\" y=\"25\" width=\"9\" height=\"9\" fill=\"{colour}\"/>"
-        );
+        let _ =
+            writeln!(out, r#"<rect x="{left:.1}" y="25" width="9" height="9" fill="{colour}"/>"#);
         text(out, (left + 13.0, 33.0), "start", &series.name, "");
         left += 24.0 + 6.2 * series.name.chars().count() as f64;
     }
 }
 
-fn line(out: &mut String, from: (f64, f64), to: (f64, f64), colour: &str) {
-    let ((x1, y1), (x2, y2)) = (from, to);
-    let _ = writeln!(
-        out,
-        "<line x1=\"{x1:.1}\" y1=\"{y1:.1}\" x2=\"{x2:.1}\" y2=\"{y2:.1}\" stroke=\"{colour}\"/>"
-    );
+fn line(out: &mut String, (x1, y1): (f64, f64), (x2, y2): (f64, f64), colour: &str) {
+    let ends = format!(r#"x1="{x1:.1}" y1="{y1:.1}" x2="{x2:.1}" y2="{y2:.1}""#);
+    let _ = writeln!(out, r#"<line {ends} stroke="{colour}"/>"#);
 }
 
-fn text(out: &mut String, at: (f64, f64), anchor: &str, words: &str, more: &str) {
+fn text(out: &mut String, (x, y): (f64, f64), anchor: &str, words: &str, more: &str) {
     let words = words.replace('&', "&amp;").replace('<', "&lt;");
-    let (x, y) = at;
-    let _ = writeln!(
-        out,
-        "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\"{more}>{words}</text>"
-    );
+    let place = format!(r#"x="{x:.1}" y="{y:.1}" text-anchor="{anchor}""#);
+    let _ = writeln!(out, "<text {place}{more}>{words}</text>");
 }
 
 fn number(value: f64) -> String {

@@ -327,11 +327,8 @@ impl Display for Measurements {
             "nodes {}  simulated {:.0} s  events {}  messages {}  {:.0} bytes per node-second",
             self.nodes, self.seconds, self.events, self.messages, self.bytes_per_node_second
         )?;
-        writeln!(
-            f,
-            "median node: {} contacts, estimates {:.0} nodes",
-            self.contacts, self.size_estimate
-        )?;
+        let Self { contacts, size_estimate, .. } = self;
+        writeln!(f, "median node: {contacts} contacts, estimates {size_estimate:.0} nodes")?;
         section(f, "publish", self.publish)?;
         section(f, "attack", self.attack)?;
         section(f, "find node", self.find_node)?;
@@ -430,19 +427,12 @@ impl Display for Latencies {
 
 impl Display for FindValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { found, count, success, newest, poisoned, hops, requests, timeouts, .. } = self;
         write!(
             f,
-            "{}/{} = {:.4}, newest {}, poisoned {}, {:.2} hops, {:.1} requests, {:.2} timeouts, regions {:.3}, {}",
-            self.found,
-            self.count,
-            self.success,
-            self.newest,
-            self.poisoned,
-            self.hops,
-            self.requests,
-            self.timeouts,
-            self.regions,
-            self.latency_ms
+            "{found}/{count} = {success:.4}, newest {newest}, poisoned {poisoned}, {hops:.2} hops, \
+             {requests:.1} requests, {timeouts:.2} timeouts, regions {:.3}, {}",
+            self.regions, self.latency_ms
         )
     }
 }

@@ -113,10 +113,7 @@ impl<'s, V: SimValue> Runner<'s, V> {
         for owner in &honest[..targets] {
             let target = self.network.node(*owner).agent;
             for _ in 0..self.scenario.sybils_per_target {
-                let key =
-                    V::key_near(&target, self.scenario.sybil_bits, &mut self.network.world.random);
-                let group = self.network.world.random.word() | 1;
-                self.network.spawn(key, group, Role::Liar);
+                self.network.spawn_near(&target, self.scenario.sybil_bits, Role::Liar);
                 self.network.run(1.0 / self.scenario.join_per_second);
             }
         }
@@ -126,8 +123,7 @@ impl<'s, V: SimValue> Runner<'s, V> {
     }
 
     pub(super) fn honest(&self) -> Vec<u32> {
-        let honest = |h: &&u32| self.network.node(**h).role == Role::Honest;
-        let mut all: Vec<_> = self.network.alive.handles().iter().filter(honest).copied().collect();
+        let mut all = self.network.select(|node| node.role == Role::Honest);
         all.sort_unstable();
         all
     }
@@ -144,19 +140,11 @@ impl<'s, V: SimValue> Runner<'s, V> {
             self.network.run(0.02);
         }
         self.network.run(10.0);
-        let ended = self.take_completions();
-        let placed: Vec<_> =
-            honest[..count].iter().map(|owner| self.network.replicas(*owner)).collect();
-        let of = |f: &dyn Fn(&Completion<V>) -> f64| {
-            ended.iter().filter(|e| e.op == Op::Publish).map(f).collect::<Vec<_>>()
-        };
-        self.measured.publish = Some(Publish {
-            count,
-            placed: placed.iter().sum::<usize>() as f64 / count as f64,
-            placed_min: placed.iter().copied().min().unwrap_or(0),
-            requests: mean(of(&|e| f64::from(e.report.requests))),
-            latency_ms: Latencies::of(of(&|e| e.report.elapsed.as_secs_f64() * 1e3).into_iter()),
-        });
+        let mut ended = self.take_completions();
+        ended.retain(|e| e.op == Op::Publish);
+        let Placement { placed, placed_min, .. } = self.placement_of(honest[..count].iter());
+        let (requests, latency_ms) = cost(&ended);
+        self.measured.publish = Some(Publish { count, placed, placed_min, requests, latency_ms });
     }
 
     fn find_nodes(&mut self) {
@@ -184,15 +172,11 @@ impl<'s, V: SimValue> Runner<'s, V> {
             recalls.push(truth.iter().filter(found).count() as f64 / truth.len() as f64);
             closest += usize::from(truth.first().as_ref().is_some_and(found));
         }
-        let of = |f: &dyn Fn(&Completion<V>) -> f64| ended.iter().map(f).collect::<Vec<_>>();
-        self.measured.find_node = Some(FindNode {
-            count,
-            recall: mean(recalls),
-            closest: closest as f64 / count as f64,
-            requests: mean(of(&|e| f64::from(e.report.requests))),
-            hops: mean(of(&|e| f64::from(e.report.hops))),
-            latency_ms: Latencies::of(of(&|e| e.report.elapsed.as_secs_f64() * 1e3).into_iter()),
-        });
+        let (recall, closest) = (mean(recalls), ratio(closest, count));
+        let (hops, (requests, latency_ms)) =
+            (mean(ended.iter().map(|e| e.report.hops)), cost(&ended));
+        self.measured.find_node =
+            Some(FindNode { count, recall, closest, requests, hops, latency_ms });
     }
 
     fn idle(&mut self) {
@@ -214,8 +198,7 @@ impl<'s, V: SimValue> Runner<'s, V> {
         }
         let (start, at_once) = (self.network.world.time, self.leafsets_right());
         if self.scenario.finds > 0 && self.scenario.publishers > 0 {
-            let found = self.find_values(&published);
-            self.measured.find_value = Some(found);
+            self.measured.find_value = Some(self.find_values(&published));
         }
         self.repair(&published);
         if self.scenario.converge_seconds > 0.0 {
@@ -230,12 +213,14 @@ impl<'s, V: SimValue> Runner<'s, V> {
         }
         self.network.run(self.scenario.repair_seconds);
         self.measured.repaired = Some(self.placement(published));
-        let found = self.find_values(published);
-        self.measured.found_repaired = Some(found);
+        self.measured.found_repaired = Some(self.find_values(published));
     }
 
     pub(super) fn placement(&self, published: &[u32]) -> Placement {
-        let records = published.iter().filter(|h| self.network.node(**h).published);
+        self.placement_of(published.iter().filter(|h| self.network.node(**h).published))
+    }
+
+    fn placement_of<'a>(&self, records: impl Iterator<Item = &'a u32>) -> Placement {
         let placed: Vec<_> = records.map(|h| self.network.replicas(*h)).collect();
         Placement {
             records: placed.len(),
@@ -253,13 +238,13 @@ impl<'s, V: SimValue> Runner<'s, V> {
     /// Runs the configured number of lookups from random `askers`.
     pub(super) fn find_values_by(&mut self, askers: &[u32], candidates: &[u32]) -> FindValue {
         self.network.lookups.clear();
-        let published: Vec<_> =
+        let mut published: Vec<_> =
             candidates.iter().filter(|h| self.network.node(**h).published).copied().collect();
-        let sybils = self.scenario.sybil_targets;
-        let published =
-            if sybils > 0 { &published[..sybils.min(published.len())] } else { &published[..] };
+        if self.scenario.sybil_targets > 0 {
+            published.truncate(self.scenario.sybil_targets);
+        }
         for _ in 0..self.scenario.finds {
-            let owner = self.network.world.random.short_pick(published);
+            let owner = self.network.world.random.short_pick(&published);
             let by = self.network.world.random.short_pick(askers);
             if by != owner {
                 self.network.find(by, owner);
@@ -272,10 +257,7 @@ impl<'s, V: SimValue> Runner<'s, V> {
 
     /// Returns each live node's count of exchange rounds.
     fn rounds(&self) -> BTreeMap<u32, u64> {
-        let round = |h: &u32| {
-            let dht = self.network.node(*h).dht.as_ref()?;
-            Some((*h, dht.stats().exchanges))
-        };
+        let round = |h: &u32| Some((*h, self.network.node(*h).dht.as_ref()?.stats().exchanges));
         self.network.alive.handles().iter().filter_map(round).collect()
     }
 
@@ -320,8 +302,9 @@ impl<'s, V: SimValue> Runner<'s, V> {
         self.network.run(5.0);
         if self.scenario.reactive {
             self.network.settings.config.recovery = Recovery::Reactive;
-            let running = self.network.nodes.iter_mut().filter_map(|node| node.dht.as_mut());
-            running.for_each(|dht| dht.set_recovery(Recovery::Reactive));
+            for dht in self.network.nodes.iter_mut().filter_map(|node| node.dht.as_mut()) {
+                dht.set_recovery(Recovery::Reactive);
+            }
         }
         self.network.start_churn(Lifetimes::draw);
         self.network.run(self.scenario.churn_warmup_seconds);
@@ -340,9 +323,8 @@ impl<'s, V: SimValue> Runner<'s, V> {
                 success: FindValue::of(&self.network.lookups).success,
             });
             total += traffic;
-            all.extend(
-                self.network.lookups.drain(..).filter(|l| l.owner_alive || l.found || l.poisoned),
-            );
+            let lookups = self.network.lookups.drain(..);
+            all.extend(lookups.filter(|l| l.owner_alive || l.found || l.poisoned));
             if self.network.has_diverged() {
                 break;
             }
@@ -365,10 +347,9 @@ impl<'s, V: SimValue> Runner<'s, V> {
 
     fn finish(mut self) -> Measurements {
         self.network.world.take_traffic();
-        self.measured.clusters = self.clusters();
-        let dhts: Vec<_> = self.network.nodes.iter().filter_map(|n| n.dht.as_ref()).collect();
-        let contacts = quantiles(dhts.iter().map(|dht| dht.table().len() as f64));
-        let sizes = quantiles(dhts.iter().map(|dht| dht.estimates().size().unwrap_or(0.0)));
+        let dhts = || self.network.machines();
+        let contacts = quantiles(dhts().map(|dht| dht.table().len() as f64));
+        let sizes = quantiles(dhts().map(|dht| dht.estimates().size().unwrap_or(0.0)));
         Measurements {
             nodes: self.network.alive.len(),
             seconds: self.network.world.elapsed_seconds(),
@@ -376,12 +357,19 @@ impl<'s, V: SimValue> Runner<'s, V> {
             messages: self.network.world.total.messages,
             bytes_per_node_second: self.network.world.total.bytes_per_node_second(),
             diverged: self.network.has_diverged(),
-            misses: std::mem::take(&mut self.network.misses),
+            clusters: self.clusters(),
+            misses: self.network.misses,
             contacts: contacts(0.5) as usize,
             size_estimate: sizes(0.5),
             ..self.measured
         }
     }
+}
+
+/// Returns the mean number of requests and the latency of operations.
+fn cost<V>(ended: &[Completion<V>]) -> (f64, Latencies) {
+    let ms = ended.iter().map(|e| e.report.elapsed.as_secs_f64() * 1e3);
+    (mean(ended.iter().map(|e| e.report.requests)), Latencies::of(ms))
 }
 
 pub(super) fn upkeep(traffic: Traffic) -> Upkeep {

@@ -35,18 +35,9 @@ impl std::str::FromStr for Model {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Ok(match text {
-            "exponential" => Model::Exponential,
-            "weibull" => Model::Weibull,
-            "log-normal" => Model::LogNormal,
-            "pareto" => Model::Pareto,
-            "fixed" => Model::Fixed,
-            _ => {
-                return Err(format!(
-                    "unknown model {text:?}; expected exponential, weibull, log-normal, pareto or fixed"
-                ));
-            }
-        })
+        let expected = "expected exponential, weibull, log-normal, pareto or fixed";
+        Self::deserialize(toml::Value::from(text))
+            .map_err(|_| format!("unknown model {text:?}; {expected}"))
     }
 }
 
@@ -71,36 +62,29 @@ pub struct Lifetimes {
 impl Lifetimes {
     /// Describes the first invalid parameter, if any.
     pub(crate) fn fault(&self) -> Option<String> {
-        let shape = self.shape();
-        let fits = match self.model {
-            Model::Exponential | Model::Fixed => self.shape.is_none(),
-            Model::Weibull | Model::LogNormal => (0.2..=5.0).contains(&shape),
-            Model::Pareto => (1.05..=10.0).contains(&shape),
-        };
-        if !fits {
-            return Some(match self.model {
-                Model::Exponential | Model::Fixed => {
-                    "this model takes no shape parameter".to_owned()
-                }
-                Model::Pareto => "the pareto shape must be between 1.05 and 10".to_owned(),
-                _ => "the shape must be between 0.2 and 5".to_owned(),
-            });
-        }
-        let given = match (self.median, self.mean) {
-            (Some(span), None) | (None, Some(span)) => span,
-            (None, None) => return Some("either median or mean is required".to_owned()),
-            (Some(_), Some(_)) => {
-                return Some("median and mean contradict each other; specify only one".into());
+        let outside = |min, max| !(min..=max).contains(&self.shape());
+        let fault = match (self.model, self.median, self.mean) {
+            (Model::Exponential | Model::Fixed, ..) if self.shape.is_some() => {
+                "this model takes no shape parameter"
+            }
+            (Model::Weibull | Model::LogNormal, ..) if outside(0.2, 5.0) => {
+                "the shape must be between 0.2 and 5"
+            }
+            (Model::Pareto, ..) if outside(1.05, 10.0) => {
+                "the pareto shape must be between 1.05 and 10"
+            }
+            (_, None, None) => "either median or mean is required",
+            (_, Some(_), Some(_)) => "median and mean contradict each other; specify only one",
+            (_, Some(given), None) | (_, None, Some(given)) => {
+                let is_short = given.as_seconds() < 5.0;
+                return is_short.then(|| format!("sessions must last at least 5s, got {given}"));
             }
         };
-        (given.as_seconds() < 5.0).then(|| format!("sessions must last at least 5s, got {given}"))
+        Some(fault.to_owned())
     }
 
     fn shape(&self) -> f64 {
-        self.shape.unwrap_or(match self.model {
-            Model::Weibull => 0.5,
-            _ => 1.5,
-        })
+        self.shape.unwrap_or(if self.model == Model::Weibull { 0.5 } else { 1.5 })
     }
 
     /// Returns the ratio of the mean to the median.
@@ -116,8 +100,7 @@ impl Lifetimes {
     }
 
     /// Returns the median session length.
-    #[must_use]
-    pub fn median_seconds(&self) -> f64 {
+    pub(crate) fn median_seconds(&self) -> f64 {
         match (self.median, self.mean) {
             (Some(median), _) => median.as_seconds(),
             (None, Some(mean)) => mean.as_seconds() / self.mean_factor(),
@@ -126,8 +109,7 @@ impl Lifetimes {
     }
 
     /// Returns the mean session length.
-    #[must_use]
-    pub fn mean_seconds(&self) -> f64 {
+    pub(crate) fn mean_seconds(&self) -> f64 {
         self.mean.map_or_else(|| self.median_seconds() * self.mean_factor(), Span::as_seconds)
     }
 

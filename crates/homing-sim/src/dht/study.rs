@@ -7,14 +7,15 @@
 //! ```
 
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use super::plot::{Axis, Chart, Series, Style, svg};
+use super::plot::{Axis, Chart, Style, svg};
 use super::report::Measurements;
 use super::{Scenario, play};
-use crate::statistics::Line;
+use crate::scenario_file;
+use crate::statistics::{Line, mean, ratio};
 
 /// The available studies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -68,15 +69,10 @@ struct Runs<'a> {
 
 impl Runs<'_> {
     fn run(&mut self, file: &str, seed: u64, changes: &[String]) -> Result<Measurements> {
-        let path: PathBuf = Path::new(&self.args.scenarios).join(file);
-        let text = std::fs::read_to_string(&path)
-            .with_context(|| format!("reading {}", path.display()))?;
+        let text = scenario_file::read(&self.args.scenarios.join(file))?;
         let measured = play(&Scenario::parse(&text, changes)?, seed);
-        (self.progress)(&format!(
-            "{file} seed {seed} {}: {} events",
-            changes.join(" "),
-            measured.events
-        ));
+        let (changes, events) = (changes.join(" "), measured.events);
+        (self.progress)(&format!("{file} seed {seed} {changes}: {events} events"));
         Ok(measured)
     }
 
@@ -85,8 +81,9 @@ impl Runs<'_> {
     }
 }
 
-fn axis(label: &'static str, log: bool, ticks: &[f64]) -> Axis {
-    Axis { label, log, ticks: ticks.to_vec() }
+/// Starts a Markdown table with the columns in `head`, which are separated by `|`.
+fn table(head: &str) -> String {
+    format!("| {head} |\n{}|\n", "|---".repeat(head.split('|').count()))
 }
 
 const SIZES: [usize; 5] = [100, 300, 1_000, 3_000, 10_000];
@@ -95,15 +92,12 @@ const WIDTHS_AT: usize = 1_000;
 const WIDTH: usize = 20;
 
 fn convergence(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
-    let mut table = String::from(
-        "| N | k | rounds, by seed | mean | most | seconds, mean |\n|---|---|---|---|---|---|\n",
-    );
+    let mut table = table("N | k | rounds, by seed | mean | most | seconds, mean");
     let shapes = SIZES.iter().map(|n| (*n, WIDTH));
     let widths = WIDTHS.iter().filter(|k| **k != WIDTH).map(|k| (WIDTHS_AT, *k));
     let (mut by_size, mut by_width) = (Vec::new(), Vec::new());
     for (n, k) in shapes.chain(widths) {
-        let mut rounds = Vec::new();
-        let mut seconds = 0.0;
+        let (mut rounds, mut seconds) = (Vec::new(), Vec::new());
         for seed in runs.seeds() {
             let joins = (n / 100).max(50);
             let changes = [
@@ -117,7 +111,7 @@ fn convergence(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                 let _ = writeln!(table, "| {n} | {k} | seed {seed}: never | – | – | – |");
                 continue;
             };
-            seconds += converged.and_then(|c| c.seconds).unwrap_or(0.0);
+            seconds.extend(converged.and_then(|c| c.seconds));
             rounds.push(made);
             if k == WIDTH {
                 by_size.push((n as f64, made));
@@ -126,16 +120,10 @@ fn convergence(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                 by_width.push((k as f64, made));
             }
         }
-        let count = rounds.len().max(1) as f64;
         let each: Vec<_> = rounds.iter().map(|r| format!("{r:.1}")).collect();
-        let _ = writeln!(
-            table,
-            "| {n} | {k} | {} | {:.1} | {:.1} | {:.0} |",
-            each.join(", "),
-            rounds.iter().sum::<f64>() / count,
-            rounds.iter().copied().fold(0.0, f64::max),
-            seconds / count
-        );
+        let (each, most) = (each.join(", "), rounds.iter().copied().fold(0.0, f64::max));
+        let (rounds, seconds) = (mean(rounds), mean(seconds));
+        let _ = writeln!(table, "| {n} | {k} | {each} | {rounds:.1} | {most:.1} | {seconds:.0} |");
     }
     let charts = vec![
         fitted(&mut table, "N", "nodes, k = 20", &by_size, &SIZES),
@@ -154,32 +142,18 @@ fn fitted(
 ) -> Chart {
     let ticks: Vec<_> = ticks.iter().map(|t| *t as f64).collect();
     let logs: Vec<_> = points.iter().map(|(x, y)| (x.log2(), *y)).collect();
-    let mut series = vec![Series {
-        name: "one seed".into(),
-        points: points.to_vec(),
-        look: Style::Dots,
-        colour: 0,
-    }];
+    let mut series = vec![Style::Dots.series("one seed", 0, points.to_vec())];
     if let Some(line) = Line::through(&logs) {
-        let _ = writeln!(
-            table,
-            "\nrounds = {:.2} {:+.2}·log2 {what}, R² = {:.2}, {} runs",
-            line.intercept,
-            line.slope,
-            line.r_squared,
-            points.len()
-        );
+        let terms = format!("{:.2} {:+.2}", line.intercept, line.slope);
+        let fit = format!("log2 {what}, R² = {:.2}", line.r_squared);
+        let _ = writeln!(table, "\nrounds = {terms}·{fit}, {} runs", points.len());
         let points = ticks.iter().map(|x| (*x, line.at(x.log2()))).collect();
-        let name = format!(
-            "{:.2} {:+.2} log2 {what}, R² = {:.2}",
-            line.intercept, line.slope, line.r_squared
-        );
-        series.push(Series { name, points, look: Style::Line, colour: 1 });
+        series.push(Style::Line.series(&format!("{terms} {fit}"), 1, points));
     }
     Chart {
         title: format!("Rounds after 10 % left, against {what}"),
-        x: axis(label, true, &ticks),
-        y: axis("exchange rounds until 99 % are right", false, &[]),
+        x: Axis::log(label, &ticks),
+        y: Axis::linear("exchange rounds until 99 % are right"),
         series,
     }
 }
@@ -188,8 +162,9 @@ const UPLINKS: [(u64, &str); 3] =
     [(64_000, "64 kB/s"), (256_000, "256 kB/s"), (1_000_000, "1 MB/s")];
 
 fn recovery(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
-    let mut table = String::from(
-        "| uplink | recovery | seed | bytes per node-second, first 10 s, most, all | dropped | from | lookups found | end |\n|---|---|---|---|---|---|---|---|\n",
+    let mut table = table(
+        "uplink | recovery | seed | bytes per node-second, first 10 s, most, all | \
+         dropped | from | lookups found | end",
     );
     let mut charts = Vec::new();
     for (rate, name) in UPLINKS {
@@ -201,15 +176,14 @@ fn recovery(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                 let measured = runs.run("recovery.toml", seed, &changes)?;
                 recovery_row(&mut table, name, mode, seed, &measured);
                 let points = measured.samples.iter().map(|s| (s.at, s.bytes.max(1.0))).collect();
-                let name = if seed == 1 { mode.into() } else { String::new() };
-                let colour = usize::from(reactive);
-                series.push(Series { name, points, look: Style::Line, colour });
+                let name = if seed == 1 { mode } else { "" };
+                series.push(Style::Line.series(name, usize::from(reactive), points));
             }
         }
         charts.push(Chart {
             title: format!("Uplink {name}"),
-            x: axis("seconds of churn", false, &[]),
-            y: axis("bytes per node-second", true, &[100.0, 1e3, 1e4, 1e5, 1e6]),
+            x: Axis::linear("seconds of churn"),
+            y: Axis::log("bytes per node-second", &[100.0, 1e3, 1e4, 1e5, 1e6]),
             series,
         });
     }
@@ -244,13 +218,13 @@ const PACE_NODES: u32 = 300;
 const PACE_SESSION: u32 = 600;
 
 fn pace(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
-    let mut table = String::from(
-        "| pace | exchange, probe of an entry, sync, as shares of the mean session | timeouts per lookup | p90 | p99 | found | upkeep, bytes per node-second |\n|---|---|---|---|---|---|---|\n",
+    let mut table = table(
+        "pace | exchange, probe of an entry, sync, as shares of the mean session | \
+         timeouts per lookup | p90 | p99 | found | upkeep, bytes per node-second",
     );
     let mut points: [Vec<(f64, f64)>; 3] = Default::default();
     for pace in PACES {
-        let (mut timeouts, mut p90, mut p99, mut upkeep) = (0.0, 0.0, 0.0, 0.0);
-        let (mut found, mut count) = (0, 0);
+        let mut results = Vec::new();
         for seed in runs.seeds() {
             let changes = [
                 format!("pace={pace:?}"),
@@ -259,40 +233,34 @@ fn pace(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                 "churn_seconds=900".into(),
             ];
             let measured = runs.run("churn.toml", seed, &changes)?;
-            let (churn, price) =
-                (measured.churn.unwrap_or_default(), measured.churn_upkeep.unwrap_or_default());
-            (timeouts, upkeep) = (timeouts + churn.timeouts, upkeep + price.maintenance_bytes);
-            (p90, p99) = (p90 + churn.latency_ms.p90, p99 + churn.latency_ms.p99);
-            (found, count) = (found + churn.found, count + churn.count);
-            let shown = [churn.timeouts, churn.latency_ms.p90, price.maintenance_bytes];
-            points.iter_mut().zip(shown).for_each(|(list, y)| list.push((pace, y)));
+            let churn = measured.churn.unwrap_or_default();
+            let upkeep = measured.churn_upkeep.unwrap_or_default().maintenance_bytes;
+            for (list, y) in points.iter_mut().zip([churn.timeouts, churn.latency_ms.p90, upkeep]) {
+                list.push((pace, y));
+            }
+            results.push((churn, upkeep));
         }
-        let seeds = runs.args.seeds.max(1) as f64;
+        let lookups = || results.iter().map(|(churn, _)| churn);
         let _ = writeln!(
             table,
             "| {pace} | {:.3}, {:.2}, {:.2} | {:.2} | {:.0} ms | {:.0} ms | {:.2} % | {:.0} |",
             pace / 80.0,
             pace / 5.0,
             pace / 10.0,
-            timeouts / seeds,
-            p90 / seeds,
-            p99 / seeds,
-            100.0 * f64::from(u32::try_from(found).unwrap_or(0)) / (count.max(1) as f64),
-            upkeep / seeds
+            mean(lookups().map(|l| l.timeouts)),
+            mean(lookups().map(|l| l.latency_ms.p90)),
+            mean(lookups().map(|l| l.latency_ms.p99)),
+            ratio(lookups().map(|l| 100 * l.found).sum(), lookups().map(|l| l.count).sum()),
+            mean(results.iter().map(|(_, upkeep)| *upkeep))
         );
     }
-    let panel = |title: &str, label, points: &Vec<(f64, f64)>| Chart {
+    let panel = |title: &str, label, points| Chart {
         title: title.into(),
-        x: axis("pace: 1 is usual; at 5 an entry is probed once per mean session", true, &PACES),
-        y: axis(label, false, &[]),
-        series: vec![Series {
-            name: "one seed".into(),
-            points: points.clone(),
-            look: Style::Dots,
-            colour: 0,
-        }],
+        x: Axis::log("pace: 1 is usual; at 5 an entry is probed once per mean session", &PACES),
+        y: Axis::linear(label),
+        series: vec![Style::Dots.series("one seed", 0, points)],
     };
-    let [timeouts, p90, upkeep] = &points;
+    let [timeouts, p90, upkeep] = points;
     let charts = vec![
         panel("Timeouts", "timeouts per lookup", timeouts),
         panel("Latency", "FindValue p90, ms", p90),

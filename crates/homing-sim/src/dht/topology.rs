@@ -57,6 +57,13 @@ impl Route {
     pub fn joins(&self, a: &str, b: &str) -> bool {
         (self.from == a && self.to == b) || (self.from == b && self.to == a)
     }
+
+    /// Returns the first route that connects the same regions as an earlier one.
+    pub fn repeated(routes: &[Self]) -> Option<&Self> {
+        let repeats =
+            |(i, r): &(usize, &Self)| routes[..*i].iter().any(|e| e.joins(&r.from, &r.to));
+        routes.iter().enumerate().find(repeats).map(|(_, route)| route)
+    }
 }
 
 /// The relative shares of each NAT type.

@@ -19,6 +19,8 @@ const RECORD_BYTES_TYPICAL: usize = 350;
 const PLACE_BYTES: usize = 34 + 7;
 const LIFE: Duration = Duration::from_secs(24 * 3_600);
 
+pub(crate) type Contact = homing_core::dht::Contact<SimLocator>;
+
 /// A simulated node's handle and its /24 (0: exempt from caps).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SimLocator {
@@ -76,17 +78,12 @@ impl Token {
     }
 
     fn seal_of(&self) -> u64 {
-        let head = |at: usize| {
-            u64::from_be_bytes(self.signer.0[at..at + 8].try_into().expect("eight bytes"))
-        };
-        let parts = [head(0), head(8), head(16), head(24), self.sequence.0, self.issued.0];
-        parts.into_iter().chain([self.expires.0, self.claims]).fold(
-            0x5851_f42d_4c95_7f2d,
-            |seal, part| {
-                let mixed = (seal ^ part).wrapping_mul(0x2545_f491_4f6c_dd1d);
-                mixed ^ (mixed >> 31)
-            },
-        )
+        let signer = self.signer.0.as_chunks().0.iter().map(|word| u64::from_be_bytes(*word));
+        let parts = signer.chain([self.sequence.0, self.issued.0, self.expires.0, self.claims]);
+        parts.fold(0x5851_f42d_4c95_7f2d, |seal, part| {
+            let mixed = (seal ^ part).wrapping_mul(0x2545_f491_4f6c_dd1d);
+            mixed ^ (mixed >> 31)
+        })
     }
 }
 
@@ -136,11 +133,13 @@ impl Value for Token {
     }
 }
 
-fn share_bits(id: &mut NodeId, near: &NodeId, bits: usize) {
+/// Returns `id` with the leading `bits` of `near`.
+fn with_prefix(mut id: NodeId, near: &NodeId, bits: usize) -> NodeId {
     for bit in 0..bits {
         let mask = 0x80 >> (bit % 8);
         id.0[bit / 8] = (id.0[bit / 8] & !mask) | (near.0[bit / 8] & mask);
     }
+    id
 }
 
 impl SimValue for Token {
@@ -151,9 +150,7 @@ impl SimValue for Token {
     }
 
     fn key_near(near: &NodeId, bits: usize, random: &mut Random) -> NodeId {
-        let mut id = Self::key(random);
-        share_bits(&mut id, near, bits);
-        id
+        with_prefix(Self::key(random), near, bits)
     }
 
     fn id(key: &NodeId) -> NodeId {
@@ -187,10 +184,7 @@ impl SimValue for Record {
     fn key_near(near: &NodeId, bits: usize, random: &mut Random) -> IdentityKey {
         loop {
             let key = Self::key(random);
-            let id = key.node_id();
-            let mut wished = id;
-            share_bits(&mut wished, near, bits);
-            if wished == id {
+            if with_prefix(key.node_id(), near, bits) == key.node_id() {
                 return key;
             }
         }

@@ -120,11 +120,8 @@ impl Fleet {
             let notices = notices.iter().map(|notice| notice.bytes().to_vec().into()).collect();
             self.network.connect(from, target);
             self.network.inject(from, target, FleetMessage::FleetHello(hello));
-            self.network.inject(
-                from,
-                target,
-                FleetMessage::About(fleet, Exchange::Notices { notices, digest }),
-            );
+            let notices = Exchange::Notices { notices, digest };
+            self.network.inject(from, target, FleetMessage::About(fleet, notices));
             accepted |= self.network.call(target, |fleets, now| {
                 !fleets.memberships(now, from).is_empty()
                     || fleets.ledger(fleet).is_none_or(|ledger| ledger.digest() != digest)

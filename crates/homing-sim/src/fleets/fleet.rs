@@ -91,11 +91,8 @@ impl Fleet {
         };
         let mut policy = Policy::new(Action::Deny);
         let port = DATABASE_PORT.parse().expect("a port number");
-        policy.rules.push(Rule::new(
-            Selector::Tag(name("worker")),
-            Selector::Tag(name("db")),
-            vec![port],
-        ));
+        let [workers, databases] = ["worker", "db"].map(|tag| Selector::Tag(name(tag)));
+        policy.rules.push(Rule::new(workers, databases, vec![port]));
         fleet.publish(fleet.ledger.next_policy(policy));
         fleet.publish(Body::Revocation { invitation: fleet.revoked_token.invitation().key });
         fleet
@@ -126,10 +123,9 @@ impl Fleet {
         let key = self.network.new_key();
         let node = self.network.add(key.clone(), false);
         let token = if self.is_database(slot) { &self.database_token } else { &self.worker_token };
+        let name = name(&format!("agent-{slot}"));
         let membership = self.network.call(node, |fleets, now| {
-            fleets
-                .join(now, token, Some(name(&format!("agent-{slot}"))), false)
-                .expect("a valid token");
+            fleets.join(now, token, Some(name), false).expect("a valid token");
             fleets.own(now).next().cloned().expect("the agent has just joined")
         });
         let record =
@@ -148,9 +144,7 @@ impl Fleet {
         }
         self.network.connect(node, self.relay_of(slot));
         for relay in &self.relays {
-            self.network.call(*relay, |fleets, now| {
-                fleets.handle_record(now, &record, Interest::Incidental)
-            });
+            self.network.call(*relay, |f, now| f.handle_record(now, &record, Interest::Incidental));
         }
         self.report.joins += 1;
     }
@@ -225,21 +219,17 @@ impl Fleet {
         let digests =
             nodes.iter().map(|node| node.fleets.ledger(self.ledger.id()).map(Ledger::digest));
         let sizes = nodes.iter().map(|node| node.state_bytes());
+        let memory: usize = nodes.iter().map(|node| node.fleets.memory_bytes()).sum();
+        let hourly_bytes = self.network.member_bytes * 60 / u64::from(minutes);
         Report {
             members,
             relays: self.relays.len(),
             ledgers_behind: digests.filter(|digest| *digest != Some(self.ledger.digest())).count(),
-            traffic_bytes_per_member_hour: self.network.member_bytes * 60
-                / u64::from(minutes)
-                / members as u64,
+            traffic_bytes_per_member_hour: hourly_bytes / members as u64,
             state_bytes_per_member: sizes.clone().sum::<usize>() / members,
             state_bytes_max: sizes.max().unwrap_or(0),
             state_bytes_per_relay: self.network.nodes[&self.relays[0]].state_bytes(),
-            memory_bytes_per_member: nodes
-                .iter()
-                .map(|node| node.fleets.memory_bytes())
-                .sum::<usize>()
-                / members,
+            memory_bytes_per_member: memory / members,
             ..self.report
         }
     }

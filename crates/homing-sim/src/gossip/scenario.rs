@@ -8,86 +8,59 @@ use homing_core::gossip::{Capacity, Config};
 use serde::{Deserialize, Serialize};
 
 use super::graph::Graph;
+use crate::defaults::with_defaults;
 
-/// A scenario. Unknown fields are errors.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Scenario {
-    /// A description for the report.
-    pub about: String,
-    /// Nodes at the start.
-    pub nodes: usize,
-    /// The network topology.
-    pub graph: Graph,
-    /// Links opened by each node in a random graph.
-    pub links: usize,
-    /// Minimum one-way latency of a link.
-    pub latency_ms_min: u64,
-    /// Maximum one-way latency of a link.
-    pub latency_ms_max: u64,
-    /// Fraction of messages lost.
-    pub loss: f64,
-    /// Number of records that random nodes publish.
-    pub records: usize,
-    /// The period over which records are published.
-    pub publish_seconds: f64,
-    /// Time limit for delivering all records.
-    pub patience_seconds: f64,
-    /// The period over which idle traffic is measured.
-    pub idle_seconds: f64,
-    /// The duration of the partition.
-    pub partition_seconds: f64,
-    /// Records published during the partition, half on each side.
-    pub partition_records: usize,
-    /// Number of nodes that join late.
-    pub joiners: usize,
-    /// Delay before the late nodes join.
-    pub join_after_seconds: f64,
-    /// Links opened by each late node.
-    pub join_links: usize,
-    /// The capacity of each node's table.
-    pub capacity_entries: usize,
-    /// Nodes that push forged records.
-    pub forgers: usize,
-    /// Nodes that push outdated records.
-    pub replayers: usize,
-    /// Nodes that push records of made-up identities.
-    pub flooders: usize,
-    /// Nodes that forward nothing and always claim to be in sync.
-    pub withholders: usize,
-    /// Messages per second from each attacker on each link, with 32 records each.
-    pub attack_per_second: f64,
-    /// The duration of the attack. Half the records are updated before the replay.
-    pub attack_seconds: f64,
-}
-
-impl Default for Scenario {
-    fn default() -> Self {
-        Self {
-            about: String::new(),
-            nodes: 50,
-            graph: Graph::Random,
-            links: 3,
-            latency_ms_min: 10,
-            latency_ms_max: 60,
-            loss: 0.0,
-            records: 50,
-            publish_seconds: 10.0,
-            patience_seconds: 600.0,
-            idle_seconds: 0.0,
-            partition_seconds: 0.0,
-            partition_records: 0,
-            joiners: 0,
-            join_after_seconds: 3_600.0,
-            join_links: 3,
-            capacity_entries: ENTRIES_PUBLIC_MAX,
-            forgers: 0,
-            replayers: 0,
-            flooders: 0,
-            withholders: 0,
-            attack_per_second: 10.0,
-            attack_seconds: 0.0,
-        }
+with_defaults! {
+    /// A scenario. Unknown fields are errors.
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Scenario {
+        /// A description for the report.
+        pub about: String = String::new(),
+        /// Nodes at the start.
+        pub nodes: usize = 50,
+        /// The network topology.
+        pub graph: Graph = Graph::Random,
+        /// Links opened by each node in a random graph.
+        pub links: usize = 3,
+        /// Minimum one-way latency of a link.
+        pub latency_ms_min: u64 = 10,
+        /// Maximum one-way latency of a link.
+        pub latency_ms_max: u64 = 60,
+        /// Fraction of messages lost.
+        pub loss: f64 = 0.0,
+        /// Number of records that random nodes publish.
+        pub records: usize = 50,
+        /// The period over which records are published.
+        pub publish_seconds: f64 = 10.0,
+        /// Time limit for delivering all records.
+        pub patience_seconds: f64 = 600.0,
+        /// The period over which idle traffic is measured.
+        pub idle_seconds: f64 = 0.0,
+        /// The duration of the partition.
+        pub partition_seconds: f64 = 0.0,
+        /// Records published during the partition, half on each side.
+        pub partition_records: usize = 0,
+        /// Number of nodes that join late.
+        pub joiners: usize = 0,
+        /// Delay before the late nodes join.
+        pub join_after_seconds: f64 = 3_600.0,
+        /// Links opened by each late node.
+        pub join_links: usize = 3,
+        /// The capacity of each node's table.
+        pub capacity_entries: usize = ENTRIES_PUBLIC_MAX,
+        /// Nodes that push forged records.
+        pub forgers: usize = 0,
+        /// Nodes that push outdated records.
+        pub replayers: usize = 0,
+        /// Nodes that push records of made-up identities.
+        pub flooders: usize = 0,
+        /// Nodes that forward nothing and always claim to be in sync.
+        pub withholders: usize = 0,
+        /// Messages per second from each attacker on each link, with 32 records each.
+        pub attack_per_second: f64 = 10.0,
+        /// The duration of the attack. Half the records are updated before the replay.
+        pub attack_seconds: f64 = 0.0,
     }
 }
 
@@ -108,16 +81,10 @@ impl Scenario {
         let hostile = self.forgers + self.replayers + self.flooders + self.withholders;
         ensure!((2..=100_000).contains(&self.nodes), "nodes must be between 2 and 100000");
         ensure!(hostile < self.nodes, "at least one node must be honest");
-        ensure!(
-            (0.0..1.0).contains(&self.loss),
-            "loss must be at least 0 and less than 1, got {}",
-            self.loss
-        );
+        let Self { loss, latency_ms_min: min, latency_ms_max: max, .. } = *self;
+        ensure!((0.0..1.0).contains(&loss), "loss must be at least 0 and less than 1, got {loss}");
         ensure!(self.links > 0 && self.join_links > 0, "links must be at least 1");
-        ensure!(
-            self.latency_ms_min <= self.latency_ms_max,
-            "latency_ms_min must not exceed latency_ms_max"
-        );
+        ensure!(min <= max, "latency_ms_min must not exceed latency_ms_max");
         ensure!(self.capacity_entries > 0, "capacity_entries must be at least 1");
         ensure!(self.attack_per_second > 0.0, "attack_per_second must be positive");
         Ok(())

@@ -213,9 +213,10 @@ impl EventLog {
             return Err(LogError::TooLong { path: path.to_owned() });
         }
         let mut file = BufReader::new(file);
-        let lines: Box<dyn BufRead> = match text::is_utf_16(file.fill_buf().map_err(unreadable)?) {
-            true => Box::new(Cursor::new(whole(file).map_err(unreadable)?)),
-            false => Box::new(file),
+        let lines: Box<dyn BufRead> = if text::is_utf_16(file.fill_buf().map_err(unreadable)?) {
+            Box::new(Cursor::new(whole(file).map_err(unreadable)?))
+        } else {
+            Box::new(file)
         };
         let mut reader = Reader::default();
         for (nth, text) in lines.lines().enumerate() {

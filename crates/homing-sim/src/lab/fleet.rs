@@ -15,68 +15,71 @@ use super::limits::{
     LOOKUPS_PER_MINUTE_MAX, REGIONS_MAX, TEXT_BYTES_MAX,
 };
 use super::strategy::Strategy;
+use crate::defaults::with_defaults;
 use crate::dht::sessions::Lifetimes;
 use crate::dht::settings::Settings;
 use crate::dht::topology::{Latency, Topology, Uplink};
 pub use crate::dht::topology::{NatMix, Region, Route};
 use crate::span::Span;
 
-/// The fleet to simulate.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Fleet {
-    /// The title of the report.
-    pub name: String,
-    /// A description for the report.
-    pub about: String,
-    /// Number of agents; an event log overrides it.
-    pub agents: usize,
-    /// The discovery strategy.
-    pub strategy: Strategy,
-    /// The size above which a cluster splits.
-    pub cluster_size: u16,
-    /// The replication factor and lookup width.
-    pub k: usize,
-    /// Requests in flight per lookup.
-    pub alpha: usize,
-    /// The measurement period. [`UNSPECIFIED`] means 15 minutes or the whole event log.
-    pub duration: Span,
-    /// The period of churn before measurement starts.
-    pub warmup: Span,
-    /// The distribution of session lengths, or `None` for no churn.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub sessions: Option<Lifetimes>,
-    /// An event log to replay instead of `sessions`, relative to the scenario file.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub events: Option<PathBuf>,
-    /// Fraction of agents killed at the end to measure recovery.
-    pub reclaim: f64,
-    /// Number of agents that publish a record, or `None` for all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub records: Option<usize>,
-    /// Lookups per agent per minute.
-    pub lookups_per_minute: f64,
-    /// The median round-trip time, also used between regions without a route.
-    pub rtt: Span,
-    /// Whether latency varies with distance when there are no regions.
-    pub plane: bool,
-    /// Round-trip time added by a relay.
-    pub relay_rtt: Span,
-    /// Fraction of messages lost.
-    pub loss: f64,
-    /// Each agent's uplink capacity, or `None` for unlimited.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub uplink_bytes_per_second: Option<f64>,
-    /// Fraction of servers that collude to misroute lookups and discard records.
-    pub adversaries: f64,
-    /// Whether adversaries also return forged records.
-    pub forge: bool,
-    /// Geographic regions, which override `plane`.
-    pub regions: Vec<Region>,
-    /// Round-trip times between regions.
-    pub routes: Vec<Route>,
-    /// The mix of NAT types.
-    pub nat: NatMix,
+with_defaults! {
+    /// The fleet to simulate.
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Fleet {
+        /// The title of the report.
+        pub name: String = "fleet".into(),
+        /// A description for the report.
+        pub about: String = String::new(),
+        /// Number of agents; an event log overrides it.
+        pub agents: usize = 300,
+        /// The discovery strategy.
+        pub strategy: Strategy = Strategy::Kademlia,
+        /// The size above which a cluster splits.
+        pub cluster_size: u16 = Bounds::default().split_above,
+        /// The replication factor and lookup width.
+        pub k: usize = Config::default().k,
+        /// Requests in flight per lookup.
+        pub alpha: usize = Config::default().alpha,
+        /// The measurement period. [`UNSPECIFIED`] means 15 minutes or the whole event log.
+        pub duration: Span = UNSPECIFIED,
+        /// The period of churn before measurement starts.
+        pub warmup: Span = Span::seconds(300.0),
+        /// The distribution of session lengths, or `None` for no churn.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub sessions: Option<Lifetimes> = None,
+        /// An event log to replay instead of `sessions`, relative to the scenario file.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub events: Option<PathBuf> = None,
+        /// Fraction of agents killed at the end to measure recovery.
+        pub reclaim: f64 = 0.1,
+        /// Number of agents that publish a record, or `None` for all.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub records: Option<usize> = None,
+        /// Lookups per agent per minute.
+        pub lookups_per_minute: f64 = 1.0,
+        /// The median round-trip time, also used between regions without a route.
+        pub rtt: Span = Span::seconds(0.08),
+        /// Whether latency varies with distance when there are no regions.
+        pub plane: bool = true,
+        /// Round-trip time added by a relay.
+        pub relay_rtt: Span = Span::seconds(0.04),
+        /// Fraction of messages lost.
+        pub loss: f64 = 0.0,
+        /// Each agent's uplink capacity, or `None` for unlimited.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub uplink_bytes_per_second: Option<f64> = None,
+        /// Fraction of servers that collude to misroute lookups and discard records.
+        pub adversaries: f64 = 0.0,
+        /// Whether adversaries also return forged records.
+        pub forge: bool = false,
+        /// Geographic regions, which override `plane`.
+        pub regions: Vec<Region> = Vec::new(),
+        /// Round-trip times between regions.
+        pub routes: Vec<Route> = Vec::new(),
+        /// The mix of NAT types.
+        pub nat: NatMix = NatMix::default(),
+    }
 }
 
 /// A placeholder duration that [`Fleet::check`] replaces with the default.
@@ -84,38 +87,6 @@ pub const UNSPECIFIED: Span = Span(Duration::MAX);
 const DURATION_SECONDS: f64 = 900.0;
 const UPLINK_QUEUE: Duration = Duration::from_secs(2);
 const SEEDS_PER_JOIN: usize = 3;
-
-impl Default for Fleet {
-    fn default() -> Self {
-        let config = Config::default();
-        Self {
-            name: "fleet".into(),
-            about: String::new(),
-            agents: 300,
-            strategy: Strategy::Kademlia,
-            cluster_size: Bounds::default().split_above,
-            k: config.k,
-            alpha: config.alpha,
-            duration: UNSPECIFIED,
-            warmup: Span::seconds(300.0),
-            sessions: None,
-            events: None,
-            reclaim: 0.1,
-            records: None,
-            lookups_per_minute: 1.0,
-            rtt: Span::seconds(0.08),
-            plane: true,
-            relay_rtt: Span::seconds(0.04),
-            loss: 0.0,
-            uplink_bytes_per_second: None,
-            adversaries: 0.0,
-            forge: false,
-            regions: Vec::new(),
-            routes: Vec::new(),
-            nat: NatMix::default(),
-        }
-    }
-}
 
 /// An error loading or validating a scenario.
 #[derive(Debug, thiserror::Error)]
@@ -161,6 +132,10 @@ pub enum FleetError {
 
 fn ensure(holds: bool, field: &'static str, what: impl Into<String>) -> Result<(), FleetError> {
     if holds { Ok(()) } else { Err(FleetError::Field { field, what: what.into() }) }
+}
+
+fn ensure_at_most(value: f64, max: f64, field: &'static str) -> Result<(), FleetError> {
+    ensure((0.0..=max).contains(&value), field, format!("must be between 0 and {max}"))
 }
 
 impl Fleet {
@@ -228,9 +203,8 @@ impl Fleet {
     }
 
     fn check_strategy(&self) -> Result<(), FleetError> {
-        let config = self.config();
-        let k = config.check().map_err(|e| e.to_string());
-        k.map_err(|what| FleetError::Field { field: "k, alpha, cluster_size", what })?;
+        let invalid = |what| FleetError::Field { field: "k, alpha, cluster_size", what };
+        self.config().check().map_err(|e| invalid(e.to_string()))?;
         let reference = self.strategy.is_reference();
         ensure(!reference, "strategy", "reference strategies require `homing lab compare`")?;
         let chord = self.strategy == Strategy::Chord && self.forge;
@@ -238,91 +212,49 @@ impl Fleet {
     }
 
     fn check_place(&self) -> Result<(), FleetError> {
-        let share = |v: f64| (0.0..=1.0).contains(&v);
         let rtt = |s: Span| (0.002..=10.0).contains(&s.as_seconds());
         ensure(rtt(self.rtt), "rtt", "must be between 2ms and 10s")?;
         ensure(self.relay_rtt.as_seconds() <= 10.0, "relay_rtt", "must be at most 10s")?;
-        ensure((0.0..=0.5).contains(&self.loss), "loss", "must be between 0 and 0.5")?;
-        ensure(
-            share(self.reclaim) && self.reclaim < 1.0,
-            "reclaim",
-            "must be at least 0 and less than 1",
-        )?;
-        ensure(
-            (0.0..=0.5).contains(&self.adversaries),
-            "adversaries",
-            "must be between 0 and 0.5",
-        )?;
+        ensure_at_most(self.loss, 0.5, "loss")?;
+        let reclaim = (0.0..1.0).contains(&self.reclaim);
+        ensure(reclaim, "reclaim", "must be at least 0 and less than 1")?;
+        ensure_at_most(self.adversaries, 0.5, "adversaries")?;
         ensure(!self.forge || self.adversaries > 0.0, "forge", "needs adversaries")?;
         let uplink = self.uplink_bytes_per_second.is_none_or(|u| (1e3..=1e12).contains(&u));
         ensure(uplink, "uplink_bytes_per_second", "must be at least 1000")?;
-        ensure(
-            self.nat.is_valid(),
-            "nat",
-            "shares cannot be negative, and at least one must be positive",
-        )?;
-        ensure(
-            self.regions.len() <= REGIONS_MAX,
-            "regions",
-            format!("at most {REGIONS_MAX} are allowed"),
-        )?;
-        for (i, region) in self.regions.iter().enumerate() {
-            let sound = region.share > 0.0 && region.share.is_finite() && rtt(region.rtt);
-            ensure(
-                sound,
-                "regions",
-                format!("{} needs a positive share and an rtt between 2ms and 10s", region.name),
-            )?;
-            let twice = self.regions[..i].iter().any(|r| r.name == region.name);
-            ensure(!twice, "regions", format!("{} is listed twice", region.name))?;
+        let nat = self.nat.is_valid();
+        ensure(nat, "nat", "shares cannot be negative, and at least one must be positive")?;
+        let few = self.regions.len() <= REGIONS_MAX;
+        ensure(few, "regions", format!("at most {REGIONS_MAX} are allowed"))?;
+        for (i, region @ Region { name, share, .. }) in self.regions.iter().enumerate() {
+            let needs = format!("{name} needs a positive share and an rtt between 2ms and 10s");
+            ensure(*share > 0.0 && share.is_finite() && rtt(region.rtt), "regions", needs)?;
+            let twice = self.regions[..i].iter().any(|r| r.name == *name);
+            ensure(!twice, "regions", format!("{name} is listed twice"))?;
         }
-        for route in &self.routes {
+        for route @ Route { from, to, .. } in &self.routes {
             let known = |name: &str| self.regions.iter().any(|r| r.name == name);
-            let named = format!(
-                "{} to {} must connect two different, defined regions",
-                route.from, route.to
-            );
-            ensure(
-                known(&route.from) && known(&route.to) && route.from != route.to,
-                "routes",
-                named,
-            )?;
+            let must = format!("{from} to {to} must connect two different, defined regions");
+            ensure(known(from) && known(to) && from != to, "routes", must)?;
             ensure(rtt(route.rtt), "routes", "rtt must be between 2ms and 10s")?;
         }
-        for (i, route) in self.routes.iter().enumerate() {
-            let twice = self.routes[..i].iter().any(|r| r.joins(&route.from, &route.to));
-            let named = format!("{} to {} is listed twice", route.from, route.to);
-            ensure(!twice, "routes", named)?;
+        match Route::repeated(&self.routes) {
+            Some(r) => ensure(false, "routes", format!("{} to {} is listed twice", r.from, r.to)),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     fn check_size(&self) -> Result<(), FleetError> {
         let (n, total) = (self.agents, self.total_seconds());
-        let agents = (AGENTS_MIN..=AGENTS_MAX).contains(&n);
-        ensure(
-            agents,
-            "agents",
-            format!("must be between {AGENTS_MIN} and {AGENTS_MAX}, got {n}"),
-        )?;
+        let range = format!("must be between {AGENTS_MIN} and {AGENTS_MAX}, got {n}");
+        ensure((AGENTS_MIN..=AGENTS_MAX).contains(&n), "agents", range)?;
         let long = self.duration.as_seconds() >= 30.0 && total <= DURATION_SECONDS_MAX;
         ensure(long, "duration", "must be between 30s and one week, including the warm-up")?;
-        let work = total * n as f64;
-        let fits = work <= AGENT_SECONDS_MAX;
-        ensure(
-            fits,
-            "duration",
-            format!("simulating {n} agents for {total:.0} s would take days"),
-        )?;
+        let slow = format!("simulating {n} agents for {total:.0} s would take days");
+        ensure(total * n as f64 <= AGENT_SECONDS_MAX, "duration", slow)?;
         let records = self.records.is_none_or(|r| (1..=n).contains(&r));
         ensure(records, "records", format!("must be between 1 and the number of agents ({n})"))?;
-        let rate = self.lookups_per_minute;
-        let sound = (0.0..=LOOKUPS_PER_MINUTE_MAX).contains(&rate);
-        ensure(
-            sound,
-            "lookups_per_minute",
-            format!("must be between 0 and {LOOKUPS_PER_MINUTE_MAX}"),
-        )
+        ensure_at_most(self.lookups_per_minute, LOOKUPS_PER_MINUTE_MAX, "lookups_per_minute")
     }
 
     /// Returns how many of `jobs` parallel trials fit in memory.
@@ -331,19 +263,15 @@ impl Fleet {
     /// Returns [`FleetError::Memory`] if none does.
     pub fn jobs_that_fit(&self, jobs: usize, free_bytes: u64) -> Result<usize, FleetError> {
         let each = self.agents as u64 * AGENT_BYTES + (64 << 20);
+        let (needed_mb, free_mb) = (each >> 20, free_bytes >> 20);
         match usize::try_from(free_bytes / each).unwrap_or(usize::MAX) {
-            0 => Err(FleetError::Memory {
-                agents: self.agents,
-                needed_mb: each >> 20,
-                free_mb: free_bytes >> 20,
-            }),
+            0 => Err(FleetError::Memory { agents: self.agents, needed_mb, free_mb }),
             fitting => Ok(jobs.min(fitting).max(1)),
         }
     }
 
     /// Returns the warm-up plus the measurement period.
-    #[must_use]
-    pub fn total_seconds(&self) -> f64 {
+    pub(crate) fn total_seconds(&self) -> f64 {
         self.warmup.as_seconds() + self.duration.as_seconds()
     }
 
@@ -384,12 +312,8 @@ impl Fleet {
     }
 
     pub(crate) fn config(&self) -> Config {
-        let base = Config {
-            k: self.k,
-            alpha: self.alpha,
-            alpha_last: Config::default().alpha_last.min(self.k),
-            ..Config::default()
-        };
+        let (k, alpha, default) = (self.k, self.alpha, Config::default());
+        let base = Config { k, alpha, alpha_last: default.alpha_last.min(k), ..default };
         self.strategy.config(base, self.cluster_size)
     }
 
@@ -408,13 +332,9 @@ impl Fleet {
 /// Formats a TOML error with its line number.
 fn describe_error(error: &toml::de::Error, text: &str) -> String {
     let what = error.message().replace('\n', " ");
-    match error.span() {
-        Some(span) => {
-            let line = text[..span.start.min(text.len())].matches('\n').count() + 1;
-            let has_nbsp = text.lines().nth(line - 1).is_some_and(|text| text.contains('\u{a0}'));
-            let note = if has_nbsp { " (the line contains a non-breaking space)" } else { "" };
-            format!("line {line}: {what}{note}")
-        }
-        None => what,
-    }
+    let Some(span) = error.span() else { return what };
+    let line = text[..span.start.min(text.len())].matches('\n').count() + 1;
+    let has_nbsp = text.lines().nth(line - 1).is_some_and(|text| text.contains('\u{a0}'));
+    let note = if has_nbsp { " (the line contains a non-breaking space)" } else { "" };
+    format!("line {line}: {what}{note}")
 }

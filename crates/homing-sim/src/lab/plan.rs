@@ -14,6 +14,7 @@ use super::table::{Row, rows};
 use super::trial::Trial;
 use crate::dht::sessions::{Lifetimes, Model};
 use crate::span::Span;
+use crate::statistics::ratio;
 
 /// Largest fleet that is simulated at full size.
 const WHOLE_AGENTS_MAX: usize = 1_000;
@@ -77,14 +78,11 @@ impl Weights {
     pub fn changed(mut self, text: &str) -> Result<Self, String> {
         let mut reported = [false; CRITERIA.len()];
         for part in text.split(',').filter(|p| !p.trim().is_empty()) {
-            let (name, weight) = part
-                .split_once('=')
-                .ok_or(format!("expected CRITERION=WEIGHT, such as churn=5, got {part:?}"))?;
-            let at = CRITERIA.iter().position(|c| *c == name.trim());
-            let at = at.ok_or(format!(
-                "unknown criterion {name:?}; expected one of {}",
-                CRITERIA.join(", ")
-            ))?;
+            let expected = format!("expected CRITERION=WEIGHT, such as churn=5, got {part:?}");
+            let (name, weight) = part.split_once('=').ok_or(expected)?;
+            let unknown =
+                format!("unknown criterion {name:?}; expected one of {}", CRITERIA.join(", "));
+            let at = CRITERIA.iter().position(|c| *c == name.trim()).ok_or(unknown)?;
             if std::mem::replace(&mut reported[at], true) {
                 return Err(format!("{name} is listed twice"));
             }
@@ -182,8 +180,7 @@ pub struct Advice {
 
 impl Requirements {
     /// Returns the distribution of session lengths.
-    #[must_use]
-    pub fn lifetimes(&self) -> Lifetimes {
+    pub(crate) fn lifetimes(&self) -> Lifetimes {
         Lifetimes { model: self.model, shape: None, median: Some(self.lifetime), mean: None }
     }
 
@@ -248,61 +245,49 @@ impl Requirements {
         let (strategy, lead) = chosen(&candidates);
         let mine: Vec<&Row> = rows.iter().filter(|r| r.strategy == strategy).collect();
         let expected = expected(self.agents, &mine);
-        let settings = self.settings(strategy, &mine);
-        let steps = self.steps(turnover, strategy, lead);
-        let limits = self.limits(&expected, &mine);
-        let (wish, trials) = (self.clone(), (trials.len(), self.jobs().len()));
         Ok(Advice {
-            wish,
+            wish: self.clone(),
             turnover_per_hour: turnover,
             strategy,
             candidates,
             expected,
-            settings,
-            trials,
-            steps,
-            limits,
+            settings: self.settings(strategy, &mine),
+            trials: (trials.len(), self.jobs().len()),
+            steps: self.steps(turnover, strategy, lead),
+            limits: self.limits(&expected, &mine),
         })
     }
 
     fn candidate(&self, strategy: Strategy, row: &Row, expected: Expected) -> Candidate {
-        let reference = strategy.is_reference();
-        let failed = if reference {
-            (row.failed.max(3) as f64 / row.lookups.max(1) as f64).min(1.0)
-        } else {
-            expected.failure_below
-        };
-        let nines = (-(failed.max(1e-5)).log10() * 2.0).clamp(0.0, 10.0);
-        let of = if reference {
-            "a simulated week with the owner online one hour a day"
-        } else {
-            "trials"
-        };
-        let churn = format!("{} of {} lookups failed in {of}", row.failed, row.lookups);
-        let newest = format!("{:.2} % of results were the latest version", 100.0 * row.newest);
-        let (overhead, price) = if reference {
-            (9.0, "little traffic beyond that of the underlying DHT".to_owned())
+        let (failed, of, overhead, versions) = if strategy.is_reference() {
+            (
+                ratio(row.failed.max(3), row.lookups).min(1.0),
+                "a simulated week with the owner online one hour a day",
+                (9.0, "little traffic beyond that of the underlying DHT".into()),
+                (6.0, "sequence numbers, plus a history if the audit log is enabled".into()),
+            )
         } else {
             let bytes = expected.upkeep_bytes.max(1.0);
             let points = (10.0 - 3.0 * (bytes / 10.0).log10()).clamp(0.0, 10.0);
-            (points, format!("{bytes:.0} bytes of upkeep per agent-second"))
-        };
-        let versions = if reference {
-            (6.0, "sequence numbers, plus a history if the audit log is enabled")
-        } else {
-            (2.0, "only the latest record is kept")
-        };
-        let points = [
-            (nines, churn),
-            (10.0 * row.newest, newest),
+            let overhead = (points, format!("{bytes:.0} bytes of upkeep per agent-second"));
             (
-                8.0,
-                "the daemon's audit log: a signed Merkle log with witnesses; anchors are optional"
-                    .into(),
-            ),
+                expected.failure_below,
+                "trials",
+                overhead,
+                (2.0, "only the latest record is kept".into()),
+            )
+        };
+        let nines = (-(failed.max(1e-5)).log10() * 2.0).clamp(0.0, 10.0);
+        let newest = format!("{:.2} % of results were the latest version", 100.0 * row.newest);
+        let audit =
+            "the daemon's audit log: a signed Merkle log with witnesses; anchors are optional";
+        let points = [
+            (nines, format!("{} of {} lookups failed in {of}", row.failed, row.lookups)),
+            (10.0 * row.newest, newest),
+            (8.0, audit.into()),
             (10.0, "addresses derive from keys, and every replica verifies signatures".into()),
-            (overhead, price),
-            (versions.0, versions.1.to_owned()),
+            overhead,
+            versions,
         ];
         let scores: Vec<Score> = CRITERION_LABELS
             .into_iter()
@@ -341,42 +326,50 @@ impl Requirements {
         } else {
             "it scored higher with the given weights"
         };
-        let mut steps = vec![
+        let content = if self.content {
+            "publish checkpoints and artifacts as references, and set references.keep on peers so \
+             that they resolve while the owner is offline"
+        } else {
+            "not requested. References cost nothing until you publish one"
+        };
+        let audit = match (self.audit, self.self_contained) {
+            (true, false) => {
+                "the log is enabled. Configure audit.anchor to anchor it where your auditor can \
+                 verify it"
+            }
+            (true, true) => {
+                "the log is enabled, with trusted peers as witnesses. Anchoring is off because it \
+                 needs an external service"
+            }
+            (false, _) => "not required. The log stays enabled because it costs little",
+        };
+        let (lifetime, agents, digits) = (self.lifetime, self.agents, usize::from(turnover < 0.1));
+        let (percent, leaving) = (100.0 * turnover, turnover * agents as f64);
+        vec![
             format!(
-                "Churn: with a median lifetime of {}, {:.*} % of the fleet leaves per hour ({:.0} of {} agents).",
-                self.lifetime,
-                usize::from(turnover < 0.1),
-                100.0 * turnover,
-                turnover * self.agents as f64,
-                self.agents
+                "Churn: with a median lifetime of {lifetime}, {percent:.digits$} % of the fleet \
+                 leaves per hour ({leaving:.0} of {agents} agents)."
             ),
             format!("Discovery: use the DHT in {strategy} mode, because {why}."),
-        ];
-        steps.push(if self.content {
-            "Content: publish checkpoints and artifacts as references, and set references.keep on peers so that they resolve while the owner is offline.".into()
-        } else {
-            "Content: not requested. References cost nothing until you publish one.".into()
-        });
-        steps.push(match (self.audit, self.self_contained) {
-            (true, false) => "Audit: the log is enabled. Configure audit.anchor to anchor it where your auditor can verify it.".into(),
-            (true, true) => "Audit: the log is enabled, with trusted peers as witnesses. Anchoring is off because it needs an external service.".into(),
-            (false, _) => "Audit: not required. The log stays enabled because it costs little.".into(),
-        });
-        steps.push(
+            format!("Content: {content}."),
+            format!("Audit: {audit}."),
             "Infrastructure: only the daemons, plus a relay if agents are behind NATs.".into(),
-        );
-        steps
+        ]
     }
 
     fn limits(&self, expected: &Expected, rows: &[&Row]) -> Vec<String> {
-        let mut limits = Vec::new();
         let sizes: Vec<_> = rows.iter().map(|r| r.agents.to_string()).collect();
-        if expected.extrapolated {
-            limits.push(format!("The trials simulated {} agents. Latency and upkeep for {} are extrapolated over log2 N; the success rate is assumed to stay the same.", sizes.join(" and "), self.agents));
-        }
-        limits.push("Failure rates below one in a few thousand are too small to compare. Run homing lab compare with more seeds to measure them.".into());
-        limits.push("The trials assume 80 ms round trips and no NATs, packet loss or malicious nodes. Use homing lab simulate to model your own network.".into());
-        limits
+        let (sizes, agents) = (sizes.join(" and "), self.agents);
+        let size = format!(
+            "The trials simulated {sizes} agents. Latency and upkeep for {agents} are extrapolated \
+             over log2 N; the success rate is assumed to stay the same."
+        );
+        let rates = "Failure rates below one in a few thousand are too small to compare. \
+                     Run homing lab compare with more seeds to measure them.";
+        let network = "The trials assume 80 ms round trips and no NATs, packet loss or malicious \
+                       nodes. Use homing lab simulate to model your own network.";
+        let size = expected.extrapolated.then_some(size);
+        size.into_iter().chain([rates.into(), network.into()]).collect()
     }
 }
 
@@ -390,13 +383,9 @@ fn chosen(candidates: &[Candidate]) -> (Strategy, f64) {
 
 /// Extrapolates the measured rows to a fleet of `agents`.
 fn expected(agents: usize, rows: &[&Row]) -> Expected {
-    let (small, large) = match rows {
-        [] => return Expected::default(),
-        rows => (
-            rows.iter().min_by_key(|r| r.agents).expect("one"),
-            rows.iter().max_by_key(|r| r.agents).expect("one"),
-        ),
-    };
+    let (small, large) =
+        (rows.iter().min_by_key(|r| r.agents), rows.iter().max_by_key(|r| r.agents));
+    let Some((small, large)) = small.zip(large) else { return Expected::default() };
     let log = |n: usize| (n.max(2) as f64).log2();
     let extrapolated = agents > large.agents + large.agents / 10;
     let along = |f: fn(&Row) -> f64| {
@@ -428,7 +417,8 @@ impl Advice {
         // Round up to avoid reporting "under 0 ms".
         let half = self.expected.latency_p50_ms.ceil().max(1.0);
         format!(
-            "Run the DHT in {} mode (k = {}, α = {}){references}{audit}. Expect under {:.2} % failed lookups, a median latency under {half:.0} ms and {:.0} B/s of upkeep per agent.",
+            "Run the DHT in {} mode (k = {}, α = {}){references}{audit}. Expect under {:.2} % failed lookups, \
+             a median latency under {half:.0} ms and {:.0} B/s of upkeep per agent.",
             self.settings.mode,
             self.settings.k,
             self.settings.alpha,
@@ -460,11 +450,8 @@ impl Advice {
         let _ = writeln!(text, "republish_interval_seconds = {}", s.republish_s);
         let _ = writeln!(text, "expiry_seconds = {}\n", s.record_lifetime_s);
         let _ = writeln!(text, "[gossip]\nenabled = true\n");
-        let _ = writeln!(
-            text,
-            "[references]\nlifetime = \"{}d\"\nkeep_for_trusted = true\n",
-            s.reference_days
-        );
+        let _ = writeln!(text, "[references]\nlifetime = \"{}d\"", s.reference_days);
+        let _ = writeln!(text, "keep_for_trusted = true\n");
         let _ = writeln!(text, "[audit]\nenabled = {}", s.audit);
         if self.wish.audit && !self.wish.self_contained {
             text.push_str(

@@ -2,21 +2,10 @@
 
 use std::fmt::Write;
 
+use super::table::{COLUMNS, Row, cells};
 use crate::dht::plot::{Chart, inline};
 
-const STYLE: &str = "\
-:root{color-scheme:light dark;--ink:#1c2126;--soft:#5b6570;--page:#fff;--panel:#f5f7f9;--line:#d9dfe5;--accent:#1b6ca8}\
-@media(prefers-color-scheme:dark){:root{--ink:#e6eaee;--soft:#9aa5b1;--page:#14181c;--panel:#1d2329;--line:#333c45;--accent:#6cb4e8}}\
-body{margin:0 auto;max-width:62rem;padding:2rem 1.2rem;font:16px/1.5 system-ui,sans-serif;color:var(--ink);background:var(--page)}\
-h1{font-size:1.6rem;margin:0}h2{font-size:1.15rem;margin:2.2rem 0 .6rem}\
-p{max-width:46rem}.soft{color:var(--soft)}\
-.lead{background:var(--panel);border-left:4px solid var(--accent);padding:.8rem 1rem;font-size:1.1rem}\
-.scroll{overflow-x:auto}table{border-collapse:collapse;font-size:.86rem;white-space:nowrap}\
-th,td{padding:.3rem .7rem;text-align:left;border-bottom:1px solid var(--line)}th{color:var(--soft);font-weight:600}\
-.wrap td{white-space:normal}\
-.charts{display:grid;grid-template-columns:repeat(auto-fit,minmax(21rem,1fr));gap:1rem}\
-figure{margin:0;background:var(--panel);border-radius:6px;padding:.4rem}svg{width:100%;height:auto}\
-pre{background:var(--panel);padding:.8rem 1rem;overflow-x:auto;font-size:.86rem}";
+const STYLE: &str = include_str!("report.css");
 
 /// An HTML report under construction.
 #[derive(Clone, Debug, Default)]
@@ -78,6 +67,11 @@ impl Page {
         self.body.push_str("</tbody></table></div>\n");
     }
 
+    /// Adds the table of results.
+    pub fn results(&mut self, rows: &[Row]) {
+        self.table(&COLUMNS, &rows.iter().map(cells).collect::<Vec<_>>());
+    }
+
     /// Adds a responsive grid of charts.
     pub fn charts(&mut self, charts: &[Chart]) {
         self.body.push_str("<div class=\"charts\">\n");
@@ -105,20 +99,9 @@ impl Page {
 }
 
 /// Escapes text for use in HTML.
-#[must_use]
-pub fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            c => out.push(c),
-        }
-    }
-    out
+fn escaped(text: &str) -> String {
+    let entities = [('&', "&amp;"), ('<', "&lt;"), ('>', "&gt;"), ('"', "&quot;"), ('\'', "&#39;")];
+    entities.iter().fold(text.to_owned(), |text, (c, entity)| text.replace(*c, entity))
 }
 
 #[cfg(test)]

@@ -6,10 +6,9 @@
 //! ```
 //! Resuming a run repeats only the trials whose files are missing or unreadable.
 
-use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -141,7 +140,8 @@ pub struct RunOptions<'a> {
 /// A run and its directory.
 #[derive(Debug)]
 pub struct Run {
-    dir: PathBuf,
+    /// The run directory.
+    pub dir: PathBuf,
     /// The run's parameters, stored in `run.json`.
     pub request: Request,
     log: Option<EventLog>,
@@ -163,10 +163,8 @@ impl Run {
             return Err(RunError::Trials(jobs.len()));
         }
         let log = fleet.check()?;
-        for job in &jobs {
-            if !job.strategy.is_reference() {
-                of_job(&fleet, job).check_without_log()?;
-            }
+        for job in jobs.iter().filter(|job| !job.strategy.is_reference()) {
+            of_job(&fleet, job).check_without_log()?;
         }
         let failed = |error| RunError::Directory { path: dir.to_owned(), error };
         if std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
@@ -206,12 +204,6 @@ impl Run {
         Ok(Self { dir: dir.to_owned(), request, log })
     }
 
-    /// Returns the run directory.
-    #[must_use]
-    pub fn dir(&self) -> &Path {
-        &self.dir
-    }
-
     /// Returns the full length of the event log, if there is one.
     #[must_use]
     pub fn log_length(&self) -> Option<Duration> {
@@ -233,63 +225,53 @@ impl Run {
         options: &RunOptions<'_>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Vec<(Job, Trial)>, RunError> {
-        let all = &self.request.jobs;
-        let done: Vec<Option<Trial>> = all.iter().map(|job| self.finished(job)).collect();
-        let todo = (0..all.len()).filter(|i| done[*i].is_none()).collect();
-        let already = all.len() - VecDeque::len(&todo);
-        let (queue, results) = (Mutex::new(todo), Mutex::new(done));
-        let failure: Mutex<Option<RunError>> = Mutex::new(None);
-        let stops: Vec<Stop> = (0..options.jobs.max(1)).map(|_| Stop::default()).collect();
-        let began = Instant::now();
-        std::thread::scope(|scope| {
-            let workers: Vec<_> = stops
-                .iter()
-                .map(|stop| scope.spawn(|| self.work(options, stop, &queue, &results, &failure)))
-                .collect();
-            while workers.iter().any(|w| !w.is_finished()) {
-                std::thread::sleep(POLL_INTERVAL);
-                if options.stop.load(Ordering::Relaxed) {
-                    stops.iter().for_each(|s| s.now.store(true, Ordering::Relaxed));
+        let jobs = &self.request.jobs;
+        let saved = |job| self.finished(job).map_or_else(OnceLock::new, OnceLock::from);
+        let results: Vec<OnceLock<Trial>> = jobs.iter().map(saved).collect();
+        let todo: Vec<_> = jobs.iter().zip(&results).filter(|(_, r)| r.get().is_none()).collect();
+        let (next, failure, began) = (AtomicUsize::new(0), OnceLock::new(), Instant::now());
+        let work = |stop: &Stop| {
+            while !options.stop.load(Ordering::Relaxed)
+                && failure.get().is_none()
+                && options.deadline.is_none_or(|deadline| Instant::now() <= deadline)
+                && let Some((job, result)) = todo.get(next.fetch_add(1, Ordering::Relaxed))
+                && let Some(trial) = self.trial(job, stop)
+            {
+                stop.progress.store(0, Ordering::Relaxed);
+                match self.save(job, &trial) {
+                    Ok(()) => _ = result.set(trial),
+                    Err(error) => _ = failure.set(error),
                 }
-                let done = lock(&results).iter().flatten().count();
-                let parts = stops.iter().map(|s| s.progress.load(Ordering::Relaxed));
-                let part = f64::from(parts.sum::<u32>()) / 1e3;
-                progress(estimate_progress(done, all.len(), already, part, began.elapsed()));
+            }
+        };
+        let stops: Vec<Stop> = (0..options.jobs.max(1)).map(|_| Stop::default()).collect();
+        std::thread::scope(|scope| {
+            let workers: Vec<_> = stops.iter().map(|stop| scope.spawn(|| work(stop))).collect();
+            while workers.iter().any(|worker| !worker.is_finished()) {
+                std::thread::sleep(POLL_INTERVAL);
+                let (all, done) = (jobs.len(), results.iter().filter_map(OnceLock::get).count());
+                let mut worked = done as f64;
+                for stop in &stops {
+                    stop.now.fetch_or(options.stop.load(Ordering::Relaxed), Ordering::Relaxed);
+                    worked += f64::from(stop.progress.load(Ordering::Relaxed)) / 1e3;
+                }
+                let (fresh, rest) = (worked - (all - todo.len()) as f64, all as f64 - worked);
+                let left = (fresh > 0.05).then(|| began.elapsed().mul_f64(rest.max(0.0) / fresh));
+                progress(Progress { done, all, share: (worked / all as f64).min(1.0), left });
             }
         });
-        if let Some(error) = lock(&failure).take() {
-            return Err(error);
-        }
-        let results = std::mem::take(&mut *lock(&results));
-        Ok(all.iter().copied().zip(results).filter_map(|(job, t)| Some((job, t?))).collect())
+        let trials = jobs.iter().zip(results).filter_map(|(job, r)| Some((*job, r.into_inner()?)));
+        failure.into_inner().map_or_else(|| Ok(trials.collect()), Err)
     }
 
-    fn work(
-        &self,
-        options: &RunOptions<'_>,
-        stop: &Stop,
-        queue: &Mutex<VecDeque<usize>>,
-        results: &Mutex<Vec<Option<Trial>>>,
-        failure: &Mutex<Option<RunError>>,
-    ) {
-        while !options.stop.load(Ordering::Relaxed) && lock(failure).is_none() {
-            if options.deadline.is_some_and(|deadline| Instant::now() > deadline) {
-                return;
-            }
-            let Some(next) = lock(queue).pop_front() else { return };
-            let job = self.request.jobs[next];
-            let Some(trial) = self.trial(&job, stop) else { return };
-            stop.progress.store(0, Ordering::Relaxed);
-            let path = self.dir.join("trials").join(job.file());
-            let text = serde_json::to_string(&trial).expect("a trial is JSON");
-            if !trial.figures.partial
-                && let Err(error) = write(&path, &text)
-            {
-                *lock(failure) = Some(RunError::Directory { path, error });
-                return;
-            }
-            lock(results)[next] = Some(trial);
+    /// Saves a trial unless it was interrupted.
+    fn save(&self, job: &Job, trial: &Trial) -> Result<(), RunError> {
+        if trial.figures.partial {
+            return Ok(());
         }
+        let path = self.dir.join("trials").join(job.file());
+        let text = serde_json::to_string(trial).expect("a trial is JSON");
+        write(&path, &text).map_err(|error| RunError::Directory { path, error })
     }
 
     fn trial(&self, job: &Job, stop: &Stop) -> Option<Trial> {
@@ -344,32 +326,8 @@ fn reference(job: &Job, fleet: &Fleet, stop: &Stop) -> Trial {
         newest: seen.newest as usize,
         ..Figures::default()
     };
-    Trial {
-        strategy: job.strategy,
-        seed: job.seed,
-        turnover: job.turnover,
-        figures,
-        cpu_seconds: 0.0,
-        memory_peak_bytes: 0,
-    }
-}
-
-fn estimate_progress(
-    done: usize,
-    all: usize,
-    already: usize,
-    part: f64,
-    elapsed: Duration,
-) -> Progress {
-    let share = ((done as f64 + part) / all.max(1) as f64).min(1.0);
-    let fresh = done as f64 + part - already as f64;
-    let rest = all as f64 - done as f64 - part;
-    let left = (fresh > 0.05).then(|| elapsed.mul_f64((rest / fresh).clamp(0.0, 1e6)));
-    Progress { done, all, share, left }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    let Job { strategy, seed, turnover, .. } = *job;
+    Trial { strategy, seed, turnover, figures, ..Trial::default() }
 }
 
 /// Writes a file atomically.

@@ -1,11 +1,14 @@
 //! Aggregates trials into tables and charts with 95 % confidence intervals.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use super::run::Job;
 use super::strategy::Strategy;
-use super::trial::Trial;
+use super::trial::{Figures, Trial};
 use crate::dht::plot::{Axis, Chart, Series, Style};
+use crate::statistics::{mean, ratio};
 
 /// Student's t at 97.5 % for 1 to 9 degrees of freedom. Larger samples use 2.0.
 const STUDENT: [f64; 9] = [12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26];
@@ -23,8 +26,7 @@ impl Mean {
     /// Computes the mean and its confidence interval.
     #[must_use]
     pub fn of(values: &[f64]) -> Self {
-        let n = values.len().max(1) as f64;
-        let mean = values.iter().sum::<f64>() / n;
+        let (n, mean) = (values.len() as f64, mean(values.iter().copied()));
         if values.len() < 2 {
             return Self { mean, band: None };
         }
@@ -93,66 +95,64 @@ pub struct Row {
     pub partial: bool,
 }
 
+/// Removes duplicates, preserving order.
+pub fn distinct<T: PartialEq>(all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    let mut kept = Vec::new();
+    for item in all {
+        if !kept.contains(&item) {
+            kept.push(item);
+        }
+    }
+    kept.into_iter()
+}
+
 /// Groups trials by strategy, turnover and size, in order of first appearance.
 #[must_use]
 pub fn rows(trials: &[(Job, Trial)]) -> Vec<Row> {
-    let mut keys: Vec<(Strategy, Option<f64>, Option<usize>)> = Vec::new();
-    for (job, _) in trials {
-        let key = (job.strategy, job.turnover, job.agents);
-        if !keys.contains(&key) {
-            keys.push(key);
+    let group = |job: &Job| Job { seed: 0, ..*job };
+    let row_of = |key: Job| {
+        let mine = trials.iter().filter(|(job, _)| group(job) == key);
+        let mut figures: Vec<_> = mine.map(|(_, trial)| &trial.figures).collect();
+        // Interrupted trials would skew the means, so they are only a fallback.
+        if figures.iter().any(|f| !f.partial) {
+            figures.retain(|f| !f.partial);
         }
-    }
-    keys.into_iter()
-        .map(|key| {
-            let of = |(job, _): &&(Job, Trial)| (job.strategy, job.turnover, job.agents) == key;
-            let mut trials: Vec<&Trial> = trials.iter().filter(of).map(|(_, t)| t).collect();
-            // Interrupted trials would skew the means, so they are only a fallback.
-            if trials.iter().any(|t| !t.figures.partial) {
-                trials.retain(|t| !t.figures.partial);
-            }
-            row(key.0, key.1, &trials)
-        })
-        .collect()
+        row(key, &figures)
+    };
+    distinct(trials.iter().map(|(job, _)| group(job))).map(row_of).collect()
 }
 
-fn row(strategy: Strategy, turnover: Option<f64>, trials: &[&Trial]) -> Row {
-    let each = |f: &dyn Fn(&Trial) -> f64| trials.iter().map(|t| f(t)).collect::<Vec<_>>();
-    let mean = |f: &dyn Fn(&Trial) -> f64| Mean::of(&each(f));
-    let among = |holds: &dyn Fn(&Trial) -> bool, f: &dyn Fn(&Trial) -> f64| {
-        let of: Vec<f64> = trials.iter().filter(|t| holds(t)).map(|t| f(t)).collect();
-        (!of.is_empty()).then(|| Mean::of(&of))
+fn row(job: Job, trials: &[&Figures]) -> Row {
+    let known = |figure: &dyn Fn(&Figures) -> Option<f64>| {
+        let values: Vec<f64> = trials.iter().filter_map(|f| figure(f)).collect();
+        (!values.is_empty()).then(|| Mean::of(&values))
     };
-    // The success rate excludes trials without lookups; latency excludes those without results.
-    let looked = |t: &Trial| t.figures.lookups > 0;
-    let found_some =
-        |f: &dyn Fn(&Trial) -> f64| among(&|t| t.figures.found > 0, f).unwrap_or_default();
-    let optional = |f: &dyn Fn(&Trial) -> Option<f64>| {
-        let known: Vec<f64> = trials.iter().filter_map(|t| f(t)).collect();
-        (!known.is_empty()).then(|| Mean::of(&known).mean)
+    let all = |figure: fn(&Figures) -> f64| known(&|f| Some(figure(f))).unwrap_or_default();
+    let successful = |figure: fn(&Figures) -> f64| {
+        known(&|f| (f.found > 0).then(|| figure(f))).unwrap_or_default()
     };
-    let sum = |f: &dyn Fn(&Trial) -> usize| trials.iter().map(|t| f(t)).sum::<usize>();
-    let (lookups, found) = (sum(&|t| t.figures.lookups), sum(&|t| t.figures.found));
+    let sum = |figure: fn(&Figures) -> usize| trials.iter().map(|f| figure(f)).sum::<usize>();
+    let (lookups, found) = (sum(|f| f.lookups), sum(|f| f.found));
     Row {
-        strategy,
-        turnover: turnover.unwrap_or_else(|| mean(&|t| t.figures.turnover_per_hour).mean),
-        agents: mean(&|t| t.figures.agents as f64).mean.round() as usize,
+        strategy: job.strategy,
+        turnover: job.turnover.unwrap_or_else(|| all(|f| f.turnover_per_hour).mean),
+        agents: all(|f| f.agents as f64).mean.round() as usize,
         seeds: trials.len(),
         lookups,
         failed: lookups - found,
-        success: among(&looked, &|t| t.figures.success),
-        newest: sum(&|t| t.figures.newest) as f64 / found.max(1) as f64,
-        latency_p50_ms: found_some(&|t| t.figures.latency_p50_ms),
-        latency_p95_ms: found_some(&|t| t.figures.latency_p95_ms),
-        hops: found_some(&|t| t.figures.hops),
-        timeouts: mean(&|t| t.figures.timeouts),
-        upkeep_bytes: mean(&|t| t.figures.upkeep_bytes),
-        events_per_change: mean(&|t| t.figures.events_per_change),
-        converged_seconds: optional(&|t| t.figures.converged_seconds),
-        shock_success: optional(&|t| t.figures.shock_success),
-        records_lost: sum(&|t| t.figures.records_lost),
-        diverged: sum(&|t| usize::from(t.figures.diverged)),
-        partial: trials.iter().any(|t| t.figures.partial),
+        success: known(&|f| (f.lookups > 0).then_some(f.success)),
+        newest: ratio(sum(|f| f.newest), found),
+        latency_p50_ms: successful(|f| f.latency_p50_ms),
+        latency_p95_ms: successful(|f| f.latency_p95_ms),
+        hops: successful(|f| f.hops),
+        timeouts: all(|f| f.timeouts),
+        upkeep_bytes: all(|f| f.upkeep_bytes),
+        events_per_change: all(|f| f.events_per_change),
+        converged_seconds: known(&|f| f.converged_seconds).map(|m| m.mean),
+        shock_success: known(&|f| f.shock_success).map(|m| m.mean),
+        records_lost: sum(|f| f.records_lost),
+        diverged: sum(|f| usize::from(f.diverged)),
+        partial: trials.iter().any(|f| f.partial),
     }
 }
 
@@ -200,34 +200,18 @@ pub fn cells(row: &Row) -> Vec<String> {
     ]
 }
 
-fn axis(label: &'static str, log: bool) -> Axis {
-    Axis { label, log, ticks: Vec::new() }
-}
-
-fn strategies(trials: &[(Job, Trial)]) -> Vec<Strategy> {
-    let mut all: Vec<_> = trials.iter().map(|(j, _)| j.strategy).collect();
-    all.sort_unstable();
-    all.dedup();
-    all
+fn strategies(trials: &[(Job, Trial)]) -> BTreeSet<Strategy> {
+    trials.iter().map(|(job, _)| job.strategy).collect()
 }
 
 /// Plots the last trial of each strategy.
-fn first_of_each(
-    trials: &[(Job, Trial)],
-    points: impl Fn(&Trial) -> Vec<(f64, f64)>,
-) -> Vec<Series> {
+fn last_of_each(trials: &[(Job, Trial)], points: fn(&Figures) -> Vec<(f64, f64)>) -> Vec<Series> {
+    let series = |(colour, strategy): (usize, Strategy)| {
+        let (_, trial) = trials.iter().rfind(|(job, _)| job.strategy == strategy)?;
+        Some(Style::Line.series(strategy.name(), colour, points(&trial.figures)))
+    };
     let each = strategies(trials).into_iter().filter(|s| !s.is_reference());
-    each.enumerate()
-        .filter_map(|(colour, strategy)| {
-            let (_, trial) = trials.iter().rev().find(|(j, _)| j.strategy == strategy)?;
-            Some(Series {
-                name: strategy.to_string(),
-                points: points(trial),
-                look: Style::Line,
-                colour,
-            })
-        })
-        .collect()
+    each.enumerate().filter_map(series).collect()
 }
 
 /// Plots each seed against turnover, with a line through the means.
@@ -239,17 +223,11 @@ fn over_turnover(trials: &[(Job, Trial)], y: impl Fn(&Trial) -> Option<f64>) -> 
             Some((100.0 * t.turnover.unwrap_or(t.figures.turnover_per_hour), y(t)?))
         };
         let points: Vec<(f64, f64)> = mine.filter_map(point).filter(|p| p.0 > 0.0).collect();
-        let mut means: Vec<(f64, f64)> = Vec::new();
-        for (x, _) in &points {
-            if !means.iter().any(|m| m.0 == *x) {
-                let at: Vec<f64> = points.iter().filter(|p| p.0 == *x).map(|p| p.1).collect();
-                means.push((*x, Mean::of(&at).mean));
-            }
-        }
+        let mean_at = |x| (x, mean(points.iter().filter(|p| p.0 == x).map(|p| p.1)));
+        let mut means: Vec<_> = distinct(points.iter().map(|p| p.0)).map(mean_at).collect();
         means.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
-        let name = strategy.to_string();
-        series.push(Series { name, points: means, look: Style::Line, colour });
-        series.push(Series { name: String::new(), points, look: Style::Dots, colour });
+        series.push(Style::Line.series(strategy.name(), colour, means));
+        series.push(Style::Dots.series("", colour, points));
     }
     series
 }
@@ -257,53 +235,41 @@ fn over_turnover(trials: &[(Job, Trial)], y: impl Fn(&Trial) -> Option<f64>) -> 
 /// Builds the charts for a report.
 #[must_use]
 pub fn charts(trials: &[(Job, Trial)]) -> Vec<Chart> {
-    let turnovers: Vec<_> = trials.iter().filter_map(|(j, _)| j.turnover).collect();
-    let varied = turnovers.iter().any(|t| *t != turnovers[0]);
     let mut charts = Vec::new();
     let mut add = |title: &str, x, y, series: Vec<Series>| {
         if series.iter().any(|s| !s.points.is_empty()) {
-            charts.push(Chart { title: title.into(), x, y, series });
+            charts.push(Chart { title: title.into(), x, y: Axis::linear(y), series });
         }
     };
+    let (turnover, seconds) =
+        (|| Axis::log("turnover, % per hour", &[]), || Axis::linear("seconds"));
     let network = |t: &Trial| !t.strategy.is_reference();
-    if varied {
-        let failed =
-            over_turnover(trials, |t| (t.figures.lookups > 0).then_some(100.0 * t.figures.success));
-        add("Lookup success", axis("turnover, % per hour", true), axis("%", false), failed);
+    if distinct(trials.iter().filter_map(|(job, _)| job.turnover)).count() > 1 {
+        let success = |t: &Trial| (t.figures.lookups > 0).then_some(100.0 * t.figures.success);
+        add("Lookup success", turnover(), "%", over_turnover(trials, success));
         let bytes = over_turnover(trials, |t| network(t).then_some(t.figures.upkeep_bytes));
-        add(
-            "Upkeep",
-            axis("turnover, % per hour", true),
-            axis("bytes per agent-second", false),
-            bytes,
-        );
+        add("Upkeep", turnover(), "bytes per agent-second", bytes);
         let p95 = over_turnover(trials, |t| network(t).then_some(t.figures.latency_p95_ms));
-        add("Latency, p95", axis("turnover, % per hour", true), axis("ms", false), p95);
+        add("Latency, p95", turnover(), "ms", p95);
     } else {
-        let success = first_of_each(trials, |t| {
-            let samples = t.figures.samples.iter().filter(|_| t.figures.lookups > 0);
-            samples.map(|s| (s.at, 100.0 * s.success)).collect()
+        let success = last_of_each(trials, |f| {
+            f.samples.iter().filter(|_| f.lookups > 0).map(|s| (s.at, 100.0 * s.success)).collect()
         });
-        add("Lookup success", axis("seconds", false), axis("%", false), success);
-        let bytes =
-            first_of_each(trials, |t| t.figures.samples.iter().map(|s| (s.at, s.bytes)).collect());
-        add("Traffic", axis("seconds", false), axis("bytes per agent-second", false), bytes);
+        add("Lookup success", seconds(), "%", success);
+        let bytes = last_of_each(trials, |f| f.samples.iter().map(|s| (s.at, s.bytes)).collect());
+        add("Traffic", seconds(), "bytes per agent-second", bytes);
     }
-    let cdf = first_of_each(trials, |t| {
-        let all = if t.figures.found > 0 { &t.figures.latency_ms[..] } else { &[] };
-        let last = all.len().saturating_sub(1).max(1) as f64;
-        all.iter().enumerate().map(|(i, ms)| (*ms, 100.0 * i as f64 / last)).collect()
+    let cdf = last_of_each(trials, |f| {
+        let all = if f.found > 0 { &f.latency_ms[..] } else { &[] };
+        all.iter().enumerate().map(|(i, ms)| (*ms, ratio(100 * i, all.len() - 1))).collect()
     });
-    add("Lookup latency", axis("ms", false), axis("percentile", false), cdf);
-    let converge = first_of_each(trials, |t| {
-        t.figures.convergence.iter().map(|(s, v)| (*s, 100.0 * v)).collect()
+    add("Lookup latency", Axis::linear("ms"), "percentile", cdf);
+    let known =
+        last_of_each(trials, |f| f.convergence.iter().map(|p| (p.0, 100.0 * p.1)).collect());
+    add("Recovery after a mass failure", seconds(), "% of true neighbours known", known);
+    let changes = last_of_each(trials, |f| {
+        f.samples.iter().map(|s| (s.events as f64, s.changes as f64)).collect()
     });
-    let label = "% of true neighbours known";
-    add("Recovery after a mass failure", axis("seconds", false), axis(label, false), converge);
-    let changes = first_of_each(trials, |t| {
-        t.figures.samples.iter().map(|s| (s.events as f64, s.changes as f64)).collect()
-    });
-    let x = axis("joins and leaves", false);
-    add("Topology changes", x, axis("changes", false), changes);
+    add("Topology changes", Axis::linear("joins and leaves"), "changes", changes);
     charts
 }

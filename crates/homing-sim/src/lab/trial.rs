@@ -12,13 +12,12 @@ use super::fleet::Fleet;
 use super::limits::{EVENTS_MIN, EVENTS_PER_AGENT_SECOND_MAX, SAMPLED_AGENTS_MAX};
 use super::strategy::Strategy;
 use crate::dht::adversary::Role;
-use crate::dht::clusters::Regions;
 use crate::dht::machine::{Kademlia, Machine};
 use crate::dht::network::{Network, STEP_SECONDS};
 use crate::dht::report::{FindValue, Lookup};
 use crate::dht::sessions::Lifetimes;
 use crate::dht::value::Token;
-use crate::resource_usage::{memory_peak_bytes, thread_cpu_seconds};
+use crate::resource_usage::{memory_peak_bytes, timed};
 use crate::statistics::{mean, quantiles};
 use crate::strategies::chord::Chord;
 use crate::world::Traffic;
@@ -131,7 +130,7 @@ pub struct Sample {
 }
 
 /// A trial and its figures.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
     /// The discovery strategy.
     pub strategy: Strategy,
@@ -168,18 +167,18 @@ pub struct Stop {
 /// Runs one trial of a validated fleet. Returns `None` if it is stopped before measurement begins.
 #[must_use]
 pub fn play(fleet: &Fleet, log: Option<&EventLog>, seed: u64, stop: &Stop) -> Option<Trial> {
-    let before = thread_cpu_seconds();
-    let figures = match fleet.strategy {
-        Strategy::Chord => Runner::<Chord>::new(fleet, log, seed, stop).run()?,
-        _ => Runner::<Kademlia<Token>>::new(fleet, log, seed, stop).run()?,
-    };
+    let (figures, cpu_seconds) = timed(|| match fleet.strategy {
+        Strategy::Chord => Runner::<Chord>::new(fleet, log, seed, stop).run(),
+        _ => Runner::<Kademlia<Token>>::new(fleet, log, seed, stop).run(),
+    });
+    let (strategy, memory_peak_bytes) = (fleet.strategy, memory_peak_bytes());
     Some(Trial {
-        strategy: fleet.strategy,
+        strategy,
         seed,
         turnover: None,
-        figures,
-        cpu_seconds: before.zip(thread_cpu_seconds()).map_or(0.0, |(before, now)| now - before),
-        memory_peak_bytes: memory_peak_bytes(),
+        figures: figures?,
+        cpu_seconds,
+        memory_peak_bytes,
     })
 }
 
@@ -293,7 +292,7 @@ impl<'a, M: Machine> Runner<'a, M> {
     }
 
     fn topology_changes(&self, total: Traffic) -> u64 {
-        self.network.regions.as_ref().map_or(total.joins + total.leaves, Regions::changes)
+        self.network.regions.as_ref().map_or(total.joins + total.leaves, |r| r.changes)
     }
 
     fn summarise(&mut self, total: Traffic, lookups: &[Lookup]) {

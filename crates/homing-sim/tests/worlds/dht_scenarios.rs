@@ -95,7 +95,8 @@ fn a_record_is_found_although_twenty_five_sybils_surround_its_key() {
 
 #[test]
 fn disjoint_paths_find_what_liars_hide() {
-    let text = "nodes = 400\nliars = 0.2\npublishers = 100\nfinds = 400\nfind_window_seconds = 10\nsecond_search = false";
+    let text = "nodes = 400\nliars = 0.2\npublishers = 100\nfinds = 400\nfind_window_seconds = 10\n\
+                second_search = false";
     let with = |paths| {
         let mut scenario = scenario(text);
         scenario.paths = paths;
@@ -164,7 +165,8 @@ fn two_halves_that_met_again_find_what_both_stored_meanwhile() {
 /// The first records are stored on nodes that soon stop being the closest.
 #[test]
 fn early_records_survive_thousandfold_growth() {
-    let text = "nodes = 2000\njoin_per_second = 250\nsettle_seconds = 60\nchurn_seconds = 60\nchurn_warmup_seconds = 60\n\
+    let text = "nodes = 2000\njoin_per_second = 250\nsettle_seconds = 60\nchurn_seconds = 60\n\
+         churn_warmup_seconds = 60\n\
          median_session_seconds = 1e6\nlookups_per_node_second = 0.01\n[churn]\nmodel = \"exponential\"";
     let m = play(&scenario(text), SEED);
     let records = m.churn_placement.expect("asked for");

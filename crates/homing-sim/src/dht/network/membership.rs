@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, Seq};
+use homing_base::{Mono, NodeId, Seq};
 use homing_core::dht::contact::id_prefix;
-use homing_core::dht::{Contact, DhtCommand, Mode};
+use homing_core::dht::{DhtCommand, Mode};
 
 use super::{Event, Network, Node, Op};
 use crate::dht::adversary::Role;
@@ -12,7 +12,7 @@ use crate::dht::clusters::Regions;
 use crate::dht::machine::{Key, Machine};
 use crate::dht::sessions::Lifetimes;
 use crate::dht::topology::Nat;
-use crate::dht::value::{SimLocator, SimValue};
+use crate::dht::value::{Contact, SimLocator, SimValue};
 use crate::world::Random;
 
 type SessionSampler = fn(&Lifetimes, &mut Random) -> Duration;
@@ -27,7 +27,7 @@ impl<M: Machine> Network<M> {
         self.world.random.short_pick(self.alive.handles())
     }
 
-    fn random_seeds(&mut self) -> Vec<Contact<SimLocator>> {
+    fn random_seeds(&mut self) -> Vec<Contact> {
         let count = self.settings.seeds.min(self.servers.len());
         let seed = |_| {
             let server = self.world.random.short_pick(self.servers.handles());
@@ -38,6 +38,13 @@ impl<M: Machine> Network<M> {
 
     pub(crate) fn spawn_random(&mut self, role: Role) -> u32 {
         let (key, group) = self.random_identity();
+        self.spawn(key, group, role)
+    }
+
+    /// Starts a node whose ID shares `bits` leading bits with `target`.
+    pub(crate) fn spawn_near(&mut self, target: &NodeId, bits: usize, role: Role) -> u32 {
+        let key = M::Value::key_near(target, bits, &mut self.world.random);
+        let group = self.world.random.word() | 1;
         self.spawn(key, group, role)
     }
 
@@ -53,7 +60,7 @@ impl<M: Machine> Network<M> {
         key: Key<M>,
         group: u32,
         mut role: Role,
-        seeds: Vec<Contact<SimLocator>>,
+        seeds: Vec<Contact>,
         previous: Option<u32>,
     ) -> u32 {
         let handle = u32::try_from(self.nodes.len()).expect("fewer than 2^32 nodes");
@@ -107,7 +114,7 @@ impl<M: Machine> Network<M> {
             self.regions.iter_mut().for_each(|regions| regions.count_event(id_prefix(&id)));
         }
         if node.role.lies() {
-            self.colluders.add(&node.contact);
+            self.colluders.add(&id, handle);
         }
         self.nodes.push(node);
     }

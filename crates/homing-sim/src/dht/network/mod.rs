@@ -10,16 +10,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now, Seq, Wall};
-use homing_core::dht::{Class, Contact, Mode};
+use homing_core::dht::{Class, Mode};
 
-use super::adversary::{Colluders, Role};
+use super::adversary::{LIE_CONTACTS, Liar, Role};
 use super::clusters::Regions;
 use super::machine::{Key, Machine, Output};
 use super::oracle::Oracle;
 use super::report::{Lookup, Miss};
 use super::settings::Settings;
 use super::topology::Location;
-use super::value::SimLocator;
+use super::value::Contact;
 use crate::world::{Model, World};
 pub(crate) use workload::{Completion, Op};
 
@@ -40,7 +40,7 @@ pub(crate) enum Event<M> {
 pub(crate) struct Node<M: Machine> {
     /// The state machine, or `None` once the node has stopped.
     pub(crate) dht: Option<Box<M>>,
-    pub(crate) contact: Contact<SimLocator>,
+    pub(crate) contact: Contact,
     pub(crate) role: Role,
     /// The record's ID, which differs from the node's so that a node is not its own replica.
     pub(crate) agent: NodeId,
@@ -75,7 +75,7 @@ pub(crate) struct Network<M: Machine> {
     /// Cluster history, if the world started in cluster mode.
     pub(crate) regions: Option<Regions>,
     servers: Oracle,
-    colluders: Colluders,
+    colluders: Oracle,
     /// The latest node of each agent in a replayed event log.
     replayed: BTreeMap<u32, u32>,
     pending: BTreeMap<u64, Op>,
@@ -131,7 +131,7 @@ impl<M: Machine> Network<M> {
             completions: Vec::new(),
             misses: Vec::new(),
             servers: Oracle::default(),
-            colluders: Colluders::default(),
+            colluders: Oracle::default(),
             replayed: BTreeMap::new(),
             pending: BTreeMap::new(),
             next_command: 0,
@@ -148,6 +148,16 @@ impl<M: Machine> Network<M> {
 
     pub(crate) fn node(&self, handle: u32) -> &Node<M> {
         &self.nodes[handle as usize]
+    }
+
+    /// Returns the state machines of the live nodes, oldest first.
+    pub(crate) fn machines(&self) -> impl Iterator<Item = &M> {
+        self.nodes.iter().filter_map(|node| node.dht.as_deref())
+    }
+
+    /// Returns the live nodes that `wanted` holds for, in the order of their IDs.
+    pub(crate) fn select(&self, wanted: impl Fn(&Node<M>) -> bool) -> Vec<u32> {
+        self.alive.handles().iter().copied().filter(|node| wanted(self.node(*node))).collect()
     }
 
     pub(crate) fn is_alive(&self, node: u32) -> bool {
@@ -177,10 +187,14 @@ impl<M: Machine> Network<M> {
             return;
         }
         self.trace(b"M", to, from);
-        let node = self.node(to);
-        if node.role.lies()
-            && let Some(lie) =
-                M::lie(&message, &self.colluders, node.role, &node.key, self.world.now())
+        let Node { role, ref key, .. } = *self.node(to);
+        let colluders = &|target: &NodeId| {
+            let closest = self.colluders.closest(target, LIE_CONTACTS, None);
+            closest.into_iter().map(|node| self.node(node).contact.clone()).collect()
+        };
+        let wall = self.world.now().wall;
+        if role.lies()
+            && let Some(lie) = M::lie(&message, &Liar { role, key, wall, colluders })
         {
             return self.send(to, from, class, lie);
         }

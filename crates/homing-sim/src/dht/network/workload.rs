@@ -166,7 +166,6 @@ impl<M: Machine> Network<M> {
             let closest = self.servers.closest(&self.node(*owner).agent, 80, None);
             !closest.iter().chain(self.servers.handles()).any(|node| self.holds(*node, *owner))
         };
-        let owners = self.alive.handles().iter().copied();
-        owners.filter(|owner| self.node(*owner).published).filter(is_lost).count()
+        self.select(|node| node.published).into_iter().filter(is_lost).count()
     }
 }

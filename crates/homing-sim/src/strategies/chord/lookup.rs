@@ -14,14 +14,16 @@ const STEPS_MAX: u32 = 64;
 /// Maximum number of failed nodes listed in a request.
 const AVOID_MAX: usize = 16;
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Default, PartialEq)]
 pub(super) enum Purpose {
+    #[default]
     Join,
     Finger(usize),
     Put(Token),
     Get(NodeId),
 }
 
+#[derive(Default)]
 pub(super) struct Lookup {
     purpose: Purpose,
     op: Option<CommandId>,
@@ -40,20 +42,7 @@ pub(super) struct Lookup {
 impl Chord {
     pub(super) fn begin(&mut self, now: Now, purpose: Purpose, op: Option<CommandId>, key: u64) {
         let id = self.number();
-        let lookup = Lookup {
-            purpose,
-            op,
-            key,
-            began: now.mono,
-            path: Vec::new(),
-            avoid: Vec::new(),
-            holders: Vec::new(),
-            waiting: 0,
-            stored: 0,
-            hops: 0,
-            requests: 0,
-            timeouts: 0,
-        };
+        let lookup = Lookup { purpose, op, key, began: now.mono, ..Lookup::default() };
         self.lookups.insert(id, lookup);
         self.restart(now, id);
     }
@@ -73,20 +62,17 @@ impl Chord {
         self.follow(now, id, done, peers);
     }
 
-    fn class(lookup: &Lookup) -> Class {
-        match lookup.purpose {
-            Purpose::Put(_) | Purpose::Get(_) => Class::Command,
-            Purpose::Join | Purpose::Finger(_) => Class::Maintenance,
-        }
-    }
-
     fn ask(&mut self, now: Now, id: u32, peer: Peer) {
         let Some(lookup) = self.lookups.get_mut(&id) else { return };
         lookup.requests += 1;
         if lookup.requests > STEPS_MAX {
             return self.end(now, id, Vec::new());
         }
-        let (class, key, avoid) = (Self::class(lookup), lookup.key, lookup.avoid.clone());
+        let class = match lookup.purpose {
+            Purpose::Put(_) | Purpose::Get(_) => Class::Command,
+            Purpose::Join | Purpose::Finger(_) => Class::Maintenance,
+        };
+        let (key, avoid) = (lookup.key, lookup.avoid.clone());
         self.request(now, peer, RequestKind::Lookup(id), class, Body::Step { key, avoid });
     }
 
@@ -146,7 +132,10 @@ impl Chord {
                 self.fingers[i] = peers.first().copied().filter(|p| p.handle != me.handle);
                 self.end(now, id, Vec::new());
             }
-            Purpose::Put(record) => self.put(now, id, record, &peers),
+            Purpose::Put(record) => {
+                lookup.waiting = peers.len().min(self.k);
+                self.put(now, id, record, &peers[..peers.len().min(self.k)]);
+            }
             Purpose::Get(_) => {
                 lookup.holders = peers.into_iter().rev().collect();
                 self.fetch(now, id);
@@ -154,27 +143,17 @@ impl Chord {
         }
     }
 
-    fn put(&mut self, now: Now, id: u32, record: Token, peers: &[Peer]) {
-        let k = self.k;
-        let holders: Vec<_> = peers.iter().take(k).copied().collect();
-        if let Some(lookup) = self.lookups.get_mut(&id) {
-            lookup.waiting = holders.len();
-        }
+    fn put(&mut self, now: Now, id: u32, record: Token, holders: &[Peer]) {
         if holders.is_empty() {
             return self.end(now, id, Vec::new());
         }
-        for holder in holders {
+        for &holder in holders {
             if holder.handle == self.me.handle {
                 self.keep(record, now);
                 self.on_stored(now, id, true);
             } else {
-                self.request(
-                    now,
-                    holder,
-                    RequestKind::Store(id),
-                    Class::Command,
-                    Body::Store { record },
-                );
+                let body = Body::Store { record };
+                self.request(now, holder, RequestKind::Store(id), Class::Command, body);
             }
         }
     }

@@ -22,13 +22,13 @@ use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now};
 use homing_core::dht::contact::id_prefix;
-use homing_core::dht::{Class, CommandId, Contact, DhtCommand, Outcome, Report, Value};
+use homing_core::dht::{Class, CommandId, DhtCommand, Outcome, Report, Value};
 
-use crate::dht::adversary::{Colluders, Role};
+use crate::dht::adversary::Liar;
 use crate::dht::machine::{Machine, Output};
 use crate::dht::oracle::Oracle;
 use crate::dht::settings::Settings;
-use crate::dht::value::{SimLocator, Token};
+use crate::dht::value::{Contact, SimLocator, Token};
 use crate::world::Random;
 use lookup::{Lookup, Purpose};
 pub(crate) use message::{Body, Message};
@@ -66,6 +66,7 @@ enum RequestKind {
 }
 
 /// One node of the ring.
+#[derive(Default)]
 pub(crate) struct Chord {
     me: Peer,
     k: usize,
@@ -126,9 +127,7 @@ impl Chord {
         let Some(request) = self.pending.remove(&id) else { return };
         self.measured(now.mono.since(request.sent).as_secs_f64());
         match (request.what, body) {
-            (RequestKind::Lookup(lookup), body) => {
-                self.on_step(now, lookup, request.to, Some(body))
-            }
+            (RequestKind::Lookup(id), body) => self.on_step(now, id, request.to, Some(body)),
             (RequestKind::Links, Body::Links { predecessor, successors }) => {
                 self.on_links(now, request.to, predecessor, &successors);
             }
@@ -169,11 +168,8 @@ impl Chord {
     }
 
     fn expire_requests(&mut self, now: Now) {
-        let over = |f: &PendingRequest| f.deadline <= now.mono;
-        let late: Vec<u32> =
-            self.pending.iter().filter(|(_, f)| over(f)).map(|(i, _)| *i).collect();
-        for id in late {
-            let Some(request) = self.pending.remove(&id) else { continue };
+        let late: Vec<_> = self.pending.extract_if(.., |_, r| r.deadline <= now.mono).collect();
+        for (_, request) in late {
             self.forget(&request.to);
             match request.what {
                 RequestKind::Lookup(lookup) => self.on_step(now, lookup, request.to, None),
@@ -197,13 +193,7 @@ impl Machine for Chord {
     type Value = Token;
     type Message = Message;
 
-    fn start(
-        settings: &Settings,
-        me: Contact<SimLocator>,
-        _: bool,
-        seed: [u8; 32],
-        now: Now,
-    ) -> Self {
+    fn start(settings: &Settings, me: Contact, _: bool, seed: [u8; 32], now: Now) -> Self {
         let mut rng = Random::from_bytes(seed);
         let (least, most) = INTERVAL;
         let interval = (settings.session_hint.as_secs_f64() / PER_SESSION).clamp(least, most);
@@ -213,23 +203,11 @@ impl Machine for Chord {
             me: Peer::of(&me),
             k: settings.config.k,
             interval,
-            predecessor: None,
-            successors: Vec::new(),
             fingers: vec![None; FINGERS],
-            next_finger: 0,
-            records: BTreeMap::new(),
-            own: None,
-            pending: BTreeMap::new(),
-            lookups: BTreeMap::new(),
-            next: 0,
-            rounds: 0,
-            seeds: Vec::new(),
-            srtt: 0.0,
-            deviation: 0.0,
             born: now.mono,
             due: now.mono.after(first.min(Duration::from_secs(1))),
             rng,
-            out: VecDeque::new(),
+            ..Self::default()
         }
     }
 
@@ -252,12 +230,11 @@ impl Machine for Chord {
         }
     }
 
-    fn receive(&mut self, now: Now, from: Contact<SimLocator>, message: Message) {
-        let from = Peer::of(&from);
+    fn receive(&mut self, now: Now, from: Contact, message: Message) {
         if message.body.is_answer() {
             self.on_answer(now, message.id, message.body);
         } else {
-            self.on_request(now, from, message.id, message.body);
+            self.on_request(now, Peer::of(&from), message.id, message.body);
         }
     }
 
@@ -289,7 +266,7 @@ impl Machine for Chord {
         self.holding(agent, now).is_some()
     }
 
-    fn true_neighbours(serving: &Oracle, me: &Contact<SimLocator>, k: usize) -> Vec<u32> {
+    fn true_neighbours(serving: &Oracle, me: &Contact, k: usize) -> Vec<u32> {
         serving.after(&me.id, k)
     }
 
@@ -302,7 +279,7 @@ impl Machine for Chord {
     }
 
     /// Hides records, discards stores and ends lookups early.
-    fn lie(message: &Message, _: &Colluders, _: Role, _: &NodeId, _: Now) -> Option<Message> {
+    fn lie(message: &Message, _: &Liar<'_, Token>) -> Option<Message> {
         let body = match message.body {
             Body::Fetch { .. } => Body::Value { record: None },
             Body::Store { .. } => Body::Stored,

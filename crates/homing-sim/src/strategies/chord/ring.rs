@@ -1,18 +1,17 @@
 //! Positions on the ring.
 
-use homing_core::dht::Contact;
 use homing_core::dht::contact::id_prefix;
 
-use crate::dht::value::SimLocator;
+use crate::dht::value::Contact;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peer {
     pub(super) at: u64,
     pub(super) handle: u32,
 }
 
 impl Peer {
-    pub(super) fn of(contact: &Contact<SimLocator>) -> Self {
+    pub(super) fn of(contact: &Contact) -> Self {
         Self { at: id_prefix(&contact.id), handle: contact.place.handle }
     }
 }

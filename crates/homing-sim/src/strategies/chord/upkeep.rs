@@ -12,8 +12,6 @@ use crate::dht::value::Token;
 
 /// Rounds between full replications to all successors.
 const COPY_ROUNDS: u32 = 10;
-/// Fingers refreshed per interval.
-const FINGERS_AT_ONCE: usize = 1;
 
 impl Chord {
     pub(super) fn upkeep(&mut self, now: Now) {
@@ -27,17 +25,14 @@ impl Chord {
         if let Some(before) = self.predecessor {
             self.request(now, before, RequestKind::Predecessor, Class::Maintenance, Body::Ping);
         }
-        for _ in 0..FINGERS_AT_ONCE {
-            self.refresh_finger(now);
-        }
+        self.refresh_finger(now);
         self.republish(now);
     }
 
     /// Rejoins the ring through a seed or any known node.
     fn rejoin(&mut self, now: Now) {
         let known = self.fingers.iter().flatten().copied().chain(self.predecessor);
-        let known: Vec<Peer> = known.collect();
-        self.seeds.splice(0..0, known.into_iter().take(4));
+        self.seeds.splice(0..0, known.take(4));
         self.seeds.truncate(8);
         let underway = !self.lookups.is_empty();
         if !self.seeds.is_empty() && !underway {
@@ -116,11 +111,8 @@ impl Chord {
         }
         list.extend(theirs.iter().filter(|p| p.handle != me.handle && p.handle != from.handle));
         list.truncate(self.k);
-        let fresh: Vec<Peer> = list
-            .iter()
-            .filter(|p| !self.successors.iter().any(|s| s.handle == p.handle))
-            .copied()
-            .collect();
+        let is_new = |p: &Peer| !self.successors.iter().any(|s| s.handle == p.handle);
+        let fresh: Vec<Peer> = list.iter().copied().filter(is_new).collect();
         self.successors = list;
         if let Some(first) = self.successors.first().copied() {
             self.notify(first);

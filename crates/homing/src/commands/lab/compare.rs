@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use homing_sim::lab::limits::TRIALS_MAX;
 use homing_sim::lab::report::Page;
-use homing_sim::lab::table::{COLUMNS, Mean, Row, cells, charts, rows};
+use homing_sim::lab::table::{Mean, Row, charts, distinct, rows};
 use homing_sim::lab::{Job, Strategy};
 use serde_json::json;
 
@@ -67,27 +67,13 @@ pub(super) fn turnover(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Removes duplicates, preserving order.
-fn once<T: Copy + PartialEq>(all: &[T]) -> Vec<T> {
-    let mut kept = Vec::new();
-    all.iter().for_each(|one| {
-        if !kept.contains(one) {
-            kept.push(*one);
-        }
-    });
-    kept
-}
-
 impl CompareArgs {
     fn jobs(&self) -> Vec<Job> {
-        let (turnovers, strategies) = (once(&self.turnover), once(&self.strategies));
         let mut jobs = Vec::new();
         for seed in 1..=self.seeds {
-            for turnover in &turnovers {
-                for strategy in &strategies {
-                    let turnover = Some(*turnover);
-                    jobs.push(Job { strategy: *strategy, turnover, agents: None, seed });
-                }
+            for turnover in distinct(self.turnover.clone()).map(Some) {
+                let job = |strategy| Job { strategy, turnover, agents: None, seed };
+                jobs.extend(distinct(self.strategies.clone()).map(job));
             }
         }
         jobs
@@ -118,16 +104,9 @@ pub(crate) async fn run(session: &Session, args: &CompareArgs) -> Outcome {
     };
     let mut rows = rows(&done.trials);
     rows.sort_by(|a, b| a.turnover.total_cmp(&b.turnover));
-    let answer = json!({
-        "schema": "homing.lab_comparison/v1",
-        "partial": done.interruption.is_some(),
-        "scenario": done.fleet,
-        "rows": rows,
-        "trials": done.trials.iter().map(|(_, t)| t).collect::<Vec<_>>(),
-    });
-    let names = || done.trials.iter().map(|(_, t)| t.figures.trace.clone()).collect();
+    let answer = done.answer("homing.lab_comparison/v1", "rows", &rows);
     args.run.report(&done, || page(&done, &rows))?;
-    session.out.result(&answer, names, || table(&rows));
+    session.out.result(&answer, || done.traces(), || table(&rows));
     done.outcome()
 }
 
@@ -145,13 +124,7 @@ fn best<'a>(
     rows.iter().find(wins).copied()
 }
 
-/// Summarises the significant differences at each turnover.
-fn verdicts(rows: &[Row]) -> Vec<String> {
-    let mut turnovers: Vec<f64> = rows.iter().map(|r| r.turnover).collect();
-    turnovers.dedup();
-    turnovers.into_iter().filter_map(|turnover| verdict(rows, turnover)).collect()
-}
-
+/// Summarises the significant differences at one turnover.
 fn verdict(rows: &[Row], turnover: f64) -> Option<String> {
     let is_here = |r: &&Row| r.turnover == turnover && !r.strategy.is_reference();
     let here: Vec<&Row> = rows.iter().filter(is_here).collect();
@@ -176,7 +149,8 @@ fn verdict(rows: &[Row], turnover: f64) -> Option<String> {
 fn page(done: &RunResults, rows: &[Row]) -> Page {
     let name = format!("Strategies compared: {}", done.fleet.name);
     let mut page = Page::new(&name, &done.fleet.about);
-    let verdicts = verdicts(rows);
+    let turnovers = distinct(rows.iter().map(|row| row.turnover));
+    let verdicts: Vec<_> = turnovers.filter_map(|turnover| verdict(rows, turnover)).collect();
     if !verdicts.is_empty() {
         page.lead(&verdicts.join(" "));
     }
@@ -184,7 +158,7 @@ fn page(done: &RunResults, rows: &[Row]) -> Page {
     page.charts(&charts(&done.trials));
     page.soft("Dots show individual seeds and lines show their means. The latency, recovery and topology charts use the last turnover and seed. Reference strategies simulate a week with the owner online one hour a day, and report no network figures.");
     page.heading("Figures");
-    page.table(&COLUMNS, &rows.iter().map(cells).collect::<Vec<_>>());
+    page.results(rows);
     page.soft(
         "Values are means with 95 % confidence intervals. Ranking requires at least two seeds. Chord and reactive recovery exist only in the lab.",
     );

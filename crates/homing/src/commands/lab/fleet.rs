@@ -98,7 +98,10 @@ impl FleetFlags {
         if self.scenario.is_some() && fleet == Fleet::default() {
             crate::output::inform("note: the scenario file is empty or contains only defaults");
         }
-        self.check_routes()?;
+        if let Some(Route { from, to, .. }) = Route::repeated(&self.route) {
+            return Err(ApiError::new(Code::Usage, format!("--route {from},{to} is listed twice"))
+                .hint("routes apply in both directions; remove one"));
+        }
         macro_rules! take {
             ($($flag:ident => $field:ident),*) => { $(if let Some(value) = self.$flag.clone() { fleet.$field = value; })* };
         }
@@ -123,15 +126,6 @@ impl FleetFlags {
         }
         self.sessions(&mut fleet);
         Ok(fleet)
-    }
-
-    fn check_routes(&self) -> Result<(), ApiError> {
-        let routes = &self.route;
-        let again =
-            |(i, r): &(usize, &Route)| routes[..*i].iter().any(|first| first.joins(&r.from, &r.to));
-        let Some((_, route)) = routes.iter().enumerate().find(again) else { return Ok(()) };
-        let message = format!("--route {},{} is listed twice", route.from, route.to);
-        Err(ApiError::new(Code::Usage, message).hint("routes apply in both directions; remove one"))
     }
 
     /// Rejects `--cluster-size` unless one of the simulated strategies has clusters.

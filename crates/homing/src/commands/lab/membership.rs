@@ -2,7 +2,6 @@
 
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Args;
@@ -13,7 +12,7 @@ use serde_json::json;
 
 use super::super::Outcome;
 use super::compare::turnover;
-use super::runner::until_stopped;
+use super::runner::{stopped, until_stopped};
 use crate::output;
 use crate::render::{Table, words};
 use crate::session::Session;
@@ -63,13 +62,8 @@ impl MembershipArgs {
                 "this run needs {joins:.0} joins, and the limit is {JOINS_MAX}; reduce --members, --turnover or --duration"
             )
         } else {
-            return Ok(Scenario {
-                members: members.into(),
-                turnover,
-                hostile,
-                minutes: minutes as u32,
-                seed,
-            });
+            let (members, minutes) = (members.into(), minutes as u32);
+            return Ok(Scenario { members, turnover, hostile, minutes, seed });
         };
         Err(ApiError::new(Code::Usage, problem).hint("homing lab fleet --help"))
     }
@@ -77,17 +71,14 @@ impl MembershipArgs {
 
 pub(super) async fn run(session: &Session, args: &MembershipArgs) -> Outcome {
     let scenario = args.scenario()?;
-    let stop = Arc::new(AtomicBool::new(false));
-    let flag = stop.clone();
-    let task = tokio::task::spawn_blocking(move || {
-        let baseline = simulate(Scenario { members: BASELINE_MEMBERS, ..scenario }, &flag)?;
-        Some((baseline, simulate(scenario, &flag)?))
-    });
-    let (exit, reports) = until_stopped(session, &stop, task).await?;
+    let (exit, reports) = until_stopped(session, move |stop| {
+        let baseline = simulate(Scenario { members: BASELINE_MEMBERS, ..scenario }, stop)?;
+        Some((baseline, simulate(scenario, stop)?))
+    })
+    .await?;
     let Some((baseline, fleet)) = reports else {
-        let code = if exit == Code::Timeout.exit() { Code::Timeout } else { Code::Interrupted };
-        let error = ApiError::new(code, "the simulation was stopped before it finished");
-        return Err(ApiError { exit, ..error.hint("use fewer --members or a shorter --duration") });
+        let error = stopped(exit, "the simulation was stopped before it finished");
+        return Err(error.hint("use fewer --members or a shorter --duration"));
     };
     let answer = json!({ "schema": "homing.lab_fleet/v1", "scenario": scenario, "fleet": fleet, "baseline": baseline });
     session.finish(&answer, Vec::new, || render(&fleet, &baseline))

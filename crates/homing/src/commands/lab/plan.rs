@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use homing_api::{ApiError, Code};
 use homing_sim::lab::report::Page;
-use homing_sim::lab::table::{COLUMNS, cells, charts, rows};
+use homing_sim::lab::table::{charts, rows};
 use homing_sim::lab::{Advice, Job, Model, Requirements, Span, Trial, Weights};
 use serde_json::json;
 
@@ -167,17 +167,16 @@ fn text(advice: &Advice) -> String {
     let (head, lines) = matrix(advice);
     let columns = head.into_iter().enumerate();
     let table = columns.fold(Table::of(&lines), |table, (i, head)| table.column(head, |l| &l[i]));
-    let mut text = format!("{}\n\n{}\n", advice.sentence(), table.render());
-    for step in &advice.steps {
-        text.push_str(&format!("- {step}\n"));
-    }
-    text.push_str("\nSettings (homing lab plan … -o toml):\n\n");
-    text.push_str(&advice.config().lines().map(|l| format!("  {l}\n")).collect::<String>());
-    text.push_str("\nLimitations:\n");
-    for limit in &advice.limits {
-        text.push_str(&format!("- {limit}\n"));
-    }
-    text
+    let list =
+        |items: &[String]| items.iter().map(|item| format!("- {item}\n")).collect::<String>();
+    let config: String = advice.config().lines().map(|line| format!("  {line}\n")).collect();
+    let (steps, limits) = (list(&advice.steps), list(&advice.limits));
+    let settings = format!("Settings (homing lab plan … -o toml):\n\n{config}");
+    format!(
+        "{}\n\n{}\n{steps}\n{settings}\nLimitations:\n{limits}",
+        advice.sentence(),
+        table.render()
+    )
 }
 
 fn page(advice: &Advice, trials: &[(Job, Trial)]) -> Page {
@@ -194,24 +193,17 @@ fn page(advice: &Advice, trials: &[(Job, Trial)]) -> Page {
     page.table(&head, &lines);
     page.soft("Scores range from 0 to 10. The choice is between kademlia and cluster; references can be added to either.");
     page.heading("Evidence");
-    let evidence = |c: &homing_sim::lab::plan::Candidate| {
-        let scores = c.scores.iter();
-        let name = c.strategy.to_string();
-        scores
-            .map(|s| {
-                vec![
-                    name.clone(),
-                    s.criterion.to_owned(),
-                    format!("{:.1}", s.points),
-                    s.evidence.clone(),
-                ]
-            })
-            .collect::<Vec<_>>()
-    };
-    let lines: Vec<_> = advice.candidates.iter().flat_map(evidence).collect();
+    let mut lines = Vec::new();
+    for candidate in &advice.candidates {
+        for score in &candidate.scores {
+            let (strategy, points) =
+                (candidate.strategy.to_string(), format!("{:.1}", score.points));
+            lines.push(vec![strategy, score.criterion.to_owned(), points, score.evidence.clone()]);
+        }
+    }
     page.table(&["strategy", "criterion", "score", "because"], &lines);
     page.heading("Simulated");
-    page.table(&COLUMNS, &rows(trials).iter().map(cells).collect::<Vec<_>>());
+    page.results(&rows(trials));
     page.charts(&charts(trials));
     page.heading("config.toml");
     page.code(&advice.config());

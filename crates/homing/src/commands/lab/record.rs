@@ -91,12 +91,6 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
         log.path.display()
     ));
     let length = [args.length, session.timeout].into_iter().flatten().min();
-    let end = async {
-        match length {
-            Some(length) => tokio::time::sleep(length).await,
-            None => std::future::pending().await,
-        }
-    };
     let (hear, mut heard) = tokio::sync::mpsc::channel(1_024);
     let listening: Vec<_> =
         clients.iter().map(|client| tokio::spawn(listen(client.clone(), hear.clone()))).collect();
@@ -112,8 +106,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
     };
     // Cancelling is safe because there is no await between updating the roster and the log.
     let outcome: Result<(), ApiError> = tokio::select! {
-        () = end => Ok(()),
-        _ = interrupted() => Ok(()),
+        _ = interrupted(length) => Ok(()),
         failure = recording => failure,
     };
     listening.iter().for_each(tokio::task::JoinHandle::abort);

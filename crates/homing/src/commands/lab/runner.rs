@@ -60,20 +60,9 @@ pub(super) struct RunResults {
 impl RunFlags {
     /// Returns the run directory and whether it is temporary.
     fn directory(&self, session: &Session) -> (PathBuf, bool) {
-        match &self.run {
-            Some(dir) => (dir.clone(), false),
-            None => {
-                let stamp = homing_node::clock::wall().0;
-                (
-                    session
-                        .home
-                        .dir()
-                        .join("lab")
-                        .join(format!("run-{stamp}-{}", std::process::id())),
-                    true,
-                )
-            }
-        }
+        let name = format!("run-{}-{}", homing_node::clock::wall().0, std::process::id());
+        let temporary = || session.home.dir().join("lab").join(name);
+        (self.run.clone().unwrap_or_else(temporary), self.run.is_none())
     }
 
     /// Creates and executes a run.
@@ -91,7 +80,7 @@ impl RunFlags {
             let marked = std::fs::write(dir.join(TEMPORARY_MARKER), "");
             marked.map_err(|e| io_error(format!("{}: {e}", dir.display()), &e))?;
         }
-        self.play(session, run, command, temporary, deadline).await
+        self.play(session, run, temporary, deadline).await
     }
 
     pub(super) async fn resume(
@@ -105,7 +94,7 @@ impl RunFlags {
         let own = dir.canonicalize().ok().zip(session.home.dir().join("lab").canonicalize().ok());
         let temporary = own.is_some_and(|(dir, lab)| dir.parent() == Some(lab.as_path()))
             && dir.join(TEMPORARY_MARKER).is_file();
-        self.play(session, run, command, temporary, None).await
+        self.play(session, run, temporary, None).await
     }
 
     /// Checks that the report is writable before the simulation starts.
@@ -152,7 +141,6 @@ impl RunFlags {
         &self,
         session: &Session,
         run: Run,
-        command: &str,
         temporary: bool,
         deadline: Option<Instant>,
     ) -> Result<RunResults, ApiError> {
@@ -162,38 +150,24 @@ impl RunFlags {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let wanted = self.jobs.map_or(cores, usize::from).clamp(1, 256);
         let free = (memory_free_bytes() as f64 * MEMORY_SHARE) as u64;
-        let jobs = match fleet.jobs_that_fit(wanted, free) {
-            Ok(jobs) => jobs,
-            Err(error) => {
-                discard(run.dir(), temporary);
-                return Err(fleet_error(&error));
-            }
-        };
-        let stop = Arc::new(AtomicBool::new(false));
-        let (dir, flag) = (run.dir().to_owned(), stop.clone());
-        let terminal = std::io::stderr().is_terminal();
-        let playing = tokio::task::spawn_blocking(move || {
-            let options = RunOptions { jobs, stop: &flag, deadline };
-            let played = run.play(&options, &mut |p| {
-                if terminal {
-                    show(p)
-                }
-            });
+        let jobs = fleet.jobs_that_fit(wanted, free).map_err(|error| {
+            discard(&run.dir, temporary);
+            fleet_error(&error)
+        })?;
+        let (exit, (run, played)) = until_stopped(session, move |stop| {
+            let played = run.play(&RunOptions { jobs, stop, deadline }, &mut show);
             (run, played)
-        });
-        let (exit_code, (run, played)) = until_stopped(session, &stop, playing).await?;
+        })
+        .await?;
         let trials = played.map_err(|e| run_error(&e))?;
         let done = trials.iter().filter(|(_, trial)| !trial.figures.partial).count();
         let all = run.request.jobs.len();
-        let interruption = (exit_code != OK && done < all).then(|| {
-            let code =
-                if exit_code == Code::Timeout.exit() { Code::Timeout } else { Code::Interrupted };
-            let message = format!("stopped after {done} of {all} trials");
-            let hint = format!("homing lab {command} --resume {}", dir.display());
-            ApiError { exit: exit_code, ..ApiError::new(code, message).hint(hint) }
-        });
-        let (log_length, request) = (run.log_length(), run.request);
+        let (log_length, dir, request) = (run.log_length(), run.dir, run.request);
         let (command, fleet, extra) = (request.command, request.fleet, request.extra);
+        let interruption = (exit != OK && done < all).then(|| {
+            stopped(exit, format!("stopped after {done} of {all} trials"))
+                .hint(format!("homing lab {command} --resume {}", dir.display()))
+        });
         Ok(RunResults { command, dir, temporary, log_length, fleet, extra, trials, interruption })
     }
 }
@@ -204,28 +178,40 @@ impl RunResults {
         discard(&self.dir, self.temporary && self.interruption.is_none());
     }
 
+    /// Returns the JSON answer, with `rows` in the field `key`.
+    pub(super) fn answer(&self, schema: &str, key: &str, rows: &[Row]) -> serde_json::Value {
+        serde_json::json!({
+            "schema": schema,
+            "partial": self.interruption.is_some(),
+            "scenario": self.fleet,
+            key: rows,
+            "trials": self.trials.iter().map(|(_, trial)| trial).collect::<Vec<_>>(),
+        })
+    }
+
+    pub(super) fn traces(&self) -> Vec<String> {
+        self.trials.iter().map(|(_, trial)| trial.figures.trace.clone()).collect()
+    }
+
     pub(super) fn outcome(self) -> Outcome {
         self.interruption.map_or(Ok(OK), Err)
     }
 }
 
-/// Waits for a simulation, setting `stop` on a signal or timeout, and returns the exit status too.
-pub(super) async fn until_stopped<T>(
+/// Runs a simulation, setting its flag on a signal or timeout, and returns the exit status too.
+pub(super) async fn until_stopped<T: Send + 'static>(
     session: &Session,
-    stop: &AtomicBool,
-    task: tokio::task::JoinHandle<T>,
+    simulate: impl FnOnce(&AtomicBool) -> T + Send + 'static,
 ) -> Result<(u8, T), ApiError> {
-    let timeout = async {
-        match session.timeout {
-            Some(timeout) => tokio::time::sleep(timeout).await,
-            None => std::future::pending().await,
-        }
-    };
-    tokio::pin!(task);
+    let stop = Arc::new(AtomicBool::new(false));
+    let flag = stop.clone();
+    let mut task = tokio::task::spawn_blocking(move || simulate(&flag));
     let (exit_code, ended) = tokio::select! {
         ended = &mut task => (OK, ended),
-        exit = interrupted() => { stop.store(true, Ordering::Relaxed); (exit, task.await) }
-        () = timeout => { stop.store(true, Ordering::Relaxed); (Code::Timeout.exit(), task.await) }
+        exit = interrupted(session.timeout) => {
+            stop.store(true, Ordering::Relaxed);
+            (exit, task.await)
+        }
     };
     if std::io::stderr().is_terminal() {
         output::show_progress("");
@@ -233,8 +219,14 @@ pub(super) async fn until_stopped<T>(
     Ok((exit_code, ended.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?))
 }
 
-/// Waits for Ctrl-C or SIGTERM and returns the matching exit status.
-pub(super) async fn interrupted() -> u8 {
+/// Returns the error for a simulation that was stopped with the given exit status.
+pub(super) fn stopped(exit: u8, message: impl Into<String>) -> ApiError {
+    let code = if exit == Code::Timeout.exit() { Code::Timeout } else { Code::Interrupted };
+    ApiError { exit, ..ApiError::new(code, message) }
+}
+
+/// Waits for Ctrl-C, SIGTERM or the timeout, and returns the matching exit status.
+pub(super) async fn interrupted(timeout: Option<Duration>) -> u8 {
     let terminated = async {
         match signal(SignalKind::terminate()) {
             Ok(mut terminate) => terminate.recv().await,
@@ -244,6 +236,7 @@ pub(super) async fn interrupted() -> u8 {
     tokio::select! {
         _ = tokio::signal::ctrl_c() => Code::Interrupted.exit(),
         _ = terminated => TERMINATED_EXIT,
+        () = tokio::time::sleep(timeout.unwrap_or(Duration::MAX)) => Code::Timeout.exit(),
     }
 }
 
@@ -256,8 +249,10 @@ fn discard(dir: &Path, temporary: bool) {
     }
 }
 
-fn show(progress: Progress) {
-    let Progress { done, all, share, left } = progress;
+fn show(Progress { done, all, share, left }: Progress) {
+    if !std::io::stderr().is_terminal() {
+        return;
+    }
     let filled = (share * 24.0) as usize;
     let bar: String = (0..24).map(|i| if i < filled { '█' } else { '░' }).collect();
     let left = left.map(|l| format!(" · {} left", words::duration(l))).unwrap_or_default();

@@ -7,7 +7,7 @@ use clap::Args;
 use homing_api::{ApiError, Code};
 use homing_sim::lab::limits::TRIALS_MAX;
 use homing_sim::lab::report::Page;
-use homing_sim::lab::table::{COLUMNS, Row, cells, charts, rows};
+use homing_sim::lab::table::{Row, charts, rows};
 use homing_sim::lab::{Fleet, Job, Span, Trial};
 use serde_json::json;
 
@@ -56,16 +56,9 @@ pub(crate) async fn run(session: &Session, args: &SimulateArgs) -> Outcome {
         output::inform(&format!("note: {note}"));
     }
     let rows = rows(&done.trials);
-    let answer = json!({
-        "schema": "homing.lab_simulation/v1",
-        "partial": done.interruption.is_some(),
-        "scenario": done.fleet,
-        "summary": rows,
-        "trials": done.trials.iter().map(|(_, t)| t).collect::<Vec<_>>(),
-    });
-    let names = || done.trials.iter().map(|(_, t)| t.figures.trace.clone()).collect();
+    let answer = done.answer("homing.lab_simulation/v1", "summary", &rows);
     args.run.report(&done, || page(&done, &rows))?;
-    session.out.result(&answer, names, || text(&done, &rows));
+    session.out.result(&answer, || done.traces(), || text(&done, &rows));
     done.outcome()
 }
 
@@ -123,17 +116,13 @@ fn page(done: &RunResults, rows: &[Row]) -> Page {
     page.lead(&verdict(&done.fleet, &done.trials));
     page.soft(&played(done).unwrap_or_default());
     page.heading("Figures");
-    page.table(&COLUMNS, &rows.iter().map(cells).collect::<Vec<_>>());
+    page.results(rows);
     page.soft("Values are means across seeds, with 95 % confidence intervals. Upkeep is per agent. Converged is the time until 99 % of neighbours are known after a mass failure. Lost counts live agents whose record has no replica.");
     page.heading("Charts");
     page.charts(&charts(&done.trials));
     page.heading("Scenario");
     page.code(&serde_json::to_string_pretty(&done.fleet).expect("a fleet is JSON"));
-    let seeds: Vec<_> = done
-        .trials
-        .iter()
-        .map(|(j, t)| format!("seed {}: trace {}", j.seed, t.figures.trace))
-        .collect();
-    page.code(&seeds.join("\n"));
+    let seed = |(job, t): &(Job, Trial)| format!("seed {}: trace {}", job.seed, t.figures.trace);
+    page.code(&done.trials.iter().map(seed).collect::<Vec<_>>().join("\n"));
     page
 }
