@@ -1171,7 +1171,8 @@ type Invited struct {
 
 // JoinFleet is the request body of POST /v1/fleets/join.
 type JoinFleet struct {
-	// The invitation token, which is a secret.
+	// The invitation token, which is a secret. The ID of the invitation that the daemon joined
+	// with at its start only awaits that join.
 	Token string `json:"token"`
 	// Whether this agent should disappear from lists soon after it stops.
 	Ephemeral bool `json:"ephemeral,omitzero"`

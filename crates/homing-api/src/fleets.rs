@@ -139,6 +139,7 @@ pub struct CreateFleet {
 #[serde(deny_unknown_fields)]
 pub struct JoinFleet {
     /// The invitation token, which is a secret.
+    /// The ID of the invitation that the daemon joined with at its start only awaits that join.
     pub token: String,
     /// Whether this agent should disappear from lists soon after it stops.
     #[serde(default)]

@@ -209,6 +209,7 @@ impl Builder {
         };
         let resources = Resources {
             fleets,
+            relay_fleets: layers.relay_fleets()?,
             tun,
             clock,
             home,
@@ -271,6 +272,7 @@ fn load_or_create(home: &Home) -> Result<IdentityKey, StartError> {
 /// The resources that are acquired before any task runs.
 struct Resources {
     fleets: Startup,
+    relay_fleets: Vec<homing_base::fleet::FleetId>,
     tun: Option<Arc<Interface>>,
     clock: Clock,
     home: Home,
@@ -320,7 +322,7 @@ impl Resources {
         );
         self.audit_roles(&audit).await;
         let relay = self.relay.take().map(Arc::new);
-        relay.iter().for_each(|role| role.admit_fleets(&self.fleets.relay_fleets, &agent));
+        relay.iter().for_each(|role| role.admit_fleets(&self.relay_fleets, &agent));
         let (registry, prepared) = self.registry.take().unzip();
         let services = self.services();
         let (down_sender, down) = watch::channel(false);
@@ -398,6 +400,7 @@ impl Resources {
             gateway,
             console,
             members: crate::roles::fleet::member_cache::MemberCache::new(),
+            first_join: std::sync::OnceLock::new(),
             planner: crate::roles::planner::Planner::new(self.program),
             dns,
             tun: self.tun,
@@ -424,15 +427,16 @@ impl Resources {
         }
         node.shared.exposures.restore();
         let serving = api.map(|socket| api::serve(node.clone(), socket));
-        let join_fleet = self.fleets.run(driver.agent.fleets(agent.now()), node.fleet_monitor());
-        let run = supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender);
-        let start_driver = async { drop(task::spawn(run)) };
-        // The first poll of `join_fleet` queues its command. `biased` puts that poll before the
-        // driver's start, so the agent's first record already carries the membership.
-        let (joined, ()) = tokio::join!(biased; join_fleet, start_driver);
-        if let Err(error) = joined {
-            let _ = node.stop().await;
-            return Err(error.into());
+        // The join precedes every other input, so the first record carries the membership.
+        let join = self.fleets.join_command(&driver.agent.fleets(agent.now()));
+        let reply = join.map(|command| driver.submit(command));
+        task::spawn(supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender));
+        match self.fleets.finish(reply, node.fleet_monitor()).await {
+            Ok(join) => drop(node.shared.first_join.set(join)),
+            Err(error) => {
+                let _ = node.stop().await;
+                return Err(error.into());
+            }
         }
         Ok(node)
     }
@@ -448,7 +452,8 @@ impl Resources {
             congestion: self.config.congestion,
             proxy: self.proxy.clone(),
         };
-        let passes = self.fleets.relay_passes(&self.key, &self.config);
+        let passes = self.fleets.relay_passes(self.clock.now(), &self.key, &self.config);
+        let passes = passes.unwrap_or_default();
         let bind = |listen| Transport::bind_with(config(listen), passes.clone());
         if let Some(addr) = self.config.listen {
             return bind(vec![addr]).await;

@@ -18,7 +18,7 @@ use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Output};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tracing::{debug, error, info, warn};
 
-use crate::handles::agent::Request;
+use crate::handles::agent::{Reply, Request};
 use crate::handles::streams::Streams;
 use crate::primitives::clock::Clock;
 use crate::resources::events::Events;
@@ -71,6 +71,13 @@ pub(crate) struct Driver {
 pub(crate) const GOSSIPED_MAX: usize = 4_096;
 
 impl Driver {
+    /// Gives the agent a command before the driver runs. The outputs stay queued until then.
+    pub(crate) fn submit(&mut self, command: Command) -> Reply {
+        let ((sender, reply), durable) = (oneshot::channel(), needs_store(&command, &self.agent));
+        self.command(command, Some(PendingReply { sender, durable }));
+        reply
+    }
+
     /// Runs until the agent stops, all handles are dropped, or the database is damaged.
     pub(crate) async fn run(
         mut self,

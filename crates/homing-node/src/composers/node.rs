@@ -3,8 +3,8 @@
 //! Clones of a [`Node`] share one agent. It runs until [`Node::stop`] or a permanent store failure;
 //! [`Node::stopped`] reports which.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_api::ApiError;
@@ -29,6 +29,7 @@ use crate::roles::cards::Cards;
 use crate::roles::content::Content;
 use crate::roles::dns::DnsRole;
 use crate::roles::exposure::Exposures;
+use crate::roles::fleet::startup::Join;
 use crate::roles::gateway::GatewayRole;
 use crate::roles::message_state::MessageState;
 use crate::roles::registry::RegistryRole;
@@ -68,6 +69,8 @@ pub(crate) struct Shared {
     pub(crate) gateway: Option<GatewayRole>,
     pub(crate) console: Option<Arc<homing_console::Console>>,
     pub(crate) members: crate::roles::fleet::member_cache::MemberCache,
+    /// The join that this start has made.
+    pub(crate) first_join: OnceLock<Option<Join>>,
     pub(crate) planner: crate::roles::planner::Planner,
     pub(crate) dns: Option<DnsRole>,
     pub(crate) tun: Option<Arc<Interface>>,

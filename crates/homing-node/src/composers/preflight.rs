@@ -8,15 +8,14 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use homing_api::ApiError;
-use homing_base::fleet::{FleetError, Membership, Terms, Token};
+use homing_base::fleet::Token;
 use homing_base::{Address, IdentityKey, with_causes};
 use homing_http::{Outbound, Variables};
 use homing_registry::storage::PostgresStorage;
 use nix::unistd::{AccessFlags, access};
 
 use crate::composers::start_error::StartError;
-use crate::primitives::clock::{self, Clock};
+use crate::primitives::clock::Clock;
 use crate::resources::config::{Config, ConfigError, Layers, RegistryDatabase, TunConfig, Value};
 use crate::resources::home::{Home, HomeError};
 use crate::resources::identity_file::{self, IdentityFileError};
@@ -72,13 +71,17 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     RelayBook::trusting(&config.relays, outbound.authorities)?;
     let key = existing_identity(&home)?.unwrap_or_else(identity_file::generate);
     start.layers.check_owner(&config.dht, key.node_id())?;
+    let now = Clock::start().now();
     if home.database().exists() {
-        store::verify(&home.database(), Some(key.node_id()), Clock::start().now())?;
+        store::verify(&home.database(), Some(key.node_id()), now)?;
     }
     check_roles(&home, &config).await?;
     let ports = Ports::new(&start.predecessor).bind_required(&config)?;
     check_interface(&config, &key, &start.predecessor)?;
-    start.token.map_or(Ok(()), |token| check_token(token, &key, &config))?;
+    // This judges a token by the notices that it carries; a later revocation shows at the start.
+    if let Some(token) = start.token {
+        startup::rehearse(now, token, &key, &config, start.layers.ephemeral())?;
+    }
     defects.extend(optional_ports(start.layers, &config, ports)?);
     defects.extend(optional_files(start.layers, &home, &config));
     Ok(defects)
@@ -175,18 +178,6 @@ pub(crate) fn open_interface(
 ) -> Result<Arc<Interface>, StartError> {
     Interface::open(wanted, Address::of(&key.node_id()))
         .map_err(|source| StartError::Tun { name: wanted.name.clone(), source })
-}
-
-/// Judges a token by the notices that it carries; a later revocation shows only at the start.
-fn check_token(token: &Token, key: &IdentityKey, config: &Config) -> Result<(), ApiError> {
-    let (now, ledger) = (clock::wall(), token.ledger());
-    let mut terms = Terms::new(now, key.public(), token.invitation());
-    terms.name = config.name.clone().or(terms.name);
-    let membership = Membership::issue(now, key, token.notice(), token.secret(), terms);
-    match membership.and_then(|membership| ledger.check(now, &membership)) {
-        Ok(()) | Err(FleetError::Uncounted) => Ok(()),
-        Err(error) => Err(crate::handles::problem::fleet::of_membership(ledger.name(), &error)),
-    }
 }
 
 /// Finds the ports that a daemon would start without.

@@ -23,6 +23,9 @@ pub(crate) enum Request {
     Query(Box<dyn FnOnce(&Agent) + Send>),
 }
 
+/// The result of a command, once the driver has sent it.
+pub(crate) type Reply = oneshot::Receiver<Result<Answer, Failure>>;
+
 /// The agent's exit status; `None` while it is running.
 pub(crate) type ExitStatus = Option<Result<(), ApiError>>;
 
@@ -135,7 +138,12 @@ impl AgentHandle {
         let (reply, answer) = oneshot::channel();
         // A request that cannot be queued is dropped, which also closes `reply`.
         let _ = self.requests.send(request(reply)).await;
-        answer.await.map_err(|_| self.failure().unwrap_or_else(problem::stopping))
+        self.receive(answer).await
+    }
+
+    /// Awaits a reply from the driver; the error means that the agent has stopped.
+    pub(crate) async fn receive<T>(&self, reply: oneshot::Receiver<T>) -> Result<T, ApiError> {
+        reply.await.map_err(|_| self.failure().unwrap_or_else(problem::stopping))
     }
 }
 

@@ -6,10 +6,10 @@
 use std::sync::OnceLock;
 
 use clap::Args;
-use homing_api::ApiError;
 use homing_api::fleets::{Fleet, JoinFleet, Membership};
-use homing_base::fleet::Token;
-use homing_node::fleet::startup;
+use homing_api::{ApiError, Code};
+use homing_base::fleet::{Notice, Token};
+use homing_node::fleet::{startup, update};
 
 use crate::output;
 use crate::session::Session;
@@ -57,18 +57,24 @@ impl JoinFlags {
         token.map_or(Ok(()), |token| startup::stage(&session.home, token))
     }
 
-    /// If there is a token, asks the running daemon to join and waits for the result.
-    pub(super) async fn complete(&self, session: &Session) -> Result<Option<Fleet>, ApiError> {
+    /// If there is a token, waits for the result of the join. A daemon that `is_new`, because this
+    /// command started it, has the token already.
+    pub(super) async fn complete(
+        &self,
+        session: &Session,
+        is_new: bool,
+    ) -> Result<Option<Fleet>, ApiError> {
         let Some(token) = self.token()? else { return Ok(None) };
         startup::unstage(&session.home);
-        if self.join.is_none()
-            && (startup::has_left(&session.home, token)
-                || has_newer_membership(session, token).await?)
-        {
-            return Ok(None);
-        }
-        let request = JoinFleet { token: token.to_string(), ephemeral: self.ephemeral };
-        let fleet = session.client()?.join_fleet(&request).await?;
+        let first = if is_new { first_join(session, token).await? } else { None };
+        let fleet = match first {
+            Some(fleet) => fleet,
+            None if self.join.is_none() && is_obsolete(session, token).await? => return Ok(None),
+            None => {
+                let request = JoinFleet { token: token.to_string(), ephemeral: self.ephemeral };
+                session.client()?.join_fleet(&request).await?
+            }
+        };
         if !fleet.connected && !fleet.can_sign {
             output::inform(&format!(
                 "warning: no relay or member of fleet {} has answered yet; the agent keeps trying",
@@ -79,13 +85,33 @@ impl JoinFlags {
     }
 }
 
-/// Returns whether the agent has since joined with an invitation that outlasts `token`.
-async fn has_newer_membership(session: &Session, token: &Token) -> Result<bool, ApiError> {
-    let id = token.ledger().id().to_string();
-    let fleets = session.client()?.fleets().await?.fleets;
+/// Waits for the join that the daemon made with `token` at its start. Returns `None` if it made
+/// none, or if it is too old to take an invitation's ID for a token.
+async fn first_join(session: &Session, token: &Token) -> Result<Option<Fleet>, ApiError> {
+    let request = JoinFleet { token: token.invitation().key.to_string(), ephemeral: false };
+    match session.client()?.join_fleet(&request).await {
+        Err(error) if error.code == Code::Usage => Ok(None),
+        fleet => fleet.map(Some),
+    }
+}
+
+/// Returns whether the agent has left the fleet of `token`, or has since joined with a newer one.
+async fn is_obsolete(session: &Session, token: &Token) -> Result<bool, ApiError> {
+    if startup::has_left(&session.home, token) {
+        return Ok(true);
+    }
+    let (client, id) = (session.client()?, token.ledger().id().to_string());
+    let fleets = client.fleets().await?.fleets;
     let fleet = fleets.into_iter().find(|fleet| fleet.id == id && fleet.state == "member");
-    let membership = fleet.and_then(|fleet| fleet.membership);
-    Ok(membership.is_some_and(|own| own.renewable_until.0 > token.invitation().expires))
+    let Some(own) = fleet.and_then(|fleet| fleet.membership?.invitation) else { return Ok(false) };
+    for text in client.export_fleets().await?.updates {
+        let is_own =
+            |notice: &Notice| notice.invitation().is_some_and(|i| i.key.to_string() == own);
+        if let Some(held) = update::decode(&text)?.into_iter().find(is_own) {
+            return Ok(startup::is_outdated(token, &held));
+        }
+    }
+    Ok(false)
 }
 
 /// Formats the line that confirms a join.

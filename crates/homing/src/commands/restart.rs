@@ -47,7 +47,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
         args.prepare(session)?;
         daemon::shut_down(session).await?;
         lifecycle::start(session, &args, &[]).await?;
-        return start::report(session, &args, true).await;
+        return start::report_start(session, &args).await;
     };
     session.check_identity().await?;
     let last = LastStart::of_daemon(session, &info).await?;
@@ -57,7 +57,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
     } else {
         replace(session, &mut args, &old).await?;
     }
-    start::report(session, &args, true).await
+    start::report_start(session, &args).await
 }
 
 /// The daemon that is being restarted.

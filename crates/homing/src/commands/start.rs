@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::agent::{ConfigView, Info, Severity};
+use homing_api::fleets::Fleet;
 use homing_api::hint::shell_quote;
 use homing_api::peers::PathKind;
 use homing_api::{ApiError, Code, HOMING};
@@ -99,7 +100,7 @@ struct Started<'a> {
     #[serde(flatten)]
     state: &'a DaemonState,
     #[serde(skip_serializing_if = "Option::is_none")]
-    fleet: Option<&'a homing_api::fleets::Fleet>,
+    fleet: Option<&'a Fleet>,
 }
 
 impl StartArgs {
@@ -207,25 +208,31 @@ pub(crate) async fn up(session: &Session, args: &StartArgs) -> Outcome {
 
 async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
     args.prepare(session)?;
-    let changed = match running(session).await? {
-        Some(info) => update(session, args, &info).await?,
+    let old = match running(session).await? {
         None => match lifecycle::start(session, args, &[]).await {
             // Another command started the daemon first.
             Err(error) if error.code == Code::AlreadyExists => {
-                update(session, args, &running(session).await?.ok_or(error)?).await?
+                running(session).await?.ok_or(error)?
             }
-            started => started.map(|()| true)?,
+            Err(error) => return Err(error),
+            Ok(()) => return report_start(session, args).await,
         },
+        Some(info) => info,
     };
+    let changed = update(session, args, &old).await?;
     if !changed {
         note_unapplied(session).await?;
     }
-    report(session, args, changed).await
+    report(session, args.join.complete(session, false).await?, changed).await
 }
 
-/// Completes `--join`, and prints the state of the running daemon and any warnings.
-pub(super) async fn report(session: &Session, args: &StartArgs, changed: bool) -> Outcome {
-    let fleet = args.join.complete(session).await?;
+/// Completes `--join` for a daemon that this command has started, and prints its state.
+pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome {
+    report(session, args.join.complete(session, true).await?, true).await
+}
+
+/// Prints the state of the running daemon, the fleet that it has joined and any warnings.
+async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outcome {
     let info = wait_until_online(session).await?;
     let pid = Some(info.pid);
     let head = match changed {

@@ -22,7 +22,7 @@ use crate::handles::problem::fleet as problem;
 use crate::resources::config::{Value, peer_hint};
 use crate::resources::transport::paths;
 use crate::roles::fleet::monitor::Monitor;
-use crate::roles::fleet::routes::Route;
+use crate::roles::fleet::startup::Join;
 use crate::roles::fleet::{
     Admin, Daemon, Keyring, implement_daemon, select, startup, update, view,
 };
@@ -57,23 +57,20 @@ impl Node {
         Ok(FleetList { schema: Schema::new(), fleets })
     }
 
-    /// Joins a fleet, and waits briefly for its latest policy and revocations.
+    /// Joins a fleet, and waits briefly for its latest policy and revocations. Given the
+    /// ID of the invitation that the node joined with at its start, it only waits.
     ///
     /// # Errors
     /// `usage`, `invitation_invalid`, `not_a_member`, `name_taken`, or `timeout` if the agent that
     /// counts the invitation's uses does not answer.
     pub async fn join_fleet(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
-        let token = startup::parse_token(&request.token)?;
-        let (id, route) = (token.ledger().id(), Route::of(&token));
-        let has_route = !(token.relays.is_empty() && token.peers.is_empty());
-        let mut settings = self.shared.settings.iter();
-        let ephemeral = request.ephemeral
-            || settings.any(|s| s.key == "ephemeral" && s.value == Some(Value::Bool(true)));
-        startup::join(&self.shared.agent, self.home(), token, ephemeral).await?;
-        for hint in route.peers.iter().filter_map(|ticket| peer_hint(ticket).ok()) {
-            // This fails for the agent's own ticket.
-            let _ = self.shared.agent.raw_command(Command::AddPeer(hint)).await?;
-        }
+        let mut first = self.shared.first_join.get().into_iter().flatten();
+        let first = first.find(|join| join.invitation.to_string() == request.token).cloned();
+        let Join { fleet: id, route, .. } = match first {
+            Some(join) => join,
+            None => self.join_by_token(request).await?,
+        };
+        let has_route = !(route.relays.is_empty() && route.peers.is_empty());
         let is_counted = |f: &FleetView| !matches!(f.validity, Some(Err(FleetError::Uncounted)));
         self.wait_for_fleet(id, COUNT_TIMEOUT, &is_counted).await?;
         let is_settled = |f: &FleetView| {
@@ -86,6 +83,19 @@ impl Node {
         }
         // Fetching the roster at every join would cost a large fleet quadratic traffic.
         Ok(view::fleet(&fleet, &Keyring::of(self.home()), 1))
+    }
+
+    async fn join_by_token(&self, request: &JoinFleet) -> Result<Join, ApiError> {
+        let token = startup::parse_token(&request.token)?;
+        let mut settings = self.shared.settings.iter();
+        let ephemeral = request.ephemeral
+            || settings.any(|s| s.key == "ephemeral" && s.value == Some(Value::Bool(true)));
+        let join = startup::join(&self.shared.agent, self.home(), &token, ephemeral).await?;
+        for hint in join.route.peers.iter().filter_map(|ticket| peer_hint(ticket).ok()) {
+            // This fails for the agent's own ticket.
+            let _ = self.shared.agent.raw_command(Command::AddPeer(hint)).await?;
+        }
+        Ok(join)
     }
 
     /// Leaves a fleet and closes the streams that depend on it.

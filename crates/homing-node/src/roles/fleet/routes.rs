@@ -25,7 +25,7 @@ static WRITER: Mutex<()> = Mutex::new(());
 pub(crate) struct Route {
     /// The name, if the invitation allows only one.
     name: Option<Name>,
-    pub(super) relays: Vec<RelayRef>,
+    pub(crate) relays: Vec<RelayRef>,
     pub(crate) peers: Vec<String>,
 }
 

@@ -5,17 +5,19 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{FleetId, Membership, Terms, Token};
-use homing_base::{IdentityKey, RelayRef};
+use homing_base::fleet::{FleetId, Notice, Token};
+use homing_base::{IdentityKey, Now, PublicKey, RelayRef};
 use homing_core::Command;
+use homing_core::fleets::Fleets;
 use homing_core::io::{FleetCommand, FleetView};
-use tracing::warn;
+use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::keyring::{FIRST_TOKEN, Keyring};
 use super::monitor::Monitor;
 use super::routes::{self, Route};
-use crate::handles::agent::AgentHandle;
+use crate::handles::agent::{AgentHandle, Reply};
+use crate::handles::problem;
 use crate::primitives::text_file;
 use crate::resources::config::{Config, Layers};
 use crate::resources::home::Home;
@@ -25,6 +27,8 @@ use crate::roles::relay::fleet_pass;
 pub const JOIN_VARIABLE: &str = "HOMING_JOIN";
 const STAGED_FILE: &str = "join-token";
 const TOKEN_FILE_BYTES_MAX: u64 = 256 * 1_024;
+/// What the error of a join is about.
+const SUBJECT: &str = "the invitation";
 
 /// Parses a token. Errors never repeat it.
 ///
@@ -112,6 +116,13 @@ pub fn has_left(home: &Home, token: &Token) -> bool {
     left_marker(home, token.ledger().id()).exists()
 }
 
+/// Returns whether `token` was issued before `held`, the invitation of the agent's membership.
+/// A supervisor passes the same token at every start, and it must not undo a later join.
+#[must_use]
+pub fn is_outdated(token: &Token, held: &Notice) -> bool {
+    token.notice().issued() < held.issued()
+}
+
 /// Records that the agent has left a fleet, and forgets how to reach it.
 pub(crate) fn mark_left(home: &Home, fleet: FleetId) -> Result<(), ApiError> {
     super::keyring::write(&left_marker(home, fleet), "")?;
@@ -126,7 +137,8 @@ fn left_marker(home: &Home, fleet: FleetId) -> PathBuf {
 pub(crate) struct Startup {
     token: Option<Token>,
     ephemeral: bool,
-    pub(crate) relay_fleets: Vec<FleetId>,
+    /// Whether the agent was in the token's fleet before this start.
+    is_member: bool,
 }
 
 impl Startup {
@@ -139,66 +151,82 @@ impl Startup {
         config: &mut Config,
     ) -> Result<Self, ApiError> {
         let staged = home.dir().join(STAGED_FILE);
-        let token = match staged.exists() {
-            true => read_secret(&staged).and_then(|text| parse_token(&text)).map(Some),
-            false if environment => {
-                environment_token().map(|token| token.filter(|t| !has_left(home, t)))
-            }
-            false => Ok(None),
+        let token = if staged.exists() {
+            read_secret(&staged).and_then(|text| parse_token(&text)).map(Some)
+        } else if environment {
+            environment_token().map(|token| token.filter(|t| !has_left(home, t)))
+        } else {
+            Ok(None)
         };
         unstage(home);
         let token = token?;
         apply_routes(home, token.as_ref(), config);
-        let relay_fleets = layers.relay_fleets().map_err(|e| ApiError::from(&e))?;
-        Ok(Self { token, ephemeral: layers.ephemeral(), relay_fleets })
+        Ok(Self { token, ephemeral: layers.ephemeral(), is_member: false })
     }
 
     /// Returns a proof of membership for each of the token's relays. Waiting for a relay to request
     /// one would delay a new member by seconds.
     pub(crate) fn relay_passes(
         &self,
+        now: Now,
         key: &IdentityKey,
         config: &Config,
-    ) -> BTreeMap<RelayRef, String> {
-        let Some(token) = &self.token else { return BTreeMap::new() };
-        let now = crate::primitives::clock::wall();
-        let mut terms = Terms::new(now, key.public(), token.invitation());
-        terms.name = config.name.clone().or(terms.name);
-        terms.ephemeral = terms.ephemeral.or(self.ephemeral.then_some(true));
-        let membership = Membership::issue(now, key, token.notice(), token.secret(), terms).ok();
-        let pass = membership.map(|membership| fleet_pass::encode(token.ledger(), &membership));
-        token.relays.iter().filter_map(|relay| Some((relay.clone(), pass.clone()?))).collect()
+    ) -> Option<BTreeMap<RelayRef, String>> {
+        let token = self.token.as_ref()?;
+        let fleet = rehearse(now, token, key, config, self.ephemeral).ok()?;
+        let pass = fleet_pass::encode(&fleet.ledger, &fleet.membership?);
+        Some(token.relays.iter().map(|relay| (relay.clone(), pass.clone())).collect())
     }
 
-    /// Joins with the token, and publishes what was signed while the daemon was stopped. The join
-    /// is queued on the first poll, so that it can precede the agent's first record.
-    pub(crate) async fn run(
+    /// Returns the join for an agent with the `stored` fleets, unless the token is outdated.
+    pub(crate) fn join_command(&mut self, stored: &[FleetView]) -> Option<Command> {
+        let token = self.token.as_ref()?;
+        let fleet = stored.iter().find(|fleet| fleet.ledger.id() == token.ledger().id());
+        let held = fleet.and_then(|fleet| fleet.membership.as_ref());
+        self.is_member = held.is_some();
+        let is_current = held.is_none_or(|held| !is_outdated(token, held.notice()));
+        is_current.then(|| command(token, self.ephemeral))
+    }
+
+    /// Awaits the `reply` to [`Startup::join_command`], and publishes what was signed while the
+    /// daemon was stopped. Returns the join if it succeeded.
+    pub(crate) async fn finish(
         self,
-        stored: Vec<FleetView>,
+        reply: Option<Reply>,
         monitor: Monitor,
-    ) -> Result<(), ApiError> {
-        let (agent, home) = (&monitor.dialer.agent, &monitor.home);
-        let fleet = self.token.as_ref().map(|token| token.ledger().id());
-        let current = stored.into_iter().find(|view| Some(view.ledger.id()) == fleet);
-        match (self.token, current.and_then(|view| view.membership)) {
-            (Some(token), None) => join(agent, home, token, self.ephemeral).await?,
-            // A supervisor passes the same token at every start. Once it is outdated, it must
-            // neither undo a later join nor keep the agent from starting.
-            (Some(token), Some(current))
-                if current.notice().issued() <= token.notice().issued() =>
-            {
-                if let Err(error) = join(agent, home, token, self.ephemeral).await {
-                    warn!(%error, "ignoring the invitation token");
-                }
+    ) -> Result<Option<Join>, ApiError> {
+        let (agent, home, mut join) = (&monitor.dialer.agent, &monitor.home, None);
+        if let (Some(token), Some(reply)) = (&self.token, reply) {
+            let answer = agent.receive(reply).await?;
+            let answer = answer.map_err(|f| problem::of_failure(SUBJECT, &f, agent.now().wall));
+            match answer.and_then(|_| Join::record(home, token)) {
+                Ok(made) => join = Some(made),
+                // A token that has expired or was revoked must not keep a member from starting.
+                Err(error) if self.is_member => warn!(%error, "ignoring the invitation token"),
+                Err(error) => return Err(error),
             }
-            _ => {}
         }
+        let fleet = self.token.map(|token| token.ledger().id());
         if let Err(error) = publish_keyring(agent, home, fleet).await {
             warn!(%error, "cannot publish the stored fleet changes");
         }
         agent.spawn(monitor.clone().run());
-        Ok(())
+        Ok(join)
     }
+}
+
+/// Returns what an agent without stored state would get from joining, by the core's own rules.
+pub(crate) fn rehearse(
+    now: Now,
+    token: &Token,
+    key: &IdentityKey,
+    config: &Config,
+    ephemeral: bool,
+) -> Result<FleetView, ApiError> {
+    let mut fleets = Fleets::new(now, key.clone(), false, String::new());
+    let joined = fleets.join(now, token, config.name.clone(), ephemeral);
+    joined.map_err(|failure| problem::of_failure(SUBJECT, &failure, now.wall))?;
+    fleets.views(now).pop().ok_or_else(|| problem::fleet::unknown(None))
 }
 
 /// Adds the relays, peers and name from `token` and from earlier tokens to `config`.
@@ -215,18 +243,38 @@ pub fn is_settled(home: &Home, token: &Token) -> bool {
     has_left(home, token) || routes::read(home).contains_key(&token.ledger().id().to_string())
 }
 
-/// Joins a fleet and remembers how to reach it.
+/// A join that the agent has made, and that its fleet may not have confirmed yet.
+#[derive(Clone)]
+pub(crate) struct Join {
+    pub(crate) fleet: FleetId,
+    pub(crate) invitation: PublicKey,
+    pub(crate) route: Route,
+}
+
+impl Join {
+    /// Remembers how to reach the fleet of `token`.
+    fn record(home: &Home, token: &Token) -> Result<Self, ApiError> {
+        let (fleet, route) = (token.ledger().id(), Route::of(token));
+        let _ = std::fs::remove_file(left_marker(home, fleet));
+        routes::save(home, fleet, Some(route.clone()))?;
+        Ok(Self { fleet, invitation: token.invitation().key, route })
+    }
+}
+
+fn command(token: &Token, ephemeral: bool) -> Command {
+    info!(fleet = %token.ledger().name(), "joining a fleet");
+    Command::Fleet(FleetCommand::Join { token: Box::new(token.clone()), ephemeral })
+}
+
+/// Makes a running agent join a fleet.
 pub(crate) async fn join(
     agent: &AgentHandle,
     home: &Home,
-    token: Token,
+    token: &Token,
     ephemeral: bool,
-) -> Result<(), ApiError> {
-    let (fleet, route) = (token.ledger().id(), Route::of(&token));
-    let command = FleetCommand::Join { token: Box::new(token), ephemeral };
-    agent.command("the invitation", Command::Fleet(command)).await?;
-    let _ = std::fs::remove_file(left_marker(home, fleet));
-    routes::save(home, fleet, Some(route))
+) -> Result<Join, ApiError> {
+    agent.command(SUBJECT, command(token, ephemeral)).await?;
+    Join::record(home, token)
 }
 
 /// Publishes the stored ledgers, and joins fleets that were created offline, except `joined`.
@@ -242,10 +290,9 @@ async fn publish_keyring(
         let path = keyring.file(ledger.name(), FIRST_TOKEN);
         if path.exists() {
             if joined != Some(ledger.id()) {
-                join(agent, home, parse_token(&read_secret(&path)?)?, false).await?;
+                join(agent, home, &parse_token(&read_secret(&path)?)?, false).await?;
             }
-            std::fs::remove_file(&path)
-                .map_err(|e| crate::handles::problem::fleet::of_file(&path, &e))?;
+            std::fs::remove_file(&path).map_err(|e| problem::fleet::of_file(&path, &e))?;
         }
     }
     Ok(())

@@ -15,11 +15,12 @@ pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -
     if let Some(token) = start.join.token()? {
         expect_fleet(token.ledger(), context.fleet.as_deref())?;
     }
-    if context.daemon.is_none() {
+    let is_new = context.daemon.is_none();
+    if is_new {
         start.prepare(session)?;
         lifecycle::start(session, &start, &[]).await?;
     }
-    let fleet = start.join.complete(session).await?.expect("a token was given");
+    let fleet = start.join.complete(session, is_new).await?.expect("a token was given");
     session.out.result(&fleet, || vec![fleet.id.clone()], || join_flags::summary(session, &fleet));
     let health = session.client()?.info().await?.health;
     for item in health.iter().filter(|item| item.code.starts_with("fleet_")) {

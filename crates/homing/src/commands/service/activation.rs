@@ -68,7 +68,7 @@ pub(super) async fn activate(
     unit.enable()?;
     unit.scope.reload().await?;
     if starts {
-        flags.join.complete(session).await?;
+        flags.join.complete(session, true).await?;
     }
     Ok(changed || starts)
 }

@@ -30,6 +30,8 @@ fn a_token_works_from_every_source_and_leaves_no_trace() {
             serde_json::from_str::<Value>(&done.stdout).unwrap_or_else(|_| panic!("{done:?}"))
         };
         let (first, second) = (start("up"), start("restart"));
+        let log = std::fs::read_to_string(home.path("daemon.log")).unwrap();
+        assert_eq!(log.matches("joining a fleet").count(), 2, "one join per start: {log}");
         assert_eq!(first["fleet"]["membership"]["tags"], json!(["worker"]));
         assert_eq!(first["fleet"]["membership"], second["fleet"]["membership"]);
         ping(&home, "laptop.research");
@@ -47,6 +49,24 @@ fn a_token_works_from_every_source_and_leaves_no_trace() {
         let error = Home::new().failure(&["up", "--join", damaged]);
         assert!(error["code"] == "usage" && !error.to_string().contains(&token[20..60]), "{error}");
     }
+}
+
+#[test]
+fn of_two_tokens_the_one_issued_later_is_newer_even_if_it_expires_first() {
+    let mut admin = Home::new();
+    admin.json(&["fleet", "create", "research"]);
+    admin.start(&[&["--hostname", "laptop"], &LOOPBACK[..]].concat());
+    let old = invite(&admin, &["--tag", "old"]);
+    let (worker, new) = (Home::new(), invite(&admin, &["--tag", "new", "--expires", "1d"]));
+    worker.json(&[&["up", "--join", &new], &LOOPBACK[..]].concat());
+    let tags = || worker.json(&["fleet", "list"])["fleets"][0]["membership"]["tags"].clone();
+    for verb in ["up", "restart"] {
+        let done = worker.command(&[verb]).env("HOMING_JOIN", &old).output().unwrap();
+        assert!(done.status.success(), "{done:?}");
+        assert_eq!(tags(), json!(["new"]));
+    }
+    worker.json(&["restart", "--join", &old]);
+    assert_eq!(tags(), json!(["old"]));
 }
 
 #[test]
