@@ -3,11 +3,10 @@
 //! The order is configuration, home and lock, identity, store, relay role, sockets, agent, local
 //! API. Nothing waits for a relay or a peer, and a failure leaves nothing bound or half-written.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use homing_api::ApiError;
@@ -15,7 +14,7 @@ use homing_base::{IdentityKey, Service};
 use homing_core::Agent;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
 use homing_http::Outbound;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 use tracing::{info, warn};
 
 use crate::VERSION;
@@ -26,34 +25,31 @@ pub use crate::composers::start_error::StartError;
 use crate::front_ends::api::{self, ApiSocket};
 use crate::handles::agent::{AgentHandle, ExitStatus, Request};
 use crate::handles::dialer::Dialer;
-use crate::handles::streams::Streams;
 use crate::primitives::clock::Clock;
 use crate::primitives::task;
-use crate::resources::config::{Config, ConfigError, Layers, Setting};
+use crate::resources::config::{Config, ConfigError, Layers};
 use crate::resources::events::Events;
 use crate::resources::health::Health;
 use crate::resources::home::{Home, HomeLock};
 use crate::resources::identity_file;
-use crate::resources::store::{Contents, DeferredWrite, Store};
+use crate::resources::store::{Contents, Store};
 use crate::resources::transport::{
     Proxy, Transport, TransportConfig, TransportError, TransportEvent,
 };
-use crate::roles::attestation::{AttestSettings, Attester, Verifier};
+use crate::roles::attestation::Attester;
 use crate::roles::audit::AuditLog;
 use crate::roles::cards::Cards;
 use crate::roles::content::Content;
 use crate::roles::database_watch::DatabaseWatch;
-use crate::roles::dht::watch::DhtWatch;
-use crate::roles::dns::DnsRole;
 use crate::roles::exposure::Exposures;
 use crate::roles::files::Files;
 use crate::roles::fleet::startup::Startup;
 use crate::roles::gateway::GatewayRole;
 use crate::roles::message_state::MessageState;
-use crate::roles::reference_watch::ReferenceWatch;
-use crate::roles::registry::{self, RegistryRole, Updates};
+use crate::roles::registry::BoundRegistry;
 use crate::roles::relay::role::RelayRole;
 use crate::roles::tun::Interface;
+use crate::roles::{anchoring, console, dns, gossip_restore};
 
 /// Configures and starts a node.
 ///
@@ -184,7 +180,8 @@ impl Builder {
         };
         let layers = self.layers(&home)?;
         let mut config = crate::resources::config::ticket_relays::adopt(layers.resolve()?);
-        let ignored = layers.ignored(&config);
+        let health = Arc::new(Health::default());
+        health.set_all("setting_ignored", layers.ignored(&config).iter().map(ToString::to_string));
         let home = preflight::with_configured_identity(home, &layers)?;
         let socket = if self.no_api { None } else { Some(home.socket()?) };
         home.ensure()?;
@@ -195,40 +192,33 @@ impl Builder {
         let losses = preflight::losses(&home, &config);
         layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
-        let relay = match config.relay.enabled {
-            true => Some(RelayRole::start(&config.relay, &home, key.node_id()).await?),
-            false => None,
+        let damaged = contents.damaged_rows;
+        let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
+        health.set_all("store_damaged", losses.into_iter().chain(rows));
+        let relay = if config.relay.enabled {
+            Some(Arc::new(RelayRole::start(&config.relay, &home, key.node_id()).await?))
+        } else {
+            None
         };
-        let registry = match config.registry.enabled {
-            true => Some(RegistryRole::prepare(&config.registry, &home).await?),
-            false => None,
-        };
-        let tun = match config.tun.enabled {
-            true => Some(preflight::open_interface(&config.tun, &key)?),
-            false => None,
-        };
+        let registry = BoundRegistry::open(&config.registry, &home).await?;
+        let tun = preflight::open_interface(&config.tun, &key)?;
         let resources = Resources {
-            fleets,
-            relay_fleets: layers.relay_fleets()?,
-            tun,
+            options: self,
+            layers,
+            config,
             clock,
             home,
-            config,
-            settings: layers.settings(),
-            console: layers.console_listen()?,
-            program: self.program.clone(),
             key,
+            health,
+            fleets,
+            proxy,
             store,
             contents,
             relay,
             registry,
-            proxy,
-            losses,
-            ignored,
-            takeover: self.takeover,
+            tun,
         };
-        let metrics = layers.metrics_listen()?;
-        resources.run(lock, socket).await.inspect(|node| node.serve_metrics(metrics))
+        resources.run(lock, socket).await
     }
 
     /// Applies the proxy and certificate variables, and returns the proxy for relays.
@@ -271,173 +261,111 @@ fn load_or_create(home: &Home) -> Result<IdentityKey, StartError> {
 
 /// The resources that are acquired before any task runs.
 struct Resources {
-    fleets: Startup,
-    relay_fleets: Vec<homing_base::fleet::FleetId>,
-    tun: Option<Arc<Interface>>,
+    options: Builder,
+    layers: Layers,
+    config: Config,
     clock: Clock,
     home: Home,
-    config: Config,
-    settings: Vec<Setting>,
-    console: Option<SocketAddr>,
-    program: Option<PathBuf>,
     key: IdentityKey,
+    health: Arc<Health>,
+    fleets: Startup,
+    proxy: Option<Proxy>,
     store: Store,
     contents: Contents,
-    relay: Option<RelayRole>,
-    registry: Option<(RegistryRole, registry::BoundRegistry)>,
-    proxy: Option<Proxy>,
-    /// What the databases lost before this start.
-    losses: Vec<String>,
-    ignored: Vec<ConfigError>,
-    takeover: bool,
+    relay: Option<Arc<RelayRole>>,
+    registry: Option<BoundRegistry>,
+    tun: Option<Arc<Interface>>,
 }
 
 impl Resources {
     async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
+        let (settings, relay_fleets) = (self.layers.settings(), self.layers.relay_fleets()?);
+        let (console, metrics) = (self.layers.console_listen()?, self.layers.metrics_listen()?);
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
-        let health = Arc::new(Health::default());
-        self.initial_health(&health);
+        self.health.set("no_relay", self.relays().is_empty(), String::new);
+        let (core, services) = (self.agent(&transport), self.services());
+        let audit = self.open_audit_log().await;
+
+        let Self { config, clock, home, health, store, mut fleets, .. } = self;
+        let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), clock);
+        let dialer = Dialer::new(agent.clone(), transport.clone(), health.clone());
+        if let Some(relay) = &self.relay {
+            relay.admit_fleets(&relay_fleets, &agent);
+        }
         // An embedded node must not open a port unasked.
         let gateway = match api {
-            Some(_) => GatewayRole::prepare(&self.config.gateway, &health).await,
+            Some(_) => GatewayRole::start(&config.gateway, &dialer).await,
             None => None,
         };
-        let (gateway, port) = gateway.unzip();
-        let (dns, dns_sockets) = DnsRole::prepare(&self.config.dns, &health).await.unzip();
-        let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), self.clock);
-        let streams = Streams::new(agent.clone());
-        let dialer = Dialer::new(agent.clone(), transport.clone(), streams.clone(), health.clone());
-        let console =
-            crate::roles::console::start(socket, self.console, &agent, &streams, &health).await;
-        let events = Arc::new(Events::default());
-        let message_state = Arc::new(MessageState::new(agent.clone()));
-        let audit = AuditLog::open(
-            self.home.audit(),
-            &self.config.audit,
-            &self.key,
-            self.clock.now().wall,
-            health.clone(),
-        );
-        self.audit_roles(&audit).await;
-        let relay = self.relay.take().map(Arc::new);
-        relay.iter().for_each(|role| role.admit_fleets(&self.relay_fleets, &agent));
-        let (registry, prepared) = self.registry.take().unzip();
-        let services = self.services();
+        let dns = dns::start(&config.dns, &agent, &health).await;
+        let console = console::start(socket, console, &dialer).await;
+        let (events, gossiped) =
+            (Arc::new(Events::default()), broadcast::Sender::new(GOSSIPED_MAX));
+        let gossip_restored = task::spawn(gossip_restore::run(home.database(), agent.clone()));
+        let registry = self.registry.map(|registry| {
+            registry.serve(&dialer, (gossiped.subscribe(), events.subscribe()), gossip_restored)
+        });
+        let streams = dialer.streams.clone();
+        let exposures = Exposures::load(&home, services, agent.clone(), streams, health.clone());
+        let exposures = Arc::new(exposures);
         let (down_sender, down) = watch::channel(false);
-        let gossiped = tokio::sync::broadcast::Sender::new(GOSSIPED_MAX);
-        let attester = self.attester(&dialer, &transport, &health);
-        let mut driver = Driver {
-            agent: self.agent(&transport, relay.as_deref()),
-            clock: self.clock,
-            transport: transport.clone(),
-            streams: streams.clone(),
-            events: events.clone(),
-            health: health.clone(),
-            message_state: message_state.clone(),
-            verifier: attester.verifier.clone(),
-            audit,
-            relay: relay.clone(),
-            replies: BTreeMap::new(),
-            next_request: 0,
-            stopping: false,
-            deferred: DeferredWrite::default(),
-            outage: None,
-            dht: DhtWatch::default(),
-            references: ReferenceWatch::default(),
-            gossiped: gossiped.clone(),
-            store_counts: self.store.counts(),
-            store: self.store,
-        };
-        driver.agent.set_service_requirements(attester.file.requirements());
-        let exposures = Arc::new(Exposures::load(
-            &self.home,
-            services,
-            agent.clone(),
-            streams.clone(),
-            health.clone(),
-        ));
-        let cards = Cards {
-            agent: agent.clone(),
-            path: self.home.card(),
-            exposures: exposures.clone(),
-            changing: Arc::default(),
-        };
-        let max_bytes = self.config.content.max_bytes;
-        let content = Content::open(self.home.dir(), max_bytes, dialer.clone(), health.clone());
-        let anchored = crate::roles::anchoring::spawn(
-            &self.config,
-            &self.home,
-            self.clock,
-            &health,
-            agent.ended(),
-        );
-        crate::roles::audit::witnesses::spawn(&driver.audit, &self.settings);
-        let files = preflight::databases(&self.home, &self.config);
         let shared = Shared {
-            databases: DatabaseWatch::new(files, health.clone()),
             public_key: self.key.public(),
-            home: self.home,
-            config: self.config,
-            settings: self.settings,
-            clock: self.clock,
-            started: self.clock.now().wall,
+            started: clock.now().wall,
+            streams: dialer.streams.clone(),
+            store_counts: store.counts(),
+            databases: DatabaseWatch::new(preflight::databases(&home, &config), health.clone()),
+            message_state: Arc::new(MessageState::new(agent.clone())),
+            attester: Attester::start(&dialer, &settings, &home),
+            anchored: anchoring::spawn(&config, &settings, &home, &audit, &dialer),
+            content: Content::open(home.dir(), config.content.max_bytes, dialer.clone()),
+            cards: Cards {
+                agent: agent.clone(),
+                path: home.card(),
+                exposures: exposures.clone(),
+                changing: Arc::default(),
+            },
+            members: crate::roles::fleet::member_cache::MemberCache::new(),
+            planner: crate::roles::planner::Planner::new(self.options.program),
+            first_join: OnceLock::new(),
+            dht_lookups: AtomicU64::default(),
+            relay: self.relay,
+            tun: self.tun,
+            home,
+            config,
+            settings,
+            clock,
             agent,
             dialer,
-            attester,
-            cards,
             transport,
-            streams,
             events,
             gossiped,
             health,
-            message_state,
-            anchored,
-            store_counts: driver.store_counts.clone(),
-            relay,
             registry,
             gateway,
             console,
-            members: crate::roles::fleet::member_cache::MemberCache::new(),
-            first_join: std::sync::OnceLock::new(),
-            planner: crate::roles::planner::Planner::new(self.program),
             dns,
-            tun: self.tun,
             exposures,
-            content,
-            dht_lookups: AtomicU64::default(),
             down,
         };
+        let mut driver = Driver::new(core, store, audit, &shared);
         let node = Node { shared: Arc::new(shared) };
-        let Shared { agent, dialer, streams, health, events, gossiped, .. } = &*node.shared;
-        start_services(&node.shared);
-        task::spawn(node.clone().keep_configured());
-        let gossip_restored =
-            task::spawn(crate::roles::gossip_restore::run(node.home().database(), agent.clone()));
-        if let (Some(role), Some(prepared)) = (&node.shared.registry, prepared) {
-            let updates = Updates { gossiped: gossiped.subscribe(), events: events.subscribe() };
-            drop(prepared.serve(dialer, streams, health.clone(), updates, role, gossip_restored));
-        }
-        if let (Some(role), Some(port)) = (node.shared.gateway, port) {
-            role.serve(dialer, port);
-        }
-        if let (Some(role), Some(sockets)) = (node.shared.dns, dns_sockets) {
-            role.serve(agent, sockets);
-        }
-        node.shared.exposures.restore();
+        start_services(&node);
         let serving = api.map(|socket| api::serve(node.clone(), socket));
         // The join precedes every other input, so the first record carries the membership.
-        let join = self.fleets.join_command(&driver.agent.fleets(agent.now()));
+        let join = fleets.join_command(&driver.agent.fleets(clock.now()));
         let reply = join.map(|command| driver.submit(command));
         task::spawn(supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender));
-        match self.fleets.finish(reply, node.fleet_monitor()).await {
+        match fleets.finish(reply, node.fleet_monitor()).await {
             Ok(join) => drop(node.shared.first_join.set(join)),
             Err(error) => {
                 let _ = node.stop().await;
                 return Err(error.into());
             }
         }
+        node.serve_metrics(metrics);
         Ok(node)
     }
 
@@ -488,18 +416,18 @@ impl Resources {
         }
     }
 
-    fn agent(&mut self, transport: &Transport, relay: Option<&RelayRole>) -> Agent {
+    fn agent(&mut self, transport: &Transport) -> Agent {
         let settings = Settings {
             name: self.config.name.clone(),
             instance: transport.instance(),
             main: transport.main(),
             relays: self.config.relays.clone(),
             peers: self.config.peers.clone(),
-            public: relay.is_some() || self.config.registry.enabled,
+            public: self.config.relay.enabled || self.config.registry.enabled,
             services: self.services(),
             software: format!("homing {VERSION}"),
             record_lifetime: self.config.record_lifetime,
-            takeover: self.takeover,
+            takeover: self.options.takeover,
             dht: self.config.dht.settings(),
             gossip: self.config.gossip.enabled.then(GossipSettings::default),
             references: ReferenceSettings {
@@ -514,69 +442,44 @@ impl Resources {
         Agent::new(settings, self.key.clone(), stored, seed, self.clock.now())
     }
 
-    fn attester(
-        &self,
-        dialer: &Dialer,
-        transport: &Transport,
-        health: &Arc<Health>,
-    ) -> Arc<Attester> {
-        let settings = AttestSettings::new(&self.settings, self.home.dir());
-        let verifier = Verifier::start(dialer.clone(), settings, self.home.dir());
-        let instance_key = transport.instance_key().expect("the transport has just been bound");
-        Attester::new(verifier, &self.home, instance_key, health.clone())
-    }
-
-    /// Logs the roles that were enabled or disabled since the last run.
-    async fn audit_roles(&self, audit: &AuditLog) {
-        let roles =
-            [("relay", self.config.relay.enabled), ("registry", self.config.registry.enabled)];
+    /// Opens the audit log, and records the roles that were enabled or disabled since the last run.
+    async fn open_audit_log(&self) -> Arc<AuditLog> {
+        let (config, now, health) = (&self.config, self.clock.now().wall, self.health.clone());
+        let audit = AuditLog::open(self.home.audit(), &config.audit, &self.key, now, health);
+        let roles = [("relay", config.relay.enabled), ("registry", config.registry.enabled)];
         let on = roles.into_iter().filter(|(_, on)| *on).map(|(role, _)| role).collect();
-        audit.record_roles(self.clock.now().wall, &on).await;
+        audit.record_roles(now, &on).await;
+        audit
     }
 
     /// Lists the configured services, including the registry's.
     fn services(&self) -> Vec<Service> {
         let mut services = self.config.services.clone();
-        if self.config.registry.enabled && !services.contains(&registry::service()) {
-            services.push(registry::service());
-        }
+        let registry = self.registry.as_ref().map(BoundRegistry::service);
+        services.extend(registry.filter(|service| !self.config.services.contains(service)));
         services
-    }
-
-    /// Raises the health conditions that are known at startup.
-    fn initial_health(&self, health: &Health) {
-        health.set("no_relay", self.relays().is_empty(), String::new);
-        let damaged = self.contents.damaged_rows;
-        let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
-        let losses: Vec<_> = self.losses.iter().cloned().chain(rows).collect();
-        health.set("store_damaged", !losses.is_empty(), || losses.join("; "));
-        let ignored: Vec<_> = self.ignored.iter().map(ToString::to_string).collect();
-        health.set("setting_ignored", !ignored.is_empty(), || ignored.join("; "));
     }
 }
 
-/// Starts the built-in services and the tasks that manage the DHT mode.
-fn start_services(shared: &Shared) {
-    let Shared { agent, dialer, streams, health, config, .. } = shared;
-    shared.attester.start(streams);
-    agent.spawn(crate::roles::descriptors::watch(health.clone()));
+/// Starts the built-in and exposed services, and the tasks that watch over the node.
+fn start_services(node: &Node) {
+    let shared @ Shared { agent, dialer, config, .. } = &*node.shared;
+    agent.spawn(crate::roles::descriptors::watch(shared.health.clone()));
     agent.spawn(shared.databases.clone().run());
-    task::spawn(shared.cards.clone().serve(streams.clone()));
+    task::spawn(shared.cards.clone().serve(shared.streams.clone()));
     let files = Files {
         dialer: dialer.clone(),
         message_state: shared.message_state.clone(),
-        health: health.clone(),
         home: shared.home.dir().to_owned(),
         config: config.messages,
     };
-    task::spawn(files.clone().serve(streams.clone()));
+    task::spawn(files.clone().serve());
     task::spawn(files.download());
     if config.content.serve {
-        task::spawn(shared.content.clone().serve(streams.clone()));
+        task::spawn(shared.content.clone().serve());
     }
     if let Some(interface) = &shared.tun {
-        let ports = shared.transport.bound().iter().map(SocketAddr::port).collect();
-        interface.serve(dialer, streams, health.clone(), ports);
+        interface.serve(dialer);
     }
     if let Some(owner) = config.dht.network_key {
         agent.spawn(crate::roles::dht::setting::run(agent.clone(), owner));
@@ -584,6 +487,8 @@ fn start_services(shared: &Shared) {
     if let Some(delay) = config.dht.decide_after {
         agent.spawn(crate::roles::dht::choice::run(agent.clone(), delay));
     }
+    task::spawn(node.clone().keep_configured());
+    shared.exposures.restore();
 }
 
 /// Runs the driver to completion, then shuts down in order: API, relay, lock.

@@ -18,14 +18,13 @@ use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Output};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tracing::{debug, error, info, warn};
 
+use crate::composers::node::Shared;
 use crate::handles::agent::{Reply, Request};
 use crate::handles::streams::Streams;
 use crate::primitives::clock::Clock;
 use crate::resources::events::Events;
 use crate::resources::health::Health;
-use crate::resources::store::{
-    DeferredWrite, Outage, Store, StoreCounts, StoreError, needs_store, remedy,
-};
+use crate::resources::store::{DeferredWrite, Outage, Store, StoreError, needs_store, remedy};
 use crate::resources::transport::{Transport, TransportEvent, Via};
 use crate::roles::attestation::Verifier;
 use crate::roles::audit::AuditLog;
@@ -35,7 +34,7 @@ use crate::roles::reference_watch::ReferenceWatch;
 use crate::roles::relay::role::RelayRole;
 
 /// A caller that is waiting for the result of a command.
-pub(crate) struct PendingReply {
+struct PendingReply {
     sender: oneshot::Sender<Result<Answer, Failure>>,
     /// Whether success means that a change is on disk.
     durable: bool,
@@ -44,33 +43,59 @@ pub(crate) struct PendingReply {
 /// The event loop that connects the core to the store and the network.
 pub(crate) struct Driver {
     pub(crate) agent: Agent,
-    pub(crate) clock: Clock,
-    pub(crate) store: Store,
-    pub(crate) transport: Transport,
-    pub(crate) streams: Arc<Streams>,
-    pub(crate) events: Arc<Events>,
-    pub(crate) health: Arc<Health>,
-    pub(crate) message_state: Arc<MessageState>,
-    pub(crate) verifier: Arc<Verifier>,
-    pub(crate) audit: Arc<AuditLog>,
+    clock: Clock,
+    store: Store,
+    transport: Transport,
+    streams: Arc<Streams>,
+    events: Arc<Events>,
+    health: Arc<Health>,
+    message_state: Arc<MessageState>,
+    verifier: Arc<Verifier>,
+    audit: Arc<AuditLog>,
     pub(crate) relay: Option<Arc<RelayRole>>,
-    pub(crate) store_counts: Arc<StoreCounts>,
-    pub(crate) replies: BTreeMap<RequestId, PendingReply>,
-    pub(crate) next_request: u64,
-    pub(crate) stopping: bool,
-    pub(crate) deferred: DeferredWrite,
+    replies: BTreeMap<RequestId, PendingReply>,
+    next_request: u64,
+    stopping: bool,
+    deferred: DeferredWrite,
     /// Present while the store cannot be written.
-    pub(crate) outage: Option<Outage>,
-    pub(crate) dht: DhtWatch,
-    pub(crate) references: ReferenceWatch,
+    outage: Option<Outage>,
+    dht: DhtWatch,
+    references: ReferenceWatch,
     /// Broadcasts the records received through gossip.
-    pub(crate) gossiped: broadcast::Sender<Record>,
+    gossiped: broadcast::Sender<Record>,
 }
 
 /// How many records a subscriber may fall behind before it must reread the table.
 pub(crate) const GOSSIPED_MAX: usize = 4_096;
 
 impl Driver {
+    pub(crate) fn new(mut agent: Agent, store: Store, audit: Arc<AuditLog>, node: &Shared) -> Self {
+        agent.set_service_requirements(node.attester.file.requirements());
+        let mut driver = Self {
+            agent,
+            clock: node.clock,
+            store,
+            transport: node.transport.clone(),
+            streams: node.streams.clone(),
+            events: node.events.clone(),
+            health: node.health.clone(),
+            message_state: node.message_state.clone(),
+            verifier: node.attester.verifier.clone(),
+            audit,
+            relay: node.relay.clone(),
+            replies: BTreeMap::new(),
+            next_request: 0,
+            stopping: false,
+            deferred: DeferredWrite::default(),
+            outage: None,
+            dht: DhtWatch::default(),
+            references: ReferenceWatch::default(),
+            gossiped: node.gossiped.clone(),
+        };
+        driver.on_log(driver.audit.opened());
+        driver
+    }
+
     /// Gives the agent a command before the driver runs. The outputs stay queued until then.
     pub(crate) fn submit(&mut self, command: Command) -> Reply {
         let ((sender, reply), durable) = (oneshot::channel(), needs_store(&command, &self.agent));
@@ -84,9 +109,6 @@ impl Driver {
         mut requests: mpsc::Receiver<Request>,
         mut wire: mpsc::Receiver<TransportEvent>,
     ) -> Result<(), StoreError> {
-        if let Some(opened) = self.audit.opened() {
-            self.agent.handle(self.clock.now(), Input::Audit(Box::new(opened)));
-        }
         let ended = self.turn(&mut requests, &mut wire).await;
         if let Err(failure) = &ended {
             error!(error = homing_base::with_causes(failure), "the database is unusable; stopping");
@@ -126,13 +148,9 @@ impl Driver {
                 },
                 // The core must see its own log's head before peers refer to it.
                 Ok(()) = head.changed() => {
-                    if let Some(opened) = self.audit.opened() {
-                        self.agent.handle(self.clock.now(), Input::Audit(Box::new(opened)));
-                    }
-                    if let Some(note) = head.borrow_and_update().clone() {
-                        let event = Box::new(LogEvent::Head(note));
-                        self.agent.handle(self.clock.now(), Input::Audit(event));
-                    }
+                    self.on_log(self.audit.opened());
+                    let note = head.borrow_and_update().clone();
+                    self.on_log(note.map(LogEvent::Head));
                 }
                 Some(event) = wire.recv() => self.on_event(event),
                 () = self.clock.until(self.next_deadline()) => {}
@@ -199,6 +217,12 @@ impl Driver {
             self.replies.insert(request, reply);
         }
         self.agent.handle(self.clock.now(), Input::Command { request, command });
+    }
+
+    fn on_log(&mut self, event: Option<LogEvent>) {
+        if let Some(event) = event {
+            self.agent.handle(self.clock.now(), Input::Audit(Box::new(event)));
+        }
     }
 
     fn on_event(&mut self, event: TransportEvent) {
@@ -293,11 +317,7 @@ impl Driver {
             Output::Attestation(AttestationRequest::Enforce) => {
                 self.streams.enforce_evidence(self.clock.now(), &self.agent)
             }
-            Output::AuditLog(request) => {
-                if let Some(event) = self.audit.perform(request) {
-                    self.agent.handle(self.clock.now(), Input::Audit(Box::new(event)));
-                }
-            }
+            Output::AuditLog(request) => self.on_log(self.audit.perform(request)),
             Output::Audit { time, fact } => self.audit.record(time, *fact).await,
         }
         Ok(())

@@ -27,7 +27,6 @@ use crate::roles::anchoring::AnchorWatch;
 use crate::roles::attestation::Attester;
 use crate::roles::cards::Cards;
 use crate::roles::content::Content;
-use crate::roles::dns::DnsRole;
 use crate::roles::exposure::Exposures;
 use crate::roles::fleet::startup::Join;
 use crate::roles::gateway::GatewayRole;
@@ -67,12 +66,13 @@ pub(crate) struct Shared {
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) registry: Option<RegistryRole>,
     pub(crate) gateway: Option<GatewayRole>,
-    pub(crate) console: Option<Arc<homing_console::Console>>,
+    pub(crate) console: Option<Arc<crate::roles::console::Console>>,
     pub(crate) members: crate::roles::fleet::member_cache::MemberCache,
     /// The join that this start has made.
     pub(crate) first_join: OnceLock<Option<Join>>,
     pub(crate) planner: crate::roles::planner::Planner,
-    pub(crate) dns: Option<DnsRole>,
+    /// The address of the DNS server.
+    pub(crate) dns: Option<std::net::SocketAddr>,
     pub(crate) tun: Option<Arc<Interface>>,
     pub(crate) exposures: Arc<Exposures>,
     pub(crate) attester: Arc<Attester>,

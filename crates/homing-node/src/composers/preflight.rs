@@ -9,24 +9,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use homing_base::fleet::Token;
-use homing_base::{Address, IdentityKey, with_causes};
+use homing_base::{Address, IdentityKey};
 use homing_http::{Outbound, Variables};
-use homing_registry::storage::PostgresStorage;
 use nix::unistd::{AccessFlags, access};
 
 use crate::composers::start_error::StartError;
 use crate::primitives::clock::Clock;
-use crate::resources::config::{Config, ConfigError, Layers, RegistryDatabase, TunConfig, Value};
+use crate::resources::config::{Config, ConfigError, Layers, RegistryDatabase, TunConfig};
 use crate::resources::home::{Home, HomeError};
 use crate::resources::identity_file::{self, IdentityFileError};
 use crate::resources::store::{self, Store};
 use crate::resources::transport::relay_book::RelayBook;
 use crate::resources::transport::{Proxy, TransportError};
-use crate::roles::anchoring;
 use crate::roles::fleet::startup;
 use crate::roles::registry::{self, RegistryStartError};
-use crate::roles::relay;
 use crate::roles::tun::Interface;
+use crate::roles::{anchoring, attestation, relay};
 
 /// Everything that a start depends on.
 #[derive(Debug)]
@@ -75,15 +73,24 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     if home.database().exists() {
         store::verify(&home.database(), Some(key.node_id()), now)?;
     }
-    check_roles(&home, &config).await?;
+    if config.relay.enabled {
+        relay::certificate::check(&relay::role::tls(&config.relay, &home))?;
+    }
+    registry::check(&config.registry, &home).await?;
     let ports = Ports::new(&start.predecessor).bind_required(&config)?;
-    check_interface(&config, &key, &start.predecessor)?;
+    if !start.predecessor.has_interface {
+        match open_interface(&config.tun, &key) {
+            Err(StartError::Tun { source, .. }) if start.predecessor.excuses(&source) => {}
+            opened => drop(opened?),
+        }
+    }
     // This judges a token by the notices that it carries; a later revocation shows at the start.
     if let Some(token) = start.token {
         startup::rehearse(now, token, &key, &config, start.layers.ephemeral())?;
     }
     defects.extend(optional_ports(start.layers, &config, ports)?);
-    defects.extend(optional_files(start.layers, &home, &config));
+    defects.extend(anchoring::defect(start.layers, &config));
+    defects.extend(attestation::defects(start.layers, home.dir()));
     Ok(defects)
 }
 
@@ -141,43 +148,13 @@ fn check_home(home: &Home) -> Result<(), StartError> {
     }
 }
 
-async fn check_roles(home: &Home, config: &Config) -> Result<(), StartError> {
-    let (relay, registry) = (&config.relay, &config.registry);
-    if relay.enabled {
-        relay::certificate::check(&relay::role::tls(relay, home))?;
-    }
-    if registry.enabled {
-        match &registry.database {
-            RegistryDatabase::Embedded => registry::check_file(home)?,
-            RegistryDatabase::Postgres(url) => {
-                PostgresStorage::probe(url).await.map_err(RegistryStartError::from)?;
-            }
-        }
-    }
-    Ok(())
-}
-
-fn check_interface(
-    config: &Config,
-    key: &IdentityKey,
-    old: &Predecessor,
-) -> Result<(), StartError> {
-    if !config.tun.enabled || old.has_interface {
-        return Ok(());
-    }
-    match open_interface(&config.tun, key) {
-        Err(StartError::Tun { source, .. }) if old.excuses(&source) => Ok(()),
-        opened => opened.map(drop),
-    }
-}
-
-/// Opens the configured network interface.
+/// Opens the network interface, if it is enabled.
 pub(crate) fn open_interface(
     wanted: &TunConfig,
     key: &IdentityKey,
-) -> Result<Arc<Interface>, StartError> {
-    Interface::open(wanted, Address::of(&key.node_id()))
-        .map_err(|source| StartError::Tun { name: wanted.name.clone(), source })
+) -> Result<Option<Arc<Interface>>, StartError> {
+    let opened = wanted.enabled.then(|| Interface::open(wanted, Address::of(&key.node_id())));
+    opened.transpose().map_err(|source| StartError::Tun { name: wanted.name.clone(), source })
 }
 
 /// Finds the ports that a daemon would start without.
@@ -198,28 +175,6 @@ fn optional_ports(
         Some(layers.refuse(key, format!("cannot listen there: {}", bound.err()?)))
     };
     Ok(wanted.into_iter().filter_map(defect).collect())
-}
-
-/// Finds the files that a daemon would start without.
-fn optional_files(layers: &Layers, home: &Home, config: &Config) -> Vec<ConfigError> {
-    const AUTHORITIES: &str = "attest.tpm_authorities";
-    let mut defects = Vec::new();
-    if let Some(Err(error)) =
-        config.anchor.as_ref().map(|anchor| anchoring::open_anchor(anchor, "check"))
-    {
-        defects.push(layers.refuse("audit.anchor.kind", with_causes(&error)));
-    }
-    let setting = layers.settings().into_iter().find(|setting| setting.key == AUTHORITIES);
-    let Some(Value::List(files)) = setting.and_then(|setting| setting.value) else {
-        return defects;
-    };
-    for file in files {
-        let read = || {
-            anyhow::Ok(homing_attest::x509::certificates(&std::fs::read(home.dir().join(&file))?)?)
-        };
-        defects.extend(read().err().map(|e| layers.refuse(AUTHORITIES, format!("{file}: {e}"))));
-    }
-    defects
 }
 
 impl Predecessor {
@@ -250,7 +205,7 @@ impl<'a> Ports<'a> {
         }
         if config.registry.enabled {
             let addr = config.registry.listen;
-            self.tcp(addr).map_err(|source| RegistryStartError::Listen { addr, source })?;
+            self.tcp(addr).map_err(|source| RegistryStartError::of_bind(addr, source))?;
         }
         if let Some(addr) = config.listen {
             self.udp(addr).map_err(|source| TransportError::of_bind(addr, source))?;

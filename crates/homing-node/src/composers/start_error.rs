@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::NodeId;
-use homing_registry::storage::StorageError;
 
 use crate::handles::problem::write_problem;
 use crate::resources::config::ConfigError;
@@ -107,37 +106,6 @@ impl From<&RelayError> for homing_api::ApiError {
                 .hint(format!("use an address of this machine: {HOMING} config set relay.listen IP:PORT")),
             _ => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint(format!("check relay.cert and relay.key: {HOMING} config list")),
-        }
-    }
-}
-
-impl From<&RegistryStartError> for homing_api::ApiError {
-    fn from(error: &RegistryStartError) -> Self {
-        match error {
-            RegistryStartError::Listen { source, .. } => {
-                let busy = source.kind() == std::io::ErrorKind::AddrInUse;
-                let code = if busy { Code::PortInUse } else { Code::ConfigInvalid };
-                ApiError::new(code, error.to_string())
-                    .why(source.to_string())
-                    .hint(format!("choose another: --listen IP:PORT, or {HOMING} config set registry.listen IP:PORT"))
-            }
-            RegistryStartError::Storage(source @ StorageError::Full) => {
-                ApiError::new(Code::DiskFull, source.to_string()).hint("free some disk space")
-            }
-            RegistryStartError::Storage(source @ StorageError::Newer { .. }) => {
-                ApiError::new(Code::VersionIncompatible, source.to_string())
-                    .why("a newer version of Homing has upgraded it")
-                    .hint("install that version, or restore the database from a backup")
-            }
-            RegistryStartError::File(error) => error.into(),
-            RegistryStartError::Storage(source) => ApiError::new(
-                Code::ConfigInvalid,
-                error.to_string(),
-            )
-            .why(source.to_string())
-            .hint(format!(
-                "check registry.database and that the server is running: {HOMING} config list"
-            )),
         }
     }
 }

@@ -10,8 +10,9 @@ use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
 
 use crate::handles::agent::{AgentHandle, peer_ref, unexpected};
-use crate::handles::attestation::wait::{CallLimit, EXTENSION, Exchanges, is_timeout};
+use crate::handles::attestation::wait::Exchanges;
 use crate::handles::attestation::wire::{self, Request};
+use crate::handles::call_limit::{CallLimit, Delay, EXTENSION, is_timeout};
 use crate::handles::problem;
 use crate::handles::service_list;
 use crate::handles::streams::{Stream, Streams};
@@ -35,19 +36,14 @@ pub(crate) struct Dialer {
     /// The names of this agent's fleets, for parsing host names without a query.
     pub(crate) fleet_names: Arc<RwLock<Vec<Name>>>,
     pub(crate) exchanges: Exchanges,
-    transport: Transport,
-    streams: Arc<Streams>,
-    health: Arc<Health>,
+    pub(crate) transport: Transport,
+    pub(crate) streams: Arc<Streams>,
+    pub(crate) health: Arc<Health>,
 }
 
 impl Dialer {
-    pub(crate) fn new(
-        agent: AgentHandle,
-        transport: Transport,
-        streams: Arc<Streams>,
-        health: Arc<Health>,
-    ) -> Self {
-        let exchanges = Exchanges::new(agent.clone());
+    pub(crate) fn new(agent: AgentHandle, transport: Transport, health: Arc<Health>) -> Self {
+        let (exchanges, streams) = (Exchanges::new(agent.clone()), Streams::new(agent.clone()));
         Self { agent, fleet_names: Arc::default(), exchanges, transport, streams, health }
     }
 
@@ -69,32 +65,29 @@ impl Dialer {
     ) -> Result<Stream, ApiError> {
         let (timeout, first_id) = (limit.timeout, self.streams.next_id());
         let mut opening = Box::pin(self.connect_twice(peer, service, timeout));
-        let within = tokio::time::timeout(timeout, &mut opening).await;
-        if within.as_ref().map_or(true, is_timeout) && self.exchanges.delay(peer).await {
+        let within = tokio::time::timeout(timeout, &mut opening).await.ok();
+        if within.as_ref().is_none_or(is_timeout) && self.exchanges.delay(peer).await {
             // A stream that the peer is holding must not be opened a second time.
-            if within.is_ok() {
+            if within.is_some() {
                 opening = Box::pin(self.connect_twice(peer, service, EXTENSION));
             }
-            return limit.extend(peer, opening).await;
+            return limit.extend(peer, Delay::Attestation, opening).await;
         }
         // A peer that has accepted other streams in the meantime is busy, not gone.
-        if within.is_err()
-            && limit.extensible
-            && self.agent.holder(peer).await.is_some_and(|id| self.streams.has_opened(id, first_id))
-        {
-            let rest = tokio::time::timeout(EXTENSION, opening).await;
-            return rest.unwrap_or_else(|_| {
-                Err(ApiError::new(Code::Timeout, format!("{peer} is too busy to accept a stream"))
-                    .hint("try again, with fewer connections at once"))
-            });
+        let is_busy = |id| self.streams.has_opened(id, first_id);
+        if let Some(result) = within {
+            result
+        } else if limit.extensible && self.agent.holder(peer).await.is_some_and(is_busy) {
+            limit.extend(peer, Delay::Busy, opening).await
+        } else if timeout < SILENCE_MIN {
+            Err(problem::timeout_too_short(peer))
+        } else {
+            Err(self.with_missing_relay(problem::silent(peer, timeout)))
         }
-        within.unwrap_or_else(|_| match timeout < SILENCE_MIN {
-            true => Err(problem::timeout_too_short(peer)),
-            false if self.transport.relays().is_empty() => {
-                Err(problem::without_relay(problem::silent(peer, timeout)))
-            }
-            false => Err(problem::silent(peer, timeout)),
-        })
+    }
+
+    fn with_missing_relay(&self, error: ApiError) -> ApiError {
+        if self.transport.relays().is_empty() { problem::without_relay(error) } else { error }
     }
 
     async fn connect_twice(
@@ -189,18 +182,13 @@ impl Dialer {
             Err(failure) => failure,
         };
         let mut error = problem::of_failure(what, &failure, self.agent.now().wall);
-        if self.transport.relays().is_empty() {
-            error = problem::without_relay(error);
+        error = self.with_missing_relay(error);
+        if let Some(skew) = self.health.text_of("clock_skew") {
+            error = problem::with_wrong_clock(error, &failure, &skew);
         }
-        let error = match self.health.text_of("clock_skew") {
-            Some(skew) => problem::with_wrong_clock(error, &failure, &skew),
-            None => error,
-        };
-        let transport = &self.transport;
-        let error = match transport.facts().online {
-            true => error,
-            false => problem::with_dead_relays(error, &failure, &transport.relays()),
-        };
+        if !self.transport.facts().online {
+            error = problem::with_dead_relays(error, &failure, &self.transport.relays());
+        }
         match failure {
             Failure::NotFound { .. } => Err(self.with_nearest_name(what, error).await?),
             _ => Err(error),

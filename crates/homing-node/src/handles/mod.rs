@@ -2,6 +2,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod attestation;
+pub(crate) mod call_limit;
 pub(crate) mod dialer;
 pub(crate) mod local;
 pub(crate) mod memberships;

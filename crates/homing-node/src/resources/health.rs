@@ -251,6 +251,12 @@ impl Health {
         if holds { self.raise(code, text()) } else { self.clear(code) }
     }
 
+    /// Raises the condition with a list of its `causes`, or clears it if there are none.
+    pub(crate) fn set_all(&self, code: &'static str, causes: impl Iterator<Item = String>) {
+        let causes: Vec<_> = causes.collect();
+        self.set(code, !causes.is_empty(), || causes.join("; "));
+    }
+
     /// Returns the visible conditions, worst first.
     #[must_use]
     pub fn visible(&self) -> Vec<HealthItem> {

@@ -9,7 +9,7 @@
 //! here.
 
 use std::convert::Infallible;
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +17,10 @@ use std::time::Duration;
 use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
 use homing_api::cards::{CARD_BYTES_MAX, PublishCardRequest, PublishedCard};
-use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::Service;
 use homing_base::record::CardRef;
-use homing_core::{Answer, Command};
+use homing_core::Command;
 use homing_registry::cards::target::Target;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -32,9 +31,9 @@ use hyper_util::rt::TokioIo;
 use sha2::{Digest, Sha256};
 use tracing::{debug, warn};
 
-use crate::handles::agent::{AgentHandle, unexpected};
+use crate::handles::agent::AgentHandle;
 use crate::handles::streams::{Stream, Streams};
-use crate::primitives::task;
+use crate::primitives::disk;
 use crate::roles::exposure::Exposures;
 
 /// The path of a card without a public URL (A2A 1.0 §8.2).
@@ -97,20 +96,8 @@ impl Cards {
     /// Adds the stored card to the record and serves it until the node stops.
     pub(crate) async fn serve(self, streams: Arc<Streams>) {
         self.restore_card().await;
-        let service = Service::CARD.parse().expect("a service name");
-        let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
-            Ok(listener) => listener,
-            Err(error) => return warn!(%error, "cannot serve the agent card"),
-        };
-        let slots = Arc::new(tokio::sync::Semaphore::new(STREAMS_MAX));
-        while let Some(stream) = listener.accept().await {
-            let slot = slots.clone().acquire_owned().await.expect("never closed");
-            let cards = self.clone();
-            task::spawn(async move {
-                let _ = tokio::time::timeout(STREAM_TIMEOUT, serve(cards, stream)).await;
-                drop(slot);
-            });
-        }
+        let answer = |stream| tokio::time::timeout(STREAM_TIMEOUT, serve(self.clone(), stream));
+        streams.listen_built_in(Service::CARD).serve(STREAMS_MAX, usize::MAX, answer).await;
     }
 
     async fn restore_card(&self) {
@@ -127,10 +114,7 @@ impl Cards {
     }
 
     async fn name_card(&self, card: Option<CardRef>) -> Result<(), ApiError> {
-        match self.agent.command("the card", Command::SetCard(card)).await? {
-            Answer::Done { .. } => Ok(()),
-            other => Err(unexpected(&other)),
-        }
+        self.agent.command("the card", Command::SetCard(card)).await.map(drop)
     }
 
     async fn read_card(&self) -> Option<String> {
@@ -148,7 +132,7 @@ impl Cards {
         let path = self.path.clone();
         let shown = path.display().to_string();
         let written = tokio::task::spawn_blocking(move || match text {
-            Some(text) => write(path, text.as_bytes()),
+            Some(text) => disk::replace_file(&path, text.as_bytes()),
             None => match std::fs::remove_file(path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 _ => Ok(()),
@@ -165,16 +149,6 @@ impl Cards {
             _ => failed(e.to_string()),
         })
     }
-}
-
-/// Writes a file atomically.
-fn write(path: PathBuf, bytes: &[u8]) -> io::Result<()> {
-    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
-    let mut file = tempfile::Builder::new().prefix(".card.").suffix(".tmp").tempfile_in(&dir)?;
-    file.write_all(bytes)?;
-    file.as_file().sync_all()?;
-    file.persist(path).map_err(|error| error.error)?;
-    std::fs::File::open(dir)?.sync_all()
 }
 
 fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {

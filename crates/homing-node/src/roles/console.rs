@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use homing_api::Client;
 use homing_base::Service;
-use homing_console::{Console, Role};
+pub(crate) use homing_console::Console;
+use homing_console::Role;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::handles::agent::AgentHandle;
-use crate::handles::streams::{Stream, Streams};
+use crate::handles::dialer::Dialer;
+use crate::handles::streams::Stream;
 use crate::primitives::shares::Shares;
 use crate::primitives::task;
 use crate::resources::config::keys::Key;
-use crate::resources::health::Health;
 
 /// Concurrent requests through the tunnel; further ones wait.
 const STREAMS_MAX: usize = 256;
@@ -25,9 +25,7 @@ const STREAMS_PER_PEER_MAX: usize = 32;
 pub(crate) async fn start(
     socket: Option<PathBuf>,
     listen: Option<SocketAddr>,
-    agent: &AgentHandle,
-    streams: &Streams,
-    health: &Health,
+    Dialer { agent, streams, health, .. }: &Dialer,
 ) -> Option<Arc<Console>> {
     let describe = |key: &str| Key::find(key).map(|key| key.about);
     let console = Arc::new(Console::new(Client::new(socket?), describe));

@@ -16,12 +16,11 @@ use homing_gateway::{Mesh, MeshStream, Peer, Settings, Target};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
-use crate::handles::attestation::wait::CallLimit;
+use crate::handles::call_limit::CallLimit;
 use crate::handles::dialer::Dialer;
 use crate::handles::streams::Stream;
 use crate::primitives::task;
 use crate::resources::config::GatewayConfig;
-use crate::resources::health::Health;
 
 /// The default listen address.
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
@@ -38,11 +37,8 @@ pub(crate) struct GatewayRole {
 }
 
 impl GatewayRole {
-    /// Binds the port. Returns `None` if the gateway is disabled or the port is unavailable.
-    pub(crate) async fn prepare(
-        wanted: &GatewayConfig,
-        health: &Health,
-    ) -> Option<(Self, TcpListener)> {
+    /// Serves until the node stops. Returns `None` if it is disabled or the port is unavailable.
+    pub(crate) async fn start(wanted: &GatewayConfig, dialer: &Dialer) -> Option<Self> {
         if !wanted.enabled {
             return None;
         }
@@ -53,28 +49,17 @@ impl GatewayRole {
                 bound => bound,
             },
         };
-        match bound {
-            Ok((listen, listener)) => {
-                Some((Self { listen, mesh_only: wanted.mesh_only }, listener))
-            }
-            Err(error) => {
-                let addr = wanted.listen.unwrap_or(LISTEN);
-                health.raise("gateway_off", format!("cannot listen on {addr}: {error}"));
-                None
-            }
-        }
-    }
-
-    /// Serves until the node stops.
-    pub(crate) fn serve(self, dialer: &Dialer, listener: TcpListener) {
-        let mesh = Arc::new(dialer.clone());
-        let settings = Settings { mesh_only: self.mesh_only };
+        let addr = wanted.listen.unwrap_or(LISTEN);
+        let off = |e| dialer.health.raise("gateway_off", format!("cannot listen on {addr}: {e}"));
+        let (listen, listener) = bound.map_err(off).ok()?;
+        let (mesh, settings) = (Arc::new(dialer.clone()), Settings { mesh_only: wanted.mesh_only });
         let until_end = dialer.agent.ended();
         task::spawn(async move {
             if let Err(error) = homing_gateway::serve(listener, mesh, settings, until_end).await {
                 tracing::warn!(%error, "the gateway stopped");
             }
         });
+        Some(Self { listen, mesh_only: wanted.mesh_only })
     }
 
     /// Describes the gateway for `homing info`.

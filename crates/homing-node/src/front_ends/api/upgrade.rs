@@ -28,7 +28,7 @@ use tracing::debug;
 use super::answer::{Answer, ErrorResponse, awaits_evidence, number, parameters};
 use super::state::ApiState;
 use crate::composers::node::Node;
-use crate::handles::attestation::wait::CallLimit;
+use crate::handles::call_limit::CallLimit;
 use crate::handles::local::Local;
 use crate::handles::streams::Stream;
 use crate::primitives::reset::ResetCause;

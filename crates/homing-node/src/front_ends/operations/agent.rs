@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use homing_api::agent::{
     ConfigValue, ConfigView, HealthItem, Info, Origin as ApiOrigin, RecordFacts, RelayLink,
-    ServedRegistry, ServedRelay, Version,
+    ServedRelay, Version,
 };
 use homing_api::{API_MAJOR, ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{Record, RelayRef, Ticket};
@@ -16,7 +16,6 @@ use crate::composers::node::Node;
 use crate::resources::config::anchor::without_path;
 use crate::resources::config::registry::without_password;
 use crate::resources::config::{Origin, Setting, Value};
-use crate::roles::dns::DnsRole;
 use crate::roles::gateway::GatewayRole;
 
 /// Time allowed for the first record, which needs the first network report.
@@ -60,9 +59,9 @@ impl Node {
             network: network_of(shared),
             dht,
             serving_relay: self.served_relay(),
-            serving_registry: self.served_registry(),
+            serving_registry: shared.registry.as_ref().map(|role| role.facts.clone()),
             gateway: shared.gateway.map(GatewayRole::facts),
-            dns: shared.dns.map(DnsRole::listen),
+            dns: shared.dns,
             health: self.health(),
             pid: std::process::id(),
             version: VERSION.to_owned(),
@@ -125,15 +124,6 @@ impl Node {
             quic_listen: role.quic_listen(),
             clients: role.counts().clients as u64,
             allowed: role.allowed().to_vec(),
-        })
-    }
-
-    fn served_registry(&self) -> Option<ServedRegistry> {
-        let role = self.shared.registry.as_ref()?;
-        Some(ServedRegistry {
-            url: role.public_url().to_owned(),
-            listen: role.listen(),
-            database: role.database().to_owned(),
         })
     }
 

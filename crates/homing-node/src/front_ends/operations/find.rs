@@ -48,7 +48,7 @@ impl Node {
 
     /// Searches the known records, the registries and `extra` records.
     async fn search(&self, request: &FindRequest, extra: Vec<Record>) -> Result<Found, ApiError> {
-        let role = self.shared.registry.as_ref().and_then(|role| role.registry().cloned());
+        let role = self.shared.registry.as_ref().map(|role| role.registry.clone());
         // Removed when the search is over.
         let dir;
         let registry = match role {

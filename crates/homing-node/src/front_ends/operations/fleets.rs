@@ -158,14 +158,7 @@ impl Node {
     }
 
     pub(crate) fn fleet_monitor(&self) -> Monitor {
-        let shared = &self.shared;
-        Monitor {
-            dialer: shared.dialer.clone(),
-            streams: shared.streams.clone(),
-            health: shared.health.clone(),
-            transport: shared.transport.clone(),
-            home: shared.home.clone(),
-        }
+        Monitor { dialer: self.shared.dialer.clone(), home: self.home().clone() }
     }
 
     pub(super) async fn fleet(&self, wanted: Option<&str>) -> Result<FleetView, ApiError> {

@@ -20,7 +20,7 @@ use homing_core::{Answer, Command};
 use super::{explained, millis, reason, status_of};
 use crate::composers::node::Node;
 use crate::handles::agent::{peer_ref, unexpected};
-use crate::handles::attestation::wait::{CallLimit, EXTENSION, is_timeout};
+use crate::handles::call_limit::{CallLimit, Delay, EXTENSION, is_timeout};
 use crate::resources::config::peer_hint;
 use crate::resources::events::{summary, summary_of};
 use crate::resources::transport::paths;
@@ -86,7 +86,7 @@ impl Node {
         let send = |timeout| self.command(name, Command::Ping { peer: peer.clone(), timeout });
         let mut answer = send(limit.timeout).await;
         if is_timeout(&answer) && self.shared.dialer.exchanges.delay(name).await {
-            answer = limit.extend(name, send(EXTENSION)).await;
+            answer = limit.extend(name, Delay::Attestation, send(EXTENSION)).await;
         }
         let ping = homing_base::Service::PING.parse().expect("a service name");
         match self.shared.dialer.with_evidence_reason(&request.peer, &ping, answer).await? {

@@ -7,24 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::{ApiError, Code};
 use homing_base::{Mono, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::handles::agent::AgentHandle;
 
-/// How much longer a call may take. A verifier holds a call for as long.
-pub(crate) const EXTENSION: Duration = Duration::from_secs(4);
 /// How long after an exchange the answer to a held call may still be on its way.
 const ANSWER_DELAY_MAX: Duration = Duration::from_secs(1);
-
-/// How long a call to a peer may take.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CallLimit {
-    pub(crate) timeout: Duration,
-    /// Whether attestation or a busy peer may add [`EXTENSION`], as the user chose no timeout.
-    pub(crate) extensible: bool,
-}
 
 /// The challenges that are being answered, by this agent or by its peers.
 #[derive(Clone)]
@@ -80,27 +69,4 @@ impl Drop for Exchange {
             activity.last_ended = exchanges.agent.now().mono;
         }
     }
-}
-
-impl CallLimit {
-    /// Finishes a call that an exchange has delayed beyond its timeout, if it may take longer.
-    pub(crate) async fn extend<T>(
-        self,
-        peer: &str,
-        rest: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
-        if self.extensible
-            && let Ok(result) = tokio::time::timeout(EXTENSION, rest).await
-            && !is_timeout(&result)
-        {
-            return result;
-        }
-        Err(ApiError::new(Code::Timeout, format!("attestation with {peer} did not finish in time"))
-            .why("the peer was reached, but the hardware has not produced its evidence yet")
-            .hint("try again, or use a longer --timeout"))
-    }
-}
-
-pub(crate) fn is_timeout<T>(result: &Result<T, ApiError>) -> bool {
-    result.as_ref().is_err_and(|error| error.code == Code::Timeout)
 }

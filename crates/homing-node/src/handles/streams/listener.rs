@@ -10,9 +10,11 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_core::message::Refusal;
 use serde::Deserialize;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::{BACKLOG_MAX, Stream, Streams};
+use crate::primitives::shares::Shares;
+use crate::primitives::task;
 
 /// The longest name of a group.
 const GROUP_BYTES_MAX: usize = 64;
@@ -98,6 +100,23 @@ impl Listener {
     pub fn service(&self) -> &Service {
         &self.service
     }
+
+    /// Runs `serve` in a task for each stream, until the node stops. Beyond `total` streams, further
+    /// ones wait in the backlog. Beyond `per_peer`, a peer's streams are dropped.
+    pub(crate) async fn serve<F: Future<Output: Send> + Send + 'static>(
+        mut self,
+        total: usize,
+        per_peer: usize,
+        serve: impl Fn(Stream) -> F,
+    ) {
+        let (slots, shares) = (Arc::new(Semaphore::new(total)), Shares::of(per_peer));
+        while let Some(stream) = self.accept().await {
+            let Some(share) = shares.take(stream.peer()) else { continue };
+            let slot = slots.clone().acquire_owned().await.expect("never closed");
+            let serving = serve(stream);
+            task::spawn(async move { drop((serving.await, slot, share)) });
+        }
+    }
 }
 
 impl Drop for Listener {
@@ -143,16 +162,10 @@ impl Streams {
         self.add_listener(service, protocol, group)
     }
 
-    /// Registers a service that may have a reserved name.
-    ///
-    /// # Errors
-    /// [`Code::AlreadyExists`] if the name is in use.
-    pub(crate) fn listen_built_in(
-        self: &Arc<Self>,
-        service: Service,
-        protocol: Protocol,
-    ) -> Result<Listener, ApiError> {
-        self.add_listener(service, protocol, None)
+    /// Registers the built-in service with a reserved `name`.
+    pub(crate) fn listen_built_in(self: &Arc<Self>, name: &str) -> Listener {
+        let service = name.parse().expect("a service name");
+        self.add_listener(service, Protocol::Bytes, None).expect("the name is reserved")
     }
 
     fn add_listener(

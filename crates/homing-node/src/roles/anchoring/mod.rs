@@ -16,14 +16,14 @@ use homing_anchor::{
     Anchor, AnchorError, Journal, JournalError, JournalStats, Point, Round, Update,
 };
 use homing_audit::{ReadError, Reader};
-use homing_base::Wall;
+use homing_base::{Wall, with_causes};
 use homing_core::audit::bundle::Anchor as BundleAnchor;
 use homing_core::audit::entry::ReferenceUpdate;
 use homing_core::audit::limits::{BUNDLE_BYTES_MAX, TILE_WIDTH};
 use homing_core::audit::{Checkpoint, Fact, ProofBundle, SignedNote, TlogProof, UnverifiedEntry};
 use sha2::{Digest, Sha256};
 
-use crate::resources::config::{AnchorConfig, AnchorKind};
+use crate::resources::config::{AnchorConfig, AnchorKind, Config, ConfigError, Layers};
 pub(crate) use worker::{AnchorWatch, spawn};
 
 /// The number of entries scanned for updates before each round.
@@ -135,11 +135,14 @@ pub fn read_authorities(path: &Path) -> Result<Vec<Vec<u8>>, AnchoringError> {
     read().map_err(|source| AnchoringError::File { path: path.into(), source })
 }
 
+/// Returns the reason for which a daemon would start without its anchor, if there is one.
+pub(crate) fn defect(layers: &Layers, config: &Config) -> Option<ConfigError> {
+    let error = open_anchor(config.anchor.as_ref()?, "check").err()?;
+    Some(layers.refuse("audit.anchor.kind", with_causes(&error)))
+}
+
 /// Reads the anchor's key or certificates, without contacting its service.
-pub(crate) fn open_anchor(
-    config: &AnchorConfig,
-    origin: &str,
-) -> Result<Box<dyn Anchor>, AnchoringError> {
+fn open_anchor(config: &AnchorConfig, origin: &str) -> Result<Box<dyn Anchor>, AnchoringError> {
     let url = config.url.clone().ok_or(AnchoringError::Unset("audit.anchor.url"))?;
     match config.kind {
         AnchorKind::Evm => evm(config, url, origin),

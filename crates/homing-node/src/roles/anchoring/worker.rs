@@ -13,10 +13,12 @@ use parking_lot::Mutex;
 use tracing::{debug, info};
 
 use super::{Anchoring, AnchoringError, POLL, journal_path};
+use crate::handles::dialer::Dialer;
 use crate::primitives::clock::Clock;
-use crate::resources::config::{AnchorConfig, Config};
+use crate::resources::config::{AnchorConfig, Config, Setting};
 use crate::resources::health::Health;
 use crate::resources::home::Home;
+use crate::roles::audit::{AuditLog, witnesses};
 
 /// The longest pause while waiting for finality or for an error to clear.
 const BACKOFF_MAX: Duration = Duration::from_secs(120);
@@ -36,14 +38,16 @@ impl AnchorWatch {
     }
 }
 
-/// Starts anchoring, if it is configured, until `stopped` completes.
+/// Starts anchoring and the submissions to external witnesses, as far as they are configured.
 pub(crate) fn spawn(
     config: &Config,
+    settings: &[Setting],
     home: &Home,
-    clock: Clock,
-    health: &Arc<Health>,
-    stopped: impl Future<Output = ()> + Send + 'static,
+    audit: &AuditLog,
+    Dialer { agent, health, .. }: &Dialer,
 ) -> AnchorWatch {
+    witnesses::spawn(audit, settings);
+    let (clock, stopped) = (agent.clock, agent.ended());
     let watch = AnchorWatch::default();
     let Some(config) = config.anchor.clone().filter(|_| config.audit.enabled) else { return watch };
     let worker =

@@ -7,30 +7,30 @@ use std::time::Duration;
 
 use data_encoding::{BASE64, HEXLOWER};
 use homing_api::attestation::{OwnEvidence, PublishEvidenceRequest, PublishedEvidence};
-use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_attest::binding::{Freshness, Subject};
 use homing_attest::software::{Software, build_digest};
 use homing_attest::statement::{LIFETIME, Statement};
 use homing_base::attestation::EvidenceKind;
-use homing_base::{IdentityKey, InstanceId, NodeId};
+use homing_base::{IdentityKey, InstanceId, NodeId, Service};
 use homing_core::audit::Hash;
 use homing_core::audit::entry::EvidenceVerdict;
 use homing_core::io::AttestationCommand;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
-use tracing::warn;
 
 use super::bundle::{Bundle, witnesses};
 use super::devices::{Devices, expect_evidence};
 use super::file::StateFile;
+use super::settings::AttestSettings;
 use super::verifier::Verifier;
 use crate::handles::agent::{AgentHandle, blocking};
 use crate::handles::attestation::wire::{self, Outcome, Request};
-use crate::handles::streams::{Stream, Streams};
-use crate::primitives::shares::Shares;
+use crate::handles::dialer::Dialer;
+use crate::handles::streams::Stream;
 use crate::primitives::task;
+use crate::resources::config::Setting;
 use crate::resources::health::Health;
 use crate::resources::home::Home;
 
@@ -52,7 +52,6 @@ pub(crate) struct Attester {
     health: Arc<Health>,
     home: Home,
     instance_key: IdentityKey,
-    respond: bool,
     devices: Devices,
     build: OnceLock<Option<[u8; 32]>>,
     /// The published statements, newest first.
@@ -67,47 +66,30 @@ pub(crate) struct Attester {
 }
 
 impl Attester {
-    pub(crate) fn new(
-        verifier: Arc<Verifier>,
-        home: &Home,
-        instance_key: IdentityKey,
-        health: Arc<Health>,
-    ) -> Arc<Self> {
-        let agent = verifier.dialer.agent.clone();
-        let (respond, devices) = (verifier.settings.respond, Devices::new(&verifier.settings));
-        Arc::new(Self {
-            file: StateFile::load(home.dir(), agent.clone(), &health),
-            verifier,
-            agent,
-            health,
+    /// Starts answering peers and renewing the published evidence.
+    pub(crate) fn start(dialer: &Dialer, settings: &[Setting], home: &Home) -> Arc<Self> {
+        let Dialer { agent, health, streams, transport, .. } = dialer;
+        let settings = AttestSettings::new(settings, home.dir());
+        let attester = Arc::new(Self {
+            file: StateFile::load(home.dir(), agent.clone(), health),
+            devices: Devices::new(&settings),
+            verifier: Verifier::start(dialer.clone(), settings, home.dir()),
+            agent: agent.clone(),
+            health: health.clone(),
             home: home.clone(),
-            instance_key,
-            respond,
-            devices,
+            instance_key: transport.instance_key().expect("the transport has just been bound"),
             build: OnceLock::new(),
             published: Mutex::default(),
             device_turn: tokio::sync::Mutex::default(),
             gpu_turn: tokio::sync::Mutex::default(),
             publishing: tokio::sync::Mutex::default(),
             enabled: Notify::new(),
-        })
-    }
-
-    /// Starts answering peers and renewing the published evidence.
-    pub(crate) fn start(self: &Arc<Self>, streams: &Arc<Streams>) {
-        self.agent.spawn(self.clone().keep_fresh());
-        let mut listener = match streams.listen_built_in(wire::service(), Protocol::Bytes) {
-            Ok(listener) => listener,
-            Err(error) => return warn!(%error, "cannot start the attestation service"),
-        };
-        let (attester, shares) = (self.clone(), Shares::of(STREAMS_PER_PEER_MAX));
-        task::spawn(async move {
-            while let Some(stream) = listener.accept().await {
-                let Some(share) = shares.take(stream.peer()) else { continue };
-                let serving = attester.clone().serve(stream);
-                task::spawn(async move { drop((serving.await, share)) });
-            }
         });
+        agent.spawn(attester.clone().keep_fresh());
+        let (listener, served) = (streams.listen_built_in(Service::ATTEST), attester.clone());
+        let serve = move |stream| served.clone().serve(stream);
+        task::spawn(listener.serve(Semaphore::MAX_PERMITS, STREAMS_PER_PEER_MAX, serve));
+        attester
     }
 
     async fn serve(self: Arc<Self>, mut stream: Stream) -> io::Result<()> {
@@ -145,7 +127,7 @@ impl Attester {
                     .map(|(bytes, _)| bytes.clone())
                     .ok_or_else(|| "this evidence was replaced or withdrawn".into())
             }
-            _ if !self.respond => Err("attest.respond is off".into()),
+            _ if !self.verifier.settings.respond => Err("attest.respond is off".into()),
             Request::Challenge { nonce, kinds } => {
                 let kinds = kinds.iter().filter_map(|kind| kind.parse().ok()).collect();
                 let statement =

@@ -19,5 +19,5 @@ mod verifier;
 
 pub(crate) use attester::Attester;
 pub use devices::measure;
-pub(crate) use settings::AttestSettings;
+pub(crate) use settings::defects;
 pub(crate) use verifier::Verifier;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use homing_api::ApiError;
+use homing_attest::Roots;
 use homing_attest::collateral::{self, Cache};
 use homing_attest::statement::Statement;
 use homing_attest::tpm::{Credential, Quote};
-use homing_attest::{Roots, x509};
 use homing_base::attestation::{Appraisal, EvidenceKind, Requirement};
 use homing_base::{Record, Wall};
 use homing_core::Command;
@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::bundle::{Bundle, check_age, witnesses};
-use super::settings::AttestSettings;
+use super::settings::{AttestSettings, read_authorities};
 use crate::handles::agent::blocking;
 use crate::handles::attestation::wire::{self, Request};
 use crate::handles::dialer::Dialer;
@@ -61,7 +61,7 @@ impl Findings {
 }
 
 impl Verifier {
-    pub(crate) fn start(dialer: Dialer, settings: AttestSettings, home: &Path) -> Arc<Self> {
+    pub(super) fn start(dialer: Dialer, settings: AttestSettings, home: &Path) -> Arc<Self> {
         let verifier = Arc::new(Self {
             dialer,
             settings,
@@ -169,8 +169,8 @@ impl Verifier {
     async fn activate(&self, stream: &mut Stream, quote: Quote) -> Result<()> {
         let (files, now) = (self.settings.tpm_authorities.clone(), self.now());
         let credential = blocking(move || {
-            let read = |file: &PathBuf| Ok(x509::certificates(&std::fs::read(file)?)?);
-            let authorities: Result<Vec<_>> = files.iter().map(read).collect();
+            let authorities: Result<Vec<_>> =
+                files.iter().map(|file| read_authorities(file)).collect();
             let authorities =
                 authorities.context("the verifier cannot read attest.tpm_authorities")?;
             anyhow::Ok(Credential::new(now, &quote, &authorities.concat(), random_seed())?)

@@ -34,12 +34,10 @@ use tracing::warn;
 use self::fetch::Download;
 pub(crate) use self::fetch::FetchSpec;
 use crate::handles::dialer::Dialer;
-use crate::resources::health::Health;
 
 /// A node's content store and active transfers.
 pub(crate) struct Content {
     dialer: Dialer,
-    health: Arc<Health>,
     store: store::Store,
     downloads: Mutex<BTreeMap<ContentId, Arc<Download>>>,
     fetching: Semaphore,
@@ -50,15 +48,9 @@ pub(crate) struct Content {
 
 impl Content {
     /// Opens the content store of a home with a quota of `max_bytes`.
-    pub(crate) fn open(
-        home: &Path,
-        max_bytes: u64,
-        dialer: Dialer,
-        health: Arc<Health>,
-    ) -> Arc<Self> {
+    pub(crate) fn open(home: &Path, max_bytes: u64, dialer: Dialer) -> Arc<Self> {
         Arc::new(Self {
             dialer,
-            health,
             store: store::Store::open(home, max_bytes),
             downloads: Mutex::default(),
             fetching: Semaphore::new(limits::FETCHED_MAX),
@@ -124,7 +116,7 @@ impl Content {
             false => damaged.remove(&cid),
         };
         let text = || damaged.iter().map(ContentId::to_string).collect::<Vec<_>>().join(", ");
-        self.health.set("content_damaged", !damaged.is_empty(), text);
+        self.dialer.health.set("content_damaged", !damaged.is_empty(), text);
     }
 }
 

@@ -7,29 +7,24 @@ use std::io::{self, ErrorKind, Write};
 use std::sync::Arc;
 
 use bao_tree::io::EncodeError;
-use homing_api::streams::Protocol;
 use homing_base::{ContentId, Service};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::Content;
 use super::limits::{IDLE_TIMEOUT, SERVED_PER_PEER};
 use super::pipe::{PipeWriter, pipe};
 use super::tree::{Tree, groups};
 use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
-use crate::handles::streams::{Stream, Streams};
+use crate::handles::streams::Stream;
 use crate::primitives::shares::Shares;
 use crate::primitives::task;
 
 impl Content {
     /// Serves content until the node stops.
-    pub(crate) async fn serve(self: Arc<Self>, streams: Arc<Streams>) {
-        let service = Service::CONTENT.parse().expect("a service name");
-        let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
-            Ok(listener) => listener,
-            Err(error) => return warn!(%error, "cannot start the content service"),
-        };
+    pub(crate) async fn serve(self: Arc<Self>) {
+        let mut listener = self.dialer.streams.listen_built_in(Service::CONTENT);
         let slots = self.serving.clone();
         let shares = Shares::of(SERVED_PER_PEER);
         while let Some(mut stream) = listener.accept().await {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bao_tree::io::sync::CreateOutboard;
 use homing_api::content::{AddContentRequest, FetchRequest};
-use homing_api::streams::Protocol;
 use homing_api::trust::{ApproveRequest, HandshakeRequest};
 use homing_api::{ApiError, Code};
 use homing_base::ContentId;
@@ -98,7 +97,7 @@ impl Liar {
         let home = tempfile::tempdir().unwrap();
         let node = start(&home, "liar", "content.serve", "false").await;
         let service = "content".parse().unwrap();
-        let mut listener = node.shared.streams.listen_built_in(service, Protocol::Bytes).unwrap();
+        let mut listener = node.shared.streams.listen_built_in(Service::CONTENT);
         tokio::spawn(async move {
             while let Some(mut stream) = listener.accept().await {
                 lie.tell(&mut stream, &tree).await;

@@ -25,57 +25,32 @@ use crate::resources::config::{DnsConfig, DnsScope};
 use crate::resources::health::Health;
 use answer::Responder;
 
-/// The daemon's DNS server.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DnsRole {
-    listen: SocketAddr,
-    scope: DnsScope,
-}
-
-pub(crate) struct Sockets {
-    udp: UdpSocket,
-    tcp: TcpListener,
-}
-
-impl DnsRole {
-    /// Binds the port. Returns `None` if DNS is disabled or the port is unavailable.
-    pub(crate) async fn prepare(wanted: &DnsConfig, health: &Health) -> Option<(Self, Sockets)> {
-        let addr = wanted.listen?;
-        match bind(addr).await {
-            Ok((listen, sockets)) => Some((Self { listen, scope: wanted.scope }, sockets)),
-            Err(error) => {
-                health.raise("dns_off", format!("cannot listen on {addr}: {error}"));
-                None
-            }
-        }
-    }
-
-    pub(crate) fn listen(self) -> SocketAddr {
-        self.listen
-    }
-
-    /// Serves until the node stops.
-    pub(crate) fn serve(self, agent: &AgentHandle, sockets: Sockets) {
-        let handler = Arc::new(Handler {
-            agent: agent.clone(),
-            scope: self.scope,
-            places: Arc::new(Semaphore::new(limits::QUESTIONS_MAX)),
-            pace: Mutex::default(),
-        });
-        agent.spawn(async move {
-            tokio::select! {
-                () = handler.clone().datagrams(Arc::new(sockets.udp)) => {}
-                () = handler.connections(sockets.tcp) => {}
-            }
-        });
-    }
+/// Serves until the node stops, and returns the address. Returns `None` if DNS is disabled or the
+/// port is unavailable.
+pub(crate) async fn start(
+    wanted: &DnsConfig,
+    agent: &AgentHandle,
+    health: &Health,
+) -> Option<SocketAddr> {
+    let addr = wanted.listen?;
+    let off = |error| health.raise("dns_off", format!("cannot listen on {addr}: {error}"));
+    let (listen, udp, tcp) = bind(addr).await.map_err(off).ok()?;
+    let handler = Arc::new(Handler {
+        agent: agent.clone(),
+        scope: wanted.scope,
+        places: Arc::new(Semaphore::new(limits::QUESTIONS_MAX)),
+        pace: Mutex::default(),
+    });
+    agent.spawn(handler.clone().datagrams(Arc::new(udp)));
+    agent.spawn(handler.connections(tcp));
+    Some(listen)
 }
 
 /// Binds UDP and TCP on the same port.
-async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, Sockets)> {
+async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, UdpSocket, TcpListener)> {
     let tcp = TcpListener::bind(addr).await?;
     let listen = tcp.local_addr()?;
-    Ok((listen, Sockets { udp: UdpSocket::bind(listen).await?, tcp }))
+    Ok((listen, UdpSocket::bind(listen).await?, tcp))
 }
 
 /// Counts queries in the current second.

@@ -76,7 +76,7 @@ impl Files {
             let offered = offers.len();
             self.message_state.keep_wanted(&mut offers, unasked);
             attempts.retain(|key, a| a.running || offers.iter().any(|o| key_of(o) == *key));
-            report(&self.health, &attempts, offered - offers.len());
+            report(&self.dialer.health, &attempts, offered - offers.len());
             for offer in &offers {
                 if running.len() >= FETCHED_MAX {
                     break;

@@ -30,7 +30,6 @@ use sha2::{Digest, Sha256};
 
 use crate::handles::dialer::Dialer;
 use crate::resources::config::MessagesConfig;
-use crate::resources::health::Health;
 use crate::roles::message_state::MessageState;
 
 pub(crate) use inbox_dir::current_path;
@@ -64,7 +63,6 @@ const ANSWER_CHANGED: u8 = 2;
 pub(crate) struct Files {
     pub(crate) dialer: Dialer,
     pub(crate) message_state: Arc<MessageState>,
-    pub(crate) health: Arc<Health>,
     pub(crate) home: std::path::PathBuf,
     pub(crate) config: MessagesConfig,
 }

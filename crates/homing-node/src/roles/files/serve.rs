@@ -3,49 +3,33 @@
 //! A peer can only request files that were offered to it, and never supplies a path.
 
 use std::io::SeekFrom;
-use std::sync::Arc;
 
-use homing_api::streams::Protocol;
 use homing_base::{MessageId, NodeId, Service};
 use homing_core::io::{FileOffer, FileSource, MessageKind};
 use homing_core::messages::wire::file_offer;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use tokio::time::timeout;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use super::{
     ANSWER_BYTES, ANSWER_CHANGED, ANSWER_UNKNOWN, CHUNK_BYTES, Files, IDLE_TIMEOUT, REQUEST_BYTES,
     SERVED_MAX, SERVED_PER_PEER, modified_ns,
 };
-use crate::handles::streams::{Stream, Streams};
-use crate::primitives::shares::Shares;
-use crate::primitives::task;
+use crate::handles::streams::Stream;
 
 impl Files {
     /// Serves files until the node stops.
-    pub(crate) async fn serve(self, streams: Arc<Streams>) {
-        let service = Service::FILES.parse().expect("a service name");
-        let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
-            Ok(listener) => listener,
-            Err(error) => return warn!(%error, "cannot start the file service"),
-        };
-        let slots = Arc::new(tokio::sync::Semaphore::new(SERVED_MAX));
-        let shares = Shares::of(SERVED_PER_PEER);
-        while let Some(stream) = listener.accept().await {
-            // Drop requests over the per-peer limit; the peer retries.
-            let Some(share) = shares.take(stream.peer()) else { continue };
-            let slot = slots.clone().acquire_owned().await.expect("never closed");
-            let files = self.clone();
-            task::spawn(async move {
-                let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
-                let served =
-                    tokio::select! { r = serve(&files, stream) => r, () = severed => Ok(()) };
-                if let Err(error) = served {
-                    debug!(%peer, %error, "file upload interrupted");
-                }
-                drop((slot, share));
-            });
+    pub(crate) async fn serve(self) {
+        let listener = self.dialer.streams.listen_built_in(Service::FILES);
+        listener.serve(SERVED_MAX, SERVED_PER_PEER, |stream| self.clone().upload(stream)).await;
+    }
+
+    async fn upload(self, stream: Stream) {
+        let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
+        let served = tokio::select! { r = serve(&self, stream) => r, () = severed => Ok(()) };
+        if let Err(error) = served {
+            debug!(%peer, %error, "file upload interrupted");
         }
     }
 

@@ -1,6 +1,5 @@
 //! Keeps health items, relay credentials and the core's list of busy peers up to date.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::ApiError;
@@ -11,10 +10,7 @@ use homing_core::io::{FleetCommand, FleetView};
 
 use super::{routes, view};
 use crate::handles::dialer::Dialer;
-use crate::handles::streams::Streams;
-use crate::resources::health::Health;
 use crate::resources::home::Home;
-use crate::resources::transport::Transport;
 use crate::roles::relay::fleet_pass;
 
 /// The interval between updates; well below the time after which the core closes an idle link.
@@ -26,9 +22,6 @@ const WARNING_MAX: Duration = Duration::from_secs(14 * 86_400);
 #[derive(Clone)]
 pub(crate) struct Monitor {
     pub(crate) dialer: Dialer,
-    pub(crate) streams: Arc<Streams>,
-    pub(crate) health: Arc<Health>,
-    pub(crate) transport: Transport,
     pub(crate) home: Home,
 }
 
@@ -37,7 +30,7 @@ impl Monitor {
     pub(crate) async fn run(self) {
         while let Ok(fleets) = self.refresh().await {
             if !fleets.is_empty() {
-                let busy = Command::Fleet(FleetCommand::InUse(self.streams.peers()));
+                let busy = Command::Fleet(FleetCommand::InUse(self.dialer.streams.peers()));
                 let _ = self.dialer.agent.raw_command(busy).await;
             }
             tokio::time::sleep(INTERVAL).await;
@@ -53,7 +46,7 @@ impl Monitor {
         let pass = |f: &FleetView| {
             Some((f.ledger.id(), fleet_pass::encode(&f.ledger, f.membership.as_ref()?)))
         };
-        self.transport.set_fleet_passes(fleets.iter().filter_map(pass).collect());
+        self.dialer.transport.set_fleet_passes(fleets.iter().filter_map(pass).collect());
         self.update_health(&fleets, now.wall);
         Ok(fleets)
     }
@@ -61,14 +54,13 @@ impl Monitor {
     fn update_health(&self, fleets: &[FleetView], now: Wall) {
         let report = |code, problem: &dyn Fn(&FleetView) -> Option<String>| {
             let describe = |f: &FleetView| Some(format!("{}: {}", f.ledger.name(), problem(f)?));
-            let problems: Vec<_> = fleets.iter().filter_map(describe).collect();
-            self.health.set(code, !problems.is_empty(), || problems.join("; "));
+            self.dialer.health.set_all(code, fleets.iter().filter_map(describe));
         };
         report("fleet_membership_ended", &|fleet| match fleet.validity.as_ref()? {
             Ok(()) | Err(FleetError::Uncounted | FleetError::Left) => None,
             Err(error)
                 if crate::handles::problem::fleet::is_untimely(error)
-                    && self.health.holds("clock_skew") =>
+                    && self.dialer.health.holds("clock_skew") =>
             {
                 None
             }
@@ -94,7 +86,8 @@ impl Monitor {
         });
         report("fleet_relay_unused", &|fleet| {
             let route = routes::read(&self.home).remove(&fleet.ledger.id().to_string())?;
-            let relay = route.relays.first().filter(|_| self.transport.relays().is_empty())?;
+            let relay =
+                route.relays.first().filter(|_| self.dialer.transport.relays().is_empty())?;
             Some(format!("members behind a NAT need {}", relay.authority()))
         });
     }

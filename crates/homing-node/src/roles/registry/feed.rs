@@ -22,20 +22,13 @@ const PAGE: usize = 128;
 /// Events after which a peer's card may have become reachable.
 const ACCESS_EVENTS: [&str; 3] = ["trust_changed", "trust_restored", "peer_connected"];
 
-/// The agent's notifications that keep the registry current.
-pub(crate) struct Updates {
-    pub(crate) gossiped: Receiver<Record>,
-    pub(crate) events: Receiver<Event>,
-}
-
 /// Feeds the registry until the agent stops.
 pub(super) async fn run(
     agent: AgentHandle,
-    updates: Updates,
+    (mut gossiped, mut events): (Receiver<Record>, Receiver<Event>),
     registry: Registry,
     recovered: Arc<Notify>,
 ) {
-    let Updates { mut gossiped, mut events } = updates;
     let mut resync_tick = tokio::time::interval(RESYNC_INTERVAL);
     loop {
         tokio::select! {

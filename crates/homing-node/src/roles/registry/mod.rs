@@ -9,112 +9,98 @@
 //! `homing-registry`; trust controls tunnel access, as for every service.
 
 mod announcer;
+mod error;
 mod feed;
 mod monitor;
 mod network;
-mod tunnel;
 
-use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
+use homing_api::agent::ServedRegistry;
+use homing_api::events::Event;
 use homing_api::streams::Protocol;
-use homing_base::Service;
+use homing_base::{Record, Service};
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{self, Rate, Registry, Settings};
 use homing_registry::storage::{PostgresStorage, SqliteStorage, Storage, StorageError};
 use tokio::net::TcpListener;
+use tokio::sync::broadcast::Receiver;
 use tokio::task::JoinHandle;
 
 use crate::handles::dialer::Dialer;
-use crate::handles::streams::Streams;
+use crate::handles::streams::Stream;
 use crate::primitives::task;
 use crate::resources::config::registry::without_password;
 use crate::resources::config::{RegistryConfig, RegistryDatabase};
-use crate::resources::health::Health;
 use crate::resources::home::Home;
 use crate::resources::store::{self, StoreError};
-pub(crate) use feed::{Updates, known};
+pub use error::RegistryStartError;
+pub(crate) use feed::known;
 pub(crate) use network::NodeNetwork;
 
 /// A larger database is checked after the start, which it would delay by seconds.
 const CHECKED_BYTES_MAX: u64 = 32 << 20;
+/// Concurrent connections through the tunnel; further ones wait.
+const TUNNELS_MAX: usize = 64;
+/// Such connections per peer; further ones are closed immediately.
+const TUNNELS_PER_PEER_MAX: usize = 8;
 
 /// A registry whose database and port are open but which is not serving yet.
 pub(crate) struct BoundRegistry {
     listener: TcpListener,
     storage: Arc<dyn Storage>,
     wanted: RegistryConfig,
+    facts: ServedRegistry,
 }
 
 /// A registry that this daemon serves.
 pub(crate) struct RegistryRole {
-    listen: SocketAddr,
-    public_url: String,
-    database: String,
-    registry: OnceLock<Registry>,
-}
-
-impl RegistryRole {
-    /// Opens the database and the port.
-    pub(crate) async fn prepare(
-        wanted: &RegistryConfig,
-        home: &Home,
-    ) -> Result<(Self, BoundRegistry), RegistryStartError> {
-        let storage: Arc<dyn Storage> = match &wanted.database {
-            RegistryDatabase::Embedded => {
-                let _ = crate::resources::home::private_database(&home.registry());
-                check_file(home)?;
-                Arc::new(SqliteStorage::open(home.registry()).map_err(|e| of_file(home, e))?)
-            }
-            RegistryDatabase::Postgres(url) => Arc::new(PostgresStorage::connect(url).await?),
-        };
-        let addr = wanted.listen;
-        let failed = |source| RegistryStartError::Listen { addr, source };
-        let listener = TcpListener::bind(addr).await.map_err(failed)?;
-        let listen = listener.local_addr().map_err(failed)?;
-        let public_url = match &wanted.public_url {
-            Some(url) => url.as_str().trim_end_matches('/').to_owned(),
-            None => format!("http://{listen}"),
-        };
-        let database = match &wanted.database {
-            RegistryDatabase::Embedded => home.registry().display().to_string(),
-            RegistryDatabase::Postgres(url) => without_password(url),
-        };
-        let prepared = BoundRegistry { listener, storage, wanted: wanted.clone() };
-        Ok((Self { listen, public_url, database, registry: OnceLock::new() }, prepared))
-    }
-
-    pub(crate) fn listen(&self) -> SocketAddr {
-        self.listen
-    }
-
-    pub(crate) fn public_url(&self) -> &str {
-        &self.public_url
-    }
-
-    /// Returns the database location with the password redacted.
-    pub(crate) fn database(&self) -> &str {
-        &self.database
-    }
-
-    /// Returns the registry once it is serving.
-    pub(crate) fn registry(&self) -> Option<&Registry> {
-        self.registry.get()
-    }
+    pub(crate) facts: ServedRegistry,
+    pub(crate) registry: Registry,
 }
 
 impl BoundRegistry {
-    /// Serves requests until the node stops.
+    /// Opens the database and the port, if the registry is enabled.
+    pub(crate) async fn open(
+        wanted: &RegistryConfig,
+        home: &Home,
+    ) -> Result<Option<Self>, RegistryStartError> {
+        let (storage, database): (Arc<dyn Storage>, _) = match &wanted.database {
+            _ if !wanted.enabled => return Ok(None),
+            RegistryDatabase::Embedded => {
+                let _ = crate::resources::home::private_database(&home.registry());
+                check_file(home)?;
+                let storage = SqliteStorage::open(home.registry()).map_err(|e| of_file(home, e))?;
+                (Arc::new(storage), home.registry().display().to_string())
+            }
+            RegistryDatabase::Postgres(url) => {
+                (Arc::new(PostgresStorage::connect(url).await?), without_password(url))
+            }
+        };
+        let failed = |source| RegistryStartError::of_bind(wanted.listen, source);
+        let listener = TcpListener::bind(wanted.listen).await.map_err(failed)?;
+        let listen = listener.local_addr().map_err(failed)?;
+        let url = match &wanted.public_url {
+            Some(url) => url.as_str().trim_end_matches('/').to_owned(),
+            None => format!("http://{listen}"),
+        };
+        let facts = ServedRegistry { url, listen, database };
+        Ok(Some(Self { listener, storage, wanted: wanted.clone(), facts }))
+    }
+
+    /// Returns the service name that the registry advertises.
+    pub(crate) fn service(&self) -> Service {
+        http::REGISTRY_SERVICE.parse().expect("a label")
+    }
+
+    /// Serves requests until the node stops. `updates` keep the registry current.
     pub(crate) fn serve(
         self,
         dialer: &Dialer,
-        streams: &Arc<Streams>,
-        health: Arc<Health>,
-        updates: Updates,
-        role: &RegistryRole,
+        updates: (Receiver<Record>, Receiver<Event>),
         gossip_restored: JoinHandle<()>,
-    ) -> JoinHandle<()> {
-        let (storage, agent) = (self.storage.clone(), dialer.agent.clone());
+    ) -> RegistryRole {
+        let (storage, agent, service) = (self.storage.clone(), &dialer.agent, self.service());
         let (announcer, announcing) =
             announcer::Announcer::new(storage.clone(), agent.clone(), gossip_restored);
         let network = Arc::new(NodeNetwork::new(dialer).with_announcer(announcer));
@@ -122,29 +108,45 @@ impl BoundRegistry {
             allow_private: self.wanted.card_networks.clone(),
             ..FetcherConfig::default()
         };
-        let settings = settings(&self.wanted, role.public_url.clone());
+        let settings = settings(&self.wanted, self.facts.url.clone());
         let registry = Registry::new(self.storage, network, Fetcher::new(fetcher), settings);
-        let _ = role.registry.set(registry.clone());
-        let until_end = agent.ended();
         let recovered = Arc::new(tokio::sync::Notify::new());
         let mut side = vec![
             task::spawn(announcing),
-            task::spawn(monitor::run(storage, health, recovered.clone())),
-            task::spawn(feed::run(agent, updates, registry.clone(), recovered)),
+            task::spawn(monitor::run(storage, dialer.health.clone(), recovered.clone())),
+            task::spawn(feed::run(agent.clone(), updates, registry.clone(), recovered)),
         ];
-        match streams.listen(service(), Protocol::Bytes, None) {
-            Ok(door) => side.push(task::spawn(tunnel::answer(door, registry.clone()))),
+        let served = registry.clone();
+        let answer = move |stream: Stream| {
+            let (peer, registry) = (stream.peer(), served.clone());
+            async move { http::serve_peer(stream, peer, &registry).await }
+        };
+        match dialer.streams.listen(service, Protocol::Bytes, None) {
+            Ok(door) => {
+                side.push(task::spawn(door.serve(TUNNELS_MAX, TUNNELS_PER_PEER_MAX, answer)))
+            }
             Err(error) => tracing::warn!(%error, "cannot serve the registry to peers"),
         }
+        let serving = http::serve(self.listener, registry.clone(), agent.ended());
         task::spawn(async move {
-            http::serve(self.listener, registry, until_end).await;
+            serving.await;
             side.iter().for_each(JoinHandle::abort);
-        })
+        });
+        RegistryRole { facts: self.facts, registry }
+    }
+}
+
+/// Checks that the database can be opened, if the registry is enabled.
+pub(crate) async fn check(wanted: &RegistryConfig, home: &Home) -> Result<(), RegistryStartError> {
+    match &wanted.database {
+        _ if !wanted.enabled => Ok(()),
+        RegistryDatabase::Embedded => check_file(home),
+        RegistryDatabase::Postgres(url) => Ok(PostgresStorage::probe(url).await?),
     }
 }
 
 /// Checks that the registry's file, if there is one, can be opened.
-pub(crate) fn check_file(home: &Home) -> Result<(), RegistryStartError> {
+fn check_file(home: &Home) -> Result<(), RegistryStartError> {
     let path = home.registry();
     let known = homing_registry::storage::sqlite::SCHEMA_VERSION;
     let Ok(file) = path.metadata() else { return Ok(()) };
@@ -168,11 +170,6 @@ fn of_file(home: &Home, error: StorageError) -> RegistryStartError {
     }
 }
 
-/// Returns the service name that a registry advertises.
-pub(crate) fn service() -> Service {
-    http::REGISTRY_SERVICE.parse().expect("a label")
-}
-
 fn settings(wanted: &RegistryConfig, public_url: String) -> Settings {
     let rate = wanted.rate_per_second;
     Settings {
@@ -185,24 +182,4 @@ fn settings(wanted: &RegistryConfig, public_url: String) -> Settings {
         peers: wanted.peers.clone(),
         ..Settings::default()
     }
-}
-
-/// An error while starting the registry role.
-#[derive(Debug, thiserror::Error)]
-pub enum RegistryStartError {
-    /// The database cannot be used.
-    #[error("cannot open the registry's database")]
-    Storage(#[from] StorageError),
-    /// The file of the embedded database is damaged or not writable.
-    #[error(transparent)]
-    File(StoreError),
-    /// The port cannot be bound.
-    #[error("the registry cannot listen on {addr}")]
-    Listen {
-        /// The listen address.
-        addr: SocketAddr,
-        /// The underlying error.
-        #[source]
-        source: std::io::Error,
-    },
 }

@@ -15,17 +15,15 @@ mod outgoing;
 mod packet;
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_api::agent::TunFacts;
-use homing_api::streams::Protocol;
 use homing_base::{Address, Service};
 use tun_rs::{AsyncDevice, DeviceBuilder, VIRTIO_NET_HDR_LEN};
 
 use crate::handles::dialer::Dialer;
-use crate::handles::streams::{Listener, Streams};
 use crate::resources::config::TunConfig;
-use crate::resources::health::Health;
 use counts::{Counts, Drop};
 use outgoing::Outgoing;
 
@@ -63,15 +61,10 @@ impl Interface {
     }
 
     /// Forwards packets until the node stops.
-    pub(crate) fn serve(
-        self: &Arc<Self>,
-        dialer: &Dialer,
-        streams: &Arc<Streams>,
-        health: Arc<Health>,
-        ports: Vec<u16>,
-    ) {
-        let listener = streams.listen_built_in(service(), Protocol::Bytes);
-        let listener: Listener = listener.expect("the name is reserved: nobody else has it");
+    pub(crate) fn serve(self: &Arc<Self>, dialer: &Dialer) {
+        let ports: Vec<_> = dialer.transport.bound().iter().map(SocketAddr::port).collect();
+        let (listener, health) =
+            (dialer.streams.listen_built_in(Service::TUN), dialer.health.clone());
         let outgoing = Outgoing::new(self.clone(), dialer, ports.clone());
         let incoming = incoming::run(self.clone(), listener, ports.into());
         let name = self.name.clone();
@@ -111,11 +104,6 @@ impl Interface {
             self.counts.dropped(Drop::Device, 1);
         }
     }
-}
-
-/// Returns the service that a peer's grant must cover.
-fn service() -> Service {
-    Service::TUN.parse().expect("a label")
 }
 
 /// Returns whether the error means that the device was deleted.

@@ -1,0 +1,51 @@
+//! How long a call to a peer may take, and when it may take longer.
+
+use std::time::Duration;
+
+use homing_api::{ApiError, Code};
+
+/// How much longer a call may take. A verifier holds a call for as long.
+pub(crate) const EXTENSION: Duration = Duration::from_secs(4);
+
+/// How long a call to a peer may take.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CallLimit {
+    pub(crate) timeout: Duration,
+    /// Whether a [`Delay`] may add [`EXTENSION`], as the user chose no timeout.
+    pub(crate) extensible: bool,
+}
+
+/// Why a peer that is running has not answered in time.
+pub(crate) enum Delay {
+    Attestation,
+    Busy,
+}
+
+impl CallLimit {
+    /// Finishes a call that is delayed beyond its timeout, if it may take longer.
+    pub(crate) async fn extend<T>(
+        self,
+        peer: &str,
+        delay: Delay,
+        rest: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        if self.extensible
+            && let Ok(result) = tokio::time::timeout(EXTENSION, rest).await
+            && !is_timeout(&result)
+        {
+            return result;
+        }
+        let late = |message| ApiError::new(Code::Timeout, message);
+        Err(match delay {
+            Delay::Attestation => late(format!("attestation with {peer} did not finish in time"))
+                .why("the peer was reached, but the hardware has not produced its evidence yet")
+                .hint("try again, or use a longer --timeout"),
+            Delay::Busy => late(format!("{peer} is too busy to accept a stream"))
+                .hint("try again, with fewer connections at once"),
+        })
+    }
+}
+
+pub(crate) fn is_timeout<T>(result: &Result<T, ApiError>) -> bool {
+    result.as_ref().is_err_and(|error| error.code == Code::Timeout)
+}
