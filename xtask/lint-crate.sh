@@ -27,6 +27,23 @@ done
 
 clippy-driver "$compiler" "${options[@]}" --emit=dep-info,metadata --out-dir "$out_dir" -Dwarnings
 
+# homing-node must also compile without its features. Cargo would compile the dependencies again for
+# that, so this drops the features and their crates instead, and the options that report to cargo.
+if [[ $CARGO_CRATE_NAME == homing_node && " ${options[*]} " != *" --test "* ]]; then
+  bare=()
+  for option in "${options[@]}"; do
+    case $option in
+      feature=* | homing_anchor=* | homing_attest=* | homing_console=* | homing_registry=* | incremental=*)
+        unset 'bare[-1]' ;;
+      --json=* | --error-format=*) ;;
+      *) bare+=("$option") ;;
+    esac
+  done
+  scratch=$(mktemp -d)
+  trap 'rm -r "$scratch"' EXIT
+  clippy-driver "$compiler" "${bare[@]}" --emit=metadata --out-dir "$scratch" -Dwarnings
+fi
+
 # An empty output tells cargo that a test or library is done. A program gets none, because cargo
 # would put it in the place of the real one. CARGO_TARGET_TMPDIR marks tests and benchmarks.
 if [[ -n ${CARGO_TARGET_TMPDIR:-} || " ${options[*]} " == *" --test "* ]]; then

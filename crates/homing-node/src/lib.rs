@@ -3,6 +3,20 @@
 //! Start with [`node`] and [`builder`]. Each folder is a layer that imports only from those below
 //! it, and `docs/design/node.md` has the map. The public modules are re-exported here, so their
 //! paths do not depend on the layers.
+//!
+//! The default features `anchors`, `attestation`, `console` and `registry` can be left out. The
+//! settings and operations that need one are then refused.
+
+// The lower layers keep what only an optional role uses.
+#![cfg_attr(
+    not(all(
+        feature = "anchors",
+        feature = "attestation",
+        feature = "console",
+        feature = "registry"
+    )),
+    allow(dead_code)
+)]
 
 mod composers;
 mod front_ends;

@@ -21,7 +21,6 @@ use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::Service;
 use homing_base::record::CardRef;
 use homing_core::Command;
-use homing_registry::cards::target::Target;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
@@ -35,6 +34,7 @@ use crate::handles::agent::AgentHandle;
 use crate::handles::streams::{Stream, Streams};
 use crate::primitives::disk;
 use crate::roles::exposure::Exposures;
+use crate::roles::registry;
 
 /// The path of a card without a public URL (A2A 1.0 §8.2).
 const TUNNEL_PATH: &str = "/.well-known/agent-card.json";
@@ -164,11 +164,7 @@ fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {
     })?;
     let url = url.filter(|url| !url.is_empty()).unwrap_or_else(|| TUNNEL_PATH.to_owned());
     if !url.starts_with('/') {
-        Target::parse(&url, true).map_err(|error| {
-            ApiError::new(Code::Usage, format!("nobody could fetch the card from {url:?}"))
-                .why(error.to_string())
-                .hint("use an https URL, or omit it to serve the card to trusted peers")
-        })?;
+        registry::check_card_url(&url)?;
     }
     Ok(CardRef { url, sha256: Sha256::digest(text.as_bytes()).into() })
 }

@@ -1,8 +1,7 @@
-//! Operations for the web console and its lab plans.
+//! Operations for the web console.
 
 use homing_api::agent::Done;
 use homing_api::console::{ConsoleLink, OpenConsole};
-use homing_api::lab::{PlanRequest, PlanRun};
 use homing_api::{ApiError, Code, Schema};
 use homing_console::Console;
 
@@ -23,22 +22,6 @@ impl Node {
     /// `usage` without the local API.
     pub async fn stop_console(&self) -> Result<Done, ApiError> {
         Ok(Done { schema: Schema::new(), changed: self.console()?.sign_out().await })
-    }
-
-    /// Starts a lab plan in the background and cancels the previous one.
-    ///
-    /// # Errors
-    /// `usage` for a value out of range; `not_found` without [`crate::Builder::program`].
-    pub fn start_plan(&self, request: PlanRequest) -> Result<PlanRun, ApiError> {
-        self.shared.planner.start(&self.shared.agent, request)
-    }
-
-    /// Returns the latest lab plan.
-    ///
-    /// # Errors
-    /// `not_found` if none has been started.
-    pub fn plan(&self) -> Result<PlanRun, ApiError> {
-        self.shared.planner.latest()
     }
 
     fn console(&self) -> Result<&Console, ApiError> {

@@ -1,15 +1,20 @@
 //! The node's operations in API types; the HTTP API, the CLI and embedding programs all use these.
 
+mod absent;
 mod agent;
+#[cfg(feature = "attestation")]
 mod attestation;
 mod audit;
+#[cfg(feature = "console")]
 mod console;
 mod content;
 mod dht;
 mod directory;
+#[cfg(feature = "registry")]
 mod find;
 mod fleets;
 mod gossip;
+mod lab;
 mod lookup;
 mod messages;
 mod metrics;

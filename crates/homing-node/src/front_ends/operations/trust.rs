@@ -69,6 +69,9 @@ impl Node {
                     (text != NO_REQUIREMENT).then(|| text.parse::<Requirement>()).transpose();
                 let requirement =
                     parsed.map_err(|e| ApiError::new(homing_api::Code::Usage, e.to_string()))?;
+                if requirement.is_some() && !cfg!(feature = "attestation") {
+                    return Err(crate::resources::config::features::missing("attestation"));
+                }
                 Command::ApproveIf { peer: peer_ref(&peer)?, services, lifetime, requirement }
             }
         };

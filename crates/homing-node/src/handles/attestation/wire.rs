@@ -4,8 +4,6 @@
 
 use std::io;
 
-use homing_attest::binding::EXPORTER_LABEL;
-use homing_attest::statement;
 use homing_base::attestation::{EvidenceKind, printable};
 use homing_base::{Service, cbor};
 use minicbor::{Decode, Encode};
@@ -14,7 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::handles::streams::Stream;
 
 const REQUEST_BYTES_MAX: usize = 4_096;
-const REPLY_BYTES_MAX: usize = statement::BYTES_MAX + 16;
+/// Enough for the largest statement.
+pub(crate) const REPLY_BYTES_MAX: usize = 256 * 1_024 + 16;
 
 /// A request from a trusted peer.
 #[derive(Debug, Encode, Decode)]
@@ -61,13 +60,6 @@ pub(crate) type Outcome = Result<Vec<u8>, String>;
 
 pub(crate) fn service() -> Service {
     Service::ATTEST.parse().expect("a service name")
-}
-
-/// Returns the value that only the two ends of the stream's connection know.
-pub(crate) fn channel_binding(stream: &Stream) -> io::Result<[u8; 32]> {
-    let mut value = [0; 32];
-    let exported = stream.connection().export_keying_material(&mut value, EXPORTER_LABEL, &[]);
-    exported.map(|()| value).map_err(|_| io::Error::other("the connection has no exporter"))
 }
 
 /// Sends a request and reads its reply.

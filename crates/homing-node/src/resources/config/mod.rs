@@ -12,6 +12,7 @@ pub(crate) mod anchor;
 mod dht;
 mod dns;
 mod error;
+pub(crate) mod features;
 mod file;
 mod fleet;
 mod gateway;

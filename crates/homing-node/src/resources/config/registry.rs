@@ -5,9 +5,12 @@
 
 use std::net::SocketAddr;
 
-use homing_registry::cards::guard::AllowedNetwork as CardNetwork;
-use homing_registry::http::AddressRange;
+#[cfg(feature = "registry")]
+use homing_registry::{cards::guard::AllowedNetwork as CardNetwork, http::AddressRange};
 use url::Url;
+// Without the registry, the lists of these types are always empty.
+#[cfg(not(feature = "registry"))]
+use {String as AddressRange, String as CardNetwork};
 
 use super::error::ConfigError;
 use super::layers::{Layers, parsed};

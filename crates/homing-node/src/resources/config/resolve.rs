@@ -18,6 +18,7 @@ impl Layers {
     /// # Errors
     /// [`ConfigError::Value`] for the first invalid value.
     pub fn resolve(&self) -> Result<Config, ConfigError> {
+        self.check_features()?;
         self.metrics_listen()?;
         self.console_listen()?;
         Ok(Config {

@@ -22,9 +22,8 @@ use tokio::time::timeout;
 
 use super::bundle::{Bundle, witnesses};
 use super::devices::{Devices, expect_evidence};
-use super::file::StateFile;
 use super::settings::AttestSettings;
-use super::verifier::Verifier;
+use super::verifier::{Verifier, channel_binding};
 use crate::handles::agent::{AgentHandle, blocking};
 use crate::handles::attestation::wire::{self, Outcome, Request};
 use crate::handles::dialer::Dialer;
@@ -33,6 +32,7 @@ use crate::primitives::task;
 use crate::resources::config::Setting;
 use crate::resources::health::Health;
 use crate::resources::home::Home;
+use crate::roles::attestation_file::StateFile;
 
 /// Concurrent exchanges per peer; further streams are dropped.
 const STREAMS_PER_PEER_MAX: usize = 8;
@@ -100,7 +100,7 @@ impl Attester {
                 exchange.get_or_insert_with(|| self.verifier.dialer.exchanges.begin(stream.peer()));
             }
             let caller = (stream.peer(), stream.endpoint());
-            let outcome = self.answer(request, caller, wire::channel_binding(&stream)?).await;
+            let outcome = self.answer(request, caller, channel_binding(&stream)?).await;
             let outcome = outcome.map_err(io::Error::other)?;
             timeout(REQUEST_TIMEOUT, wire::reply(&mut stream, outcome)).await??;
         }

@@ -5,7 +5,6 @@
 //! | `devices` | finds the devices and collects their evidence |
 //! | `attester` | answers peers and keeps the published evidence fresh |
 //! | `verifier` | challenges peers for the core and for users |
-//! | `file` | `attestation.json`: what is published and what services require |
 //! | [`bundle`] | exports evidence and verifies it offline |
 //!
 //! No device, root certificate or collateral is touched until evidence is needed.
@@ -13,7 +12,6 @@
 mod attester;
 pub mod bundle;
 mod devices;
-mod file;
 mod settings;
 mod verifier;
 

@@ -1,5 +1,6 @@
 //! Fetches and verifies the evidence of peers. The core makes the access decisions.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,8 +8,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use homing_api::ApiError;
 use homing_attest::Roots;
+use homing_attest::binding::EXPORTER_LABEL;
 use homing_attest::collateral::{self, Cache};
-use homing_attest::statement::Statement;
+use homing_attest::statement::{self, Statement};
 use homing_attest::tpm::{Credential, Quote};
 use homing_base::attestation::{Appraisal, EvidenceKind, Requirement};
 use homing_base::{Record, Wall};
@@ -33,6 +35,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The minimum time between downloads, no matter how much collateral is missing.
 const REFRESH_PAUSE: Duration = Duration::from_secs(60);
+
+const _: () = assert!(wire::REPLY_BYTES_MAX == statement::BYTES_MAX + 16);
 
 /// Verifies evidence with this agent's roots and collateral.
 pub(crate) struct Verifier {
@@ -113,7 +117,7 @@ impl Verifier {
             digest = Some(Hash::digest(&bytes));
             let statement = Statement::parse(&bytes)?;
             statement.check_origin(challenge.peer, challenge.instance)?;
-            statement.check_challenge(nonce, wire::channel_binding(&stream)?)?;
+            statement.check_challenge(nonce, channel_binding(&stream)?)?;
             self.appraise_peer(&mut stream, &statement, &bytes).await
         };
         let result = exchange.await;
@@ -218,6 +222,13 @@ impl Verifier {
             let _ = timeout(REFRESH_INTERVAL, self.collateral_wanted.notified()).await;
         }
     }
+}
+
+/// Returns the value that only the two ends of the stream's connection know.
+pub(super) fn channel_binding(stream: &Stream) -> io::Result<[u8; 32]> {
+    let mut value = [0; 32];
+    let exported = stream.connection().export_keying_material(&mut value, EXPORTER_LABEL, &[]);
+    exported.map(|()| value).map_err(|_| io::Error::other("the connection has no exporter"))
 }
 
 async fn ask(stream: &mut Stream, request: Request) -> Result<Vec<u8>> {

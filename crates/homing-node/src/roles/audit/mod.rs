@@ -6,6 +6,7 @@
 //! logged.
 
 pub mod error;
+#[cfg(feature = "anchors")]
 pub(crate) mod witnesses;
 
 use std::collections::BTreeSet;

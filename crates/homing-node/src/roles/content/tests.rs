@@ -96,8 +96,7 @@ impl Liar {
     async fn start(lie: Lie, tree: Arc<Tree>) -> Self {
         let home = tempfile::tempdir().unwrap();
         let node = start(&home, "liar", "content.serve", "false").await;
-        let service = "content".parse().unwrap();
-        let mut listener = node.shared.streams.listen_built_in(Service::CONTENT);
+        let mut listener = node.shared.streams.listen_built_in("content");
         tokio::spawn(async move {
             while let Some(mut stream) = listener.accept().await {
                 lie.tell(&mut stream, &tree).await;

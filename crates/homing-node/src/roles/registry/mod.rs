@@ -19,7 +19,9 @@ use std::sync::Arc;
 use homing_api::agent::ServedRegistry;
 use homing_api::events::Event;
 use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code};
 use homing_base::{Record, Service};
+use homing_registry::cards::target::Target;
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{self, Rate, Registry, Settings};
 use homing_registry::storage::{PostgresStorage, SqliteStorage, Storage, StorageError};
@@ -34,7 +36,7 @@ use crate::resources::config::registry::without_password;
 use crate::resources::config::{RegistryConfig, RegistryDatabase};
 use crate::resources::home::Home;
 use crate::resources::store::{self, StoreError};
-pub use error::RegistryStartError;
+pub(crate) use error::RegistryStartError;
 pub(crate) use feed::known;
 pub(crate) use network::NodeNetwork;
 
@@ -143,6 +145,15 @@ pub(crate) async fn check(wanted: &RegistryConfig, home: &Home) -> Result<(), Re
         RegistryDatabase::Embedded => check_file(home),
         RegistryDatabase::Postgres(url) => Ok(PostgresStorage::probe(url).await?),
     }
+}
+
+/// Checks that a registry would fetch a card from `url`.
+pub(crate) fn check_card_url(url: &str) -> Result<(), ApiError> {
+    Target::parse(url, true).map(drop).map_err(|error| {
+        ApiError::new(Code::Usage, format!("nobody could fetch the card from {url:?}"))
+            .why(error.to_string())
+            .hint("use an https URL, or omit it to serve the card to trusted peers")
+    })
 }
 
 /// Checks that the registry's file, if there is one, can be opened.
