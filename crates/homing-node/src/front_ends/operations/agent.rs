@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use homing_api::agent::{
-    ConfigValue, ConfigView, HealthItem, Info, Origin as ApiOrigin, RecordFacts, RelayLink,
-    ServedRelay, Version,
+    ConfigValue, ConfigView, HealthItem, Info, Origin as ApiOrigin, RecordFacts, RelayLink, Version,
 };
 use homing_api::{API_MAJOR, ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{Record, RelayRef, Ticket};
@@ -58,7 +57,7 @@ impl Node {
             services: self.shared.exposures.advertised(),
             network: network_of(shared),
             dht,
-            serving_relay: self.served_relay(),
+            serving_relay: shared.relay.as_ref().map(|role| role.facts()),
             serving_registry: shared.registry.as_ref().map(|role| role.facts.clone()),
             gateway: shared.gateway.map(GatewayRole::facts),
             dns: shared.dns,
@@ -114,17 +113,6 @@ impl Node {
             .collect();
         links.sort_by_key(|link| !link.home);
         links
-    }
-
-    fn served_relay(&self) -> Option<ServedRelay> {
-        let role = self.shared.relay.as_ref()?;
-        Some(ServedRelay {
-            relay: role.reference().clone(),
-            listen: role.listen(),
-            quic_listen: role.quic_listen(),
-            clients: role.counts().clients as u64,
-            allowed: role.allowed().to_vec(),
-        })
     }
 
     /// Lists the current health conditions, worst first.

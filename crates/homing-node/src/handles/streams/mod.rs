@@ -39,6 +39,7 @@ pub use outcomes::OUTCOMES_MAX;
 use outcomes::{Facts, Outcome, Outcomes};
 
 use crate::handles::agent::AgentHandle;
+use crate::handles::problem;
 use crate::primitives::reset::ResetCause;
 use crate::primitives::shares::Shares;
 use crate::primitives::task;
@@ -171,25 +172,22 @@ impl Entry {
         }
     }
 
+    /// Returns the bytes received and sent.
+    fn bytes(&self) -> (u64, u64) {
+        (self.received.load(Ordering::Relaxed), self.sent.load(Ordering::Relaxed))
+    }
+
     fn outcome(&self) -> Outcome {
-        let (state, error) = self.state();
-        Outcome {
-            id: self.id,
-            received: self.received.load(Ordering::Relaxed),
-            sent: self.sent.load(Ordering::Relaxed),
-            facts: Arc::new(Facts { peer: self.peer, service: self.service.clone(), state, error }),
-        }
+        let ((state, error), (received, sent)) = (self.state(), self.bytes());
+        let facts = Facts { peer: self.peer, service: self.service.clone(), state, error };
+        Outcome { id: self.id, received, sent, facts: Arc::new(facts) }
     }
 
     async fn idle_for(&self, idle: Duration) {
-        let transferred = || {
-            let received = self.received.load(Ordering::Relaxed);
-            received.wrapping_add(self.sent.load(Ordering::Relaxed))
-        };
         loop {
-            let before = transferred();
+            let before = self.bytes();
             tokio::time::sleep(idle).await;
-            if transferred() == before {
+            if self.bytes() == before {
                 return;
             }
         }
@@ -345,10 +343,7 @@ impl Streams {
         tables.open.insert(entry.id, entry.clone());
         // The grant may have changed since the stream was authorised.
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
-            entry.reset(
-                ResetCause::Withdrawn,
-                crate::handles::problem::scope_narrowed(&entry.service),
-            );
+            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(&entry.service));
         }
         if tables.enforces_evidence {
             self.recheck_evidence(entry.clone());
@@ -366,7 +361,7 @@ impl Streams {
         drop(tables);
         for entry in entries {
             self.counts.severed.fetch_add(1, Ordering::Relaxed);
-            entry.cut(crate::handles::problem::trust_ended(peer));
+            entry.cut(problem::trust_ended(peer));
         }
     }
 
@@ -379,10 +374,7 @@ impl Streams {
         drop(tables);
         for entry in outside {
             self.counts.severed.fetch_add(1, Ordering::Relaxed);
-            entry.reset(
-                ResetCause::Withdrawn,
-                crate::handles::problem::scope_narrowed(&entry.service),
-            );
+            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(&entry.service));
         }
     }
 
@@ -405,7 +397,7 @@ impl Streams {
     pub(crate) fn end_all(&self) {
         let entries: Vec<_> = self.tables().open.values().cloned().collect();
         for entry in entries {
-            entry.cut(crate::handles::problem::stopping());
+            entry.cut(problem::stopping());
         }
         self.tables().listeners.clear();
     }
@@ -438,25 +430,17 @@ impl Streams {
     /// Counts open streams with `peer`, and bytes received from and sent to it in this run.
     pub(crate) fn traffic(&self, peer: NodeId) -> (u32, u64, u64) {
         let tables = self.tables();
-        let (mut received, mut sent) = tables.totals.get(&peer).copied().unwrap_or_default();
-        let mut open = 0;
-        for entry in tables.open.values().filter(|e| e.peer == peer) {
-            open += 1;
-            received += entry.received.load(Ordering::Relaxed);
-            sent += entry.sent.load(Ordering::Relaxed);
-        }
-        (open, received, sent)
+        let open = || tables.open.values().filter(|e| e.peer == peer);
+        let ended = tables.totals.get(&peer).copied().unwrap_or_default();
+        let (received, sent) = open().map(|entry| entry.bytes()).fold(ended, add);
+        (open().count() as u32, received, sent)
     }
 
     /// Counts open streams, and bytes received and sent in this run.
     pub(crate) fn traffic_of_all(&self) -> (usize, u64, u64) {
         let tables = self.tables();
-        let live = tables
-            .open
-            .values()
-            .map(|e| (e.received.load(Ordering::Relaxed), e.sent.load(Ordering::Relaxed)));
-        let all = tables.totals.values().copied().chain(live);
-        let (received, sent) = all.fold((0, 0), |(r, s), (dr, ds)| (r + dr, s + ds));
+        let live = tables.open.values().map(|entry| entry.bytes());
+        let (received, sent) = tables.totals.values().copied().chain(live).fold((0, 0), add);
         (tables.open.len(), received, sent)
     }
 
@@ -467,14 +451,17 @@ impl Streams {
             return;
         }
         let total = tables.totals.entry(entry.peer).or_default();
-        total.0 += entry.received.load(Ordering::Relaxed);
-        total.1 += entry.sent.load(Ordering::Relaxed);
+        *total = add(*total, entry.bytes());
         tables.ended.push(entry.outcome());
     }
 
     fn tables(&self) -> parking_lot::MutexGuard<'_, Tables> {
         self.tables.lock()
     }
+}
+
+fn add(a: (u64, u64), b: (u64, u64)) -> (u64, u64) {
+    (a.0 + b.0, a.1 + b.1)
 }
 
 /// Derives the first stream ID from the clock, so that IDs are not reused after a restart unless

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::num::NonZeroU32;
 
+use homing_api::agent::ServedRelay;
 use homing_base::fleet::FleetId;
 use homing_base::{NodeId, Record, RelayRef};
 use parking_lot::Mutex;
@@ -23,6 +24,7 @@ pub(crate) struct RelayRole {
     server: Mutex<Option<RelayServer>>,
     listen: SocketAddr,
     reference: RelayRef,
+    /// The allow-list, which is empty for an open relay.
     allowed: Vec<NodeId>,
     well_known: watch::Sender<Vec<u8>>,
 }
@@ -67,18 +69,18 @@ impl RelayRole {
         &self.reference
     }
 
-    pub(crate) fn listen(&self) -> SocketAddr {
-        self.listen
-    }
-
-    /// Returns the UDP listen address for address discovery.
-    pub(crate) fn quic_listen(&self) -> Option<SocketAddr> {
-        self.reference.quic_port.map(|port| SocketAddr::new(self.listen.ip(), port))
-    }
-
-    /// Returns the allow-list, which is empty for an open relay.
-    pub(crate) fn allowed(&self) -> &[NodeId] {
-        &self.allowed
+    /// Describes the relay for `homing info`.
+    pub(crate) fn facts(&self) -> ServedRelay {
+        ServedRelay {
+            relay: self.reference.clone(),
+            listen: self.listen,
+            quic_listen: self
+                .reference
+                .quic_port
+                .map(|port| SocketAddr::new(self.listen.ip(), port)),
+            clients: self.counts().clients as u64,
+            allowed: self.allowed.clone(),
+        }
     }
 
     pub(crate) fn counts(&self) -> RelayCounts {
