@@ -221,4 +221,5 @@ described! {
     AttestationStatus => "homing.attestation/v1",
     PublishedEvidence => "homing.evidence_published/v1",
     AttestedPeer => "homing.attestation_verdict/v1",
+    AttestedResolution => "homing.resolution/v1",
 }

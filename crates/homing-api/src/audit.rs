@@ -10,7 +10,7 @@ use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
 /// The query of `GET /v1/audit`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuditQuery {
     /// The index to start at; defaults to the first entry, or to the last with `reverse`.

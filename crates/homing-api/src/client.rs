@@ -3,16 +3,13 @@
 //! Every method fails with an [`ApiError`]: either the daemon's own, or `daemon_not_running`,
 //! `version_incompatible`, `timeout` or `internal` for a transport failure.
 
-mod attestation;
-mod audit;
 mod calls;
 mod content;
-mod fleets;
-mod messages;
-mod references;
+mod rows;
 mod upgrade;
 
 pub use content::{FetchEvent, Fetching};
+pub(crate) use rows::method;
 pub use upgrade::{RawStream, SocketStream};
 
 use std::io::ErrorKind;
@@ -102,7 +99,7 @@ impl Client {
 
     /// Sends a `GET` request and parses the JSON response.
     pub async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
-        read_json(self.send(Method::GET, path, None).await?).await
+        self.call(Method::GET, path, None).await
     }
 
     /// Sends a `POST` request with a JSON body and parses the JSON response.
@@ -111,8 +108,7 @@ impl Client {
         path: &str,
         body: &B,
     ) -> Result<T, ApiError> {
-        let body = serde_json::to_vec(body).map_err(|e| internal("the request", &e))?;
-        read_json(self.send(Method::POST, path, Some(body)).await?).await
+        self.submit(path, body).await
     }
 
     /// Sends any request and returns the response unparsed.
@@ -141,11 +137,7 @@ impl Client {
         body: Option<Vec<u8>>,
     ) -> Result<EventStream, ApiError> {
         let method = if body.is_some() { Method::POST } else { Method::GET };
-        let response = self.send(method, path, body).await?;
-        if !response.status().is_success() {
-            return Err(read_error(response).await);
-        }
-        Ok(EventStream { body: response.into_body(), decoder: SseDecoder::default() })
+        self.call(method, path, body).await
     }
 
     async fn send(
@@ -310,14 +302,6 @@ pub fn percent_encode(text: &str) -> String {
         }
     }
     out
-}
-
-async fn read_json<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T, ApiError> {
-    if !response.status().is_success() {
-        return Err(read_error(response).await);
-    }
-    let body = read_body(response).await?;
-    serde_json::from_slice(&body).map_err(|e| internal("the daemon's response", &e))
 }
 
 async fn read_error(response: Response<Incoming>) -> ApiError {

@@ -133,5 +133,6 @@ pub struct History {
 described! {
     AgentList => "homing.agents/v1",
     AgentDetails => "homing.agent/v1",
+    FullAgentDetails => "homing.agent/v1",
     History => "homing.history/v1",
 }

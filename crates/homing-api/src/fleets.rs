@@ -500,6 +500,7 @@ pub struct PolicyVerdict {
 }
 
 described! {
+    StreamArrival => "homing.incoming_stream/v1",
     FleetList => "homing.fleets/v1",
     Fleet => "homing.fleet/v1",
     FleetMembers => "homing.fleet_members/v1",

@@ -121,5 +121,6 @@ pub struct Doctor {
 
 described! {
     Netcheck => "homing.netcheck/v1",
+    FullNetcheck => "homing.netcheck/v1",
     Doctor => "homing.doctor/v1",
 }

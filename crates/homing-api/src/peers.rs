@@ -392,6 +392,7 @@ pub struct AliasRequest {
 
 described! {
     Status => "homing.status/v1",
+    FullStatus => "homing.status/v1",
     Pong => "homing.pong/v1",
     Resolution => "homing.resolution/v1",
     Aliases => "homing.aliases/v1",

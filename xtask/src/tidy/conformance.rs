@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::Tree;
 
-pub const OPERATIONS: &str = "crates/homing-api/src/operations.rs";
+pub const OPERATIONS: &str = "crates/homing-api/src/operations/table.rs";
 pub const DOCUMENT: &str = "spec/openapi/local.json";
 pub const CASES: &str = "sdk/conformance/cases.json";
 
@@ -32,8 +32,9 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// Parses a row such as `INFO "GET" "/v1/info" …`.
+/// Parses a row such as `INFO = GET "/v1/info" …`.
 fn method_and_path(row: &str) -> Option<(&str, &str)> {
-    let mut quoted = row.split('"').skip(1).step_by(2);
-    quoted.next().zip(quoted.next().filter(|path| path.starts_with('/')))
+    let (name, route) = row.split_once(" = ")?;
+    let (method, rest) = route.split_once(" \"").filter(|_| !name.contains("//"))?;
+    Some((method, rest.split('"').next()?))
 }

@@ -225,7 +225,7 @@ fn every_rule_has_its_own_name() {
 #[test]
 fn an_operation_without_a_conformance_case_is_found() {
     use conformance::{CASES, DOCUMENT, OPERATIONS, coverage};
-    let operation = (OPERATIONS, r#"INFO "GET" "/v1/info" [], None"#);
+    let operation = (OPERATIONS, r#"INFO = GET "/v1/info" -> Info"#);
     let document = (DOCUMENT, r#"{"paths": {"/v1/info": {"get": {"operationId": "info"}}}}"#);
     let cases = (CASES, r#"{"cases": [{"steps": [{"call": "info"}]}]}"#);
     assert!(coverage(&tree(&[operation, document, cases])).is_empty());

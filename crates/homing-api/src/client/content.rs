@@ -1,13 +1,7 @@
-//! Client methods for content; see [`super`] for their errors.
-
-use homing_base::ContentId;
+//! Fetches content and reports the progress.
 
 use super::{Client, EventStream};
-use crate::agent::Done;
-use crate::content::{
-    AddContentRequest, AddedContent, ContentList, FetchProgress, FetchRequest, Fetched,
-    RemoveContentRequest,
-};
+use crate::content::{FetchProgress, FetchRequest, Fetched};
 use crate::error::{ApiError, Code};
 use crate::operations as op;
 
@@ -25,25 +19,9 @@ pub enum FetchEvent {
 }
 
 impl Client {
-    /// Stores a copy of a file and serves it to trusted peers.
-    pub async fn add_content(&self, path: String) -> Result<AddedContent, ApiError> {
-        self.post(op::CONTENT_ADD, &AddContentRequest { path }).await
-    }
-
-    /// Lists stored content.
-    pub async fn content(&self) -> Result<ContentList, ApiError> {
-        self.fetch(op::CONTENT).await
-    }
-
-    /// Removes stored content.
-    pub async fn remove_content(&self, cid: ContentId) -> Result<Done, ApiError> {
-        self.post(op::CONTENT_RM, &RemoveContentRequest { cid }).await
-    }
-
     /// Starts fetching content from peers; [`Fetching::recv`] reports later errors.
     pub async fn fetch_content(&self, request: &FetchRequest) -> Result<Fetching, ApiError> {
-        let body = serde_json::to_vec(request).map_err(|e| super::internal("the request", &e))?;
-        self.stream_events(op::CONTENT_FETCH, Some(body)).await.map(Fetching)
+        self.submit(op::CONTENT_FETCH, request).await.map(Fetching)
     }
 }
 

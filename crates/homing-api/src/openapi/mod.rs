@@ -10,14 +10,14 @@ mod signatures;
 
 use serde_json::{Value, json};
 
-use crate::operations::Kind;
+use crate::operations::{self, Kind};
 use crate::{
     API_MAJOR, ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
     HEADER_STREAM, OPERATIONS, Operation,
 };
 pub(crate) use claims::Claims;
-use schemas::Schemas;
-use signatures::Signature;
+pub(crate) use schemas::Schemas;
+pub(crate) use signatures::{Signature, signature};
 
 const DESCRIPTION: &str = "The API of a Homing daemon: HTTP/1.1 on the Unix socket \
     `$HOMING_HOME/homing.sock`, for the daemon's user and root. Clients must accept unknown \
@@ -25,14 +25,10 @@ const DESCRIPTION: &str = "The API of a Homing daemon: HTTP/1.1 on the Unix sock
     streams and upgrades.";
 
 fn document() -> Value {
-    let (signatures, mut schemas) = (signatures::all(), Schemas::new());
-    let mut paths = json!({});
-    for operation in OPERATIONS {
+    let (mut paths, mut schemas) = (json!({}), Schemas::new());
+    for (operation, signature) in OPERATIONS.iter().zip(operations::signatures()) {
         let Operation { method, path, .. } = *operation;
-        let signature = signatures.iter().find(|s| (s.method, s.path) == (method, path));
-        let signature =
-            signature.unwrap_or_else(|| panic!("add {method} {path} to openapi/signatures.rs"));
-        paths[path][method.to_lowercase()] = describe(operation, signature, &mut schemas);
+        paths[path][method.to_lowercase()] = describe(operation, &signature, &mut schemas);
     }
     let error = json!({
         "description": "The operation failed. `x-error-codes` lists the status of each code.",

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{Code, Described, Stamp};
 
-pub(super) struct Schemas {
+pub(crate) struct Schemas {
     requests: SchemaGenerator,
     responses: SchemaGenerator,
 }
@@ -25,11 +25,11 @@ impl Schemas {
         }
     }
 
-    pub(super) fn request<T: JsonSchema>(&mut self) -> Value {
+    pub(crate) fn request<T: JsonSchema>(&mut self) -> Value {
         self.requests.subschema_for::<T>().into()
     }
 
-    pub(super) fn response<T: JsonSchema>(&mut self) -> Value {
+    pub(crate) fn response<T: JsonSchema>(&mut self) -> Value {
         self.responses.subschema_for::<T>().into()
     }
 

@@ -1,13 +1,13 @@
 //! Parses JSON request bodies and turns results into HTTP responses.
 
 use axum::Json;
-use axum::body::Bytes;
-use axum::extract::Query;
-use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::extract::rejection::QueryRejection;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use homing_api::{API_MAJOR, ApiError, Code, HEADER_API, HEADER_VERSION};
 use serde::de::DeserializeOwned;
+
+use super::state::{Body, Parameters};
 
 /// An error, sent with the HTTP status of its code.
 #[derive(Debug)]
@@ -41,9 +41,7 @@ pub(super) fn json<T>(result: Result<T, ApiError>) -> Answer<T> {
 }
 
 /// Reads a JSON body.
-pub(super) fn body<T: DeserializeOwned>(
-    bytes: Result<Bytes, BytesRejection>,
-) -> Result<T, ApiError> {
+pub(super) fn body<T: DeserializeOwned>(bytes: Body) -> Result<T, ApiError> {
     let bytes = bytes.map_err(|e| {
         ApiError::new(Code::Usage, "cannot read the request body").why(e.body_text())
     })?;
@@ -55,7 +53,7 @@ pub(super) fn body<T: DeserializeOwned>(
 }
 
 /// Reads the query parameters.
-pub(super) fn parameters<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
+pub(super) fn parameters<T>(query: Parameters<T>) -> Result<T, ApiError> {
     let invalid =
         |e: QueryRejection| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text());
     query.map(|query| query.0).map_err(invalid)

@@ -1,43 +1,26 @@
-//! Routes for content operations.
+//! The handler that fetches content.
 
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::State;
 use axum::response::Response;
-use axum::routing::{get, post};
 use futures_util::{FutureExt, stream};
-use homing_api::content::{AddedContent, ContentList, FetchRequest};
-use homing_api::{HomeFlag, agent, operations as op};
+use homing_api::HomeFlag;
+use homing_api::content::FetchRequest;
 
-use super::answer::{Answer, ErrorResponse, body, json};
+use super::answer::{ErrorResponse, body};
 use super::sse::{event, respond};
-use super::state::{ApiState, AppState, Body};
+use super::state::{AppState, Body};
+use crate::handles::problem::stopping;
 
 /// The interval between progress events.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-pub(super) fn routes() -> Router<ApiState> {
-    Router::new()
-        .route(op::CONTENT, get(list).post(add))
-        .route(op::CONTENT_RM, post(remove))
-        .route(op::CONTENT_FETCH, post(fetch))
-}
-
-async fn list(State(s): AppState) -> Answer<ContentList> {
-    json(s.node.content().await)
-}
-
-async fn add(State(s): AppState, bytes: Body) -> Answer<AddedContent> {
-    json(s.node.add_content(body(bytes)?).await)
-}
-
-async fn remove(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
-    json(s.node.remove_content(body(bytes)?).await)
-}
-
 /// Streams the progress of a fetch, which is cancelled if the caller disconnects.
-async fn fetch(State(s): AppState, bytes: Body) -> Result<Response, ErrorResponse> {
+pub(super) async fn fetch_content(
+    State(s): AppState,
+    bytes: Body,
+) -> Result<Response, ErrorResponse> {
     let request: FetchRequest = body(bytes)?;
     let (cid, likely) = s.node.resolve_content(&request.what).await?;
     let request =
@@ -50,7 +33,7 @@ async fn fetch(State(s): AppState, bytes: Body) -> Result<Response, ErrorRespons
         loop {
             let ended = tokio::select! {
                 ended = &mut fetching => ended,
-                () = node.shared.agent.ended() => Err(node.shared.agent.failure().unwrap_or_else(crate::handles::problem::stopping)),
+                () = node.shared.agent.ended() => Err(node.shared.agent.failure().unwrap_or_else(stopping)),
                 _ = every.tick() => {
                     let progress = node.progress_of(cid).await.ok();
                     if progress == reported || progress.as_ref().is_none_or(|p| p.size_bytes == 0) {

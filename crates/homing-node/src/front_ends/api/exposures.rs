@@ -1,33 +1,18 @@
-//! Routes for [`homing_api::exposures`].
+//! Handlers that change the exposed services.
 
-use axum::Router;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::response::Response;
-use axum::routing::{get, post};
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use homing_api::agent::Done;
-use homing_api::exposures::{Exposed, Services, UnexposeRequest};
-use homing_api::operations as op;
+use homing_api::exposures::{Exposed, UnexposeRequest};
 
 use super::answer::{Answer, ErrorResponse, body, json, parameters};
-use super::sse;
-use super::state::{ApiState, AppState, Body};
+use super::sse::{event, respond_after};
+use super::state::{AppState, Body, Parameters};
 use crate::handles::own_record;
 use crate::roles::exposure::HoldOptions;
 
-pub(super) fn routes() -> Router<ApiState> {
-    Router::new()
-        .route(op::SERVICES, get(services).post(expose))
-        .route(op::UNEXPOSE, post(unexpose))
-        .route(op::EXPOSE_HELD, post(expose_held))
-}
-
-async fn services(State(s): AppState) -> Answer<Services> {
-    json(s.node.services())
-}
-
-async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
+pub(super) async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
     let exposed = s.node.expose(body(bytes)?).await?;
     if exposed.service.listed {
         let name = exposed.service.name.clone();
@@ -37,7 +22,7 @@ async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
     json(Ok(exposed))
 }
 
-async fn unexpose(State(s): AppState, bytes: Body) -> Answer<Done> {
+pub(super) async fn unexpose(State(s): AppState, bytes: Body) -> Answer<Done> {
     let request: UnexposeRequest = body(bytes)?;
     let done = s.node.unexpose(&request.name).await?;
     own_record::wait_until(&s.node.shared.agent, move |record| {
@@ -48,21 +33,16 @@ async fn unexpose(State(s): AppState, bytes: Body) -> Answer<Done> {
 }
 
 /// Exposes a service until the caller disconnects or the node stops.
-async fn expose_held(
+pub(super) async fn expose_held(
     State(s): AppState,
-    query: Result<Query<HoldOptions>, QueryRejection>,
+    query: Parameters<HoldOptions>,
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
     let exposures = &s.node.shared.exposures;
     let (exposed, held) = exposures.expose_held(body(bytes)?, parameters(query)?).await?;
-    let first = sse::event("exposed", &exposed);
-    Ok(sse::respond(stream::unfold((Some(first), held, s), |(first, held, s)| async move {
-        match first {
-            Some(first) => Some((first, (None, held, s))),
-            None => {
-                s.node.shared.agent.ended().await;
-                None
-            }
-        }
-    })))
+    let hold = async move {
+        s.node.shared.agent.ended().await;
+        drop(held);
+    };
+    Ok(respond_after(event("exposed", &exposed), stream::pending().take_until(hold)))
 }

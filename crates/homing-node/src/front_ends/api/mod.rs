@@ -5,21 +5,18 @@
 //!                                                 ├─ SSE: events, listen           ([`sse`])
 //!                                                 └─ Upgrade: connect, streams/{id} ([`upgrade`])
 //! ```
-//! A test checks that each entry of [`homing_api::OPERATIONS`] has one route. Every
-//! failure is a `homing.error/v1` with the status of its code. Any user with access to the socket
-//! has full control.
+//! The routes come from the table in [`homing_api::operations`]. Every failure is a
+//! `homing.error/v1` with the status of its code. Any user with access to the socket has full
+//! control.
 
 mod answer;
-mod attestation;
-mod audit;
 mod caller;
-mod console;
 mod content;
 mod exposures;
-mod fleets;
+mod general;
 mod messages;
-mod references;
 mod router;
+mod routes;
 mod serve;
 mod sse;
 mod state;

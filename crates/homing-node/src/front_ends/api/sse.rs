@@ -3,12 +3,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::body::Bytes;
-use axum::extract::rejection::{BytesRejection, QueryRejection};
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::response::sse::{Event as SseEvent, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
-use futures_util::stream::{self, Stream as Events};
+use futures_util::stream::{self, Stream as Events, StreamExt};
 use homing_api::fleets::StreamArrival;
 use homing_api::streams::{IncomingStream, ListenReady, ListenRequest};
 use homing_api::{ApiError, Schema, events};
@@ -17,7 +15,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::answer::{ErrorResponse, body, parameters};
-use super::state::ApiState;
+use super::state::{ApiState, AppState, Body, Parameters};
 use crate::handles::streams::{Group, Listener};
 use crate::primitives::task;
 use crate::resources::events::lagged;
@@ -29,9 +27,16 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Builds an event stream response with keep-alive comments.
 pub(super) fn respond(stream: impl Events<Item = SseEvent> + Send + 'static) -> Response {
-    use futures_util::StreamExt;
     let events = stream.map(Ok::<_, Infallible>);
     Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
+}
+
+/// Builds an event stream response whose first event confirms the request.
+pub(super) fn respond_after(
+    first: SseEvent,
+    rest: impl Events<Item = SseEvent> + Send + 'static,
+) -> Response {
+    respond(stream::iter([first]).chain(rest))
 }
 
 /// Builds an event with JSON data.
@@ -41,7 +46,7 @@ pub(super) fn event(kind: &str, data: &impl Serialize) -> SseEvent {
 }
 
 /// Handles `GET /v1/events`.
-pub(super) async fn events(State(state): State<ApiState>) -> Response {
+pub(super) async fn events(State(state): AppState) -> Response {
     let feed = (state.node.events(), state);
     respond(stream::unfold(feed, |(mut feed, state)| async move {
         let next = tokio::select! {
@@ -68,22 +73,18 @@ pub(super) struct ListenQuery {
 
 /// Exposes a service until the caller disconnects or the node stops.
 pub(super) async fn listen(
-    State(state): State<ApiState>,
-    query: Result<Query<ListenQuery>, QueryRejection>,
-    bytes: Result<Bytes, BytesRejection>,
+    State(state): AppState,
+    query: Parameters<ListenQuery>,
+    bytes: Body,
 ) -> Result<Response, ErrorResponse> {
     let request: ListenRequest = body(bytes)?;
     let (streams, group) = (&state.node.shared.streams, parameters(query)?.group);
     let listener = streams.listen(request.service.clone(), request.protocol, group)?;
     let ready = ListenReady { schema: Schema::new(), service: request.service };
-    let exposure = (Some(event("ready", &ready)), listener, state);
-    Ok(respond(stream::unfold(exposure, |(first, mut listener, state)| async move {
-        let next = match first {
-            Some(ready) => ready,
-            None => arrival(&mut listener, &state).await.ok()?,
-        };
-        Some((next, (None, listener, state)))
-    })))
+    let arrivals = stream::unfold((listener, state), |(mut listener, state)| async move {
+        Some((arrival(&mut listener, &state).await.ok()?, (listener, state)))
+    });
+    Ok(respond_after(event("ready", &ready), arrivals))
 }
 
 /// Waits for an incoming stream and holds it until a caller accepts it.

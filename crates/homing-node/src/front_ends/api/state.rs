@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Bytes;
-use axum::extract::State;
-use axum::extract::rejection::BytesRejection;
+use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::extract::{Query, State};
 use parking_lot::Mutex;
 
 use crate::composers::node::Node;
@@ -20,5 +20,7 @@ pub(super) struct ApiState {
 }
 
 pub(super) type Body = Result<Bytes, BytesRejection>;
+
+pub(super) type Parameters<T> = Result<Query<T>, QueryRejection>;
 
 pub(super) type AppState = State<ApiState>;

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::answer::{Answer, ErrorResponse, awaits_evidence, number, parameters};
-use super::state::ApiState;
+use super::state::AppState;
 use crate::composers::node::Node;
 use crate::handles::call_limit::CallLimit;
 use crate::handles::local::Local;
@@ -53,7 +53,7 @@ struct ConnectQuery {
 
 /// Handles `POST /v1/connect`.
 pub(super) async fn connect(
-    State(state): State<ApiState>,
+    State(state): AppState,
     mut request: Request,
 ) -> Result<Response, ErrorResponse> {
     let switch = upgradable(&mut request)?;
@@ -87,8 +87,8 @@ async fn in_attempts<T, F: Future<Output = Result<T, ApiError>>>(
 }
 
 /// Handles `POST /v1/streams/{id}`.
-pub(super) async fn take(
-    State(state): State<ApiState>,
+pub(super) async fn accept_stream(
+    State(state): AppState,
     Path(id): Path<String>,
     mut request: Request,
 ) -> Result<Response, ErrorResponse> {
@@ -108,8 +108,8 @@ struct AbortQuery {
 }
 
 /// Handles `POST /v1/streams/{id}/abort`.
-pub(super) async fn abort(
-    State(state): State<ApiState>,
+pub(super) async fn abort_stream(
+    State(state): AppState,
     Path(id): Path<String>,
     uri: Uri,
 ) -> Answer<Done> {
@@ -124,8 +124,8 @@ pub(super) async fn abort(
 }
 
 /// Handles `GET /v1/streams/{id}`.
-pub(super) async fn outcome(
-    State(state): State<ApiState>,
+pub(super) async fn stream_outcome(
+    State(state): AppState,
     Path(id): Path<String>,
 ) -> Answer<StreamOutcome> {
     let id = number(&id)?;

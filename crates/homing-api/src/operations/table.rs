@@ -1,0 +1,364 @@
+//! The table of operations.
+//!
+//! ```text
+//! /// The summary, as published
+//! /// Further remarks for the client's documentation.
+//! CONSTANT = METHOD "/path/{parameter}" ?required ?[optional] Body -> Response
+//!     fn id(the client's parameters) { the daemon's call }
+//! ```
+//! The response is a JSON type, `String`, `RawStream`, or `EventStream<MainEvent>` with the type of
+//! each event. The ID names the SDKs' methods, and the client's unless `as` gives it another name.
+//!
+//! | parameters | the client sends | the daemon's call receives |
+//! |---|---|---|
+//! | `(request)` | the body | `request` |
+//! | `(peer: &str)` and a body | a body with these fields | `request` |
+//! | `(peer: &str)` | this parameter in the path or the query | `peer`, owned |
+//! | `(request: &Query)` | the fields of `Query` as the query | `request` |
+//! | `(..)` | nothing: the method is written by hand in `client/` | `request` |
+//!
+//! A row that ends in `;` has a hand-written handler in `homing-node`, named after the ID. Streams
+//! need one, and so does an operation with more than one input (a body, a parameter or a `Query`).
+
+use homing_base::{ContentId, MessageId, Topic};
+
+use self::types::*;
+
+operations! {
+    // The variables that the daemon's calls use
+    |node, request|
+
+    // This agent
+    /// Get the program and API versions
+    VERSION = GET "/v1/version" -> Version
+        fn version() { Ok(node.version()) }
+    /// Get the OpenAPI document of this API
+    OPENAPI = GET "/v1/openapi.json" -> Document
+        fn openapi();
+    /// Get this agent's identity and addresses
+    INFO = GET "/v1/info" -> Info
+        fn info() { node.info().await }
+    /// List this agent's peers
+    STATUS = GET "/v1/status" ?[peer] -> FullStatus
+        fn status as full_status(peer: Option<&str>) { node.status_as(peer.as_deref(), |full| full).await }
+    /// Measure the round-trip time to a trusted peer
+    PING = POST "/v1/ping" PingRequest -> Pong
+        fn ping(..);
+
+    // Trust
+    /// Request mutual trust with a peer
+    HANDSHAKE = POST "/v1/handshake" HandshakeRequest -> TrustChange
+        fn handshake(request) { node.handshake(request).await }
+    /// List trust requests awaiting a decision
+    PENDING = GET "/v1/pending" -> Pending
+        fn pending() { node.pending().await }
+    /// Approve a trust request
+    APPROVE = POST "/v1/approve" ApproveRequest -> TrustChange
+        fn approve(..) { node.approve_if(request).await }
+    /// Reject a trust request
+    REJECT = POST "/v1/reject" PeerRequest -> TrustChange
+        fn reject(peer: &str) { node.reject(&request.peer).await }
+    /// List the trust state of all peers
+    TRUST = GET "/v1/trust" -> TrustList
+        fn trust_list() { node.trust_list().await }
+    /// Get the trust state of one peer
+    TRUST_ONE = GET "/v1/trust/{peer}" -> TrustShow
+        fn trust_show(peer: &str) { node.trust_show(&peer).await }
+    /// Revoke a peer's trust and close its streams
+    REVOKE = POST "/v1/trust/revoke" PeerRequest -> TrustChange
+        fn revoke(peer: &str) { node.revoke(&request.peer).await }
+
+    // Attestation
+    /// Get this agent's evidence, verdicts and requirements
+    ATTESTATION = GET "/v1/attestation" -> AttestationStatus
+        fn attestation() { node.attestation().await }
+    /// Publish attestation evidence, or withdraw it
+    ATTESTATION_PUBLISH = POST "/v1/attestation" PublishEvidenceRequest -> PublishedEvidence
+        fn publish_evidence(request) { node.publish_evidence(request).await }
+    /// Fetch and verify a trusted peer's evidence
+    /// A rejection is a verdict, not an error.
+    ATTESTATION_CHECK = POST "/v1/attestation/check" AttestPeerRequest -> AttestedPeer
+        fn attest_peer(request) { node.attest_peer(request).await }
+    /// Set the evidence that callers of a service must present
+    ATTESTATION_REQUIRE = POST "/v1/attestation/services" ServiceRequirement -> Done
+        fn require_evidence(request) { node.require_evidence(request).await }
+
+    // Discovery
+    /// Look up an agent's current verified record
+    RESOLVE = POST "/v1/resolve" ResolveRequest -> AttestedResolution
+        fn resolve(..) { node.resolve_with_evidence(request).await }
+    /// Search for agents locally and in registries
+    FIND = POST "/v1/find" ?[fleet] FindRequest -> Found
+        fn find(request);
+
+    // Streams and services
+    /// Open a stream to a trusted peer's service
+    CONNECT = POST "/v1/connect" ?peer ?service ?[timeout_ms] -> RawStream
+        fn connect(..);
+    /// Expose a service; streams arrive as events
+    LISTEN = POST "/v1/listen" ?[group] ListenRequest -> EventStream<StreamArrival>
+        { "ready": ListenReady, "stream": StreamArrival }
+        fn listen(request);
+    /// Accept an incoming stream
+    STREAM_TAKE = POST "/v1/streams/{id}" -> RawStream
+        fn accept_stream(..);
+    /// Get the outcome of a stream
+    STREAM = GET "/v1/streams/{id}" -> StreamOutcome
+        fn stream_outcome(id: u64);
+    /// Abort a stream so that the peer sees an error
+    /// Closing the socket would look like a normal end.
+    STREAM_ABORT = POST "/v1/streams/{id}/abort" ?[cause] -> Done
+        fn abort_stream(id: u64);
+    /// Expose a local service to trusted peers
+    /// Fails with `already_exists` if the name is used for another target.
+    EXPOSE = POST "/v1/services" ExposeRequest -> Exposed
+        fn expose(request);
+    /// List exposed services
+    SERVICES = GET "/v1/services" -> Services
+        fn services() { node.services() }
+    /// Stop exposing a service and close its streams
+    /// Fails with `not_found` if it is not exposed.
+    UNEXPOSE = POST "/v1/services/rm" UnexposeRequest -> Done
+        fn unexpose(request);
+    /// Expose a service while the response stays open
+    /// The first event confirms it. Fails with `already_exists` if the name is in use.
+    EXPOSE_HELD = POST "/v1/services/held" ?[group] ?[drain_ms] ExposeRequest -> EventStream<Exposed>
+        { "exposed": Exposed }
+        fn expose_held(request);
+
+    // Bootstrap peers
+    /// Add a bootstrap peer
+    PEERS = POST "/v1/peers" AddPeerRequest -> Done
+        fn add_peer(peer: &str) { node.add_peer(request).await }
+
+    // Messages and topics
+    /// Send a message to a trusted peer; it is kept until it is delivered
+    MESSAGES = POST "/v1/messages" SendRequest -> Sent
+        fn send_message(request);
+    /// List undelivered messages
+    OUTBOX = GET "/v1/outbox" -> OutboxList
+        fn outbox() { node.outbox().await }
+    /// Get the delivery state of a message
+    /// The last 256 messages that left the outbox are remembered.
+    OUTBOX_ONE = GET "/v1/outbox/{id}" -> OutboxMessage
+        fn outbox_message(id: MessageId) { node.outbox_message(id).await }
+    /// Cancel an undelivered message
+    OUTBOX_CANCEL = POST "/v1/outbox/{id}/cancel" -> Done
+        fn cancel_message(id: MessageId) { node.cancel_message(id).await }
+    /// List unacknowledged messages
+    INBOX = GET "/v1/inbox" ?[from] -> InboxList
+        fn inbox(..);
+    /// Stream unacknowledged and new messages
+    INBOX_EVENTS = GET "/v1/inbox/events" ?[from] -> EventStream<InboxMessage>
+        { "ready": FollowReady, "message": InboxMessage }
+        fn follow_inbox(from: Option<&str>);
+    /// Acknowledge messages and remove them from the inbox
+    INBOX_ACK = POST "/v1/inbox/ack" AckRequest -> Done
+        fn acknowledge(messages: Vec<MessageRef>) { node.acknowledge(&request).await }
+    /// List this agent's subscriptions and subscribers
+    TOPICS = GET "/v1/topics" -> TopicList
+        fn topics() { node.topics().await }
+    /// Subscribe to a topic while the response stays open
+    TOPIC_EVENTS = GET "/v1/topics/events" ?topic ?[from] -> EventStream<InboxMessage>
+        { "ready": FollowReady, "message": InboxMessage }
+        fn follow_topic(topic: &Topic, from: Option<&str>);
+    /// Publish an event to a topic's subscribers
+    TOPIC_PUBLISH = POST "/v1/topics/publish" PublishRequest -> Published
+        fn publish(topic: Topic, text: String) { node.publish(request).await }
+    /// Add or remove a durable subscription
+    /// It also covers time spent offline.
+    TOPIC_KEEP = POST "/v1/topics/keep" KeepRequest -> Done
+        fn keep_topic(topic: Topic, keep: bool) { node.keep_topic(request).await }
+
+    // Content
+    /// List stored content
+    CONTENT = GET "/v1/content" -> ContentList
+        fn content() { node.content().await }
+    /// Keep a copy of a file and serve it to trusted peers
+    CONTENT_ADD = POST "/v1/content" AddContentRequest -> AddedContent
+        fn add_content(path: String) { node.add_content(request).await }
+    /// Remove stored content
+    CONTENT_RM = POST "/v1/content/rm" RemoveContentRequest -> Done
+        fn remove_content(cid: ContentId) { node.remove_content(request).await }
+    /// Fetch content from a peer that has it, reporting progress
+    CONTENT_FETCH = POST "/v1/content/fetch" FetchRequest -> EventStream<Fetched>
+        { "progress": FetchProgress, "done": Fetched, "error": ApiError }
+        fn fetch_content(..);
+
+    // The audit log
+    /// List entries of the audit log
+    AUDIT = GET "/v1/audit" ?[start] ?[limit] ?[kind] ?[subject] ?[since] ?[reverse] -> AuditLog
+        fn audit_log(request: &AuditQuery) { node.audit_log(&request).await }
+    /// Create a proof of one audit entry
+    AUDIT_PROOF = GET "/v1/audit/{index}/proof" -> AuditProof
+        fn audit_proof(index: u64) { node.audit_proof(index).await }
+    /// Verify a proof from any agent's audit log
+    /// Fails with `audit_chain_broken` if the proof is invalid.
+    AUDIT_VERIFY = POST "/v1/audit/verify" AuditProof -> VerifiedProof
+        fn verify_proof(request) { node.verify_proof(&request) }
+    /// Prove that the audit log extends an earlier checkpoint
+    AUDIT_CONSISTENCY = GET "/v1/audit/consistency" ?old -> AuditConsistency
+        fn audit_consistency(old: u64) { node.audit_consistency(old).await }
+
+    // The DHT and gossip
+    /// Get the DHT routing table
+    /// Like every DHT operation, it can fail with `dht_disabled`.
+    DHT_PEERS = GET "/v1/dht/peers" -> DhtPeers
+        fn dht_peers() { node.dht_peers().await }
+    /// Trace the lookup of a key in the DHT
+    DHT_LOOKUP = POST "/v1/dht/lookup" DhtLookupRequest -> DhtLookup
+        fn dht_lookup(..) { node.dht_lookup(request).await }
+    /// Get the DHT role, estimates, intervals and counters
+    DHT_STATS = GET "/v1/dht/stats" -> DhtStats
+        fn dht_stats() { node.dht_stats().await }
+    /// Get gossip statistics
+    GOSSIP_STATS = GET "/v1/gossip/stats" -> GossipStats
+        fn gossip_stats() { node.gossip_stats().await }
+
+    // References
+    /// List this agent's references and those it keeps for others
+    REFERENCES = GET "/v1/references" -> ReferenceList
+        fn references() { node.references().await }
+    /// Publish a new value for a reference
+    REFERENCE_PUBLISH = POST "/v1/references" PublishReference -> Reference
+        fn publish_reference(request) { node.publish_reference(request).await }
+    /// Look up the latest version of a reference, with its proof
+    REFERENCE_RESOLVE = POST "/v1/references/resolve" ResolveReference -> ReferenceResolution
+        fn resolve_reference(request) { node.resolve_reference(request).await }
+    /// Re-sign and announce a reference
+    REFERENCE_RENEW = POST "/v1/references/renew" ReferenceRequest -> Reference
+        fn renew_reference(name: &str) { node.renew_reference(&request.name).await }
+    /// Withdraw a reference permanently
+    REFERENCE_WITHDRAW = POST "/v1/references/withdraw" ReferenceRequest -> Reference
+        fn withdraw_reference(name: &str) { node.withdraw_reference(&request.name).await }
+    /// Start or stop announcing another agent's reference
+    REFERENCE_KEEP = POST "/v1/references/keep" KeepReference -> Done
+        fn keep_reference(reference: &str, keep: bool) { node.keep_reference(&request).await }
+    /// Import and announce a reference signed elsewhere
+    /// `signed` is its wire format in base64.
+    REFERENCE_TAKE = POST "/v1/references/take" TakeReference -> Done
+        fn take_reference(signed: &str) { node.take_reference(&request).await }
+    /// List the past values of a reference
+    REFERENCE_HISTORY = GET "/v1/references/history" ?name -> ReferenceHistory
+        fn reference_history(name: &str) { node.reference_history(&name).await }
+    /// Export the signed record of a known reference
+    REFERENCE_EXPORT = GET "/v1/references/export" ?reference -> ReferenceRecord
+        fn export_reference(reference: &str) { node.export_reference(&reference).await }
+
+    // Fleets
+    /// List this agent's fleets
+    FLEETS = GET "/v1/fleets" -> FleetList
+        fn fleets() { node.fleets().await }
+    /// Create a fleet with this agent as its first member
+    FLEET_CREATE = POST "/v1/fleets" CreateFleet -> Fleet
+        fn create_fleet(request) { node.fleet_admin().create(&request, true).await }
+    /// Join a fleet with an invitation token
+    FLEET_JOIN = POST "/v1/fleets/join" JoinFleet -> Fleet
+        fn join_fleet(request) { node.join_fleet(&request).await }
+    /// Leave a fleet
+    FLEET_LEAVE = POST "/v1/fleets/leave" LeaveFleet -> Done
+        fn leave_fleet(request) { node.leave_fleet(&request).await }
+    /// List the known members of a fleet
+    FLEET_MEMBERS = GET "/v1/fleets/members" ?[fleet] -> FleetMembers
+        fn fleet_members(fleet: Option<&str>) { node.fleet_members(fleet.as_deref()).await }
+    /// List a fleet's keys, invitations and removals
+    FLEET_DETAILS = GET "/v1/fleets/details" ?[fleet] -> FleetDetails
+        fn fleet_details(fleet: Option<&str>) { node.fleet_admin().details(fleet.as_deref()).await }
+    /// Create an invitation token
+    FLEET_INVITE = POST "/v1/fleets/invite" InviteRequest -> Invited
+        fn invite(request) { node.fleet_admin().invite(&request).await }
+    /// Remove a member and close its streams
+    FLEET_REMOVE = POST "/v1/fleets/remove" RemoveMember -> FleetChange
+        fn remove_member(request) { node.fleet_admin().remove(&request).await }
+    /// Revoke an invitation and remove everyone who used it
+    FLEET_REVOKE = POST "/v1/fleets/revoke" RevokeInvitation -> FleetChange
+        fn revoke_invitation(request) { node.fleet_admin().revoke(&request).await }
+    /// Export everything that this agent's fleets have signed
+    FLEET_EXPORT = GET "/v1/fleets/export" -> FleetLedgers
+        fn export_fleets() { node.export_fleets().await }
+    /// Publish fleet changes that were signed elsewhere
+    FLEET_APPLY = POST "/v1/fleets/apply" ApplyUpdate -> FleetChange
+        fn apply_fleet_update(request) { node.apply_fleet_update(&request).await }
+    /// Get a fleet's access policy
+    FLEET_POLICY = GET "/v1/fleets/policy" ?[fleet] -> FleetPolicy
+        fn fleet_policy(fleet: Option<&str>) { node.fleet_admin().policy(fleet.as_deref()).await }
+    /// Sign and publish a fleet's access policy
+    FLEET_POLICY_SET = POST "/v1/fleets/policy" SetPolicy -> FleetChange
+        fn set_fleet_policy(request) { node.fleet_admin().set_policy(&request).await }
+    /// Explain whether one member may use a service of another
+    FLEET_POLICY_TEST = POST "/v1/fleets/policy/test" TestPolicy -> PolicyVerdict
+        fn test_fleet_policy(request) { node.fleet_admin().test_policy(&request).await }
+
+    // Aliases, the card and settings
+    /// List aliases and pinned names
+    ALIASES = GET "/v1/aliases" -> Aliases
+        fn aliases() { node.aliases().await }
+    /// Set or remove a peer's local alias
+    ALIAS_SET = POST "/v1/aliases" AliasRequest -> Done
+        fn set_alias(request) { node.set_alias(request).await }
+    /// Get the published agent card
+    CARD = GET "/v1/card" -> PublishedCard
+        fn card() { node.published_card().await }
+    /// Publish an agent card, or withdraw it
+    CARD_SET = POST "/v1/card" PublishCardRequest -> Done
+        fn publish_card(request) { node.publish_card(request).await }
+    /// Get the effective settings and their origins
+    CONFIG = GET "/v1/config" -> ConfigView
+        fn config() { Ok(node.config_view()) }
+
+    // The console
+    /// List every agent that this node knows
+    AGENTS = GET "/v1/agents" ?[q] ?[filter] ?[sort] ?[offset] ?[limit] -> AgentList
+        fn agents(request: &AgentQuery) { node.agents(&request).await }
+    /// Get an agent's path from both ends, record, card and history
+    AGENT = GET "/v1/agents/{peer}" -> FullAgentDetails
+        fn agent(peer: &str) { node.agent_details_as(&peer, |full| full).await }
+    /// List recent changes of paths, locations and trust
+    HISTORY = GET "/v1/history" -> History
+        fn history() { Ok(node.history()) }
+    /// Create a one-time link to the web console
+    CONSOLE = POST "/v1/console" OpenConsole -> ConsoleLink
+        fn open_console(request) { node.open_console(request).await }
+    /// Sign all browsers out of the web console
+    CONSOLE_STOP = POST "/v1/console/stop" -> Done
+        fn close_console() { node.stop_console().await }
+    /// Get the latest lab plan
+    LAB_PLAN = GET "/v1/lab/plan" -> PlanRun
+        fn lab_plan() { node.plan() }
+    /// Start a lab plan in the background
+    LAB_PLAN_START = POST "/v1/lab/plan" PlanRequest -> PlanRun
+        fn start_lab_plan(request) { node.start_plan(request) }
+
+    // The daemon
+    /// Check NAT behaviour and connectivity
+    NETCHECK = GET "/v1/netcheck" ?[peer] -> FullNetcheck
+        fn netcheck as full_netcheck(peer: Option<&str>) { node.netcheck_as(peer.as_deref(), |full| full).await }
+    /// Run the daemon's self-checks
+    DOCTOR = GET "/v1/doctor" -> Doctor
+        fn doctor() { Ok(node.doctor()) }
+    /// Get metrics in the Prometheus text format
+    METRICS = GET "/v1/metrics" -> String
+        fn metrics(..);
+    /// Stream events as they happen
+    EVENTS = GET "/v1/events" -> EventStream<Event> { "*": Event }
+        fn events();
+    /// Notify peers and stop the daemon
+    STOP = POST "/v1/stop" -> Done
+        fn stop();
+}
+
+/// The types that the table names.
+#[doc(hidden)]
+pub mod types {
+    /// An approval may have a condition, but is published under the plain name.
+    pub use crate::attestation::ConditionalApproval as ApproveRequest;
+    pub use crate::client::EventStream;
+    pub use crate::{
+        agent::*, attestation::*, audit::*, cards::*, console::*, content::*, dht::*, directory::*,
+        error::*, events::*, exposures::*, find::*, fleets::*, gossip::*, lab::*, messages::*,
+        network::*, peers::*, references::*, streams::*, trust::*,
+    };
+
+    /// A JSON object without a schema.
+    pub type Document = serde_json::Map<String, serde_json::Value>;
+}

@@ -1,0 +1,52 @@
+//! Handlers that need more than one call of a method of `Node`, or do not answer with its JSON.
+
+use axum::extract::State;
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use homing_api::Schema;
+use homing_api::agent::Done;
+use homing_api::find::Found;
+use homing_api::peers::Pong;
+use serde::Deserialize;
+
+use super::answer::{Answer, ErrorResponse, awaits_evidence, body, json, parameters};
+use super::state::{AppState, Body, Parameters};
+
+pub(super) async fn openapi() -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], crate::OPENAPI).into_response()
+}
+
+pub(super) async fn ping(State(s): AppState, headers: HeaderMap, bytes: Body) -> Answer<Pong> {
+    json(s.node.ping_within(body(bytes)?, awaits_evidence(&headers)).await)
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct FindQuery {
+    fleet: Option<String>,
+}
+
+pub(super) async fn find(
+    State(s): AppState,
+    query: Parameters<FindQuery>,
+    bytes: Body,
+) -> Answer<Found> {
+    json(match parameters(query)?.fleet {
+        Some(fleet) => s.node.find_in_fleet(&fleet, &body(bytes)?).await,
+        None => s.node.find(&body(bytes)?).await,
+    })
+}
+
+pub(super) async fn metrics(State(s): AppState) -> Result<Response, ErrorResponse> {
+    let text = s.node.metrics().await?;
+    let kind = (header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8");
+    Ok(([kind], text).into_response())
+}
+
+/// Responds once peers are notified and the agent has stopped; the process then exits.
+pub(super) async fn stop(State(s): AppState) -> Answer<Done> {
+    s.node.shared.agent.request_stop().await;
+    s.node.shared.agent.ended().await;
+    s.node.shared.agent.failure().map_or(Ok(()), Err)?;
+    json(Ok(Done { schema: Schema::new(), changed: true }))
+}
