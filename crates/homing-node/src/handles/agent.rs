@@ -157,10 +157,17 @@ pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
     })
 }
 
-/// Builds the error for an answer that does not match its command.
-pub(crate) fn unexpected(answer: &Answer) -> ApiError {
-    ApiError::new(Code::Internal, format!("unexpected answer: {answer:?}"))
+/// Binds the fields of the answer that a command gives, and returns an error for any other answer.
+macro_rules! expect_answer {
+    ($expected:pat = $answer:expr) => {
+        let answer = $answer;
+        let $expected = answer else {
+            let message = format!("unexpected answer: {answer:?}");
+            return Err(homing_api::ApiError::new(homing_api::Code::Internal, message));
+        };
+    };
 }
+pub(crate) use expect_answer;
 
 /// Runs blocking work off the async threads.
 pub(crate) async fn blocking<T: Send + 'static>(

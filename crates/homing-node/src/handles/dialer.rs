@@ -9,7 +9,7 @@ use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
 
-use crate::handles::agent::{AgentHandle, peer_ref, unexpected};
+use crate::handles::agent::{AgentHandle, expect_answer, peer_ref};
 use crate::handles::attestation::wait::Exchanges;
 use crate::handles::attestation::wire::{self, Request};
 use crate::handles::call_limit::{CallLimit, Delay, EXTENSION, is_timeout};
@@ -136,10 +136,7 @@ impl Dialer {
     ) -> Result<Result<Stream, StreamError>, ApiError> {
         let timeout = timeout.saturating_sub(CORE_AHEAD);
         let command = Command::Connect { peer: peer_ref(peer)?, service: service.clone(), timeout };
-        let (peer, target) = match self.command(peer, command).await? {
-            Answer::Connected { peer, target, .. } => (peer, target),
-            other => return Err(unexpected(&other)),
-        };
+        expect_answer!(Answer::Connected { peer, target, .. } = self.command(peer, command).await?);
         Ok(self.open(peer, &target, service).await)
     }
 

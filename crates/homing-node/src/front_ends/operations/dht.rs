@@ -18,7 +18,7 @@ use homing_core::{Answer, Command};
 use super::millis;
 use super::peers::within;
 use crate::composers::node::Node;
-use crate::handles::agent::{peer_ref, unexpected};
+use crate::handles::agent::{expect_answer, peer_ref};
 use crate::handles::problem;
 use crate::resources::events::summary;
 
@@ -56,13 +56,10 @@ impl Node {
             PeerRef::Name(name) => (DhtKeyKind::Name, DhtKey::Name(name)),
             PeerRef::Member(name) => (DhtKeyKind::Name, DhtKey::Name(name.member)),
         };
-        match self.command(&text, Command::DhtLookup { key, timeout }).await? {
-            Answer::DhtLookup(found) => {
-                self.shared.dht_lookups.fetch_add(1, Ordering::Relaxed);
-                self.found(text, kind, *found).await
-            }
-            other => Err(unexpected(&other)),
-        }
+        let answer = self.command(&text, Command::DhtLookup { key, timeout }).await?;
+        expect_answer!(Answer::DhtLookup(found) = answer);
+        self.shared.dht_lookups.fetch_add(1, Ordering::Relaxed);
+        self.found(text, kind, *found).await
     }
 
     async fn found(

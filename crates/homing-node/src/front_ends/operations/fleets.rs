@@ -17,7 +17,7 @@ use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry};
 use homing_core::{Answer, Command};
 
 use crate::composers::node::Node;
-use crate::handles::agent::unexpected;
+use crate::handles::agent::expect_answer;
 use crate::handles::problem::fleet as problem;
 use crate::resources::config::{Value, peer_hint};
 use crate::resources::transport::paths;
@@ -201,10 +201,8 @@ impl Node {
         after: Option<NodeId>,
     ) -> Result<Roster, ApiError> {
         let command = Command::Fleet(FleetCommand::Roster { fleet, after });
-        match self.command("the fleet", command).await? {
-            Answer::Roster(page) => Ok(*page),
-            other => Err(unexpected(&other)),
-        }
+        expect_answer!(Answer::Roster(page) = self.command("the fleet", command).await?);
+        Ok(*page)
     }
 
     pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {

@@ -20,7 +20,7 @@ use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Answer, Command};
 
 use crate::composers::node::Node;
-use crate::handles::agent::{peer_ref, unexpected};
+use crate::handles::agent::{expect_answer, peer_ref};
 use crate::roles::message_state::{Follower, InboxFilter};
 
 /// The maximum number of messages per acknowledgement.
@@ -70,12 +70,9 @@ impl Node {
             }
         };
         let draft = Draft { kind, body, source, lifetime };
-        match self.command(&peer, Command::Send { peer: reference, draft }).await? {
-            Answer::Sent { peer, id } => {
-                Ok(Sent { schema: Schema::new(), id, to: self.summary(peer).await? })
-            }
-            other => Err(unexpected(&other)),
-        }
+        let answer = self.command(&peer, Command::Send { peer: reference, draft }).await?;
+        expect_answer!(Answer::Sent { peer, id } = answer);
+        Ok(Sent { schema: Schema::new(), id, to: self.summary(peer).await? })
     }
 
     /// Lists undelivered messages.
@@ -223,12 +220,9 @@ impl Node {
     pub async fn publish(&self, request: PublishRequest) -> Result<Published, ApiError> {
         let PublishRequest { topic, text } = request;
         let command = MessageCommand::Publish { topic, body: text.into_bytes() };
-        match self.command("the event", Command::Messages(command)).await? {
-            Answer::Published { peers } => {
-                Ok(Published { schema: Schema::new(), peers: peers as u64 })
-            }
-            other => Err(unexpected(&other)),
-        }
+        let answer = self.command("the event", Command::Messages(command)).await?;
+        expect_answer!(Answer::Published { peers } = answer);
+        Ok(Published { schema: Schema::new(), peers: peers as u64 })
     }
 
     /// Starts or ends a persistent subscription.

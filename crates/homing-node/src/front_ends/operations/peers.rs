@@ -19,7 +19,7 @@ use homing_core::{Answer, Command};
 
 use super::{explained, millis, reason, status_of};
 use crate::composers::node::Node;
-use crate::handles::agent::{peer_ref, unexpected};
+use crate::handles::agent::{expect_answer, peer_ref};
 use crate::handles::call_limit::{CallLimit, Delay, EXTENSION, is_timeout};
 use crate::resources::config::peer_hint;
 use crate::resources::events::{summary, summary_of};
@@ -89,22 +89,14 @@ impl Node {
             answer = limit.extend(name, Delay::Attestation, send(EXTENSION)).await;
         }
         let ping = homing_base::Service::PING.parse().expect("a service name");
-        match self.shared.dialer.with_evidence_reason(&request.peer, &ping, answer).await? {
-            Answer::Pinged { peer, rtt, link } => {
-                let now = self.now();
-                let view = self.query(move |agent| agent.peer(now, peer)).await?;
-                let path = self.shared.transport.path(link).map(|view| paths::of_view(&view));
-                let path = path.unwrap_or(Path::new(PathKind::Connecting, None));
-                let path = explained(path, reason(&self.shared, &view, now, false));
-                Ok(Pong {
-                    schema: Schema::new(),
-                    peer: summary_of(&view),
-                    rtt_ms: millis(rtt),
-                    path,
-                })
-            }
-            other => Err(unexpected(&other)),
-        }
+        let answer = self.shared.dialer.with_evidence_reason(&request.peer, &ping, answer).await?;
+        expect_answer!(Answer::Pinged { peer, rtt, link } = answer);
+        let now = self.now();
+        let view = self.query(move |agent| agent.peer(now, peer)).await?;
+        let path = self.shared.transport.path(link).map(|view| paths::of_view(&view));
+        let path = path.unwrap_or(Path::new(PathKind::Connecting, None));
+        let path = explained(path, reason(&self.shared, &view, now, false));
+        Ok(Pong { schema: Schema::new(), peer: summary_of(&view), rtt_ms: millis(rtt), path })
     }
 
     /// Resolves an agent's current, verified record.
@@ -125,13 +117,11 @@ impl Node {
     ) -> Result<AttestedResolution, ApiError> {
         let timeout = within(request.timeout_ms)?;
         let command = Command::Resolve { peer: peer_ref(&request.what)?, timeout };
-        match self.command(&request.what, command).await? {
-            Answer::Resolved(resolved) => Ok(AttestedResolution {
-                resolution: self.resolution(&resolved).await?,
-                attestation: resolved.record.attestation.map(|digest| HEXLOWER.encode(&digest)),
-            }),
-            other => Err(unexpected(&other)),
-        }
+        expect_answer!(Answer::Resolved(resolved) = self.command(&request.what, command).await?);
+        Ok(AttestedResolution {
+            resolution: self.resolution(&resolved).await?,
+            attestation: resolved.record.attestation.map(|digest| HEXLOWER.encode(&digest)),
+        })
     }
 
     async fn resolution(&self, resolved: &Resolved) -> Result<Resolution, ApiError> {
@@ -225,10 +215,8 @@ impl Node {
     }
 
     pub(super) async fn done(&self, what: &str, command: Command) -> Result<Done, ApiError> {
-        match self.command(what, command).await? {
-            Answer::Done { changed } => Ok(Done { schema: Schema::new(), changed }),
-            other => Err(unexpected(&other)),
-        }
+        expect_answer!(Answer::Done { changed } = self.command(what, command).await?);
+        Ok(Done { schema: Schema::new(), changed })
     }
 
     pub(super) fn myself(&self) -> homing_api::peers::PeerSummary {

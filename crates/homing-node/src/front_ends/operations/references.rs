@@ -20,7 +20,7 @@ use homing_core::{Answer, Command};
 use super::millis;
 use super::peers::{layer_name, within};
 use crate::composers::node::Node;
-use crate::handles::agent::{peer_ref, unexpected};
+use crate::handles::agent::{expect_answer, peer_ref};
 use crate::roles::reference_watch::state_of;
 
 /// The timeout for looking up a reference's owner by name.
@@ -94,11 +94,8 @@ impl Node {
             self.expect_reference(&request.reference, &key).await?;
         }
         let command = ReferenceCommand::Keep { key, keep: request.keep };
-        let changed = match self.command(&request.reference, Command::Reference(command)).await? {
-            Answer::Done { changed } => changed,
-            Answer::Reference(_) => true,
-            other => return Err(unexpected(&other)),
-        };
+        let answer = self.command(&request.reference, Command::Reference(command)).await?;
+        let changed = !matches!(answer, Answer::Done { changed: false });
         Ok(Done { schema: Schema::new(), changed })
     }
 
@@ -123,10 +120,8 @@ impl Node {
     /// If the agent has stopped or cannot write its store.
     pub async fn offer_reference(&self, reference: Reference) -> Result<bool, ApiError> {
         let command = Command::Reference(ReferenceCommand::Offer(Box::new(reference)));
-        match self.command("the record", command).await? {
-            Answer::Done { changed } => Ok(changed),
-            other => Err(unexpected(&other)),
-        }
+        expect_answer!(Answer::Done { changed } = self.command("the record", command).await?);
+        Ok(changed)
     }
 
     /// Announces and keeps a bound reference signed by a delegate.
@@ -171,10 +166,8 @@ impl Node {
             }
             _ => error,
         };
-        match answer.map_err(hinted)? {
-            Answer::Reference(view) => self.reference_of(&view).await,
-            other => Err(unexpected(&other)),
-        }
+        expect_answer!(Answer::Reference(view) = answer.map_err(hinted)?);
+        self.reference_of(&view).await
     }
 
     /// Lists this agent's references and those it keeps for others.
@@ -314,10 +307,9 @@ impl Node {
         key: ReferenceKey,
         timeout: Duration,
     ) -> Result<homing_core::io::ReferenceResolution, ApiError> {
-        match self.command(what, Command::ResolveReference { key, timeout }).await? {
-            Answer::ReferenceResolved(found) => Ok(*found),
-            other => Err(unexpected(&other)),
-        }
+        let answer = self.command(what, Command::ResolveReference { key, timeout }).await?;
+        expect_answer!(Answer::ReferenceResolved(found) = answer);
+        Ok(*found)
     }
 
     /// Parses an IPNS name, a local reference name or `AGENT/NAME`.
@@ -357,10 +349,8 @@ impl Node {
             return Ok(id);
         }
         let command = Command::Resolve { peer, timeout: OWNER_LOOKUP_TIMEOUT };
-        match self.command(text, command).await? {
-            Answer::Resolved(found) => Ok(found.record.node_id()),
-            other => Err(unexpected(&other)),
-        }
+        expect_answer!(Answer::Resolved(found) = self.command(text, command).await?);
+        Ok(found.record.node_id())
     }
 
     async fn owners(&self, peers: &[String]) -> Result<Vec<NodeId>, ApiError> {

@@ -17,7 +17,7 @@ use homing_core::{Answer, Command};
 
 use super::{state_of, trust_facts};
 use crate::composers::node::Node;
-use crate::handles::agent::{peer_ref, unexpected};
+use crate::handles::agent::{expect_answer, peer_ref};
 use crate::resources::events::summary_of;
 
 /// How long an answer waits for the peer's confirmation, when the peer is connected.
@@ -97,16 +97,14 @@ impl Node {
     }
 
     async fn trust_command(&self, what: &str, command: Command) -> Result<TrustChange, ApiError> {
-        match self.command(what, command).await? {
-            Answer::Trust { peer, state, changed } => Ok(TrustChange {
-                schema: Schema::new(),
-                peer: self.summary(peer).await?,
-                state: state_of(state),
-                changed,
-                delivered: self.delivered(peer).await?,
-            }),
-            other => Err(unexpected(&other)),
-        }
+        expect_answer!(Answer::Trust { peer, state, changed } = self.command(what, command).await?);
+        Ok(TrustChange {
+            schema: Schema::new(),
+            peer: self.summary(peer).await?,
+            state: state_of(state),
+            changed,
+            delivered: self.delivered(peer).await?,
+        })
     }
 
     /// Returns whether the peer confirmed our latest statement, waiting briefly if it is connected.
