@@ -12,13 +12,13 @@ pub(crate) mod admission;
 pub(crate) mod duplicates;
 pub(crate) mod hello;
 pub(crate) mod liveness;
-pub(crate) mod rate;
 pub(crate) mod redial;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use homing_base::rate;
 use homing_base::{InstanceId, Mono, NodeId, Seq};
 
 use crate::io::{DialId, Door, LinkId, LinkUp, Reach};

@@ -8,17 +8,10 @@ use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
 
 use homing_base::Mono;
+use homing_base::rate::{Bucket, Rate};
 use parking_lot::Mutex;
 
-use super::settings::Rate;
-
 const BUCKETS_MAX: usize = 65_536;
-
-#[derive(Clone, Copy)]
-struct Bucket {
-    millitokens: u64,
-    at: Mono,
-}
 
 pub(super) struct Limiter<K> {
     rate: Rate,
@@ -32,67 +25,37 @@ struct State<K> {
 
 impl<K: Hash + Eq> Limiter<K> {
     pub(super) fn new(rate: Rate, now: Mono) -> Self {
-        let overflow = Bucket { millitokens: u64::from(rate.burst) * 1_000, at: now };
+        let overflow = rate.bucket(now);
         Self { rate, state: Mutex::new(State { buckets: HashMap::new(), overflow }) }
     }
 
     /// Takes `cost` tokens, or takes none and returns the milliseconds to wait.
     pub(super) fn take(&self, key: K, cost: u32, now: Mono) -> Result<(), u64> {
-        self.with(key, now, |bucket, rate| bucket.take(cost, rate))
+        self.with(key, now, |bucket| self.charge(bucket, cost, now))
     }
 
     /// Checks for `cost` tokens without taking them.
     pub(super) fn check(&self, key: K, cost: u32, now: Mono) -> Result<(), u64> {
-        self.with(key, now, |bucket, rate| {
-            let mut copy = *bucket;
-            copy.take(cost, rate)
-        })
+        self.charge(&mut self.with(key, now, |bucket| *bucket), cost, now)
     }
 
-    fn with<T>(&self, key: K, now: Mono, act: impl FnOnce(&mut Bucket, Rate) -> T) -> T {
-        let full = Bucket { millitokens: u64::from(self.rate.burst) * 1_000, at: now };
-        let mut state = self.state.lock();
-        if state.buckets.len() >= BUCKETS_MAX && !state.buckets.contains_key(&key) {
-            let rate = self.rate;
-            state.buckets.retain(|_, b| !b.refilled(rate, now).is_full(rate));
+    fn charge(&self, bucket: &mut Bucket, cost: u32, now: Mono) -> Result<(), u64> {
+        let cost = cost.min(self.rate.burst) as usize;
+        if bucket.take_many(now, cost) {
+            return Ok(());
         }
-        let room = state.buckets.len() < BUCKETS_MAX || state.buckets.contains_key(&key);
-        let bucket = match room {
-            true => state.buckets.entry(key).or_insert(full),
-            false => &mut state.overflow,
-        };
-        *bucket = bucket.refilled(self.rate, now);
-        act(bucket, self.rate)
-    }
-}
-
-impl Bucket {
-    fn refilled(self, rate: Rate, now: Mono) -> Self {
-        let elapsed_us = u64::try_from(now.since(self.at).as_micros()).unwrap_or(u64::MAX);
-        let gained = elapsed_us.saturating_mul(rate.per_second.into()) / 1_000;
-        let full = u64::from(rate.burst) * 1_000;
-        let millitokens = self.millitokens.saturating_add(gained).min(full);
-        // Keep the old timestamp so that fractional refills accumulate.
-        let at = if gained == 0 && millitokens < full { self.at } else { now };
-        Self { millitokens, at }
+        Err(bucket.delay(now, cost).as_micros().div_ceil(1_000) as u64)
     }
 
-    fn is_full(self, rate: Rate) -> bool {
-        self.millitokens >= u64::from(rate.burst) * 1_000
-    }
-
-    fn take(&mut self, cost: u32, rate: Rate) -> Result<(), u64> {
-        let cost = u64::from(cost.min(rate.burst)) * 1_000;
-        match self.millitokens.checked_sub(cost) {
-            Some(left) => {
-                self.millitokens = left;
-                Ok(())
-            }
-            None => {
-                let missing = cost - self.millitokens;
-                Err(missing.div_ceil(u64::from(rate.per_second.max(1))))
+    fn with<T>(&self, key: K, now: Mono, act: impl FnOnce(&mut Bucket) -> T) -> T {
+        let State { buckets, overflow } = &mut *self.state.lock();
+        if buckets.len() >= BUCKETS_MAX && !buckets.contains_key(&key) {
+            buckets.retain(|_, bucket| !bucket.is_full(now));
+            if buckets.len() >= BUCKETS_MAX {
+                return act(overflow);
             }
         }
+        act(buckets.entry(key).or_insert_with(|| self.rate.bucket(now)))
     }
 }
 
@@ -116,7 +79,7 @@ mod tests {
 
     #[test]
     fn an_empty_bucket_reports_the_delay_and_refills() {
-        let limiter = Limiter::new(Rate { per_second: 10, burst: 5 }, at(0));
+        let limiter = Limiter::new(Rate::new(10, 5), at(0));
         for _ in 0..5 {
             assert_eq!(limiter.take("a", 1, at(0)), Ok(()));
         }
@@ -131,7 +94,7 @@ mod tests {
 
     #[test]
     fn polling_an_empty_bucket_does_not_keep_it_empty() {
-        let limiter = Limiter::new(Rate { per_second: 1, burst: 1 }, at(0));
+        let limiter = Limiter::new(Rate::new(1, 1), at(0));
         assert_eq!(limiter.take("a", 1, at(0)), Ok(()));
         for ms in 0..1_000 {
             let us = Mono::default().after(Duration::from_micros(ms * 1_000 + 7));
@@ -142,7 +105,7 @@ mod tests {
 
     #[test]
     fn invented_keys_share_one_bucket_once_the_table_is_full() {
-        let limiter = Limiter::new(Rate { per_second: 1, burst: 2 }, at(0));
+        let limiter = Limiter::new(Rate::new(1, 2), at(0));
         for n in 0..BUCKETS_MAX {
             assert_eq!(limiter.take(n, 2, at(0)), Ok(()));
         }

@@ -50,11 +50,12 @@ use std::sync::Arc;
 
 use axum::Router;
 use homing_base::NodeId;
+pub use homing_base::rate::Rate;
 use tokio::sync::Semaphore;
 
 pub use self::exchange::REGISTRY_SERVICE;
 pub use self::serve::{serve, serve_peer};
-pub use self::settings::{Caller, Rate, Settings};
+pub use self::settings::{Caller, Settings};
 pub use crate::address_range::{AddressRange, AddressRangeError};
 use crate::cards::Fetcher;
 use crate::network::Network;

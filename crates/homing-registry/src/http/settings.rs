@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use homing_base::rate::Rate;
 use url::Url;
 
 use crate::address_range::AddressRange;
@@ -58,8 +59,8 @@ impl Default for Settings {
             cors_origins: Vec::new(),
             trusted_proxies: Vec::new(),
             allowed_hosts: Vec::new(),
-            per_address: Some(Rate { per_second: 100, burst: 500 }),
-            per_key: Some(Rate { per_second: 1, burst: 30 }),
+            per_address: Some(Rate::new(100, 500)),
+            per_key: Some(Rate::new(1, 30)),
             peers: Vec::new(),
             resolve_timeout: Duration::from_secs(3),
             requests_max: 512,
@@ -73,15 +74,6 @@ impl Default for Settings {
             poll: Duration::from_millis(500),
         }
     }
-}
-
-/// A token bucket that refills at `per_second` and holds up to `burst` tokens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rate {
-    /// Tokens per second.
-    pub per_second: u32,
-    /// The bucket's capacity.
-    pub burst: u32,
 }
 
 /// The client's socket address, which [`super::serve()`] adds to every request.

@@ -215,7 +215,7 @@ async fn attack_11_a_body_is_never_unpacked() {
 
 #[tokio::test]
 async fn attack_12_a_flood_of_invented_identities_is_cut_off() {
-    let per_address = Some(Rate { per_second: 1, burst: 50 });
+    let per_address = Some(Rate::new(1, 50));
     let server = Server::with(Settings { per_address, ..settings() }).await;
     let mut taken = 0;
     for seed in 0..200 {
@@ -234,7 +234,7 @@ async fn attack_12_a_flood_of_invented_identities_is_cut_off() {
 
 #[tokio::test]
 async fn attack_12_one_identity_cannot_change_itself_without_end() {
-    let per_key = Some(Rate { per_second: 1, burst: 3 });
+    let per_key = Some(Rate::new(1, 3));
     let server = Server::with(Settings { per_key, ..settings() }).await;
     let mut refused = 0;
     for sequence in 1..=40 {
@@ -253,7 +253,7 @@ async fn attack_12_one_identity_cannot_change_itself_without_end() {
 
 #[tokio::test]
 async fn attack_13_a_forwarded_header_is_no_way_around_the_limit() {
-    let per_address = Some(Rate { per_second: 1, burst: 20 });
+    let per_address = Some(Rate::new(1, 20));
     let server = Server::with(Settings { per_address, ..settings() }).await;
     let mut refused = 0;
     for n in 0..100 {
