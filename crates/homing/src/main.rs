@@ -28,6 +28,7 @@ mod output;
 mod pipes;
 mod render;
 mod session;
+mod signals;
 
 use std::process::ExitCode;
 

@@ -96,6 +96,13 @@ impl Output {
         if changed { self.good("✓") } else { "unchanged:".to_owned() }
     }
 
+    /// Prints advice to stderr, unless a program reads the output.
+    pub(crate) fn advise(&self, text: &str) {
+        if !self.format.is_json() {
+            inform(text);
+        }
+    }
+
     /// Colours the mark of success green if colour is enabled. A command has only one such mark.
     pub(crate) fn good(&self, mark: &str) -> String {
         if !self.color {

@@ -162,6 +162,11 @@ pub(crate) fn runtime(serves: bool) -> Result<Runtime, ApiError> {
         .map_err(|e| ApiError::new(Code::Internal, format!("cannot start the async runtime: {e}")))
 }
 
+/// Describes a stream of events that ended before the command did.
+pub(crate) fn daemon_stopped() -> ApiError {
+    ApiError::new(Code::DaemonNotRunning, "the daemon stopped").hint(format!("{HOMING} up"))
+}
+
 /// Converts an error from the node crate into a user-facing error.
 pub(crate) fn api_error<E>(error: E) -> ApiError
 where

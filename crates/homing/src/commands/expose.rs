@@ -14,7 +14,7 @@ use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome, card};
 use crate::output;
 use crate::render::{Table, words, yes_no};
-use crate::session::Session;
+use crate::session::{Session, daemon_stopped};
 
 /// The default ports of common servers that do not speak HTTP.
 const NOT_HTTP_PORTS: [u16; 28] = [
@@ -144,8 +144,7 @@ async fn hold(session: &Session, request: &ExposeRequest, require: &RequireArgs)
             _ = tokio::signal::ctrl_c() => return Ok(OK),
         };
         let Some(event) = event else {
-            return Err(ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
-                .hint(format!("{HOMING} up")));
+            return Err(daemon_stopped());
         };
         if event.event == "exposed" {
             let exposed: Exposed = serde_json::from_str(&event.data).map_err(|e| {

@@ -21,7 +21,6 @@ pub(crate) use args::FleetArgs;
 use args::FleetCommand;
 
 use super::{Outcome, launch};
-use crate::output;
 use crate::session::{Session, api_error};
 
 /// The state that all fleet commands share.
@@ -73,9 +72,7 @@ impl Context<'_> {
 
     /// Prints advice to stderr, except in JSON mode.
     fn advise(&self, text: &str) {
-        if !self.session.out.format.is_json() {
-            output::inform(text);
-        }
+        self.session.out.advise(text);
     }
 }
 

@@ -14,7 +14,6 @@ use homing_base::Service;
 use homing_core::session::limits;
 use homing_node::daemon::raise_open_files;
 use serde::Serialize;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -28,6 +27,7 @@ use crate::pipes::end::End;
 use crate::pipes::socket::Socket;
 use crate::pipes::{ByteCounts, packets, resume};
 use crate::session::Session;
+use crate::signals;
 
 /// The maximum number of concurrent connections. The rest wait in the listen queue.
 const CONNECTIONS_MAX: usize = 2_048;
@@ -90,8 +90,7 @@ struct Forwarder {
 }
 
 pub(crate) async fn run(session: &Session, args: &ForwardArgs) -> Outcome {
-    let mut terminate = signal(SignalKind::terminate())
-        .map_err(|e| ApiError::new(Code::Internal, format!("cannot handle signals: {e}")))?;
+    let mut terminate = signals::terminate()?;
     tokio::select! {
         ended = forward(session, args) => ended.map(|never| match never {}),
         // Return normally on both signals, so that a Unix socket file is removed.

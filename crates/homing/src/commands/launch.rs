@@ -67,11 +67,9 @@ pub(super) async fn wait_for_start<T>(
     let result = match timeout(SLOW_START, &mut ready).await {
         Ok(result) => result,
         Err(_) => {
-            if !session.out.format.is_json() {
-                output::inform(
-                    "waiting for the daemon; after Ctrl-C it continues in the background",
-                );
-            }
+            session
+                .out
+                .advise("waiting for the daemon; after Ctrl-C it continues in the background");
             ready.await
         }
     };

@@ -10,14 +10,13 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use homing_api::fleets::StreamArrival;
 use homing_api::streams::{ListenRequest, Protocol};
-use homing_api::{ApiError, Client, Code, HOMING};
+use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
 use homing_core::session::Reason;
 use homing_node::daemon::raise_open_files;
 use homing_node::reset::ResetCause;
 use homing_node::shares::Shares;
 use serde::Serialize;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc};
 
 use super::{OK, Outcome};
@@ -27,7 +26,8 @@ use crate::pipes::carry::{abort, carry, hand_over};
 use crate::pipes::end::End;
 use crate::pipes::host::{NewSession, Sessions};
 use crate::pipes::{ByteCounts, packets, resume};
-use crate::session::Session;
+use crate::session::{Session, daemon_stopped};
+use crate::signals;
 
 /// The maximum number of concurrent streams. Excess streams wait until the daemon refuses them.
 const STREAMS_MAX: usize = 2_048;
@@ -98,8 +98,7 @@ enum Target {
 }
 
 pub(crate) async fn listen(session: &Session, args: &ListenArgs) -> Outcome {
-    let mut terminate = signal(SignalKind::terminate())
-        .map_err(|e| ApiError::new(Code::Internal, format!("cannot handle signals: {e}")))?;
+    let mut terminate = signals::terminate()?;
     let stdio = Arc::new(Semaphore::new(1));
     tokio::select! {
         ended = serve(session, args, stdio.clone()) => ended,
@@ -167,8 +166,7 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
 impl Server {
     async fn serve_until_disconnect(self: &Arc<Self>, announced: &mut bool) -> ApiError {
         match self.serve(announced).await {
-            Ok(()) => ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
-                .hint(format!("{HOMING} up")),
+            Ok(()) => daemon_stopped(),
             Err(error) => error,
         }
     }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{OK, Outcome};
 use crate::output::{self, Format};
-use crate::session::Session;
+use crate::session::{Session, daemon_stopped};
 
 /// Read messages from trusted peers
 #[derive(Debug, Args)]
@@ -70,8 +70,7 @@ pub(crate) async fn follow(
                 .map_err(|_| ApiError::new(Code::Timeout, "timed out waiting for a message"))?,
         };
         let Some(event) = next? else {
-            return Err(ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
-                .hint(format!("{HOMING} up")));
+            return Err(daemon_stopped());
         };
         if event.event != "message" {
             output::inform("waiting for messages");

@@ -9,12 +9,12 @@ use homing_api::exact_json::ExactJson;
 use homing_api::network::FullNetcheck;
 use homing_api::operations::Kind;
 use homing_api::peers::Presence;
-use homing_api::{ApiError, Code, HOMING, OPERATIONS};
+use homing_api::{ApiError, Code, OPERATIONS};
 use serde_json::{Value, json};
 
 use super::{OK, Outcome};
 use crate::render::{Table, fields_in, listed, words, yes_no};
-use crate::session::Session;
+use crate::session::{Session, daemon_stopped};
 use crate::{help, output};
 
 /// Check UDP, NAT and relays, or the path to one peer
@@ -139,9 +139,7 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
         }
     }
     if let Some(count) = args.count.filter(|count| seen < *count) {
-        return Err(ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
-            .why(format!("only {seen} of {count} events had occurred"))
-            .hint(format!("{HOMING} up")));
+        return Err(daemon_stopped().why(format!("only {seen} of {count} events had occurred")));
     }
     Ok(OK)
 }

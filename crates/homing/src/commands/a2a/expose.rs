@@ -96,15 +96,13 @@ fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Op
         format!("{mark} {}{verb} {}{name}\n", service.name, service.target)
     };
     session.out.result(&offered, || vec![service.name.to_string()], text);
-    if !session.out.format.is_json() {
-        let flag = match service.name.as_str() {
-            super::SERVICE => String::new(),
-            name => format!(" --service {name}"),
-        };
-        output::inform(&format!(
-            "trusted peers can run: homing a2a call THIS-AGENT{flag} 'a question'"
-        ));
-    }
+    let flag = match service.name.as_str() {
+        super::SERVICE => String::new(),
+        name => format!(" --service {name}"),
+    };
+    session
+        .out
+        .advise(&format!("trusted peers can run: homing a2a call THIS-AGENT{flag} 'a question'"));
 }
 
 /// Returns the origin to expose; exposing only a path would hide the interfaces in the card.

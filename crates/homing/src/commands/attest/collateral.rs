@@ -111,12 +111,8 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
         let (platform, evidence) = read_evidence(file, None)?;
         cache.remember(platform, &evidence).map_err(cache_error)?;
     }
-    let is_json = session.out.format.is_json();
-    let inform = |text: &str| {
-        if !is_json {
-            output::inform(text);
-        }
-    };
+    let out = session.out;
+    let inform = |text: &str| out.advise(text);
     let refresh = Refresh { sources: &sources, roots: &Roots::vendors(), force, progress: &inform };
     let limit = session.timeout.unwrap_or(std::time::Duration::MAX);
     let report = tokio::time::timeout(limit, refresh.run(clock::wall(), &cache))

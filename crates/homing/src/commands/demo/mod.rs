@@ -57,9 +57,6 @@ struct Printer {
 
 impl Printer {
     fn inform(&self, text: &str) {
-        match self.to_stderr {
-            true => output::inform(text),
-            false => output::show(&format!("{text}\n")),
-        }
+        if self.to_stderr { output::inform(text) } else { output::show(&format!("{text}\n")) }
     }
 }

@@ -13,15 +13,13 @@ use homing_sim::lab::events::LogError;
 use homing_sim::lab::report::Page;
 use homing_sim::lab::table::{COLUMNS, Row, cells};
 use homing_sim::lab::{Fleet, FleetError, Job, Progress, Run, RunError, RunOptions, Trial};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::super::{OK, Outcome};
 use crate::output;
 use crate::render::{Table, words};
 use crate::session::Session;
+use crate::signals;
 
-/// Exit status after SIGTERM: 128 plus the signal number.
-const TERMINATED_EXIT: u8 = 143;
 /// File that marks a run directory for deletion once the run finishes.
 const TEMPORARY_MARKER: &str = "passing";
 /// Share of the free memory that trials may take.
@@ -227,15 +225,9 @@ pub(super) fn stopped(exit: u8, message: impl Into<String>) -> ApiError {
 
 /// Waits for Ctrl-C, SIGTERM or the timeout, and returns the matching exit status.
 pub(super) async fn interrupted(timeout: Option<Duration>) -> u8 {
-    let terminated = async {
-        match signal(SignalKind::terminate()) {
-            Ok(mut terminate) => terminate.recv().await,
-            Err(_) => std::future::pending().await,
-        }
-    };
     tokio::select! {
         _ = tokio::signal::ctrl_c() => Code::Interrupted.exit(),
-        _ = terminated => TERMINATED_EXIT,
+        Some(()) = async { signals::terminate().ok()?.recv().await } => signals::TERMINATED,
         () = tokio::time::sleep(timeout.unwrap_or(Duration::MAX)) => Code::Timeout.exit(),
     }
 }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use clap::Args;
+use homing_api::Code;
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use super::limits::SHUTDOWN_TIMEOUT;
@@ -17,9 +16,7 @@ use super::{Target, http};
 use crate::commands::tunnel::Tunnel;
 use crate::commands::{OK, Outcome};
 use crate::session::Session;
-
-/// The exit status after SIGTERM: 128 plus the signal's number.
-const TERMINATED: u8 = 143;
+use crate::signals;
 
 #[derive(Debug, Args)]
 pub(super) struct ConnectArgs {
@@ -55,8 +52,7 @@ pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
         service: args.target.service.to_string(),
         timeout: session.answer_timeout(),
     };
-    let mut terminate = signal(SignalKind::terminate())
-        .map_err(|e| ApiError::new(Code::Internal, format!("cannot handle signals: {e}")))?;
+    let mut terminate = signals::terminate()?;
     let client = LocalClient::start();
     let remote = Arc::new(Remote::new(tunnel, client.clone(), args.retry, session.timeout));
     let mut stdio = Stdio::new(remote.clone());
@@ -84,7 +80,7 @@ pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
     };
     let outcome = tokio::select! {
         outcome = forwarding => outcome,
-        _ = terminate.recv() => Ok(TERMINATED),
+        _ = terminate.recv() => Ok(signals::TERMINATED),
         _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
     };
     timeout(SHUTDOWN_TIMEOUT, async { tokio::join!(stdio.close(), streamable.close()) }).await.ok();

@@ -70,12 +70,9 @@ fn report(session: &Session, exposed: &Exposed) {
     let text =
         || format!("{} {name}{verb} {}\n", session.out.mark(exposed.changed), service.target);
     session.out.result(exposed, || vec![name.to_string()], text);
-    if !session.out.format.is_json() {
-        let server =
-            if name.as_str() == super::SERVICE { String::new() } else { format!("/{name}") };
-        output::inform(&format!("trusted peers can run: homing mcp connect THIS-AGENT{server}"));
-        output::inform(&format!("  or, for an HTTP client: homing url THIS-AGENT {name}"));
-    }
+    let server = if name.as_str() == super::SERVICE { String::new() } else { format!("/{name}") };
+    session.out.advise(&format!("trusted peers can run: homing mcp connect THIS-AGENT{server}"));
+    session.out.advise(&format!("  or, for an HTTP client: homing url THIS-AGENT {name}"));
 }
 
 /// Resolves the program and working directory, because the daemon has its own `PATH` and directory.

@@ -19,7 +19,6 @@ use super::clients::Program;
 use super::connect::TransportArgs;
 use crate::commands::card::write_error;
 use crate::commands::{OK, Outcome, warn_if_unknown};
-use crate::output;
 use crate::session::Session;
 
 /// Larger files are not edited.
@@ -119,10 +118,8 @@ fn show(
         backup: None,
     };
     session.out.result(&shown, || vec![shown.name.clone()], || snippet.clone());
-    if !session.out.format.is_json() {
-        let file = shown.file.as_deref().unwrap_or("the client's configuration");
-        output::inform(&format!("add this to {file}, or run again with --write"));
-    }
+    let file = shown.file.as_deref().unwrap_or("the client's configuration");
+    session.out.advise(&format!("add this to {file}, or run again with --write"));
     OK
 }
 
