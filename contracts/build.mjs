@@ -1,5 +1,7 @@
-// Compiles HomingAnchor.sol into HomingAnchor.json (ABI and bytecode). With --check it only compares, and fails on a difference.
-// The compiler is pinned by package-lock.json; the settings below and the file name are all that the bytecode depends on.
+// Compiles HomingAnchor.sol into HomingAnchor.json (ABI and bytecode).
+// With --check it only compares, and fails on a difference.
+// The compiler is pinned by package-lock.json.
+// The settings below and the file name are all that the bytecode depends on.
 import { readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";

@@ -24,9 +24,18 @@ trap 'exit 1' INT TERM
 on() { space=$1; shift; ip netns exec "$space" "$@"; }
 bg() { "$@" >>"$work/log" 2>&1 & pids="$pids $!"; }
 h() { space=$1; shift; HOMING_HOME=$work/$space on "$space" "$homing" "$@"; }
-hbg() { space=$1; shift; export HOMING_HOME="$work/$space"; bg ip netns exec "$space" "$homing" "$@"; unset HOMING_HOME; }
+hbg() {
+  space=$1; shift
+  export HOMING_HOME="$work/$space"
+  bg ip netns exec "$space" "$homing" "$@"
+  unset HOMING_HOME
+}
 field() { python3 -c "import json,sys; print(json.load(sys.stdin)$1)"; }
-until_ok() { for _ in $(seq 100); do "$@" >/dev/null 2>&1 && return; sleep 0.3; done; echo "does not happen: $*" >&2; exit 1; }
+until_ok() {
+  for _ in $(seq 100); do "$@" >/dev/null 2>&1 && return; sleep 0.3; done
+  echo "does not happen: $*" >&2
+  exit 1
+}
 
 for space in "$one" "$two"; do ip netns add "$space"; ip -n "$space" link set lo up; done
 ip link add veth0 netns "$one" type veth peer name veth0 netns "$two"
@@ -76,7 +85,8 @@ measure() {
     yggdrasil) target="-6 -c $ygg -p 5201" ;;
   esac
   # shellcheck disable=SC2086
-  on "$one" timeout $((seconds + 30)) iperf3 $target -t "$seconds" -J | field '["end"]["sum_received"]["bits_per_second"]' >>"$work/rate-$1" || echo 0 >>"$work/rate-$1"
+  on "$one" timeout $((seconds + 30)) iperf3 $target -t "$seconds" -J |
+    field '["end"]["sum_received"]["bits_per_second"]' >>"$work/rate-$1" || echo 0 >>"$work/rate-$1"
 }
 for _ in $(seq "$rounds"); do for way in $ways; do measure "$way"; done; done
 for way in $ways; do

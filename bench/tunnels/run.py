@@ -1,15 +1,16 @@
 #!/usr/bin/env python3
 """Compares Homing's streams with TCP, TLS 1.3, bare iroh and tunnels, between two network namespaces.
 
-    sudo bench/tunnels/run.py --homing target/release/homing [--iroh PROGRAM] [--rounds 7] [--seconds 2] [--ways tcp,iroh]
+    sudo bench/tunnels/run.py --homing target/release/homing [--iroh PROGRAM]
+        [--rounds 7] [--seconds 2] [--ways tcp,iroh]
 
 Interleaved rounds measure the throughput of one TCP connection and a 64-byte round trip. Results are medians.
 Ratios to iroh are computed per round, because the machine's speed varies. These programs are optional:
 wireguard-go, boringtun-cli, yggdrasil, nebula with nebula-cert, openssl (for TLS).
 
 `--iroh` names `target/release/examples/iroh_pipe` (cargo build --release -p homing-node --example iroh_pipe): a local
-TCP port carried over one iroh stream per connection, as `homing forward` and `homing expose` do. `iroh` uses its default
-congestion controller (CUBIC) and `iroh-bbr3` uses its BBR3. `homing-bbr3` and `homing-cubic` are extra pairs of
+TCP port carried over one iroh stream per connection, as `homing forward` and `homing expose` do. `iroh` uses its
+default congestion controller (CUBIC) and `iroh-bbr3` uses its BBR3. `homing-bbr3` and `homing-cubic` are extra pairs of
 daemons with that `transport.congestion` setting.
 
 Requires Linux, root and Python 3.9. The script removes everything it creates.

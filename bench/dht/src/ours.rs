@@ -305,7 +305,8 @@ impl Contender for Ours {
         let stats: Vec<_> = self.nodes.iter().map(Dht::stats).collect();
         let sum = |f: fn(&homing_core::dht::Stats) -> u64| stats.iter().map(f).sum::<u64>();
         format!(
-            "{:.0} contacts and {:.0} values per node, {} timeouts, {} refused for rate or quota, {} datagrams unsent, a record is {} bytes",
+            "{:.0} contacts and {:.0} values per node, {} timeouts, {} refused for rate or quota, \
+             {} datagrams unsent, a record is {} bytes",
             contacts as f64 / self.nodes.len() as f64,
             values as f64 / self.nodes.len() as f64,
             sum(|s| s.timeouts),

@@ -56,7 +56,8 @@ impl Results {
     /// Prints the results relative to the first implementation.
     pub fn print(&self, tasks: &[&str], names: &[&str]) {
         println!(
-            "| task | contender | p50 ms [min–max] | ops/s [min–max] | CPU ms/op | requests/op | UDP datagrams/op | failed | time / ours |"
+            "| task | contender | p50 ms [min–max] | ops/s [min–max] | CPU ms/op | requests/op | \
+             UDP datagrams/op | failed | time / ours |"
         );
         println!("|---|---|---|---|---|---|---|---|---|");
         for ((task, who), batches) in &self.batches {

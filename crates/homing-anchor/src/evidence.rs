@@ -1,7 +1,8 @@
 //! The evidence for an anchor, as stored in a proof bundle, and its offline verification.
 //!
 //! ```text
-//! map { 1 evm { 1 chain id | 2 contract bstr20 | 3 transaction bstr32 | 4 header bstr | 5 place in block | 6 receipt bstr
+//! map { 1 evm { 1 chain id | 2 contract bstr20 | 3 transaction bstr32 | 4 header bstr
+//!               | 5 place in block | 6 receipt bstr
 //!               | 7 proof [bstr] | 8 log } }                    RLP header, EIP-2718 receipt, Merkle-Patricia nodes
 //! map { 2 time stamp { 1 token bstr } }                         RFC 3161 TimeStampToken, DER
 //! ```

@@ -69,7 +69,7 @@ table! {
     Internal            "internal"              1 500 false "A bug or an unexpected system failure occurred.";
     DiskFull            "disk_full"             1 507 true  "There is not enough disk space to save state.";
     RateLimited         "rate_limited"          1 429 true  "Too many requests; see retry_after_ms.";
-    AgentFailed         "agent_failed"          1 502 false "The remote agent rejected the request or sent an invalid reply.";
+    AgentFailed         "agent_failed"    1 502 false "The remote agent rejected the request or sent an invalid reply.";
     LimitReached        "limit_reached"         1 429 false "A size or resource limit was reached.";
     Usage               "usage"                 2 400 false "The command or request is invalid.";
     NotFound            "not_found"             3 404 false "The requested item was not found.";

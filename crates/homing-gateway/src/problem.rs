@@ -25,7 +25,8 @@ pub(crate) fn response(error: &ApiError) -> Response<Body> {
 pub(crate) fn raw(error: &ApiError) -> Vec<u8> {
     let body = json(error);
     format!(
-        "HTTP/1.1 {}\r\ncontent-type: application/problem+json\r\nx-content-type-options: nosniff\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
+        "HTTP/1.1 {}\r\ncontent-type: application/problem+json\r\n\
+         x-content-type-options: nosniff\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
         status(error),
         body.len(),
     )

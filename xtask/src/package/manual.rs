@@ -30,7 +30,8 @@ pub fn pages(version: &str, homing: Homing<'_>) -> Result<Vec<Page>> {
     let page = |name: String, about: &str, body: String, related: &str| {
         let (title, about) = (name.to_uppercase(), escape(about));
         let text = format!(
-            ".TH {title} 1 \"\" \"Homing {version}\"\n.nh\n.ad l\n.SH NAME\n{name} \\- {about}\n{body}.SH SEE ALSO\n{related}"
+            ".TH {title} 1 \"\" \"Homing {version}\"\n.nh\n.ad l\n.SH NAME\n{name} \\- {about}\n\
+             {body}.SH SEE ALSO\n{related}"
         );
         Page { name, text }
     };

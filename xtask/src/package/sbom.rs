@@ -67,7 +67,11 @@ impl Dependencies {
         let all = self.crates.iter().map(|entry| self.component(entry));
         let (program, mut components): (Vec<_>, Vec<_>) =
             all.partition(|component| component["type"] == "application");
-        components.extend(self.runtime().map(|(name, licence)| json!({"type": "library", "name": name, "licenses": [{"expression": licence}]})));
+        components.extend(self.runtime().map(|(name, licence)| {
+            json!({
+                "type": "library", "name": name, "licenses": [{"expression": licence}]
+            })
+        }));
         let edges: Vec<_> =
             self.graph.iter().map(|(from, to)| json!({"ref": from, "dependsOn": to})).collect();
         let bom = json!({

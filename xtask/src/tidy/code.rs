@@ -6,6 +6,8 @@ use super::{File, Tree};
 const LINES_MAX: usize = 600;
 /// The phrase that marks such a justification.
 const ONE_THING: &str = "one thing";
+/// The limit for lines that formatters leave alone, such as literals and the bodies of macros.
+const COLUMNS_MAX: usize = 120;
 
 pub fn own_infrastructure(tree: &Tree) -> Vec<String> {
     let words =
@@ -26,6 +28,21 @@ pub fn file_length(tree: &Tree) -> Vec<String> {
         .rust("")
         .filter(|f| f.text.lines().count() > LINES_MAX && !header(f).contains(ONE_THING));
     long.map(|f| format!("{}: {} lines", f.path, f.text.lines().count())).collect()
+}
+
+pub fn line_length(tree: &Tree) -> Vec<String> {
+    let is_code = |file: &&File| {
+        [".rs", ".py", ".go", ".sh", ".js", ".mjs"].iter().any(|end| file.path.ends_with(end))
+            || file.text.starts_with("#!/")
+    };
+    let mut findings = Vec::new();
+    for file in tree.files.iter().filter(is_code) {
+        let widths = (1..).zip(file.text.lines().map(|line| line.chars().count()));
+        for (line, columns) in widths.filter(|(_, columns)| *columns > COLUMNS_MAX) {
+            findings.push(format!("{}:{line}: {columns} columns", file.path));
+        }
+    }
+    findings
 }
 
 pub fn words(tree: &Tree) -> Vec<String> {

@@ -85,6 +85,11 @@ const RULES: &[Rule] = &[
         check: code::file_length,
     },
     Rule {
+        name: "line length",
+        reason: "no line of code exceeds 120 columns; continue literals with `\\`",
+        check: code::line_length,
+    },
+    Rule {
         name: "words",
         reason: "vague names and unfinished code are not allowed",
         check: code::words,

@@ -78,6 +78,17 @@ fn a_long_file_must_say_why() {
 }
 
 #[test]
+fn a_long_line_of_code_is_found() {
+    let text = format!("{}\n{}\n", "─".repeat(120), "x".repeat(121));
+    let script = format!("#!/bin/sh\n{text}");
+    let files = [("a/tests/b.rs", text.as_str()), ("c", script.as_str()), ("d.md", text.as_str())];
+    assert_eq!(
+        code::line_length(&tree(&files)),
+        ["a/tests/b.rs:2: 121 columns", "c:3: 121 columns"]
+    );
+}
+
+#[test]
 fn words_that_hide_work_are_found() {
     let bad = format!(
         "//! x\nfn f() {{ {}) }}\n#[test]\n{}]\nstruct Peer{} }}\n",

@@ -10,7 +10,8 @@ const UNITS: [&str; 12] =
     ["ns", "µs", "ms", "s", "kB", "MB", "GB", "B/s", "kB/s", "MB/s", "Mbit/s", "gas"];
 /// Files that quote bad wording on purpose.
 const EXEMPT: [&str; 2] = ["STYLE.md", "xtask/src/tidy/wording.rs"];
-const NON_VERBS: &str = "A An The This That These Your One All Each Every Everything Agent What Who Whom Whose Where When Which Whether Why How";
+const NON_VERBS: &str = "A An The This That These Your One All Each Every Everything Agent What \
+    Who Whom Whose Where When Which Whether Why How";
 /// Misspellings and unidiomatic phrases, each with its replacement.
 const CORRECTIONS: &[(&str, &str)] = &[
     ("anew", "again"),

@@ -172,7 +172,8 @@ impl Journal {
 
     /// Returns the newest final mark before block `block`.
     pub(crate) fn final_before(&self, block: u64) -> Result<Option<Mark>, JournalError> {
-        let sql = "SELECT first, last, root, id, block, block_hash, tx FROM marks WHERE final = 1 AND block < ?1 AND id > ?2
+        let sql = "SELECT first, last, root, id, block, block_hash, tx FROM marks
+                   WHERE final = 1 AND block < ?1 AND id > ?2
                    ORDER BY block DESC, id DESC LIMIT 1";
         self.one(sql, [int(block), int(self.number(ARCHIVED)?)], mark)
     }

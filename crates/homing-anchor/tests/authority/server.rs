@@ -159,7 +159,8 @@ async fn answer(mut stream: TcpStream, dir: &Path, behaviour: u8) -> Option<()> 
         _ => stamp(dir, &query),
     };
     let head = format!(
-        "HTTP/1.1 200 OK\r\nContent-Type: application/timestamp-reply\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
+        "HTTP/1.1 200 OK\r\nContent-Type: application/timestamp-reply\r\nContent-Length: {}\r\n\
+         Connection: close\r\n\r\n",
         reply.len()
     );
     stream.write_all(head.as_bytes()).await.ok()?;

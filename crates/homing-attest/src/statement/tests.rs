@@ -102,7 +102,9 @@ fn the_vectors_are_current() {
     assert!(matches!(Statement::parse(&forged), Err(VerifyError::Signature { .. })));
     let invalid =
         json!({"name": "signed by the identity", "statement": hex(&forged), "error": "Signature"});
-    let vectors = json!({"schema": "homing.vectors/v1", "about": "21-attestation.md", "valid": [valid], "invalid": [invalid]});
+    let vectors = json!({
+        "schema": "homing.vectors/v1", "about": "21-attestation.md", "valid": [valid], "invalid": [invalid]
+    });
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec/vectors/attestation.json");
     if std::env::var_os("HOMING_BLESS").is_some() {
         std::fs::write(path, format!("{vectors:#}\n")).unwrap();

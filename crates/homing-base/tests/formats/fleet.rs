@@ -199,7 +199,9 @@ fn the_first_matching_rule_decides_and_doubt_denies() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() })]
+    #![proptest_config(
+        ProptestConfig { cases: 48, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() }
+    )]
 
     #[test]
     fn ledgers_agree_after_a_sync_whatever_arrived_before(early in Just(history().0).prop_shuffle()) {

@@ -69,9 +69,12 @@ func main() {
 	add("v1+v2", make(eol, true, nil))
 	add("v2 only", make(eol, false, nil))
 	add("v1 only", make(eol, true, func(e *pb.IpnsRecord) { e.Data, e.SignatureV2 = nil, nil }))
-	add("v1+v2, another value outside the signed data", make(eol, true, func(e *pb.IpnsRecord) { e.Value = []byte("/ipfs/bafkqabtimvwgy3yk") }))
-	add("v1+v2, another sequence outside the signed data", make(eol, true, func(e *pb.IpnsRecord) { n := uint64(42); e.Sequence = &n }))
-	add("v1+v2, another validity outside the signed data", make(eol, true, func(e *pb.IpnsRecord) { e.Validity = []byte("2200-01-01T00:00:00Z") }))
+	add("v1+v2, another value outside the signed data",
+		make(eol, true, func(e *pb.IpnsRecord) { e.Value = []byte("/ipfs/bafkqabtimvwgy3yk") }))
+	add("v1+v2, another sequence outside the signed data",
+		make(eol, true, func(e *pb.IpnsRecord) { n := uint64(42); e.Sequence = &n }))
+	add("v1+v2, another validity outside the signed data",
+		make(eol, true, func(e *pb.IpnsRecord) { e.Validity = []byte("2200-01-01T00:00:00Z") }))
 	add("v1+v2, broken signatureV1", make(eol, true, func(e *pb.IpnsRecord) { e.SignatureV1 = []byte("nobody's") }))
 	add("v1+v2, broken signatureV2", make(eol, true, func(e *pb.IpnsRecord) { e.SignatureV2 = []byte("nobody's") }))
 	add("v1+v2, signatureV2 of other data", make(eol, true, func(e *pb.IpnsRecord) {

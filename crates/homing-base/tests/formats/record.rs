@@ -208,7 +208,9 @@ proptest! {
     }
 
     #[test]
-    fn precedence_is_a_total_order(a in contents(key(3)), b in contents(key(3)), c in contents(key(3)), same in any::<bool>()) {
+    fn precedence_is_a_total_order(
+        a in contents(key(3)), b in contents(key(3)), c in contents(key(3)), same in any::<bool>()
+    ) {
         // Half of the cases have equal sequences, where only the hash decides.
         let fix = |r: AgentRecord| if same { AgentRecord { sequence: Seq(1), ..r } } else { r };
         let [a, b, c] = [a, b, c].map(|r| sign(fix(r)).expect("within limits"));

@@ -35,13 +35,16 @@ pub(crate) fn draw(label: &str, marks: &[Mark<'_>], end: Wall) -> Markup {
             @for mark in marks.iter().filter(|mark| mark.lane == *lane) {
                 @let x = percent(share(start, mark.start));
                 @match mark.end {
-                    Some(end) => rect.period.(mark.tone) x=(x) y=(y - 6) width=(percent(share(mark.start, end).max(0.4))) height="12" rx="3" {},
+                    Some(end) => rect.period.(mark.tone) x=(x) y=(y - 6)
+                        width=(percent(share(mark.start, end).max(0.4))) height="12" rx="3" {},
                     None => circle.dot.(mark.tone) cx=(x) cy=(y) r="6" {},
                 }
             }
         }
         @for (half, anchor) in [(0, "start"), (1, "middle"), (2, "end")] {
-            text.note.(anchor) x={ (half * 50) "%" } y=(height + LANE / 2) { (relative(start.after(span / 2 * half).into())) }
+            text.note.(anchor) x={ (half * 50) "%" } y=(height + LANE / 2) {
+                (relative(start.after(span / 2 * half).into()))
+            }
         }
     } } }
 }

@@ -26,7 +26,9 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
         div.stack {
             (card("Path", both_ends(visit, &agent, presence)))
             (card("Paths and moves", html! {
-                (timeline::draw("Paths and moves over time", &marks(&agent.history, agent.status.path.kind), Stamp::now().0))
+                (timeline::draw(
+                    "Paths and moves over time", &marks(&agent.history, agent.status.path.kind), Stamp::now().0
+                ))
                 (peers::events(&agent.history, PAGE_ROWS))
             }))
             @if let Some(document) = &agent.card { (card("Agent card", agent_card(document))) }
@@ -63,7 +65,12 @@ fn both_ends(visit: &Visit, agent: &FullAgentDetails, presence: Presence) -> Mar
     ];
     let rows = html! { @for (name, network, reason) in ends {
         @let (tone, text) = peers::network(network);
-        tr { (cells(&[&html! { p.name { (name) } (ui::badge(tone, text)) }, &untrusted(reason.unwrap_or("not reported"))])) }
+        tr {
+            (cells(&[
+                &html! { p.name { (name) } (ui::badge(tone, text)) },
+                &untrusted(reason.unwrap_or("not reported"))
+            ]))
+        }
     } };
     let (received, sent) = (words::bytes(status.received_bytes), words::bytes(status.sent_bytes));
     html! {
@@ -170,7 +177,12 @@ fn access(visit: &Visit, agent: &FullAgentDetails) -> Markup {
                 (forms::field("Expires after", "expiry", "", "unchanged"))
                 button { "Update access" }
             } }))
-            (forms::action(visit, "/revoke", &values, forms::confirm("Revoke", &name, "Its open streams close immediately.")))
+            (forms::action(
+                visit,
+                "/revoke",
+                &values,
+                forms::confirm("Revoke", &name, "Its open streams close immediately.")
+            ))
         }
         @for fleet in &agent.fleets {
             @let confirm = forms::confirm("Remove", &format!("from {fleet}"), "This requires the fleet's key.");

@@ -35,7 +35,9 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             (table(visit, &list))
             div.unscripted { (ui::pager(visit, "offset", list.total)) }
         } @else if path == op::AGENTS {
-            (ui::empty("No other agents are known yet. Join a network through a relay or a peer.", "homing up --peer TICKET"))
+            (ui::empty(
+                "No other agents are known yet. Join a network through a relay or a peer.", "homing up --peer TICKET"
+            ))
         } @else {
             div.empty { p { "No agent matches." } a href="/agents" { "Clear the filters" } }
         }

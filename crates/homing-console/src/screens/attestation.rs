@@ -17,7 +17,11 @@ use crate::visit::Visit;
 pub(super) async fn of_all(visit: &Visit) -> Result<Markup, ApiError> {
     let verdicts = visit.fetch::<AttestationStatus>(op::ATTESTATION).await?.peers;
     let rows = html! { @for peer in verdicts.iter().skip(visit.offset("verdicts")).take(PAGE_ROWS) {
-        tr { (cells(&[&peers::link(&peer.peer), &verdict(peer), &untrusted(&peer.reason), &time_or(peer.checked, NONE)])) }
+        tr {
+            (cells(&[
+                &peers::link(&peer.peer), &verdict(peer), &untrusted(&peer.reason), &time_or(peer.checked, NONE)
+            ]))
+        }
     } };
     Ok(html! { @if !verdicts.is_empty() { (card("Attestation", html! {
         (ui::table("Verdicts", &["Agent", "Verdict", "Reason", "Checked"], rows, html! {}))

@@ -35,8 +35,13 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             (card("Keyspace", ring::draw(visit.node_id(), &contacts, lookup.iter().flatten().next())))
             div.stack {
                 (card("Trace a lookup", html! {
-                    form.toolbar { (forms::field("Key", "key", key.unwrap_or_default(), "name, address or node ID")) button.primary { "Look up" } }
-                    @for result in lookup.iter() { @match result { Ok(lookup) => (steps(lookup)), Err(error) => (ui::problem(error)), } }
+                    form.toolbar {
+                        (forms::field("Key", "key", key.unwrap_or_default(), "name, address or node ID"))
+                        button.primary { "Look up" }
+                    }
+                    @for result in lookup.iter() {
+                        @match result { Ok(lookup) => (steps(lookup)), Err(error) => (ui::problem(error)), }
+                    }
                 }))
                 (card("Routing table", routing_table(&contacts)))
             }
@@ -116,7 +121,9 @@ fn steps(lookup: &DhtLookup) -> Markup {
     };
     html! {
         (ui::callout(tone, &title, html! {
-            @for value in &lookup.values { p { (value.peer.label()) " " (ui::identifier(&value.peer.address.to_string())) } }
+            @for value in &lookup.values {
+                p { (value.peer.label()) " " (ui::identifier(&value.peer.address.to_string())) }
+            }
             p {
                 (count(lookup.requests, "request")) " in " (millis(Some(lookup.elapsed_ms))) "; "
                 (count(lookup.replicas, "replica")) " answered."

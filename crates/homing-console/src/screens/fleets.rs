@@ -30,7 +30,10 @@ pub(super) async fn render(visit: &Visit, fleet: &Fleet) -> Markup {
                 (ui::identifier(&fleet.id))
                 @if !fleet.can_sign { span.muted { "Removing members requires the fleet's key." } }
             }
-            @match &members { Ok(list) => (member_table(visit, fleet, &list.members)), Err(error) => (ui::problem(error)), }
+            @match &members {
+                Ok(list) => (member_table(visit, fleet, &list.members)),
+                Err(error) => (ui::problem(error)),
+            }
             h3 { "Policy" }
             @match &policy { Ok(policy) => (rules(policy)), Err(error) => (ui::problem(error)), }
         },
@@ -75,7 +78,10 @@ fn rules(policy: &FleetPolicy) -> Markup {
     let rows = html! {
         @for rule in &policy.rules { tr { (cells(&[
             &rule.number, &action(&rule.action), &ui::tags(&rule.from), &ui::tags(&rule.to),
-            &html! { (peers::scope(rule.services.as_deref())) @if let Some(evidence) = &rule.require { " if attested: " (ui::code(evidence)) } },
+            &html! {
+                (peers::scope(rule.services.as_deref()))
+                @if let Some(evidence) = &rule.require { " if attested: " (ui::code(evidence)) }
+            },
         ])) } }
         tr { (cells(&[&"Otherwise", &action(&policy.default), &"any member", &"any member", &peers::scope(None)])) }
     };

@@ -29,7 +29,9 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let body = html! {
         @if visit.is_admin() { (card("Your fleet", forms::action(visit, "/plan", &[], form(&request)))) }
         @match &run {
-            None => (ui::empty("No plan yet. A plan simulates the daemon's own DHT code at your fleet's size and churn.", "")),
+            None => (ui::empty(
+                "No plan yet. A plan simulates the daemon's own DHT code at your fleet's size and churn.", ""
+            )),
             Some(PlanRun { report: Some(plan), .. }) => (report(plan)),
             Some(PlanRun { error: Some(error), .. }) => (ui::problem(error)),
             Some(run) => (card("Simulating", html! {
@@ -67,7 +69,9 @@ fn form(request: &PlanRequest) -> Markup {
             (forms::field("Time budget", "budget", &request.budget_s.map(exact).unwrap_or_default(), "90s"))
         }
         div.toolbar {
-            @for (name, label, checked) in options { label.check { input type="checkbox" name=(name) checked[checked]; (label) } }
+            @for (name, label, checked) in options {
+                label.check { input type="checkbox" name=(name) checked[checked]; (label) }
+            }
             button.primary { "Run plan" }
         }
     } }
@@ -89,7 +93,11 @@ fn report(plan: &Value) -> Markup {
     html! {
         (ui::callout(Tone::Good, "Recommendation", html! { p { (text(&plan["recommendation"])) } }))
         (ui::tiles(&[
-            ("Strategy", &text(&advice["strategy"]), &format!("from {} of {} trials", advice["trials"][0], advice["trials"][1])),
+            (
+                "Strategy",
+                &text(&advice["strategy"]),
+                &format!("from {} of {} trials", advice["trials"][0], advice["trials"][1])
+            ),
             ("Failed lookups", &format!("< {:.2} %", number(&expected["failure_below"]) * 100.0), &basis),
             ("Median lookup", &millis(expected["latency_p50_ms"].as_f64()), &basis),
             ("Upkeep", &format!("{:.0} B/s", number(&expected["upkeep_bytes"])), &"per agent"),

@@ -41,16 +41,26 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             ("NAT", &nat, &"measured over IPv4"),
             ("UDP over IPv4", &udp(check.network.udp_v4), &seen(check.global_v4)),
             ("UDP over IPv6", &udp(check.network.udp_v6), &seen(check.global_v6)),
-            ("Relays connected", &check.relays.iter().filter(|r| r.connected).count(), &format!("of {} configured", check.relays.len())),
+            (
+                "Relays connected",
+                &check.relays.iter().filter(|r| r.connected).count(),
+                &format!("of {} configured", check.relays.len())
+            ),
         ]))
         (card("What blocks a direct path", obstacles(visit, &relayed)))
         div.columns {
-            (card("Paths", html! { (map::draw(&visit.label(), &agents)) p { a href="/agents?sort=rtt" { "Show as a table" } } }))
+            (card("Paths", html! {
+                (map::draw(&visit.label(), &agents))
+                p { a href="/agents?sort=rtt" { "Show as a table" } }
+            }))
             div.stack {
                 (card("Relays", relays(&check.relays)))
                 (card("Local addresses", html! {
                     p.inline { @for address in &check.direct { (ui::command(&address.to_string())) } }
-                    p.muted { @if visit.info.publishes_addresses { "These are in the public record." } @else { "Only trusted peers learn these." } }
+                    p.muted {
+                        @if visit.info.publishes_addresses { "These are in the public record." }
+                        @else { "Only trusted peers learn these." }
+                    }
                     p { a href="/audit?kind=record" { "History of this agent's endpoints" } }
                 }))
             }
@@ -69,7 +79,12 @@ fn obstacles(visit: &Visit, relayed: &[PeerStatus]) -> Markup {
         &ui::hint(peer.hint.as_deref().unwrap_or(NONE)),
     ])) } } };
     html! {
-        (ui::table("Relayed peers", &["Agent", "Round trip", "Reason", "What to try"], rows, empty("No peer is relayed.", "")))
+        (ui::table(
+            "Relayed peers",
+            &["Agent", "Round trip", "Reason", "What to try"],
+            rows,
+            empty("No peer is relayed.", "")
+        ))
         (ui::pager(visit, "offset", relayed.len()))
     }
 }
@@ -82,7 +97,11 @@ fn relays(relays: &[RelayLink]) -> Markup {
             @if relay.connected { (ui::badge(Tone::Good, "Connected")) } @else { (ui::badge(Tone::Bad, "Unreachable")) }
             @if let Some(error) = &relay.error { p.muted { (untrusted(&format::capitalize(error))) } }
         }
-        td { span.gauge { (ui::bar(Tone::Info, relay.latency_ms.unwrap_or(0.0) / slowest)) (millis(relay.latency_ms)) } }
+        td {
+            span.gauge {
+                (ui::bar(Tone::Info, relay.latency_ms.unwrap_or(0.0) / slowest)) (millis(relay.latency_ms))
+            }
+        }
     } } };
     let none = empty(
         "Without a relay, agents behind NATs cannot reach each other. Run one on a public host:",

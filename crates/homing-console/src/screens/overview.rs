@@ -36,7 +36,9 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         @if !visit.pending.is_empty() { (requests::render(visit)) }
         div #activity .columns {
             (card("Paths", html! { @if list.agents.is_empty() {
-                (empty("No other agents yet. Start one with this agent's ticket as its --peer.", "homing info --ticket"))
+                (empty(
+                    "No other agents yet. Start one with this agent's ticket as its --peer.", "homing info --ticket"
+                ))
             } @else {
                 (map::draw(&visit.label(), &list.agents))
                 p { (link("?sort=rtt", "Show as a table")) }

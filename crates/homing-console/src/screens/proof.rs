@@ -71,7 +71,12 @@ pub(super) fn render_blank() -> Screen {
 }
 
 fn editor(label: &str, text: &str) -> Markup {
-    html! { div.field { label for="bundle" { (label) } textarea #bundle rows="10" spellcheck="false" autocomplete="off" { (text) } } }
+    html! {
+        div.field {
+            label for="bundle" { (label) }
+            textarea #bundle rows="10" spellcheck="false" autocomplete="off" { (text) }
+        }
+    }
 }
 
 /// Illustrates a C2SP tlog-proof.

@@ -157,7 +157,9 @@ fn state(reference: &Reference) -> Markup {
 
 fn keepers(reference: &Reference) -> Markup {
     html! {
-        @for keeper in &reference.keepers { p { (peers::link(&keeper.peer)) @if keeper.holds_until.is_none() { " (unconfirmed)" } } }
+        @for keeper in &reference.keepers {
+            p { (peers::link(&keeper.peer)) @if keeper.holds_until.is_none() { " (unconfirmed)" } }
+        }
         (count(reference.replicas.unwrap_or(0), "DHT node"))
     }
 }
@@ -193,7 +195,12 @@ fn history(versions: &[ReferenceVersion]) -> Markup {
     } } };
     html! {
         (timeline::draw("Versions over time", &marks, Stamp::now().0))
-        (ui::table("Versions", &["Published", "Value", "Sequence"], rows, empty("Only the owner keeps the history.", "")))
+        (ui::table(
+            "Versions",
+            &["Published", "Value", "Sequence"],
+            rows,
+            empty("Only the owner keeps the history.", "")
+        ))
     }
 }
 
@@ -214,7 +221,12 @@ fn files(visit: &Visit, content: &ContentList, references: &[Reference]) -> Mark
             (ui::bar(Tone::Info, content.used_bytes as f64 / content.max_bytes.max(1) as f64))
             (bytes(content.used_bytes)) " of " (bytes(content.max_bytes)) " used"
         }
-        (ui::table("Content", &["CID", "State", "Size", "Stored", "Referenced by"], rows, empty("No files are stored.", "")))
+        (ui::table(
+            "Content",
+            &["CID", "State", "Size", "Stored", "Referenced by"],
+            rows,
+            empty("No files are stored.", "")
+        ))
         (ui::pager(visit, "files", content.items.len()))
     }
 }

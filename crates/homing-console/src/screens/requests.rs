@@ -40,13 +40,18 @@ pub(super) fn render(visit: &Visit) -> Markup {
 fn item(request: &PendingRequest, is_admin: bool) -> Markup {
     let (id, name) = (request_id(request), request.peer.label());
     html! { li id={ "request-" (id) } {
-        @if is_admin { label.check { input type="checkbox" name="request" value=(id); span.unseen { "Select " (name) } } }
+        @if is_admin {
+            label.check { input type="checkbox" name="request" value=(id); span.unseen { "Select " (name) } }
+        }
         div.request {
             p.inline {
                 (peers::link(&request.peer))
                 (ui::identifier(&request.peer.address.to_string()))
-                @if request.seen_before { (ui::badge(Tone::Quiet, "Known")) } @else { (ui::badge(Tone::Info, "New identity")) }
-                @if request.services.iter().flatten().any(Service::is_console) { (ui::badge(Tone::Warn, "Asks for the console")) }
+                @if request.seen_before { (ui::badge(Tone::Quiet, "Known")) }
+                @else { (ui::badge(Tone::Info, "New identity")) }
+                @if request.services.iter().flatten().any(Service::is_console) {
+                    (ui::badge(Tone::Warn, "Asks for the console"))
+                }
             }
             p.muted {
                 "Asked " (time(request.asked)) " for " (peers::scope(request.services.as_deref()))

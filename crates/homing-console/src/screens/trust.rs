@@ -27,7 +27,11 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         cards.push(card("Fleets", empty(text, "homing fleet create NAME")));
     }
     cards.push(attestation::of_all(visit).await?);
-    let body = html! { (requests::render(visit)) (card("Peers", table(visit, &entries))) @for card in &cards { (card) } };
+    let body = html! {
+        (requests::render(visit))
+        (card("Peers", table(visit, &entries)))
+        @for card in &cards { (card) }
+    };
     let summary = format!(
         "{} has {}, {} and {}.",
         visit.label(),
@@ -59,7 +63,11 @@ fn table(visit: &Visit, entries: &[TrustEntry]) -> Markup {
             &scope(entry.trust.allowed.as_deref()),
             &scope(entry.trust.allowed_by_peer.as_deref()),
             &untrusted(reason.unwrap_or(NONE)),
-            &html! { @if let Some(ours) = &entry.ours { a href={ "/audit?subject=" (entry.peer.node_id) } { (time(ours.issued)) } } },
+            &html! {
+                @if let Some(ours) = &entry.ours {
+                    a href={ "/audit?subject=" (entry.peer.node_id) } { (time(ours.issued)) }
+                }
+            },
             &time_or(entry.trust.expires, if is_trusted(entry) { "never" } else { NONE }),
         ])) }
     } };

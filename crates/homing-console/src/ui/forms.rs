@@ -19,7 +19,8 @@ pub(crate) fn hidden(name: &str, value: &str) -> Markup {
 
 pub(crate) fn field(label: &str, name: &str, value: &str, example: &str) -> Markup {
     html! { label.field { span { (label) }
-        input id=(name) name=(name) value=(value) placeholder=(example) autocomplete="off" autocapitalize="none" spellcheck="false";
+        input id=(name) name=(name) value=(value) placeholder=(example)
+            autocomplete="off" autocapitalize="none" spellcheck="false";
     } }
 }
 

@@ -81,7 +81,9 @@ fn document(title: &str, head: Markup, body: Markup) -> Markup {
             meta name="color-scheme" content="light dark";
             title { (title) " · Homing" }
             link rel="icon" href="/assets/icon.svg";
-            @for name in ["layout", "components", "drawings"] { link rel="stylesheet" href={ "/assets/" (name) ".css" }; }
+            @for name in ["layout", "components", "drawings"] {
+                link rel="stylesheet" href={ "/assets/" (name) ".css" };
+            }
             (head)
         }
         (body)

@@ -178,7 +178,9 @@ impl<P> PendingRequests<P> {
     /// Returns whether a lookup has pending requests that are not late.
     pub(super) fn busy_with(&self, lookup: u64) -> bool {
         self.list.iter().any(|f| {
-            !f.late && matches!(f.purpose, Purpose::Step { lookup: l, .. } | Purpose::Copy { lookup: l, .. } if l == lookup)
+            !f.late
+                && matches!(f.purpose,
+                Purpose::Step { lookup: l, .. } | Purpose::Copy { lookup: l, .. } if l == lookup)
         })
     }
 }

@@ -184,7 +184,10 @@ fn a_message_that_announces_more_than_it_brings_is_refused() {
 proptest! {
     #[test]
     fn perturbed_messages_never_panic(
-        which in any::<prop::sample::Index>(), at in any::<prop::sample::Index>(), with in any::<u8>(), cut in any::<bool>(),
+        which in any::<prop::sample::Index>(),
+        at in any::<prop::sample::Index>(),
+        with in any::<u8>(),
+        cut in any::<bool>(),
     ) {
         let all = messages();
         let mut bytes = which.get(&all).1.encode();

@@ -210,7 +210,8 @@ async fn http1_bodies_are_not_held_back_either() {
     let world = world().await;
     let mut stream = TcpStream::connect(world.gateway).await.unwrap();
     let asked = format!(
-        "POST /@agent-b/app/echo-frames HTTP/1.1\r\nHost: {}\r\nTransfer-Encoding: chunked\r\nExpect: 100-continue\r\n\r\n",
+        "POST /@agent-b/app/echo-frames HTTP/1.1\r\nHost: {}\r\nTransfer-Encoding: chunked\r\n\
+         Expect: 100-continue\r\n\r\n",
         world.gateway
     );
     stream.write_all(asked.as_bytes()).await.unwrap();

@@ -22,10 +22,14 @@ async fn a_web_page_calls_nobody() {
     let world = world().await;
     let port = world.gateway.port();
     let own = world.gateway.to_string();
-    let fetch = "Origin: https://evil.example\r\nReferer: https://evil.example/\r\nSec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: cors\r\nSec-Fetch-Dest: empty\r\n";
-    let image = "Referer: https://evil.example/\r\nSec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: no-cors\r\nSec-Fetch-Dest: image\r\n";
-    let link = "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-User: ?1\r\nSec-Fetch-Dest: document\r\n";
-    let socket = "Origin: https://evil.example\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n";
+    let fetch = "Origin: https://evil.example\r\nReferer: https://evil.example/\r\n\
+        Sec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: cors\r\nSec-Fetch-Dest: empty\r\n";
+    let image = "Referer: https://evil.example/\r\nSec-Fetch-Site: cross-site\r\n\
+        Sec-Fetch-Mode: no-cors\r\nSec-Fetch-Dest: image\r\n";
+    let link = "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-User: ?1\r\n\
+        Sec-Fetch-Dest: document\r\n";
+    let socket = "Origin: https://evil.example\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+        Sec-WebSocket-Version: 13\r\n";
     let sandboxed = "Origin: null\r\nSec-Fetch-Site: cross-site\r\n";
     let same_origin = "Sec-Fetch-Site: same-origin\r\nSec-Fetch-Mode: cors\r\n";
     let old_browser = "Referer: https://evil.example/page\r\n";
@@ -44,7 +48,8 @@ async fn a_web_page_calls_nobody() {
     for (what, host, more) in cases {
         for method in ["GET", "POST", "OPTIONS"] {
             let asked = format!(
-                "{method} /@agent-b/app/delete HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: 0\r\n{more}\r\n"
+                "{method} /@agent-b/app/delete HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\
+                 Content-Length: 0\r\n{more}\r\n"
             );
             let answer = world.raw(&asked).await;
             assert!(answer.starts_with("HTTP/1.1 403 "), "{what}: {answer}");

@@ -87,7 +87,8 @@ impl From<&StartError> for homing_api::ApiError {
             )
             .why("a new key would give the agent a different address, which no peer trusts")
             .hint(format!(
-                "restore {} from your backup, or pass its location with --identity; to give up the address, move homing.db away",
+                "restore {} from your backup, or pass its location with --identity; to give up the \
+                 address, move homing.db away",
                 path.display()
             )),
             StartError::Socket { source, .. } => write_problem(error, source),
@@ -100,10 +101,12 @@ impl From<&RelayError> for homing_api::ApiError {
     fn from(error: &RelayError) -> Self {
         match error {
             RelayError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string()).hint(
-                "choose other ports with --listen IP:PORT and --quic-port PORT (which also uses PORT+1), or set relay.listen and relay.quic_port",
+                "choose other ports with --listen IP:PORT and --quic-port PORT (which also uses \
+                 PORT+1), or set relay.listen and relay.quic_port",
             ),
-            RelayError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint(format!("use an address of this machine: {HOMING} config set relay.listen IP:PORT")),
+            RelayError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string()).hint(
+                format!("use an address of this machine: {HOMING} config set relay.listen IP:PORT"),
+            ),
             _ => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint(format!("check relay.cert and relay.key: {HOMING} config list")),
         }
@@ -122,7 +125,10 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
         ),
         PermissionDenied if not_capable => (
             Code::PermissionDenied,
-            format!("it needs CAP_NET_ADMIN: sudo setcap cap_net_admin+ep \"$(command -v homing)\", or --cap-add NET_ADMIN in a container; without it: {HOMING} up --set tun.enabled=false, then use the gateway"),
+            format!(
+                "it needs CAP_NET_ADMIN: sudo setcap cap_net_admin+ep \"$(command -v homing)\", or \
+                 --cap-add NET_ADMIN in a container; without it: {HOMING} up --set \
+                 tun.enabled=false, then use the gateway"),
         ),
         NotFound => (
             Code::ConfigInvalid,
@@ -134,7 +140,8 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
         ),
         _ => (
             Code::ConfigInvalid,
-            "check that this user can write to /dev/net/tun (usually mode 0666) and that IPv6 is enabled: sysctl net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6".to_owned(),
+            "check that this user can write to /dev/net/tun (usually mode 0666) and that IPv6 is \
+             enabled: sysctl net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6".to_owned(),
         ),
     };
     ApiError::new(code, error.to_string()).why(source.to_string()).hint(hint)

@@ -113,7 +113,8 @@ items! {
         "check for churn or packet loss: " HOMING " dht stats";
     "dht_alone" Info after 60, None,
         "this DHT server has no contacts",
-        "join through any running agent: " HOMING " up --peer TICKET; on that agent, `homing info --ticket` prints the ticket";
+        "join through any running agent: " HOMING " up --peer TICKET; on that agent, `homing info \
+            --ticket` prints the ticket";
     "store_damaged" Warning after 0, None,
         "parts of the database could not be read",
         "the agent started without them; peers restore trust automatically";

@@ -161,7 +161,9 @@ pub fn mount_warning(path: &Path) -> Option<String> {
         (0, 0) => return None,
         (0, _) if is_credential(path) => return None,
         (0, _) => format!("make sure that only this agent is in group {}", metadata.gid()),
-        _ => "restrict it where it is mounted (Kubernetes: defaultMode 0400 with fsGroup; Docker: mode 0400 with the agent's uid)".to_owned(),
+        _ => "restrict it where it is mounted (Kubernetes: defaultMode 0400 with fsGroup; Docker: \
+             mode 0400 with the agent's uid)"
+            .to_owned(),
     };
     Some(format!("{} is a mounted secret with mode {mode:04o}; {advice}", path.display()))
 }

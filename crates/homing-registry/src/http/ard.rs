@@ -472,7 +472,8 @@ fn apply_filter(text: &str, browse: &mut Browse) -> Outcome<Vec<(String, Vec<Str
                 request::check_words(&browse.titles)?;
             }
             _ => {
-                let supported = "type, tags, capabilities, publisherId or displayName (once) with =, or createdAfter or updatedAfter with >";
+                let supported = "type, tags, capabilities, publisherId or displayName (once) with \
+                    =, or createdAfter or updatedAfter with >";
                 return Err(unsupported(&format!("{field} {operator}"), supported));
             }
         }

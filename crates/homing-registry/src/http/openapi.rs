@@ -66,7 +66,9 @@ pub(super) fn object(_: &mut Components) -> Value {
     json!({"type": "object"})
 }
 
-const ABOUT: &str = "A directory of signed agent records. Changes are authorised only by a record's signature and sequence. Responses include the signed record so that clients can verify it. Unknown parameters and fields are rejected.";
+const ABOUT: &str = "A directory of signed agent records. Changes are authorised only by a \
+    record's signature and sequence. Responses include the signed record so that clients can \
+    verify it. Unknown parameters and fields are rejected.";
 
 pub(super) fn document(operations: &[Operation], public_url: &str) -> Bytes {
     let mut committed: Value = serde_json::from_str(COMMITTED).expect("the file is JSON");

@@ -206,7 +206,10 @@ fn entity_operations() -> Vec<Operation> {
     vec![
         Operation::new(Method::POST, "/v1/entities", "register", post(entities::register))
             .about("entities", "Registers an agent, or renews it")
-            .detail("The body is the signed record. An included card must match the SHA-256 in the record. The response is sent once the record is stored durably.")
+            .detail(
+                "The body is the signed record. An included card must match the SHA-256 in the \
+                 record. The response is sent once the record is stored durably.",
+            )
             .takes(COSE, openapi::bytes)
             .takes(entities::BINARY, openapi::bytes)
             .takes(JSON, body)
@@ -222,11 +225,11 @@ fn entity_operations() -> Vec<Operation> {
             .answers(200, "One page", JSON, of::<views::EntityPage>),
         Operation::get("/v1/entities/{id}", "read", get(entities::read))
             .about("entities", "Finds an agent")
-            .detail("Checks the local database, then neighbours, gossip and the DHT. With `Accept: application/cose`, returns only the signed record.")
-            .params(&[
-                ID,
-                query("local", r#"{"type":"boolean"}"#, "Skip the network lookup"),
-            ])
+            .detail(
+                "Checks the local database, then neighbours, gossip and the DHT. With `Accept: \
+                 application/cose`, returns only the signed record.",
+            )
+            .params(&[ID, query("local", r#"{"type":"boolean"}"#, "Skip the network lookup")])
             .answers(200, "The agent", JSON, of::<views::FoundEntity>)
             .or(COSE, openapi::bytes)
             .with(&[
@@ -248,7 +251,10 @@ fn entity_operations() -> Vec<Operation> {
             .refuses(&change),
         Operation::new(Method::DELETE, "/v1/entities/{id}", "withdraw", delete(entities::withdraw))
             .about("entities", "Withdraws an agent")
-            .detail("The body is a record with the withdrawn flag and a higher sequence, signed by the agent.")
+            .detail(
+                "The body is a record with the withdrawn flag and a higher sequence, signed by \
+                 the agent.",
+            )
             .params(&[OWN_ID])
             .takes(COSE, openapi::bytes)
             .takes(entities::BINARY, openapi::bytes)
@@ -268,14 +274,22 @@ fn entity_operations() -> Vec<Operation> {
             .params(&[ID, LIMIT, CURSOR])
             .answers(200, "One page", JSON, of::<views::HistoryPage>)
             .refuses(&[404, 409]),
-        Operation::new(Method::POST, "/v1/entities/{id}/heartbeat", "heartbeat", post(heartbeat::beat))
-            .about("entities", "Records a heartbeat")
-            .detail("The body is a heartbeat signed by the agent, with a timestamp later than the previous one and within 60 s of this registry's clock.")
-            .params(&[OWN_ID])
-            .takes(COSE, openapi::bytes)
-            .takes(entities::BINARY, openapi::bytes)
-            .answers(200, "Accepted", JSON, of::<heartbeat::HeartbeatView>)
-            .refuses(&[404, 409, 410, 422, 507]),
+        Operation::new(
+            Method::POST,
+            "/v1/entities/{id}/heartbeat",
+            "heartbeat",
+            post(heartbeat::beat),
+        )
+        .about("entities", "Records a heartbeat")
+        .detail(
+            "The body is a heartbeat signed by the agent, with a timestamp later than the \
+                 previous one and within 60 s of this registry's clock.",
+        )
+        .params(&[OWN_ID])
+        .takes(COSE, openapi::bytes)
+        .takes(entities::BINARY, openapi::bytes)
+        .answers(200, "Accepted", JSON, of::<heartbeat::HeartbeatView>)
+        .refuses(&[404, 409, 410, 422, 507]),
     ]
 }
 
@@ -284,7 +298,10 @@ fn search_operations() -> Vec<Operation> {
     vec![
         Operation::new(Method::POST, "/v1/search", "search", post(search::search))
             .about("finding", "Searches agents")
-            .detail("With `federated`, other registries are queried in parallel. Their results are verified locally, and `peers` reports those that failed.")
+            .detail(
+                "With `federated`, other registries are queried in parallel. Their results are \
+                 verified locally, and `peers` reports those that failed.",
+            )
             .takes(JSON, of::<search::SearchBody>)
             .answers(200, "Results in order of relevance", JSON, of::<search::HitsView>),
         Operation::get("/v1/categories", "categories", get(directory::categories))
@@ -309,8 +326,16 @@ fn search_operations() -> Vec<Operation> {
             .refuses(&[404, 409]),
         Operation::get("/v1/events", "events", get(events::stream))
             .about("finding", "Streams changes as server-sent events")
-            .detail("Resumes after `Last-Event-ID` or `after`. The event types are `registered`, `updated`, `withdrawn`, `expired` and `gap`, which means that some changes are no longer available.")
-            .params(&[query("after", r#"{"type":"integer","minimum":0}"#, "Continue after this number")])
+            .detail(
+                "Resumes after `Last-Event-ID` or `after`. The event types are `registered`, \
+                 `updated`, `withdrawn`, `expired` and `gap`, which means that some changes are no \
+                 longer available.",
+            )
+            .params(&[query(
+                "after",
+                r#"{"type":"integer","minimum":0}"#,
+                "Continue after this number",
+            )])
             .answers(200, "The event stream", "text/event-stream", openapi::text),
     ]
 }
@@ -382,9 +407,15 @@ fn other_formats() -> Vec<Operation> {
                 query(
                     "filter",
                     text,
-                    "Terms of the form field = 'value', joined by AND; commas separate alternatives. Fields: type, tags, capabilities, displayName, publisherId, createdAfter, updatedAfter",
+                    "Terms of the form field = 'value', joined by AND; commas separate \
+                     alternatives. Fields: type, tags, capabilities, displayName, publisherId, \
+                     createdAfter, updatedAfter",
                 ),
-                query("orderBy", text, "createdAt (default), updatedAt or displayName, optionally followed by DESC"),
+                query(
+                    "orderBy",
+                    text,
+                    "createdAt (default), updatedAt or displayName, optionally followed by DESC",
+                ),
                 query(
                     "pageSize",
                     r#"{"type":"integer","minimum":1,"maximum":100}"#,
@@ -427,9 +458,17 @@ fn other_formats() -> Vec<Operation> {
         .refuses(&[404]),
         Operation::get("/routing/v1/ipns/{name}", "ipnsRecord", get(ipns::read))
             .about("IPFS delegated routing", "Returns the newest record of an IPNS name")
-            .detail("Checks the node's references and the DHT. The registry verifies the record, but clients should also verify it against the name.")
+            .detail(
+                "Checks the node's references and the DHT. The registry verifies the record, but \
+                 clients should also verify it against the name.",
+            )
             .params(&[IPNS_NAME])
-            .answers(200, "The record, or plain text if none was found", ipns::IPNS_RECORD, openapi::bytes)
+            .answers(
+                200,
+                "The record, or plain text if none was found",
+                ipns::IPNS_RECORD,
+                openapi::bytes,
+            )
             .or("text/plain", openapi::text)
             .with(&[
                 ETAG,
@@ -440,19 +479,39 @@ fn other_formats() -> Vec<Operation> {
             .refuses(&[404, 406]),
         Operation::new(Method::PUT, "/routing/v1/ipns/{name}", "putIpnsRecord", put(ipns::write))
             .about("IPFS delegated routing", "Publishes an IPNS record")
-            .detail("Stores the record in the DHT. It must be signed by the name's key and must not be older than the current record.")
+            .detail(
+                "Stores the record in the DHT. It must be signed by the name's key and must not be \
+                 older than the current record.",
+            )
             .params(&[IPNS_NAME])
             .takes(ipns::IPNS_RECORD, openapi::bytes)
             .answers(200, "Accepted", "text/plain", openapi::text)
             .refuses(&[406, 409]),
-        Operation::new(Method::POST, "/add-checkpoint", "addCheckpoint", post(witness::add_checkpoint))
-            .about("Audit logs", "Cosigns a checkpoint of a listed agent's audit log (C2SP tlog-witness)")
-            .detail("The body is `old SIZE`, a consistency proof from that size, an empty line and the signed checkpoint. The checkpoint must be consistent with the last one cosigned here.")
-            .params(&[DELEGATION])
-            .takes("text/plain", openapi::text)
-            .answers(200, "The signature line (cosignature/v1)", "text/plain", openapi::text)
-            .answers(409, "The size differs; the body has the stored size", witness::TREE_SIZE, openapi::text)
-            .refuses(&[403, 404, 422]),
+        Operation::new(
+            Method::POST,
+            "/add-checkpoint",
+            "addCheckpoint",
+            post(witness::add_checkpoint),
+        )
+        .about(
+            "Audit logs",
+            "Cosigns a checkpoint of a listed agent's audit log (C2SP tlog-witness)",
+        )
+        .detail(
+            "The body is `old SIZE`, a consistency proof from that size, an empty line and the \
+                 signed checkpoint. The checkpoint must be consistent with the last one cosigned \
+                 here.",
+        )
+        .params(&[DELEGATION])
+        .takes("text/plain", openapi::text)
+        .answers(200, "The signature line (cosignature/v1)", "text/plain", openapi::text)
+        .answers(
+            409,
+            "The size differs; the body has the stored size",
+            witness::TREE_SIZE,
+            openapi::text,
+        )
+        .refuses(&[403, 404, 422]),
     ]
 }
 

@@ -7,7 +7,8 @@ use axum::response::{IntoResponse, Response};
 use super::problem::Outcome;
 use super::request::{NoParams, Params};
 
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+    base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 fn asset(media: &'static str, text: &'static str) -> Response {
     let fields = [

@@ -227,9 +227,10 @@ async fn keys_are_fetched_from_the_cards_own_origin_only() {
     let keys = fetcher.keys_of(&card, Some(&home), Keys::default()).await;
     let verdict = homing_registry::cards::signature::check(&card, &keys);
     let origin = format!("http://{}", server.addr);
-    assert!(
-        matches!(verdict, homing_registry::cards::signature::Verdict::Verified { by: Signer::Origin(o), .. } if o == origin)
-    );
+    assert!(matches!(
+        verdict,
+        homing_registry::cards::signature::Verdict::Verified { by: Signer::Origin(o), .. } if o == origin
+    ));
     let asked = server.heads.count();
     for jku in ["http://127.0.0.1:9/jwks.json", "https://evil.example.com/jwks.json", "/jwks.json"]
     {

@@ -93,7 +93,8 @@ fn canonical_json_matches_the_rfc() {
             "string":"\u20ac$\u000F\u000aA'\u0042\u0022\u005c\\\"\/","literals":[null,true,false]}"#,
     )
     .unwrap();
-    let expected = "{\"literals\":[null,true,false],\"numbers\":[333333333.3333333,1e+30,4.5,0.002,1e-27],\"string\":\"€$\\u000f\\nA'B\\\"\\\\\\\\\\\"/\"}";
+    let expected = "{\"literals\":[null,true,false],\"numbers\":[333333333.3333333,1e+30,4.5,0.002,\
+        1e-27],\"string\":\"€$\\u000f\\nA'B\\\"\\\\\\\\\\\"/\"}";
     assert_eq!(String::from_utf8(jcs(&sample)).unwrap(), expected);
 
     let keys: Value = serde_json::from_str(
@@ -148,7 +149,10 @@ fn defaults_are_left_out_by_the_presence_rules() {
         "skills": [], "securityRequirements": [], "iconUrl": null, "signatures": [{}],
     }))
     .unwrap();
-    let expected = r#"{"capabilities":{"pushNotifications":false,"streaming":false},"description":"","name":"Example Agent","skills":[],"supportedInterfaces":[]}"#;
+    let expected = concat!(
+        r#"{"capabilities":{"pushNotifications":false,"streaming":false},"description":"","#,
+        r#""name":"Example Agent","skills":[],"supportedInterfaces":[]}"#
+    );
     assert_eq!(String::from_utf8(payload(&card)).unwrap(), expected);
 }
 

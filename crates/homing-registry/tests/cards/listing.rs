@@ -50,10 +50,16 @@ fn a_card_fills_in_the_listing() {
 #[test]
 fn everything_is_cut_to_its_limit() {
     let words: Vec<_> = (0..40).map(|i| format!("Word{i}")).collect();
-    let skill = |i: usize| json!({ "id": format!("s{i}"), "name": "n".repeat(500), "description": "d".repeat(500), "tags": words });
+    let skill = |i: usize| {
+        json!({
+            "id": format!("s{i}"), "name": "n".repeat(500), "description": "d".repeat(500), "tags": words
+        })
+    };
     let listing = of(&json!({
         "name": "é".repeat(5_000), "description": "long ".repeat(5_000),
-        "supportedInterfaces": (0..500).map(|i| json!({ "url": format!("https://a/{i}"), "protocolBinding": format!("P{i}") })).collect::<Vec<_>>(),
+        "supportedInterfaces": (0..500).map(
+            |i| json!({ "url": format!("https://a/{i}"), "protocolBinding": format!("P{i}") })
+        ).collect::<Vec<_>>(),
         "skills": (0..100).map(skill).collect::<Vec<_>>(),
         "capabilities": { "extensions": [{ "uri": "urn:homing:listing:1", "params": {
             "category": "c".repeat(500), "tags": words, "protocols": words, "pricing": { "x": "p".repeat(5_000) },

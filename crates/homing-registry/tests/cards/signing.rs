@@ -169,7 +169,9 @@ fn an_es256_signature_is_attributed_to_the_origin() {
     ] });
     let jwks: Vec<Jwk> = jwks::parse(set.to_string().as_bytes());
     assert_eq!(jwks.len(), 1);
-    let header = json!({ "alg": "ES256", "typ": "JOSE", "kid": "key-1", "jku": "https://routes.example.com/jwks.json" });
+    let header = json!({
+        "alg": "ES256", "typ": "JOSE", "kid": "key-1", "jku": "https://routes.example.com/jwks.json"
+    });
     let card = with_signature(&full_card(), &header, |protected, card| {
         let input = jws::signing_input(protected, &payload(card));
         pair.sign(&random, &input).unwrap().as_ref().to_vec()

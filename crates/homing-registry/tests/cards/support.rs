@@ -37,7 +37,9 @@ pub(crate) fn full_card() -> Value {
         },
         "defaultInputModes": ["text/plain"],
         "defaultOutputModes": ["text/plain"],
-        "skills": [{ "id": "route", "name": "Route", "description": "From here to there", "tags": ["Maps", "routing"] }],
+        "skills": [{
+            "id": "route", "name": "Route", "description": "From here to there", "tags": ["Maps", "routing"]
+        }],
         "x-unknown": { "kept": [1, null, ""] },
     })
 }

@@ -73,7 +73,8 @@ async fn a_fuzzer_that_reads_the_document_finds_nothing_undocumented() {
     let url = format!("http://{}/openapi.json", server.address);
     let folder = tempfile::tempdir().unwrap();
     fuzzer_data(folder.path());
-    let checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,response_headers_conformance";
+    let checks = "not_a_server_error,status_code_conformance,content_type_conformance,\
+        response_schema_conformance,response_headers_conformance";
     let found = tokio::task::spawn_blocking(move || {
         let mut command = Command::new(tool);
         command

@@ -129,7 +129,11 @@ async fn ard_combines_values_with_or_and_fields_with_and() {
 async fn an_a2a_endpoint_is_never_listed_as_an_mcp_remote() {
     let server = with_two_agents().await;
     let claim = json!({"uri": "urn:homing:listing:1", "params": {"protocols": ["mcp"]}});
-    let interface = |path: &str| json!({"url": format!("https://b.example/{path}"), "protocolBinding": path, "protocolVersion": "1.0"});
+    let interface = |path: &str| {
+        json!({
+            "url": format!("https://b.example/{path}"), "protocolBinding": path, "protocolVersion": "1.0"
+        })
+    };
     for (seed, fields) in [
         (3, json!({"capabilities": {"extensions": [claim]}})),
         (4, json!({"supportedInterfaces": [interface("JSONRPC"), interface("MCP")]})),

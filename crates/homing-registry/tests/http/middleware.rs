@@ -85,7 +85,8 @@ async fn a_slow_client_is_disconnected_while_others_are_served() {
     let mut slow_head = TcpStream::connect(server.address).await.unwrap();
     slow_head.write_all(b"GET /v1/info HTTP/1.1\r\nHost: localhost\r\nX-A").await.unwrap();
     let mut slow_body = TcpStream::connect(server.address).await.unwrap();
-    let head = "POST /v1/search HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{";
+    let head = "POST /v1/search HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+        Content-Length: 100\r\n\r\n{";
     slow_body.write_all(head.as_bytes()).await.unwrap();
     server.get("/v1/info").await.ok(200);
     let read = |mut stream: TcpStream| async move {
@@ -133,7 +134,8 @@ async fn a_request_under_way_is_finished_before_the_end() {
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     let len = signed.bytes().len();
     let head = format!(
-        "POST /v1/entities HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/cose\r\nContent-Length: {len}\r\n\r\n"
+        "POST /v1/entities HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/cose\r\n\
+         Content-Length: {len}\r\n\r\n"
     );
     stream.write_all(head.as_bytes()).await.unwrap();
     server.get("/v1/info").await.ok(200);

@@ -69,7 +69,8 @@ async fn storage_reconnects_after_a_lost_connection() {
     let store = PostgresStorage::connect(&url).await.unwrap();
     store.put(at(0), draft(1, 0).done()).await.unwrap();
     let mut other = PgConnection::connect(&url).await.unwrap();
-    let kill = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND application_name = 'lost'";
+    let kill = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> \
+        pg_backend_pid() AND application_name = 'lost'";
     other.execute(kill).await.unwrap();
     let mut errors = 0;
     loop {

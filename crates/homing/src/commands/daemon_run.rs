@@ -142,7 +142,9 @@ fn left_behind(session: &Session) -> Option<String> {
     let missing = STATE.iter().filter(|(file, _)| !session.home.dir().join(file).exists());
     let list: String = missing.map(|(file, what)| format!("  {file:<14} {what}\n")).collect();
     (!session.home.database().exists() && !session.home.audit().exists()).then(|| format!(
-        "note: this key is starting in a new home directory. If the agent ran elsewhere before, it keeps its address and trust, but these were left behind:\n{list}To move them too, stop the agent and replace this directory with the old one."
+        "note: this key is starting in a new home directory. If the agent ran elsewhere before, it \
+         keeps its address and trust, but these were left behind:\n{list}To move them too, stop \
+         the agent and replace this directory with the old one."
     ))
 }
 

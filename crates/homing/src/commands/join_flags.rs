@@ -16,7 +16,8 @@ use crate::session::Session;
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct JoinFlags {
-    /// Join a fleet: a token from `homing fleet invite`, a file that contains it, or - for standard input [default: $HOMING_JOIN]
+    /// Join a fleet: a token from `homing fleet invite`, a file that contains it, or - for standard
+    /// input [default: $HOMING_JOIN]
     #[arg(long, value_name = "TOKEN", alias = "join-file")]
     join: Option<String>,
     /// Drop this agent from the fleet's member lists soon after it stops

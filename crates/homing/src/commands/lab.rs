@@ -1,7 +1,8 @@
 //! The `homing lab` commands, built on [`homing_sim::lab`]. Only `record` needs a daemon.
 //!
 //! ```text
-//! flags, TOML ─► fleet.rs ─► Fleet ─► runner.rs: run directory, progress, Ctrl-C ─► figures ─► simulate · compare · plan
+//! flags, TOML ─► fleet.rs ─► Fleet ─► runner.rs: run directory, progress, Ctrl-C
+//!             ─► figures ─► simulate · compare · plan
 //! daemons ─► record.rs ─► event log ─► simulate --events
 //! ```
 

@@ -123,7 +123,8 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     let trust = known.ok().map(|shown| shown.entry.trust);
     if trust.as_ref().is_some_and(|trust| trust.is_by_fleet()) {
         output::inform(
-            "warning: this peer is a member of your fleet; once approved, the handshake replaces the fleet's policy for this pair and outlasts a removal",
+            "warning: this peer is a member of your fleet; once approved, the handshake replaces \
+             the fleet's policy for this pair and outlasts a removal",
         );
     }
     let request = HandshakeRequest {
@@ -154,7 +155,8 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         ));
     } else if was_mutual && !change.changed && !needs_more && !args.allow.is_empty() {
         output::inform(&format!(
-            "note: to change what {name} may use here, or for how long: {HOMING} approve {name} --allow SERVICE --expires DURATION"
+            "note: to change what {name} may use here, or for how long: {HOMING} approve {name} \
+             --allow SERVICE --expires DURATION"
         ));
     }
     Ok(OK)

@@ -363,7 +363,8 @@ fn ssh_through_a_proxy_command() {
     }
     std::fs::copy(a.path("user.pub"), b.path("authorized")).unwrap();
     let config = format!(
-        "HostKey {}\nAuthorizedKeysFile {}\nUsePAM no\nStrictModes no\nPermitRootLogin yes\nPasswordAuthentication no\n",
+        "HostKey {}\nAuthorizedKeysFile {}\nUsePAM no\nStrictModes no\nPermitRootLogin yes\n\
+         PasswordAuthentication no\n",
         b.path("host").display(),
         b.path("authorized").display()
     );

@@ -74,7 +74,12 @@ fn call(tool: &str, arguments: Value) -> Value {
 /// Lists and calls tools, and checks that progress notifications arrive.
 fn check_sample_tools(home: &Home, target: &str) {
     for (mode, version) in REVISIONS {
-        let steps = json!([{ "do": "version" }, { "do": "tools" }, call("add", json!({ "a": 2, "b": 3 })), call("steps", json!({ "count": 3 }))]);
+        let steps = json!([
+            { "do": "version" },
+            { "do": "tools" },
+            call("add", json!({ "a": 2, "b": 3 })),
+            call("steps", json!({ "count": 3 }))
+        ]);
         let answers = ask(home, mode, &steps, &["mcp", "connect", target]);
         assert_eq!(answers[0], version);
         let names: Vec<_> = answers[1].as_array().unwrap().iter().map(|t| &t["name"]).collect();
@@ -136,7 +141,12 @@ fn a_stdio_server_is_used_from_the_other_side_and_outlives_every_restart() {
     assert!(answers[0]["error"]["message"].as_str().unwrap().contains("ended"), "{answers:?}");
     assert_eq!(answers[1]["structuredContent"]["result"], 2);
     let alone = a.command(&["mcp", "connect", "agent-b", "--json"]);
-    let done = send_until_exit(alone, br#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"leave","arguments":{},"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}"#);
+    let leave = concat!(
+        r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"leave","arguments":{},"#,
+        r#""_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","#,
+        r#""io.modelcontextprotocol/clientCapabilities":{}}}}"#
+    );
+    let done = send_until_exit(alone, leave.as_bytes());
     assert_eq!((done.code, &done.error()["code"]), (7, &json!("stream_broken")));
     let told: Value = serde_json::from_str(&done.stdout).unwrap();
     assert_eq!((&told["id"], &told["error"]["data"]["code"]), (&json!(1), &json!("stream_broken")));
@@ -201,7 +211,11 @@ fn an_sdk_client_reaches_an_http_sse_server_across_a_restart() {
     let (_relay, a, b, _) = pair();
     let server = Program::with_port("mcp_server.py", &b.path("port"), &["http"], Some("sse"));
     b.json(&["mcp", "expose", "--url", &format!("http://127.0.0.1:{}/sse", server.port)]);
-    let steps = json!([call("steps", json!({ "count": 2 })), { "do": "wait", "for": "a restart" }, call("add", json!({ "a": 1, "b": 2 }))]);
+    let steps = json!([
+        call("steps", json!({ "count": 2 })),
+        { "do": "wait", "for": "a restart" },
+        call("add", json!({ "a": 1, "b": 2 }))
+    ]);
     let paused = PausedClient::start(client(&a, "auto", &steps, &["mcp", "connect", "agent-b"]));
     let _server = server.again();
     let answers = paused.resume();
@@ -263,7 +277,9 @@ fn serve_offers_tools_and_read_only_mode_cannot_approve_peers() {
     b.until_json(&["pending"], |pending| pending["requests"][0].is_object());
     for (mode, version) in REVISIONS {
         let steps = json!([{ "do": "version" }, { "do": "tools" }, call("info", json!({})), call("pending", json!({})),
-            call("approve", json!({ "peer": id })), call("status", json!({ "peer": "nobody" })), call("status", json!({ "pear": 1 }))]);
+            call("approve", json!({ "peer": id })),
+            call("status", json!({ "peer": "nobody" })),
+            call("status", json!({ "pear": 1 }))]);
         let answers = ask(&b, mode, &steps, &["mcp", "serve", "--read-only"]);
         assert_eq!(answers[0], version);
         for tool in answers[1].as_array().unwrap() {
@@ -289,7 +305,9 @@ fn serve_offers_tools_and_read_only_mode_cannot_approve_peers() {
 
     let steps = json!([{ "do": "tools" }, call("approve", json!({ "peer": id, "services": ["mcp"] })),
         call("expose", json!({ "target": "8080", "name": "web" })), call("services", json!({})),
-        call("unexpose", json!({ "name": "web" })), call("expose", json!({ "target": "relative/folder" })), call("revoke", json!({ "peer": id }))]);
+        call("unexpose", json!({ "name": "web" })),
+        call("expose", json!({ "target": "relative/folder" })),
+        call("revoke", json!({ "peer": id }))]);
     let answers = ask(&b, "auto", &steps, &["mcp", "serve"]);
     let tools = answers[0].as_array().unwrap();
     let approve = tools.iter().find(|t| t["name"] == "approve").unwrap();
@@ -340,7 +358,9 @@ fn an_entry_is_merged_into_a_clients_file_once_and_nothing_else_changes() {
     ] {
         let file = home.path(file);
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-        let before = json!({ "theme": "dark", section: { "other": { "command": "x", "env": { "KEY": "1" } } }, "z": [1, 2.50] });
+        let before = json!({
+            "theme": "dark", section: { "other": { "command": "x", "env": { "KEY": "1" } } }, "z": [1, 2.50]
+        });
         std::fs::write(&file, before.to_string()).unwrap();
         let args = ["mcp", "install", "agent-b", "--client", program, "--write", "--json"];
         let done: Value = serde_json::from_str(&user(&args).stdout).unwrap();

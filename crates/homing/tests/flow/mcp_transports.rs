@@ -42,7 +42,11 @@ impl Client {
     /// Sends both opening messages without waiting in between, as a script would.
     fn send_handshake(&mut self) {
         let mut initialize = request(0, "initialize");
-        initialize["params"] = json!({ "protocolVersion": "2025-03-26", "capabilities": {}, "clientInfo": { "name": "test", "version": "1" } });
+        initialize["params"] = json!({
+            "protocolVersion": "2025-03-26",
+            "capabilities": {},
+            "clientInfo": { "name": "test", "version": "1" }
+        });
         self.send(initialize);
         self.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }));
     }
@@ -176,7 +180,10 @@ fn a_lost_session_is_renewed_once_for_all_requests_and_for_the_server_stream() {
     let mut server = Server::expose(&b, "/mcp");
     let mut client = connect(&a, &mut server);
     let _old_stream = server.expect(&["GET /mcp "]).events("id: 9\n\n");
-    let as_json = json!({ "jsonrpc": "2.0", "error": { "code": -32_000, "message": PYTHON_SESSION_LOST }, "id": null }).to_string();
+    let as_json = json!({
+        "jsonrpc": "2.0", "error": { "code": -32_000, "message": PYTHON_SESSION_LOST }, "id": null
+    })
+    .to_string();
     let rejections = [
         ("400 Bad Request", PYTHON_SESSION_LOST),
         ("400 Bad Request", &as_json),

@@ -14,7 +14,9 @@ fn results_and_errors_fit_80_columns() {
     b.json(&["up", "--hostname", "worker", "--listen", "127.0.0.1:0", "--relay", &url]);
     a.until_ok(&["handshake", "worker", "--reason", &"nightly reports ".repeat(9)]);
     b.until_ok(&["trust", "show", &a.node_id()]);
-    let commands = "up,info,status,pending,trust list,config list,audit log,doctor,netcheck,key show,dht stats,dht peers,gossip stats,schema errors,schema operations,schema commands,ping nobody,config set dht.mode ring";
+    let commands = "up,info,status,pending,trust list,config list,audit log,doctor,netcheck,key \
+        show,dht stats,dht peers,gossip stats,schema errors,schema operations,schema commands,ping \
+        nobody,config set dht.mode ring";
     for command in commands.split(',') {
         let words: Vec<_> = command.split(' ').collect();
         let done = finished(b.command(&words).env("COLUMNS", "80").output().unwrap());

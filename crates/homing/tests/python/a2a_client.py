@@ -1,4 +1,7 @@
-"""An A2A client built on the official SDK: `a2a_client.py URL TEXT` asks the agent whose card is at URL. Proxies come from the environment."""
+"""An A2A client built on the official SDK: `a2a_client.py URL TEXT` asks the agent whose card is at URL.
+
+Proxies come from the environment.
+"""
 
 import asyncio
 import sys

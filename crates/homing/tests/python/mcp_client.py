@@ -1,6 +1,7 @@
 """An MCP stdio client built on the official SDK: `mcp_client.py MODE SCRIPT COMMAND ARGS…`.
 
-MODE is `auto`, `legacy` or a protocol version. SCRIPT is a JSON array of steps; the answers are printed as one JSON array."""
+MODE is `auto`, `legacy` or a protocol version.
+SCRIPT is a JSON array of steps; the answers are printed as one JSON array."""
 
 import asyncio
 import json

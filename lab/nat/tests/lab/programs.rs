@@ -65,7 +65,11 @@ fn five_minutes(notes: &mut Notes) -> Result<()> {
     let tools = said[0].as_array().context("tools")?;
     ensure!(tools.iter().any(|tool| tool["name"] == "add"), "tools: {said}");
     ensure!(said[1]["content"][0]["text"] == "42", "19 + 23: {said}");
-    notes.add(format!("my-agent: client of the MCP SDK starts `homing mcp connect agent-b --retry`: {} tools, 19 + 23 = 42", tools.len()));
+    notes.add(format!(
+        "my-agent: client of the MCP SDK starts `homing mcp connect agent-b --retry`: {} tools, 19 \
+         + 23 = 42",
+        tools.len()
+    ));
     notes.add(format!("{typed} commands, {} from the first to the answer", ms(took)));
     ensure!(typed <= COMMANDS_MAX, "{typed} commands");
     Ok(())
@@ -309,7 +313,8 @@ fn ssh(pair: &mut Pair) -> Row {
         finished(make)?;
     }
     let config = format!(
-        "HostKey {}\nAuthorizedKeysFile {}\nUsePAM no\nStrictModes no\nPermitRootLogin yes\nPasswordAuthentication no\n",
+        "HostKey {}\nAuthorizedKeysFile {}\nUsePAM no\nStrictModes no\nPermitRootLogin yes\n\
+         PasswordAuthentication no\n",
         at("host"),
         at("user.pub")
     );

@@ -88,7 +88,10 @@ async function delegatedKey(delegations, text, role) {
   throw new Error(`The key ${key.name} was not delegated by its owner.`);
 }
 
-/** @type {(list: Checklist, checkpoint: Checkpoint, keys: (NoteKey & { owner: string })[], dated: bigint) => Promise<void>} */
+/**
+ * @type {(list: Checklist, checkpoint: Checkpoint, keys: (NoteKey & { owner: string })[], dated: bigint) =>
+ *   Promise<void>}
+ */
 async function checkWitnesses(list, checkpoint, keys, dated) {
   const names = [];
   for (const key of keys) {

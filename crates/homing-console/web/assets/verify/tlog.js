@@ -91,7 +91,8 @@ export async function cosignedAt(checkpoint, witness) {
 
 /**
  * Hashes from a node up to the root. `prefix` is the root of the tree that ends with that node.
- * @type {(hash: Bytes, index: bigint, lastIndex: bigint, path: Bytes[]) => Promise<{ root: Bytes, prefix: Bytes } | undefined>}
+ * @type {(hash: Bytes, index: bigint, lastIndex: bigint, path: Bytes[]) =>
+ *   Promise<{ root: Bytes, prefix: Bytes } | undefined>}
  */
 async function climb(hash, index, lastIndex, path) {
   let [root, prefix] = [hash, hash];

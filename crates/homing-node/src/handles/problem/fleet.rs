@@ -22,11 +22,15 @@ pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
                 .why(error.to_string())
                 .hint(format!("{HOMING} fleet members {fleet}"))
         }
-        FleetCause::Denied { service, reason, .. } => {
-            ApiError::new(Code::PolicyDenied, format!("fleet {fleet} does not allow this agent to use {service} on {what}"))
-                .why(reason.to_string())
-                .hint(format!("{HOMING} fleet policy show {fleet}; on the machine with the fleet key: homing fleet policy edit {fleet}"))
-        }
+        FleetCause::Denied { service, reason, .. } => ApiError::new(
+            Code::PolicyDenied,
+            format!("fleet {fleet} does not allow this agent to use {service} on {what}"),
+        )
+        .why(reason.to_string())
+        .hint(format!(
+            "{HOMING} fleet policy show {fleet}; on the machine with the fleet key: homing \
+                     fleet policy edit {fleet}"
+        )),
     }
 }
 
@@ -112,7 +116,10 @@ pub(crate) fn no_such_member(MemberName { member, fleet }: &MemberName) -> ApiEr
 pub(crate) fn no_key(fleet: &Name, path: &Path) -> ApiError {
     ApiError::new(Code::PermissionDenied, format!("this agent cannot sign for fleet {fleet}"))
         .why(format!("there is no key for it at {}", path.display()))
-        .hint("run this command on the machine with the fleet key, or create a delegate key there: homing fleet delegate NAME")
+        .hint(
+            "run this command on the machine with the fleet key, or create a delegate key there: \
+             homing fleet delegate NAME",
+        )
 }
 
 pub(crate) fn of_file(path: &Path, error: &std::io::Error) -> ApiError {

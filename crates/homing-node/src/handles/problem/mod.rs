@@ -40,7 +40,7 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
             Code::PeerNotTrusted,
             format!("no peer has authenticated for endpoint {endpoint}"),
         ),
-Failure::Unattested { reason, .. } => unattested(what, reason),
+        Failure::Unattested { reason, .. } => unattested(what, reason),
         Failure::NotTrusted { state, .. } => not_trusted(what, *state),
         Failure::Refused { refusal, .. } => of_refusal(what, *refusal),
         Failure::ScopeDenied { service, scope, .. } => {
@@ -54,14 +54,13 @@ Failure::Unattested { reason, .. } => unattested(what, reason),
         }
         Failure::Offline { last_seen, tried, .. } => offline(what, *last_seen, tried, now),
         Failure::NoRoute { missing, .. } => {
-            ApiError::new(Code::NoRoute, format!("no route to {what}")).why(missing).hint(
-                format!("add a relay: {HOMING} restart --relay URL; or add the peer's ticket: {HOMING} up --peer TICKET"),
-            )
+            ApiError::new(Code::NoRoute, format!("no route to {what}")).why(missing).hint(format!(
+                "add a relay: {HOMING} restart --relay URL; or add the peer's ticket: {HOMING} \
+                     up --peer TICKET"
+            ))
         }
-        Failure::Timeout { what } => {
-            ApiError::new(Code::Timeout, format!("{what}: timed out"))
-                .hint(format!("use a longer --timeout, or check the path: {HOMING} status"))
-        }
+        Failure::Timeout { what } => ApiError::new(Code::Timeout, format!("{what}: timed out"))
+            .hint(format!("use a longer --timeout, or check the path: {HOMING} status")),
         Failure::Myself => ApiError::new(Code::Usage, format!("{what} is this agent itself"))
             .hint("specify another agent"),
         Failure::Superseded { by } => in_use(by),
@@ -101,14 +100,18 @@ fn not_found(what: &str, asked: usize) -> ApiError {
         return crate::handles::problem::fleet::no_such_member(&name);
     }
     let why = match asked {
-        0 => "it is not known locally, and no lookup was sent: either no neighbour is connected or the same lookup just failed"
-            .to_owned(),
+        0 => {
+            "it is not known locally, and no lookup was sent: either no neighbour is connected or \
+             the same lookup just failed"
+                .to_owned()
+        }
         1 => "it is unknown to this agent and to the one neighbour queried".to_owned(),
         n => format!("it is unknown to this agent and to the {n} neighbours queried"),
     };
-    ApiError::new(Code::NotFound, format!("{what} was not found")).why(why).hint(
-        format!("join through a peer that knows it: {HOMING} up --peer TICKET; on that peer, `homing info --ticket` prints the ticket"),
-    )
+    ApiError::new(Code::NotFound, format!("{what} was not found")).why(why).hint(format!(
+        "join through a peer that knows it: {HOMING} up --peer TICKET; on that peer, `homing \
+             info --ticket` prints the ticket"
+    ))
 }
 
 /// Adds clock skew as a possible cause of a failure, since it makes records, grants and memberships
@@ -457,17 +460,27 @@ impl From<&TransportError> for homing_api::ApiError {
     fn from(error: &TransportError) -> Self {
         match error {
             TransportError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string())
-                .hint(format!("choose another port with --listen IP:PORT, or use any free port: {HOMING} config set listen --unset")),
+                .hint(format!(
+                    "choose another port with --listen IP:PORT, or use any free port: {HOMING} \
+                     config set listen --unset"
+                )),
             TransportError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint(format!("give --listen an address of this machine, or use all of them: {HOMING} config set listen --unset")),
+                .hint(format!(
+                    "give --listen an address of this machine, or use all of them: {HOMING} config \
+                     set listen --unset"
+                )),
             TransportError::Roots { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("set SSL_CERT_FILE to a file with PEM certificates, or to an empty value to stop using it"),
+                .hint(
+                    "set SSL_CERT_FILE to a file with PEM certificates, or to an empty value to \
+                     stop using it",
+                ),
             TransportError::Proxy { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("set HTTPS_PROXY to http://HOST:PORT, or list the relay in NO_PROXY; \
-                    an empty value switches a variable off"),
-            TransportError::Relay { .. } => {
-                ApiError::new(Code::ConfigInvalid, error.to_string()).hint(format!("{HOMING} config list"))
-            }
+                .hint(
+                    "set HTTPS_PROXY to http://HOST:PORT, or list the relay in NO_PROXY; \
+                    an empty value switches a variable off",
+                ),
+            TransportError::Relay { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint(format!("{HOMING} config list")),
             _ => ApiError::new(Code::Internal, error.to_string()).hint(format!("{HOMING} doctor")),
         }
     }

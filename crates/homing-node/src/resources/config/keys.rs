@@ -73,7 +73,8 @@ keys! {
     "attest.respond" Bool "true" "answer attestation challenges from trusted peers";
     "attest.tcti" Text "" "how to reach the TPM, such as swtpm:port=2321; unset: $TPM2TOOLS_TCTI or device:/dev/tpmrm0";
     "attest.tpm_authorities" List "" "files with the CA certificates of trusted TPM manufacturers";
-    "attest.azure_url" Text "" "Azure's metadata service, which a TDX machine there asks for quotes; unset: never asked";
+    "attest.azure_url" Text ""
+        "Azure's metadata service, which a TDX machine there asks for quotes; unset: never asked";
     "attest.refresh" Bool "false" "let the daemon download collateral from Intel, AMD and NVIDIA";
     "attest.intel_url" Text "" "source of Intel collateral; unset: Intel's service";
     "attest.amd_url" Text "" "source of AMD certificates and CRLs; unset: AMD's service";
@@ -89,19 +90,22 @@ keys! {
     "audit.anchor.key_file" Text "" "file with the account's private key, mode 0600";
     "audit.anchor.keystore" Text "" "instead of key_file: Web3 keystore of the account, mode 0600";
     "audit.anchor.passphrase_file" Text "" "file with the keystore's passphrase, mode 0600";
-    "audit.anchor.mode" Text "checkpoint" "what to anchor: checkpoint (the latest one) or update (every reference update)";
+    "audit.anchor.mode" Text "checkpoint"
+        "what to anchor: checkpoint (the latest one) or update (every reference update)";
     "audit.anchor.batch" Number "1" "updates per transaction, 1 to 1000; batching lowers the cost of each";
     "audit.anchor.interval" Text "10m" "minimum time between anchors, 1s or more";
     "audit.anchor.max_fee_gwei" Number "50" "maximum fee per unit of gas, in gwei";
     "audit.anchor.max_gas" Number "16000000" "gas limit per transaction";
     "audit.anchor.confirmations" Number "0" "confirmations required for an anchor; 0: wait for finality";
-    "audit.anchor.start_block" Number "0" "block in which the contract was deployed; searches for lost anchors start there";
+    "audit.anchor.start_block" Number "0"
+        "block in which the contract was deployed; searches for lost anchors start there";
     "audit.anchor.ca_file" Text "" "PEM certificates of the time-stamp authority or its issuers";
     "gossip.enabled" Bool "true" "exchange records with trusted peers and public neighbours";
     "gateway.enabled" Bool "true" "serve programs on this machine: paths, HTTP proxy and SOCKS5 on one loopback port";
     "gateway.listen" Text "" "loopback TCP address; unset: 127.0.0.1:7420, or any free port when that one is taken";
     "gateway.mesh_only" Bool "false" "restrict the gateway's proxies to agents and refuse other hosts";
-    "console.listen" Text "" "loopback TCP address of the web console, such as 127.0.0.1:7421; unset: a free port on demand";
+    "console.listen" Text ""
+        "loopback TCP address of the web console, such as 127.0.0.1:7421; unset: a free port on demand";
     "dns.listen" Text "" "UDP and TCP address for serving NAME.agent.internal, such as 127.0.0.1:5354; unset: disabled";
     "dns.scope" Text "trusted" "names that DNS resolves: trusted (this agent and trusted peers) or all";
     "tun.enabled" Bool "false" "create a network interface that routes to trusted peers; requires CAP_NET_ADMIN";

@@ -117,7 +117,10 @@ impl SavedFlags {
                     Value::List(merge(configured.map(|(value, _)| value), peers))
                 }
                 (Some((configured, _)), value) if *configured != value => {
-                    warnings.push(format!("a saved flag overrides {name} in config.toml; to change it: {HOMING} config set {name} VALUE"));
+                    warnings.push(format!(
+                        "a saved flag overrides {name} in config.toml; to change it: {HOMING} \
+                         config set {name} VALUE"
+                    ));
                     value
                 }
                 (_, value) => value,

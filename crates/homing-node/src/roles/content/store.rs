@@ -215,9 +215,15 @@ impl Store {
         let used = self.used_bytes().map_err(failed)?.saturating_sub(before);
         if used.saturating_add(size) > self.max_bytes {
             let left = self.max_bytes.saturating_sub(used);
-            return Err(ApiError::new(Code::LimitReached, format!("{what} exceeds the content quota"))
-                .why(format!("it needs {size} bytes; {left} of {} are free", self.max_bytes))
-                .hint(format!("{HOMING} content rm CID, or {HOMING} config set content.max_bytes BYTES and start the daemon again")));
+            return Err(ApiError::new(
+                Code::LimitReached,
+                format!("{what} exceeds the content quota"),
+            )
+            .why(format!("it needs {size} bytes; {left} of {} are free", self.max_bytes))
+            .hint(format!(
+                "{HOMING} content rm CID, or {HOMING} config set content.max_bytes BYTES and \
+                     start the daemon again"
+            )));
         }
         crate::primitives::disk::check_space(&self.dir, size.saturating_sub(before))
             .map_err(disk_full)

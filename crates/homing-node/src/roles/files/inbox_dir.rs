@@ -116,7 +116,11 @@ fn is_same(path: &Path, offer: &FileOffer) -> bool {
 /// control, bidirectional or zero-width characters.
 pub(super) fn sanitize(name: &str) -> String {
     let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
-    let hides = |c| matches!(c, '\u{200B}'..='\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2060}'..='\u{2069}' | '\u{FEFF}');
+    let hides = |c| {
+        matches!(
+            c, '\u{200B}'..='\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2060}'..='\u{2069}' | '\u{FEFF}'
+        )
+    };
     let clean = |c: char| match c.is_control() || hides(c) || "<>:\"|?*".contains(c) {
         true => '_',
         false => c,

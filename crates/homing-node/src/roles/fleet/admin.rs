@@ -232,8 +232,14 @@ impl<'a> Admin<'a> {
             let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
             match self.daemon {
                 Some(_) => error
-                    .why("it has not joined, was removed, or has been offline too long to be listed; an offline member can return, so use its full node ID")
-                    .hint(format!("{similar}{HOMING} fleet members {fleet}; for earlier members: {HOMING} audit log --kind fleet --json")),
+                    .why(
+                        "it has not joined, was removed, or has been offline too long to be \
+                         listed; an offline member can return, so use its full node ID",
+                    )
+                    .hint(format!(
+                        "{similar}{HOMING} fleet members {fleet}; for earlier members: {HOMING} \
+                         audit log --kind fleet --json"
+                    )),
                 None => error
                     .why("the daemon is not running, so names cannot be looked up")
                     .hint(format!("use the full node ID, or start the daemon: {HOMING} up")),

@@ -83,9 +83,15 @@ impl Admin<'_> {
                 offers: None,
             });
         }
-        let FleetMember { node_id, membership, .. } = self.find(fleet, members, text).await.map_err(|e| {
-            e.hint(format!("test a tag instead, such as tag:worker, or list the members: {HOMING} fleet members {fleet}"))
-        })?.clone();
+        let FleetMember { node_id, membership, .. } =
+            self.find(fleet, members, text)
+                .await
+                .map_err(|e| {
+                    e.hint(format!(
+                "test a tag instead, such as tag:worker, or list the members: {HOMING} fleet \
+                 members {fleet}"))
+                })?
+                .clone();
         Ok(Subject {
             node_id,
             name: membership.name,

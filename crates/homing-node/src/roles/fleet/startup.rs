@@ -36,9 +36,10 @@ const SUBJECT: &str = "the invitation";
 /// `usage` if it is malformed or its signatures are invalid.
 pub fn parse_token(text: &str) -> Result<Token, ApiError> {
     text.trim().trim_matches(['"', '\'']).parse().map_err(|error| {
-        ApiError::new(Code::Usage, "the invitation token is invalid")
-            .why(format!("{error}"))
-            .hint("copy the whole token again; on the machine with the fleet key, you can create another: homing fleet invite")
+        ApiError::new(Code::Usage, "the invitation token is invalid").why(format!("{error}")).hint(
+            "copy the whole token again; on the machine with the fleet key, you can create \
+                 another: homing fleet invite",
+        )
     })
 }
 

@@ -197,7 +197,11 @@ mod tests {
 
     #[test]
     fn the_first_supported_interface_is_chosen() {
-        let offer = |binding: &str, version: &str, url: &str| json!({ "url": url, "protocolBinding": binding, "protocolVersion": version });
+        let offer = |binding: &str, version: &str, url: &str| {
+            json!({
+                "url": url, "protocolBinding": binding, "protocolVersion": version
+            })
+        };
         let all = card(&json!([
             offer("GRPC", "1.0", "https://a.example/grpc"),
             offer("JSONRPC", "0.3", "https://a.example/old"),

@@ -168,7 +168,9 @@ mod tests {
     fn both_protocol_versions_parse_to_the_same_reply() {
         let new = json!({ "jsonrpc": "2.0", "id": 1, "result": { "task": { "id": "t", "contextId": "c",
             "status": { "state": "TASK_STATE_INPUT_REQUIRED" },
-            "artifacts": [{ "parts": [{ "text": "a" }, { "data": { "n": 1 } }] }, { "parts": [{ "url": "https://x/" }] }] } } });
+            "artifacts": [
+                { "parts": [{ "text": "a" }, { "data": { "n": 1 } }] }, { "parts": [{ "url": "https://x/" }] }
+            ] } } });
         let old = json!({ "jsonrpc": "2.0", "id": 1, "result": { "kind": "task", "id": "t", "contextId": "c",
             "status": { "state": "input-required" },
             "artifacts": [{ "parts": [{ "kind": "text", "text": "a" }, { "kind": "data", "data": { "n": 1 } }] },

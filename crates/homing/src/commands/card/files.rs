@@ -62,7 +62,8 @@ pub(crate) fn read_text(file: &Path) -> Result<Vec<u8>, ApiError> {
     if card != bytes {
         let file = file.display();
         output::inform(&format!(
-            "note: {file} was converted to plain UTF-8 JSON; serve the output of:\n  {HOMING} card show - --raw < {file}"
+            "note: {file} was converted to plain UTF-8 JSON; serve the output of:\n  {HOMING} card \
+             show - --raw < {file}"
         ));
     }
     Ok(card)

@@ -51,13 +51,17 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>) -> Outcom
     for (_, invitation) in ledger.invitations() {
         if invitation.limit.is_some_and(|limit| change.removed.contains(&limit.counter.node_id())) {
             let id = short_key(&invitation.key);
-            context.advise(&format!("warning: a removed member counted the uses of invitation {id}, so everyone who joined with that invitation is removed too"));
+            context.advise(&format!(
+                "warning: a removed member counted the uses of invitation {id}, so everyone who \
+                 joined with that invitation is removed too"
+            ));
         }
     }
     context.advise("note: any trust from a pairwise handshake stays in force");
     if let Some(invitation) = &change.invitation {
         context.advise(&format!(
-            "note: its token can still admit new keys. To revoke the token and remove everyone who used it: {HOMING} fleet revoke {invitation:.10} --fleet {}",
+            "note: its token can still admit new keys. To revoke the token and remove everyone who \
+             used it: {HOMING} fleet revoke {invitation:.10} --fleet {}",
             change.fleet
         ));
     }
@@ -82,7 +86,10 @@ pub(super) async fn revoke(context: &Context<'_>, mut invitation: String) -> Out
             .any(|notice| matches!(notice.body(), Body::Dismissal { key, .. } if *key == signer))
     };
     if policy.map(Notice::signer).is_some_and(is_dismissed) {
-        context.advise(&format!("warning: a revoked delegate signed the current policy, which stays in force; review it: {HOMING} fleet policy show"));
+        context.advise(&format!(
+            "warning: a revoked delegate signed the current policy, which stays in force; review \
+             it: {HOMING} fleet policy show"
+        ));
     }
     Ok(OK)
 }
@@ -130,7 +137,8 @@ pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
     out.result(change, names, || format!("{mark} fleet {fleet}: {what}\n"));
     if !change.published {
         context.advise(&format!(
-            "note: the daemon is not running, so members have not received this. Start it, or run: {HOMING} fleet export {fleet} > FILE; on any running member: homing fleet import FILE"
+            "note: the daemon is not running, so members have not received this. Start it, or run: \
+             {HOMING} fleet export {fleet} > FILE; on any running member: homing fleet import FILE"
         ));
     } else if change.confirmed_by == 0 {
         context.advise("note: no other node has confirmed this yet; keep the daemon running until one connects");

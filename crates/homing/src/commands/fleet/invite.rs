@@ -45,13 +45,15 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     context.session.out.value(&invited, &invited.token);
     let invitation = &invited.invitation;
     context.advise(&format!(
-        "Invitation {:.10} to fleet {} and its memberships end at {}.\nKeep the token secret. On each agent: homing up --hostname NAME --join TOKEN",
+        "Invitation {:.10} to fleet {} and its memberships end at {}.\nKeep the token secret. On \
+         each agent: homing up --hostname NAME --join TOKEN",
         invitation.id, invitation.fleet, invitation.expires
     ));
     let token = startup::parse_token(&invited.token)?;
     if token.relays.is_empty() && token.peers.is_empty() {
         output::inform(
-            "warning: the token contains no relay or member to connect to. Start this agent before inviting, or pass --relay or --peer.",
+            "warning: the token contains no relay or member to connect to. Start this agent before \
+             inviting, or pass --relay or --peer.",
         );
     }
     Ok(OK)

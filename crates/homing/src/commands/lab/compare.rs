@@ -31,10 +31,21 @@ pub(crate) struct CompareArgs {
     )]
     strategies: Vec<Strategy>,
     /// Churn rates, as the share of agents that leave per hour
-    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = turnover, default_value = "5%,20%,100%,400%")]
+    #[arg(
+        long,
+        value_name = "LIST",
+        value_delimiter = ',',
+        value_parser = turnover,
+        default_value = "5%,20%,100%,400%"
+    )]
     turnover: Vec<f64>,
     /// Number of seeds per combination
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=TRIALS_MAX as u64))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 3,
+        value_parser = clap::value_parser!(u64).range(1..=TRIALS_MAX as u64)
+    )]
     seeds: u64,
     /// Resume the interrupted run in this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["FleetFlags", "run", "strategies", "turnover", "seeds"])]
@@ -156,11 +167,16 @@ fn page(done: &RunResults, rows: &[Row]) -> Page {
     }
     page.heading("Results by turnover");
     page.charts(&charts(&done.trials));
-    page.soft("Dots show individual seeds and lines show their means. The latency, recovery and topology charts use the last turnover and seed. Reference strategies simulate a week with the owner online one hour a day, and report no network figures.");
+    page.soft(
+        "Dots show individual seeds and lines show their means. The latency, recovery and topology \
+         charts use the last turnover and seed. Reference strategies simulate a week with the \
+         owner online one hour a day, and report no network figures.",
+    );
     page.heading("Figures");
     page.results(rows);
     page.soft(
-        "Values are means with 95 % confidence intervals. Ranking requires at least two seeds. Chord and reactive recovery exist only in the lab.",
+        "Values are means with 95 % confidence intervals. Ranking requires at least two seeds. \
+         Chord and reactive recovery exist only in the lab.",
     );
     page.heading("Scenario");
     page.code(&serde_json::to_string_pretty(&done.fleet).expect("a fleet is JSON"));

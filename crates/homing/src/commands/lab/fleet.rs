@@ -103,7 +103,9 @@ impl FleetFlags {
                 .hint("routes apply in both directions; remove one"));
         }
         macro_rules! take {
-            ($($flag:ident => $field:ident),*) => { $(if let Some(value) = self.$flag.clone() { fleet.$field = value; })* };
+            ($($flag:ident => $field:ident),*) => {
+                $(if let Some(value) = self.$flag.clone() { fleet.$field = value; })*
+            };
         }
         take!(agents => agents, strategy => strategy, duration => duration, warmup => warmup,
             lookups => lookups_per_minute, rtt => rtt, nat => nat, loss => loss,

@@ -27,7 +27,13 @@ const JOINS_MAX: f64 = 50_000.0;
 #[command(after_help = help_text!("lab-fleet"))]
 pub(crate) struct MembershipArgs {
     /// Number of concurrent members, 10 to 20000
-    #[arg(long, alias = "agents", value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(10..=20_000))]
+    #[arg(
+        long,
+        alias = "agents",
+        value_name = "N",
+        default_value_t = 1_000,
+        value_parser = clap::value_parser!(u16).range(10..=20_000)
+    )]
     members: u16,
     /// Share of the members that is replaced per hour
     #[arg(long, value_name = "SHARE", default_value = "100%", value_parser = share)]
@@ -59,7 +65,8 @@ impl MembershipArgs {
             "--duration must be between 1m and 10h".to_owned()
         } else if joins > JOINS_MAX {
             format!(
-                "this run needs {joins:.0} joins, and the limit is {JOINS_MAX}; reduce --members, --turnover or --duration"
+                "this run needs {joins:.0} joins, and the limit is {JOINS_MAX}; reduce --members, \
+                 --turnover or --duration"
             )
         } else {
             let (members, minutes) = (members.into(), minutes as u32);

@@ -25,7 +25,12 @@ const AGENTS_MAX: u64 = 10_000_000;
 #[command(after_help = help_text!("lab-plan"))]
 pub(crate) struct PlanArgs {
     /// Number of concurrent agents
-    #[arg(long, value_name = "N", required_unless_present = "resume", value_parser = clap::value_parser!(u64).range(2..=AGENTS_MAX))]
+    #[arg(
+        long,
+        value_name = "N",
+        required_unless_present = "resume",
+        value_parser = clap::value_parser!(u64).range(2..=AGENTS_MAX)
+    )]
     agents: Option<u64>,
     /// Median agent lifetime
     #[arg(long, value_name = "TIME", required_unless_present = "resume")]
@@ -191,7 +196,10 @@ fn page(advice: &Advice, trials: &[(Job, Trial)]) -> Page {
     page.heading("Scores");
     let (head, lines) = matrix(advice);
     page.table(&head, &lines);
-    page.soft("Scores range from 0 to 10. The choice is between kademlia and cluster; references can be added to either.");
+    page.soft(
+        "Scores range from 0 to 10. The choice is between kademlia and cluster; references can be \
+         added to either.",
+    );
     page.heading("Evidence");
     let mut lines = Vec::new();
     for candidate in &advice.candidates {

@@ -29,7 +29,12 @@ pub(crate) struct SimulateArgs {
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
     /// Number of trials, with consecutive seeds
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=TRIALS_MAX as u64))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u64).range(1..=TRIALS_MAX as u64)
+    )]
     seeds: u64,
     /// Resume the interrupted run in this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["FleetFlags", "run", "seed", "seeds"])]
@@ -117,7 +122,11 @@ fn page(done: &RunResults, rows: &[Row]) -> Page {
     page.soft(&played(done).unwrap_or_default());
     page.heading("Figures");
     page.results(rows);
-    page.soft("Values are means across seeds, with 95 % confidence intervals. Upkeep is per agent. Converged is the time until 99 % of neighbours are known after a mass failure. Lost counts live agents whose record has no replica.");
+    page.soft(
+        "Values are means across seeds, with 95 % confidence intervals. Upkeep is per agent. \
+         Converged is the time until 99 % of neighbours are known after a mass failure. Lost \
+         counts live agents whose record has no replica.",
+    );
     page.heading("Charts");
     page.charts(&charts(&done.trials));
     page.heading("Scenario");

@@ -123,9 +123,10 @@ impl ServerHandler for Agent {
     }
 }
 
-const INSTRUCTIONS: &str = "This server controls one agent in a mesh that is private by default: every agent has \
-a permanent address derived from its key, and peers can communicate only after both approve. Identify a peer by its name, \
-address or node ID. Approving grants a peer access, so ask the user first.";
+const INSTRUCTIONS: &str = "This server controls one agent in a mesh that is private by default: \
+    every agent has a permanent address derived from its key, and peers can communicate only after \
+    both approve. Identify a peer by its name, address or node ID. Approving grants a peer access, \
+    so ask the user first.";
 
 /// Converts an API result into structured tool output.
 pub(super) fn answer<T: Serialize>(result: Result<T, ApiError>) -> CallToolResult {

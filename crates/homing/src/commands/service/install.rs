@@ -37,7 +37,8 @@ pub(super) struct InstallArgs {
     /// Enable the service without starting it, for example in a machine image
     #[arg(long, global = true)]
     no_start: bool,
-    /// Have systemd supply the key (identity=FILE) or a fleet invitation (join=FILE); a FILE ending in .cred is decrypted
+    /// Have systemd supply the key (identity=FILE) or a fleet invitation (join=FILE); a FILE ending
+    /// in .cred is decrypted
     #[arg(long, global = true, value_name = "NAME=FILE", value_parser = credential)]
     credential: Vec<(String, PathBuf)>,
     /// Let the service and its exposed commands write to this directory; may be repeated
@@ -276,7 +277,8 @@ fn copied_variable(name: &str, is_printed: bool) -> Option<String> {
     // An installation also saves proxy variables in the home directory, where they stay private.
     if assignment.is_none() && (is_printed || !VARIABLES.contains(&name)) {
         output::inform(&format!(
-            "warning: {name} was left out of the unit because it contains a password or special characters; set it with EnvironmentFile= in `systemctl edit`"
+            "warning: {name} was left out of the unit because it contains a password or special \
+             characters; set it with EnvironmentFile= in `systemctl edit`"
         ));
     }
     assignment
@@ -286,17 +288,20 @@ fn advise(target: &Target, has_sandboxed_services: bool) {
     let (scope, user) = (target.unit.scope, &target.account.name);
     if !scope.is_running() {
         output::inform(&format!(
-            "warning: the service was not started because systemd is not running here; to start the agent now: {HOMING} up"
+            "warning: the service was not started because systemd is not running here; to start \
+             the agent now: {HOMING} up"
         ));
     }
     if scope == Scope::User && !Path::new("/var/lib/systemd/linger").join(user).exists() {
         output::inform(&format!(
-            "warning: a user service runs only while you are logged in; to start it at boot: sudo loginctl enable-linger {user}"
+            "warning: a user service runs only while you are logged in; to start it at boot: sudo \
+             loginctl enable-linger {user}"
         ));
     }
     if has_sandboxed_services {
         output::inform(&format!(
-            "note: most directories are read-only for exposed commands; to allow one: {HOMING} service install --writable DIR"
+            "note: most directories are read-only for exposed commands; to allow one: {HOMING} \
+             service install --writable DIR"
         ));
     }
 }

@@ -11,7 +11,8 @@ use super::{
 };
 use crate::support::{Home, finished};
 
-const POLICY: &str = "# Only the database.\ndefault = 'deny'\n[[rule]]\nfrom = 'tag:worker'\nto = 'tag:db'\nservices = ['5432']\n";
+const POLICY: &str = "# Only the database.\ndefault = 'deny'\n[[rule]]\nfrom = 'tag:worker'\nto = \
+    'tag:db'\nservices = ['5432']\n";
 
 #[test]
 fn the_policy_is_explained_enforced_and_overridden_by_a_revocation() {

@@ -99,7 +99,8 @@ pub(super) fn open(home: &Home, peer: &str, service: &str) -> Result<UnixStream,
     let mut stream = UnixStream::connect(home.path("homing.sock")).unwrap();
     stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let request = format!(
-        "POST /v1/connect?peer={peer}&service={service}&timeout_ms=5000 HTTP/1.1\r\nHost: homing\r\nConnection: Upgrade\r\nUpgrade: homing-stream\r\n\r\n"
+        "POST /v1/connect?peer={peer}&service={service}&timeout_ms=5000 HTTP/1.1\r\n\
+         Host: homing\r\nConnection: Upgrade\r\nUpgrade: homing-stream\r\n\r\n"
     );
     stream.write_all(request.as_bytes()).unwrap();
     let (mut head, mut byte) = (Vec::new(), [0]);
