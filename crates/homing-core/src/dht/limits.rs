@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use homing_base::rate::Rate;
+
 use crate::cluster::Bounds;
 
 /// The replica count, bucket size and lookup width: `k` of Kademlia (IPTPS 2002 §2.3).
@@ -102,18 +104,12 @@ pub const CACHE_LIFE_MAX: Duration = Duration::from_secs(3_600);
 /// The shortest lifetime worth caching.
 pub const CACHE_LIFE_MIN: Duration = Duration::from_secs(10);
 
-/// The sustained query rate per peer.
-pub const QUESTIONS_PER_SECOND: f32 = 50.0;
-/// The query burst per peer.
-pub const QUESTIONS_BURST: f32 = 200.0;
-/// The sustained store rate per peer.
-pub const STORES_PER_SECOND: f32 = 5.0;
-/// The store burst per peer; a sibling sends a new node all its values at once.
-pub const STORES_BURST: f32 = 64.0;
-/// Signature checks per second for all peers together (one core manages about 25,000).
-pub const VERIFIES_PER_SECOND: f32 = 2_000.0;
-/// The burst of signature checks.
-pub const VERIFIES_BURST: f32 = 4_000.0;
+/// Queries accepted from one peer.
+pub const QUESTIONS: Rate = Rate::new(50, 200);
+/// Stores accepted from one peer; a sibling sends a new node all its values at once.
+pub const STORES: Rate = Rate::new(5, 64);
+/// Signature checks for all peers together (one core manages about 25,000 per second).
+pub const VERIFIES: Rate = Rate::new(2_000, 4_000);
 /// Peers that are rate-limited individually; a power of two.
 pub const RATED_PEERS: usize = 64;
 

@@ -103,9 +103,9 @@ impl<V: Value> Gossip<V> {
 
     fn has_budget(&mut self, now: Now, from: &NodeId, solicited: bool, newcomer: bool) -> bool {
         let Some(peer) = self.peers.get_mut(from) else { return false };
-        (solicited || peer.budget.pushes_in.take(1, now.mono))
-            && (!newcomer || peer.budget.newcomers_in.take(1, now.mono))
-            && self.verifies.take(1, now.mono)
+        (solicited || peer.budget.pushes_in.take(now.mono))
+            && (!newcomer || peer.budget.newcomers_in.take(now.mono))
+            && self.verifies.take(now.mono)
     }
 
     fn take(

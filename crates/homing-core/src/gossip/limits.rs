@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use homing_base::rate::Rate;
+
 use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
 
 /// Entries in a private node's table.
@@ -98,35 +100,22 @@ pub const BUDGET_TICK: Duration = Duration::from_millis(250);
 /// Expired entries are dropped this often; they are not served in between.
 pub const SWEEP: Duration = Duration::from_secs(60);
 
-/// The parameters of a token bucket.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Rate {
-    /// Units per second.
-    pub per_second: f32,
-    /// The bucket's capacity.
-    pub burst: f32,
-}
-
-const fn rate(per_second: f32, burst: f32) -> Rate {
-    Rate { per_second, burst }
-}
-
 /// Bytes sent to one peer: a burst of 3,000 records, then 400 per second.
-pub const BYTES_OUT: Rate = rate(131_072.0, 1_048_576.0);
+pub const BYTES_OUT: Rate = Rate::new(131_072, 1_048_576);
 /// Bytes accepted from one peer. [`BYTES_OUT`] keeps an honest peer below this.
-pub const BYTES_IN: Rate = rate(262_144.0, 2_097_152.0);
+pub const BYTES_IN: Rate = Rate::new(262_144, 2_097_152);
 /// Messages accepted from one peer.
-pub const MESSAGES_IN: Rate = rate(64.0, 512.0);
+pub const MESSAGES_IN: Rate = Rate::new(64, 512);
 /// Records pushed to one peer; the excess is announced instead.
-pub const PUSHES_OUT: Rate = rate(20.0, 300.0);
+pub const PUSHES_OUT: Rate = Rate::new(20, 300);
 /// Unsolicited records accepted from one peer.
-pub const PUSHES_IN: Rate = rate(30.0, 450.0);
+pub const PUSHES_IN: Rate = Rate::new(30, 450);
 /// `Ranges` messages accepted from one peer; each costs a table scan.
-pub const RANGES_IN: Rate = rate(8.0, 64.0);
+pub const RANGES_IN: Rate = Rate::new(8, 64);
 /// New identities accepted from one peer, which limits flooding with generated keys.
-pub const NEWCOMERS_IN: Rate = rate(10.0, 20_000.0);
+pub const NEWCOMERS_IN: Rate = Rate::new(10, 20_000);
 /// Signature checks for all peers together (one core manages about 25,000 per second).
-pub const VERIFIES: Rate = rate(2_000.0, 8_192.0);
+pub const VERIFIES: Rate = Rate::new(2_000, 8_192);
 
 /// The number of forged records after which a peer is muted.
 pub const FORGED_MAX: u8 = 3;

@@ -19,7 +19,6 @@ pub mod message;
 mod peer;
 mod pull;
 mod push;
-mod rate;
 mod reconcile;
 pub mod table;
 pub mod value;
@@ -31,6 +30,7 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use homing_base::rate::Bucket;
 use homing_base::{Mono, NodeId, Now, Wall};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -44,7 +44,6 @@ pub use value::{Claim, InvalidValue, Value};
 use limits::{FAST_PERIOD, FIRST_ROUND_TIMEOUT, PEERS_MAX, SWEEP, VERIFIES, WIDEN_INTERVAL};
 use peer::Peer;
 use pull::MissingRecord;
-use rate::Tokens;
 
 /// A record that is forwarded but not stored.
 #[derive(Clone, Debug)]
@@ -78,7 +77,7 @@ pub struct Gossip<V: Value> {
     asked: VecDeque<(Mono, u64, NodeId)>,
     /// Announced records that may still arrive by push before the deadline.
     delayed: VecDeque<(Mono, u64, NodeId)>,
-    verifies: Tokens,
+    verifies: Bucket,
     round_at: Mono,
     fast_until: Mono,
     sweep_at: Mono,
@@ -109,7 +108,7 @@ impl<V: Value> Gossip<V> {
             wanted: BTreeMap::new(),
             asked: VecDeque::new(),
             delayed: VecDeque::new(),
-            verifies: Tokens::full(VERIFIES, now.mono),
+            verifies: VERIFIES.bucket(now.mono),
             round_at: now.mono.after(config.round),
             fast_until: now.mono,
             sweep_at: now.mono.after(SWEEP),
@@ -233,7 +232,7 @@ impl<V: Value> Gossip<V> {
         let len = message.wire_len::<V>();
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let budget = &mut peer.budget;
-        if !budget.messages_in.take(1, now.mono) || !budget.bytes_in.take(len, now.mono) {
+        if !budget.messages_in.take(now.mono) || !budget.bytes_in.take_many(now.mono, len) {
             self.stats.shed += 1;
             return;
         }

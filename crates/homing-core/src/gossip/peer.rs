@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_base::rate::Bucket;
 
 use super::announcements::{Announcement, Announcements};
 use super::limits::{
@@ -11,7 +12,6 @@ use super::limits::{
     RETURN_MIN, RETURN_UNKNOWN,
 };
 use super::message::RecordInTransit;
-use super::rate::Tokens;
 
 /// Estimates the acknowledgement delay (RFC 6298 §2, with different bounds).
 #[derive(Clone, Copy, Debug)]
@@ -49,13 +49,13 @@ impl AckDelay {
 /// A peer's rate limits.
 #[derive(Clone, Debug)]
 pub(super) struct Budget {
-    pub(super) bytes_out: Tokens,
-    pub(super) pushes_out: Tokens,
-    pub(super) bytes_in: Tokens,
-    pub(super) messages_in: Tokens,
-    pub(super) pushes_in: Tokens,
-    pub(super) ranges_in: Tokens,
-    pub(super) newcomers_in: Tokens,
+    pub(super) bytes_out: Bucket,
+    pub(super) pushes_out: Bucket,
+    pub(super) bytes_in: Bucket,
+    pub(super) messages_in: Bucket,
+    pub(super) pushes_in: Bucket,
+    pub(super) ranges_in: Bucket,
+    pub(super) newcomers_in: Bucket,
 }
 
 /// A connected peer.
@@ -95,20 +95,19 @@ pub(super) struct Peer<W> {
 
 impl<W> Peer<W> {
     pub(super) fn new(now: Mono, due: Mono) -> Self {
-        let full = |rate| Tokens::full(rate, now);
         Self {
             eager: true,
             since: now,
             returns: AckDelay::UNKNOWN,
             depth: 0,
             budget: Budget {
-                bytes_out: full(BYTES_OUT),
-                pushes_out: full(PUSHES_OUT),
-                bytes_in: full(BYTES_IN),
-                messages_in: full(MESSAGES_IN),
-                pushes_in: full(PUSHES_IN),
-                ranges_in: full(RANGES_IN),
-                newcomers_in: full(NEWCOMERS_IN),
+                bytes_out: BYTES_OUT.bucket(now),
+                pushes_out: PUSHES_OUT.bucket(now),
+                bytes_in: BYTES_IN.bucket(now),
+                messages_in: MESSAGES_IN.bucket(now),
+                pushes_in: PUSHES_IN.bucket(now),
+                ranges_in: RANGES_IN.bucket(now),
+                newcomers_in: NEWCOMERS_IN.bucket(now),
             },
             pushing: Vec::new(),
             prune: false,

@@ -82,7 +82,7 @@ impl<V: Value> Gossip<V> {
 
     /// Requests a peer's announced records, within the window and rate limits.
     pub(super) fn ask(&mut self, now: Now, of: NodeId) {
-        let affordable = self.verifies.left(now.mono) as usize;
+        let affordable = self.verifies.available(now.mono);
         let mut room = affordable.saturating_sub(self.asked.len());
         let Some(peer) = self.peers.get_mut(&of) else { return };
         let mut batches: [Vec<u64>; 2] = [Vec::new(), Vec::new()];
@@ -250,7 +250,7 @@ impl<V: Value> Gossip<V> {
                 });
                 let len = carried.as_ref().map_or(0, carried_len::<V>);
                 let Some(peer) = self.peers.get_mut(&to) else { return };
-                starved = !peer.budget.bytes_out.take(len, now.mono);
+                starved = !peer.budget.bytes_out.take_many(now.mono, len);
                 if starved {
                     break;
                 }

@@ -80,9 +80,9 @@ impl<V: Value> Gossip<V> {
             let eager = peer.eager && (settled || !sync);
             let budget = &mut peer.budget;
             let pushed = eager
-                && budget.bytes_out.left(now.mono) >= len as f32
-                && budget.pushes_out.take(1, now.mono)
-                && budget.bytes_out.take(len, now.mono);
+                && budget.bytes_out.available(now.mono) >= len
+                && budget.pushes_out.take(now.mono)
+                && budget.bytes_out.take_many(now.mono, len);
             if pushed {
                 peer.pushing.push(carried.clone());
                 self.unflushed = true;
@@ -186,7 +186,7 @@ impl<V: Value> Gossip<V> {
         let message = Message::Have { sync, items };
         let len = message.wire_len::<V>();
         let Some(peer) = self.peers.get_mut(&to) else { return };
-        if peer.budget.bytes_out.take(len, now.mono) {
+        if peer.budget.bytes_out.take_many(now.mono, len) {
             self.send(to, message);
         } else {
             self.stats.shed += 1;

@@ -109,7 +109,7 @@ impl<V: Value> Gossip<V> {
 
     pub(super) fn on_ranges(&mut self, now: Now, from: NodeId, message: &Ranges) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        if !peer.budget.ranges_in.take(1, now.mono) {
+        if !peer.budget.ranges_in.take(now.mono) {
             self.stats.shed += 1;
             return;
         }
@@ -147,7 +147,7 @@ impl<V: Value> Gossip<V> {
             if began {
                 peer.due = Some(now.mono.after(peer.returns.timeout() * 2));
             }
-            if peer.budget.bytes_out.take(len, now.mono) {
+            if peer.budget.bytes_out.take_many(now.mono, len) {
                 self.send(with, reply);
             }
         }

@@ -60,7 +60,7 @@ fn a_flood_of_valid_records_is_taken_at_a_bounded_pace() {
         says(&mut node, 2, push(&list), at(1));
     }
     assert_eq!(node.table().len(), PUSHES_IN.burst as usize);
-    assert_eq!(node.stats().shed, 960 - PUSHES_IN.burst as u64);
+    assert_eq!(node.stats().shed, 960 - u64::from(PUSHES_IN.burst));
 }
 
 #[test]
