@@ -25,10 +25,10 @@ mod primitives;
 mod resources;
 mod roles;
 
-pub use composers::builder::{Builder, StartError};
 pub use composers::node::Node;
-pub use composers::{builder, node, preflight};
-pub use front_ends::daemon;
+pub use composers::{node, preflight};
+pub use front_ends::builder::{Builder, StartError};
+pub use front_ends::{builder, daemon};
 pub use handles::streams::{Listener, Stream};
 pub use handles::{service_list, streams};
 #[doc(hidden)]

@@ -1,6 +1,5 @@
-//! Creates the roles, holds them, and connects them to the core.
+//! Holds the roles and connects them to the core.
 
-pub mod builder;
 pub(crate) mod driver;
 pub mod node;
 pub mod preflight;

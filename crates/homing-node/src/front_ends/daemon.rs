@@ -6,8 +6,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::info;
 
-use crate::composers::builder::Builder;
 use crate::composers::node::Node;
+use crate::front_ends::builder::Builder;
 use crate::resources::systemd;
 
 /// The highest open-file limit that the process requests.

@@ -1,6 +1,7 @@
-//! The top layer, which offers the whole [`Node`](crate::Node) to programs.
+//! The top layer, which starts a [`Node`](crate::Node) and offers all of it to programs.
 
 pub(crate) mod api;
+pub mod builder;
 pub mod daemon;
 pub(crate) mod metrics_endpoint;
 pub(crate) mod operations;

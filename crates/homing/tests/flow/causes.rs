@@ -83,6 +83,8 @@ fn every_kind_of_damage_to_a_database_is_called_damage() {
     home.json(&["up"]);
     home.json(&["down"]);
     for name in ["homing.db", "registry.db"] {
+        let log = home.path(&format!("{name}-wal")).metadata().map_or(0, |log| log.len());
+        assert_eq!(log, 0, "{name} is complete after `down`; a log would hide the damage");
         let file = home.path(name);
         let intact = std::fs::read(&file).unwrap();
         for (kind, damage) in kinds.iter().enumerate() {

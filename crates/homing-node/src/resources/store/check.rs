@@ -128,6 +128,15 @@ pub(super) fn open_read_only(path: &Path) -> rusqlite::Result<Connection> {
     }
 }
 
+/// Moves what a database's write-ahead log holds into the database, so that the file alone is
+/// complete. If that fails the log stays, and the next start reads it.
+pub(crate) fn checkpoint(path: &Path) {
+    if sidecar(path, "-wal").metadata().is_ok_and(|log| log.len() > 0) {
+        let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE);
+        let _ = connection.and_then(|c| c.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)"));
+    }
+}
+
 /// Refuses a read-only database, which SQLite would otherwise open without an error. Also repairs
 /// the mode of sidecar files that SQLite created while the database was read-only.
 pub(super) fn prepare_files(path: &Path) -> Result<(), StoreError> {

@@ -34,6 +34,7 @@ use homing_core::Batch;
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
+pub(crate) use check::checkpoint;
 pub use check::{verify, verify_pages, verify_registry};
 pub(crate) use deferred::DeferredWrite;
 pub use error::StoreError;

@@ -32,7 +32,7 @@ use crate::resources::events::Events;
 use crate::resources::health::Health;
 use crate::resources::home::{Home, HomeLock};
 use crate::resources::identity_file;
-use crate::resources::store::{Contents, Store};
+use crate::resources::store::{self, Contents, Store};
 use crate::resources::transport::{
     Proxy, Transport, TransportConfig, TransportError, TransportEvent,
 };
@@ -357,7 +357,9 @@ impl Resources {
         // The join precedes every other input, so the first record carries the membership.
         let join = fleets.join_command(&driver.agent.fleets(clock.now()));
         let reply = join.map(|command| driver.submit(command));
-        task::spawn(supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender));
+        let registry = node.shared.registry.is_some().then(|| node.shared.home.registry());
+        let released = (registry, lock, down_sender);
+        task::spawn(supervise(driver, queue, wire, serving, released, ended_sender));
         match fleets.finish(reply, node.fleet_monitor()).await {
             Ok(join) => drop(node.shared.first_join.set(join)),
             Err(error) => {
@@ -491,13 +493,13 @@ fn start_services(node: &Node) {
     shared.exposures.restore();
 }
 
-/// Runs the driver to completion, then shuts down in order: API, relay, lock.
+/// Runs the driver to completion, then shuts down in order: relay, API, registry file, lock.
 async fn supervise(
     driver: Driver,
     queue: mpsc::Receiver<Request>,
     wire: mpsc::Receiver<TransportEvent>,
     serving: Option<api::ApiServer>,
-    (lock, down): (HomeLock, watch::Sender<bool>),
+    (registry, lock, down): (Option<PathBuf>, HomeLock, watch::Sender<bool>),
     ended: watch::Sender<ExitStatus>,
 ) {
     let relay = driver.relay.clone();
@@ -508,6 +510,9 @@ async fn supervise(
     ended.send_replace(Some(how.map_err(|error| ApiError::from(&error))));
     if let Some(serving) = serving {
         serving.finish().await;
+    }
+    if let Some(database) = registry {
+        let _ = tokio::task::spawn_blocking(move || store::checkpoint(&database)).await;
     }
     drop(lock);
     down.send_replace(true);
