@@ -49,6 +49,8 @@ fn five_minutes(notes: &mut Notes) -> Result<()> {
     script.types(&b, &[&["mcp", "expose", "--"], &program[..]].concat())?;
     script.types(&a, &["up", "--hostname", "my-agent", "--relay", url])?;
     script.types(&a, &["handshake", "agent-b"])?;
+    // The other owner approves once the request has arrived.
+    until("the request arrives", || Ok(!b.json(&["pending"])?["requests"][0].is_null()))?;
     script.types(&b, &["approve", "my-agent", "--allow", "mcp"])?;
     let typed = script.typed;
     // The client launches the command from its configuration.
