@@ -39,6 +39,6 @@ pub mod session;
 pub(crate) mod trust;
 pub mod view;
 
-pub use agent::Agent;
+pub use agent::{Agent, access};
 pub use io::{Answer, Batch, Command, Event, Failure, Input, Output, Write};
 pub use message::Message;

@@ -34,6 +34,10 @@ pub const SILENCE_SUSPECT: Duration = Duration::from_millis(200);
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
 /// A wakeup this late means that this host was suspended, so peers are not blamed for the silence.
 pub const LATE_MAX: Duration = Duration::from_millis(500);
+/// A wall clock that gains more than this between two inputs also means a suspend.
+pub const CLOCK_JUMP_MAX: Duration = Duration::from_secs(3);
+/// The changes that one step of the agent may cause. Every table is far smaller, so more is a bug.
+pub const CHANGES_MAX: usize = 10_000_000;
 /// An outbound link that is not needed is closed after this time.
 pub const LINK_IDLE: Duration = Duration::from_secs(10);
 /// A link that lasted this long is redialled without backoff.

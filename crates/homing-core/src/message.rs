@@ -23,67 +23,80 @@ use minicbor::{Decode, Encode};
 /// The protocol version that [`Hello`] carries.
 pub const MESH_VERSION: u32 = 1;
 
-/// One message between two nodes.
-#[derive(Clone, Debug, PartialEq, Encode, Decode)]
-pub enum Message {
-    /// Identifies the sender; the first message from each side of a link.
-    #[n(1)]
-    Hello(#[n(0)] Hello),
-    /// Pushes up to 32 changed agent records.
-    #[n(2)]
-    Records(#[n(0)] Vec<ByteVec>),
-    /// Looks up a key or name.
-    #[n(3)]
-    Ask(#[n(0)] LookupRequest),
-    /// Answers a lookup with zero or more records.
-    #[n(4)]
-    Answer(#[n(0)] LookupResponse),
-    /// Subscribes to record changes of these nodes, replacing the previous list.
-    #[n(5)]
-    Watch(#[n(0)] Vec<NodeId>),
-    /// The newest trust statements that the sender holds for both directions.
-    #[n(6)]
-    Trust(#[n(0)] TrustSync),
-    /// Where a trusted peer may reach the sender directly.
-    #[n(7)]
-    Candidates(#[n(0)] Candidates),
-    /// Probes whether the link is alive.
-    #[n(8)]
-    Ping(#[n(0)] u64),
-    /// Answers a probe.
-    #[n(9)]
-    Pong(#[n(0)] u64),
-    /// A user's ping, answered only if the grant covers it.
-    #[n(10)]
-    Echo(#[n(0)] u64),
-    /// Answer to [`Message::Echo`].
-    #[n(11)]
-    EchoReply(#[n(0)] EchoReply),
-    /// The sender is about to close this link, and why.
-    #[n(12)]
-    Bye(#[n(0)] ByeReason),
-    /// An encoded [`crate::dht::wire`] message; opaque here, so unknown kinds cost nothing.
-    #[n(13)]
-    Dht(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// An encoded [`crate::gossip::wire`] message.
-    #[n(14)]
-    Gossip(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// An encoded [`crate::messages::wire`] message.
-    #[n(15)]
-    Mail(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// An encoded [`crate::references::wire`] message.
-    #[n(16)]
-    Reference(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// An encoded message of [`crate::audit::witness`].
-    #[n(17)]
-    Audit(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// An encoded [`crate::ports::wire`] message.
-    #[n(18)]
-    Port(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// An encoded [`crate::fleets::wire`] message.
-    #[n(19)]
-    Fleet(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+/// Adds a variant for each protocol. Its payload is opaque here, so unknown kinds cost nothing.
+macro_rules! define_message {
+    ($($(#[$doc:meta])* $variant:ident = $number:tt, $kind:tt, $module:ident::$part:ident;)*) => {
+        /// One message between two nodes.
+        #[derive(Clone, Debug, PartialEq, Encode, Decode)]
+        pub enum Message {
+            /// Identifies the sender; the first message from each side of a link.
+            #[n(1)]
+            Hello(#[n(0)] Hello),
+            /// Pushes up to 32 changed agent records.
+            #[n(2)]
+            Records(#[n(0)] Vec<ByteVec>),
+            /// Looks up a key or name.
+            #[n(3)]
+            Ask(#[n(0)] LookupRequest),
+            /// Answers a lookup with zero or more records.
+            #[n(4)]
+            Answer(#[n(0)] LookupResponse),
+            /// Subscribes to record changes of these nodes, replacing the previous list.
+            #[n(5)]
+            Watch(#[n(0)] Vec<NodeId>),
+            /// The newest trust statements that the sender holds for both directions.
+            #[n(6)]
+            Trust(#[n(0)] TrustSync),
+            /// Where a trusted peer may reach the sender directly.
+            #[n(7)]
+            Candidates(#[n(0)] Candidates),
+            /// Probes whether the link is alive.
+            #[n(8)]
+            Ping(#[n(0)] u64),
+            /// Answers a probe.
+            #[n(9)]
+            Pong(#[n(0)] u64),
+            /// A user's ping, answered only if the grant covers it.
+            #[n(10)]
+            Echo(#[n(0)] u64),
+            /// Answer to [`Message::Echo`].
+            #[n(11)]
+            EchoReply(#[n(0)] EchoReply),
+            /// The sender is about to close this link, and why.
+            #[n(12)]
+            Bye(#[n(0)] ByeReason),
+            $(
+                $(#[$doc])*
+                #[n($number)]
+                $variant(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+            )*
+        }
+
+        impl Message {
+            /// Returns the name used in counters and logs.
+            #[must_use]
+            pub fn kind(&self) -> &'static str {
+                match self {
+                    Message::Hello(_) => "hello",
+                    Message::Records(_) => "records",
+                    Message::Ask(_) => "ask",
+                    Message::Answer(_) => "answer",
+                    Message::Watch(_) => "watch",
+                    Message::Trust(_) => "trust",
+                    Message::Candidates(_) => "candidates",
+                    Message::Ping(_) => "ping",
+                    Message::Pong(_) => "pong",
+                    Message::Echo(_) => "echo",
+                    Message::EchoReply(_) => "echo_reply",
+                    Message::Bye(_) => "bye",
+                    $(Message::$variant(_) => $kind,)*
+                }
+            }
+        }
+    };
 }
+
+crate::agent::protocols::with_protocols!(define_message);
 
 /// The first message on a link; its record authenticates the sender.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
@@ -320,32 +333,6 @@ impl Message {
     /// Fails if the bytes are too long, not deterministic CBOR or not a known message.
     pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
         cbor::decode(bytes, MESSAGE_BYTES_MAX)
-    }
-
-    /// Returns the name used in counters and logs.
-    #[must_use]
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Message::Hello(_) => "hello",
-            Message::Records(_) => "records",
-            Message::Ask(_) => "ask",
-            Message::Answer(_) => "answer",
-            Message::Watch(_) => "watch",
-            Message::Trust(_) => "trust",
-            Message::Candidates(_) => "candidates",
-            Message::Ping(_) => "ping",
-            Message::Pong(_) => "pong",
-            Message::Echo(_) => "echo",
-            Message::EchoReply(_) => "echo_reply",
-            Message::Bye(_) => "bye",
-            Message::Dht(_) => "dht",
-            Message::Gossip(_) => "gossip",
-            Message::Fleet(_) => "fleet",
-            Message::Mail(_) => "mail",
-            Message::Reference(_) => "reference",
-            Message::Audit(_) => "audit",
-            Message::Port(_) => "port",
-        }
     }
 }
 

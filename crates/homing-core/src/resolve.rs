@@ -40,13 +40,6 @@ pub(crate) struct RunningLookup {
     known: bool,
 }
 
-/// The result of a finished lookup.
-#[derive(Clone, Debug)]
-pub(crate) struct FinishedLookup {
-    pub key: LookupKey,
-    pub flight: RunningLookup,
-}
-
 /// Running lookups and recent misses.
 #[derive(Debug, Default)]
 pub(crate) struct Resolver {
@@ -225,7 +218,7 @@ impl Resolver {
     }
 
     /// Finishes a lookup and caches a miss.
-    pub(crate) fn finish(&mut self, now: Mono, key: &LookupKey) -> Option<FinishedLookup> {
+    pub(crate) fn finish(&mut self, now: Mono, key: &LookupKey) -> Option<RunningLookup> {
         let mut flight = self.flights.remove(key)?;
         flight.close_layer(now);
         // It is not a miss if no node was asked.
@@ -233,7 +226,7 @@ impl Resolver {
         if was_asked && flight.found_in.is_none() && !flight.known {
             self.remember_miss(now, key.clone());
         }
-        Some(FinishedLookup { key: key.clone(), flight })
+        Some(flight)
     }
 
     fn remember_miss(&mut self, now: Mono, key: LookupKey) {

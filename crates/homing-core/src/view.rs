@@ -6,6 +6,7 @@ use std::time::Duration;
 use homing_base::statement::SignedStatement;
 use homing_base::{InstanceId, Mono, Name, NodeId, Record, Wall};
 
+use crate::agent::access::Relation;
 pub use crate::io::{Convergence, DhtContactView, DhtView, GossipView, PortCounts};
 use crate::io::{Door, LinkId, TrustState};
 use crate::message::Network;
@@ -41,7 +42,9 @@ pub struct PeerView {
 /// The state of trust with a peer and the statements behind it.
 #[derive(Clone, Debug)]
 pub struct TrustView {
-    /// The state of trust.
+    /// Whether the peer has access, and on which grounds.
+    pub relation: Relation,
+    /// The state of the statements. Without any, it is mutual for a fellow member.
     pub state: TrustState,
     /// Our newest statement about the peer.
     pub ours: Option<SignedStatement>,

@@ -129,7 +129,9 @@ pub fn siblings_apart(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
     for (own, file) in files.iter().filter(|(m, _)| siblings.contains(m)) {
         for other in siblings.iter().map(String::as_str).chain(["agent"]).filter(|o| o != own) {
-            findings.extend(file.mentions(&[&format!("crate::{other}")]));
+            // A view shows the relation that `access` decides on.
+            let allowed = ["crate::agent::access::Relation"];
+            findings.extend(file.mentions_but(&[&format!("crate::{other}")], &allowed));
         }
     }
     findings

@@ -13,6 +13,8 @@ const CORE: &str = "crates/homing-core/src/";
 const CONTRACT: [&str; 6] = ["audit", "ids", "io", "ip", "limits", "message"];
 /// The one protocol whose folder is among those formats.
 const WITNESS: &str = "audit::witness";
+/// The list of protocols, from which `message` takes its variants' names and numbers.
+const PROTOCOL_LIST: (&str, &str) = ("message", "agent::protocols");
 /// The largest group of files that may import each other.
 const CYCLE_FILES_MAX: usize = 3;
 /// The folders of `homing-node`, from the bottom up.
@@ -73,7 +75,9 @@ pub fn contract(tree: &Tree) -> Vec<String> {
     };
     let mut findings = Vec::new();
     for (module, imports) in graph(tree, CORE).iter().filter(|(module, _)| is_contract(module)) {
-        let protocols = imports.iter().filter(|import| !is_contract(import));
+        let protocols = imports
+            .iter()
+            .filter(|i| !is_contract(i) && (module.as_str(), i.as_str()) != PROTOCOL_LIST);
         findings.extend(protocols.map(|import| format!("{CORE}: {module} imports {import}")));
     }
     findings

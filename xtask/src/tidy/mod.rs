@@ -3,6 +3,7 @@
 //! Each [`Rule`] is a heuristic over manifests and source text, and prefers missing a violation to
 //! reporting a false one.
 
+mod agent;
 mod code;
 mod conformance;
 mod crates;
@@ -38,6 +39,11 @@ const RULES: &[Rule] = &[
         name: "layers",
         reason: "each folder of homing-node imports only from the layers below it",
         check: imports::layers,
+    },
+    Rule {
+        name: "small agent",
+        reason: "`Agent` only composes; state and behaviour belong to one of its parts",
+        check: agent::size,
     },
     Rule {
         name: "contract",

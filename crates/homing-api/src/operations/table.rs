@@ -287,7 +287,7 @@ operations! {
         fn set_fleet_policy(request) { node.fleet_admin().set_policy(&request).await }
     /// Explain whether one member may use a service of another
     FLEET_POLICY_TEST = POST "/v1/fleets/policy/test" TestPolicy -> PolicyVerdict
-        fn test_fleet_policy(request) { node.fleet_admin().test_policy(&request).await }
+        fn test_fleet_policy(request) { node.test_fleet_policy(request).await }
 
     // Aliases, the card and settings
     /// List aliases and pinned names

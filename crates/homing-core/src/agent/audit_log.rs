@@ -1,43 +1,32 @@
 //! Creates audit log entries; each [`Output::Audit`] precedes the outputs that announce the change.
 
-use homing_base::{InstanceId, IpnsRecord, NodeId, Now, Record};
+use homing_base::{InstanceId, IpnsRecord, NodeId, Record};
 
-use super::Agent;
+use super::context::Context;
 use crate::audit::Hash;
-use crate::audit::entry::{
-    EvidenceVerdict, Fact, KeyEvent, RecordChange, ReferenceUpdate, RoleChange, TrustChange,
-    endpoints_digest,
-};
+use crate::audit::entry::{EvidenceVerdict, Fact, KeyEvent, ReferenceUpdate, TrustChange};
 use crate::io::{Output, TrustState, Version};
 
-impl Agent {
+impl<P> Context<'_, P> {
     /// Appends a fact to the audit log.
-    pub(super) fn audit(&mut self, now: Now, fact: Fact) {
-        self.outputs.push_back(Output::Audit { time: now.wall, fact: Box::new(fact) });
+    pub(super) fn audit(&mut self, fact: Fact) {
+        self.output(Output::Audit { time: self.now.wall, fact: Box::new(fact) });
     }
 
-    /// Logs this agent's record when its endpoints change or it is withdrawn.
-    pub(super) fn audit_record(&mut self, now: Now, record: &Record) {
-        let new = endpoints_digest(record);
-        let old = self.audited_endpoints.replace(new);
-        if old == Some(new) && record.withdrawn.is_none() {
-            return;
-        }
-        let (sequence, withdrawn) = (record.sequence.0, record.withdrawn);
-        let record = Hash::digest(record.bytes());
-        self.audit(now, Fact::Record(RecordChange { sequence, old, new, record, withdrawn }));
+    pub(super) fn audit_evidence(&mut self, verdict: EvidenceVerdict) {
+        self.audit(Fact::Evidence(verdict));
     }
 
-    pub(super) fn audit_trust(&mut self, now: Now, peer: NodeId, from: TrustState, to: TrustState) {
-        let pair = self.trust.pair(peer);
+    pub(super) fn audit_trust(&mut self, peer: NodeId, from: TrustState, to: TrustState) {
+        let pair = self.statements.trust.pair(peer);
         let ours = pair.and_then(|p| p.ours.as_ref()).map(|s| Hash::digest(s.bytes()));
         let theirs = pair.and_then(|p| p.theirs.as_ref()).map(|s| Hash::digest(s.bytes()));
         let (from, to) = (from.label().into(), to.label().into());
-        self.audit(now, Fact::Trust(TrustChange { peer, from, to, ours, theirs }));
+        self.audit(Fact::Trust(TrustChange { peer, from, to, ours, theirs }));
     }
 
     /// Logs a new version or the withdrawal of a reference.
-    pub(super) fn audit_reference(&mut self, now: Now, version: &Version, record: &IpnsRecord) {
+    pub(super) fn audit_reference(&mut self, version: &Version, record: &IpnsRecord) {
         let update = ReferenceUpdate {
             name: version.ipns.to_string(),
             sequence: version.sequence,
@@ -47,10 +36,10 @@ impl Agent {
             signature: record.signature().to_vec(),
             record: Hash::digest(record.bytes()),
         };
-        self.audit(now, Fact::Reference(update));
+        self.audit(Fact::Reference(update));
     }
 
-    pub(super) fn audit_equivocation(&mut self, now: Now, first: &Record, second: &Record) {
+    pub(super) fn audit_equivocation(&mut self, first: &Record, second: &Record) {
         let both = [first.bytes(), second.bytes()].concat();
         let verdict = EvidenceVerdict {
             subject: first.node_id(),
@@ -58,20 +47,16 @@ impl Agent {
             digest: Hash::digest(&both),
             verdict: format!("two records of sequence {}", first.sequence.0),
         };
-        self.audit(now, Fact::Evidence(verdict));
+        self.audit(Fact::Evidence(verdict));
     }
 
-    pub(super) fn audit_instance(&mut self, now: Now, event: String, instance: InstanceId) {
+    pub(super) fn audit_instance(&mut self, event: String, instance: InstanceId) {
         let event = KeyEvent {
             event,
             purpose: "instance".into(),
             key: None,
             digest: Some(Hash::digest(&instance.0)),
         };
-        self.audit(now, Fact::Key(event));
-    }
-
-    pub(super) fn audit_role(&mut self, now: Now, role: &str, on: bool) {
-        self.audit(now, Fact::Role(RoleChange { role: role.into(), on }));
+        self.audit(Fact::Key(event));
     }
 }

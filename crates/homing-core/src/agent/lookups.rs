@@ -1,280 +1,286 @@
-//! Resolves a peer reference: locally, then through gossip, neighbours and the DHT.
+//! Looks up records through gossip, neighbours and the DHT, and answers the lookups of others.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{Name, NodeId, Now, Record};
+use homing_base::{Address, Mono, NodeId, Record};
+use minicbor::bytes::ByteVec;
 use tracing::debug;
 
-use super::Agent;
-use crate::io::{Failure, Layer, LinkId, PeerRef};
+use super::change::Change;
+use super::context::{Context, Part};
+use super::dialer::is_joining;
+use super::protocols::dht::{self, Purpose};
+use super::protocols::gossip;
+use super::state::{Setup, State};
+use crate::dht::{DhtCommand, Item, Outcome, Reach};
+use crate::io::{Layer, LinkId};
 use crate::limits::{
-    ANSWER_RECORDS_MAX, LOOKUP_NEIGHBOURS_MAX, LOOKUP_TIMEOUT, LOOKUP_TIMEOUT_JOINING,
+    ANSWER_RECORDS_MAX, DHT_DELEGATES_MAX, DHT_MISS_MEMORY, LOOKUP_DHT_TIMEOUT,
+    LOOKUP_NEIGHBOURS_MAX, LOOKUP_TIMEOUT, LOOKUP_TIMEOUT_JOINING, MISSES_MAX,
+    RECOVERY_LOOKUP_TIMEOUT,
 };
-use crate::message::{LookupKey, LookupResponse, Message};
-use crate::names::{self, Claims, NameMatch};
-use crate::resolve::FinishedLookup;
+use crate::message::{LookupKey, LookupRequest, LookupResponse, Message};
+use crate::resolve::Resolver;
 
-/// The result of resolving a reference locally.
-pub(super) enum LocalResolution {
-    /// The reference identifies this peer.
-    Found(NameMatch),
-    /// A network lookup is needed.
-    Lookup(LookupKey),
-    /// The reference cannot be resolved, even with a lookup.
-    Failed(Failure),
+/// The running lookups and recent misses.
+#[derive(Default)]
+pub(crate) struct Lookups {
+    pub resolver: Resolver,
+    /// When the DHT last had nothing for a key. It is asked again sooner only if a user is waiting.
+    dht_misses: BTreeMap<LookupKey, Mono>,
 }
 
-impl Agent {
-    pub(super) fn locate(&self, reference: &PeerRef) -> LocalResolution {
-        match (self.decide(self.last, reference, 0), reference) {
-            (Ok(meaning), _) if meaning.settled => LocalResolution::Found(meaning),
-            (Ok(_) | Err(Failure::NotFound { .. }), _) => {
-                LocalResolution::Lookup(lookup_key(reference))
+impl Lookups {
+    pub(super) fn new(_: &mut Setup<'_>) -> Self {
+        Self::default()
+    }
+}
+
+impl Part for Context<'_, Lookups> {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            // An agent that lost its store needs the trust floor from its own latest record.
+            Change::Started if self.statements.recovering_until().is_some() => {
+                let (now, me) = (self.now.mono, LookupKey::NodeId(self.me));
+                let resolver = &mut self.own().resolver;
+                resolver.begin(now, &me, Layer::Neighbours, RECOVERY_LOOKUP_TIMEOUT, false);
             }
-            (Err(failure), _) => LocalResolution::Failed(failure),
+            Change::LookUp(key) => self.look_up(key),
+            Change::FoundInGossip(key) => self.own().resolver.on_gossip(key),
+            Change::RecordAccepted { record, .. } => {
+                let (peer, resolver) = (record.node_id(), &mut self.own().resolver);
+                resolver.on_known(&LookupKey::NodeId(peer));
+                resolver.on_known(&LookupKey::Address(Address::of(&peer).prefix()));
+            }
+            Change::LinkUp { link, peer } | Change::LinkPromoted { link, peer } => {
+                self.ask_new_neighbour(*link, *peer)
+            }
+            Change::LinkDown { link, .. } => self.own().resolver.on_link_gone(*link),
+            Change::DhtDone { purpose: Purpose::Resolve(key), outcome, report } => {
+                self.on_dht_result(key, outcome, report.holders);
+            }
+            Change::DhtDone { purpose: Purpose::Delegated { link, ask }, .. }
+                if self.connections.caller_on(*link).is_some() =>
+            {
+                self.answer(*link, ask.id, records_for(self, &ask.key));
+            }
+            _ => {}
         }
     }
 
-    /// Resolves `reference` from local knowledge; `asked` is the number of neighbours already
-    /// queried.
-    pub(super) fn decide(
-        &self,
-        now: Now,
-        reference: &PeerRef,
-        asked: usize,
-    ) -> Result<NameMatch, Failure> {
-        let not_found = || Failure::NotFound { what: reference.to_string(), asked };
-        let settled = |peer| NameMatch { peer, settled: true, pin: false };
-        if let Some(member) = self.member_meaning(now, reference)? {
-            return Ok(settled(member));
-        }
-        match reference {
-            PeerRef::NodeId(id) if *id == self.me || self.knows(*id) => Ok(settled(*id)),
-            PeerRef::NodeId(_) | PeerRef::Member(_) => Err(not_found()),
-            PeerRef::Address(address) => {
-                let mut ids = self.known_ids().into_iter().chain([self.me]);
-                ids.find(|id| address.matches(id)).map(settled).ok_or_else(not_found)
-            }
-            PeerRef::Name(name) => {
-                if let Some(meaning) = self.names.resolve_locally(name, &self.claims(now, name))? {
-                    return Ok(meaning);
-                }
-                let ids = self.known_ids().into_iter().chain([self.me]);
-                match names::by_prefix(name, ids) {
-                    Some(found) => found.map(settled),
-                    None => Err(not_found()),
-                }
-            }
-        }
-    }
-
-    /// Lists the claimants of `name`, from valid records, trusted peers' last records and requests.
-    fn claims(&self, now: Now, name: &Name) -> Claims {
-        let mut all: BTreeSet<NodeId> = self.known.claimants(now, name).into_iter().collect();
-        let mut trusted = Vec::new();
-        for (peer, pair) in self.trust.iter() {
-            if self.claimed_name(peer).as_ref() != Some(name) {
-                continue;
-            }
-            match pair.state(now) {
-                crate::io::TrustState::Mutual => {
-                    trusted.push(peer);
-                    all.insert(peer);
-                }
-                crate::io::TrustState::None => {}
-                _ => {
-                    all.insert(peer);
-                }
+    /// Moves lookups on to the DHT, or ends them.
+    fn tick(&mut self) {
+        let now = self.now.mono;
+        for key in self.lookups.resolver.over(now, is_joining(self)) {
+            if self.lookups.resolver.has_found(&key) || !self.continue_in_dht(&key) {
+                let lookup = self.own().resolver.finish(now, &key).map(Box::new);
+                self.emit(Change::LookupEnded { key, lookup });
             }
         }
-        if self.settings.name.as_ref() == Some(name) {
-            all.insert(self.me);
-        }
-        Claims { trusted, all: all.into_iter().collect() }
     }
 
-    /// Returns the name that a peer claims in its record or its statement.
-    pub(super) fn claimed_name(&self, peer: NodeId) -> Option<Name> {
-        if let Some(record) = self.known.record(peer) {
-            return record.name.clone();
-        }
-        self.trust.pair(peer)?.theirs.as_ref()?.name.clone()
+    fn next_wakeup(&self) -> Option<Mono> {
+        self.lookups.resolver.deadline()
     }
+}
 
-    fn knows(&self, peer: NodeId) -> bool {
-        self.is_related(peer)
-            || self.known.record(peer).is_some()
-            || self.last_addresses.contains_key(&peer)
-    }
-
-    fn known_ids(&self) -> BTreeSet<NodeId> {
-        let seeds = self.seeds.iter().filter_map(|seed| seed.peer);
-        self.known.ids().chain(self.related()).chain(seeds).collect()
-    }
-
-    /// Starts or joins a lookup of `key`; returns `false` if no node can be asked or a miss is
-    /// cached.
-    pub(super) fn look_up(&mut self, now: Now, key: &LookupKey) -> bool {
-        if self.resolver.is_in_flight(key) {
-            return true;
+impl Context<'_, Lookups> {
+    fn look_up(&mut self, key: &LookupKey) {
+        if self.lookups.resolver.is_in_flight(key) {
+            return;
         }
-        let neighbours = self.neighbours(now);
-        let joining = self.is_joining();
-        let missed = self.resolver.missed(now.mono, key) && !joining;
-        let alone = neighbours.is_empty() && !joining;
-        let deeper = self.may_ask_dht(now, key) || !self.gossiped_about(key).is_empty();
-        if missed || (alone && !deeper) || !self.active() {
-            return false;
-        }
-        let timeout = if joining { LOOKUP_TIMEOUT_JOINING } else { LOOKUP_TIMEOUT };
-        let timeout = if alone { Duration::ZERO } else { timeout };
-        let is_known = matches!(key, LookupKey::NodeId(id) if self.known.valid(now, *id).is_some());
-        let gossips = self.gossip.is_some();
+        let (now, neighbours) = (self.now, neighbours(self));
+        let timeout = match (is_joining(self), neighbours.is_empty()) {
+            (true, _) => LOOKUP_TIMEOUT_JOINING,
+            (false, false) => LOOKUP_TIMEOUT,
+            (false, true) => Duration::ZERO,
+        };
+        let known = &self.directory.known;
+        let is_known = matches!(key, LookupKey::NodeId(id) if known.valid(now, *id).is_some());
+        let gossips = self.settings.gossip.is_some();
         let first = if gossips { Layer::Gossip } else { Layer::Neighbours };
-        if !self.resolver.begin(now.mono, key, first, timeout, is_known) {
-            return false;
+        if !is_possible(self, key)
+            || !self.own().resolver.begin(now.mono, key, first, timeout, is_known)
+        {
+            return self.emit(Change::LookupEnded { key: key.clone(), lookup: None });
         }
         // A name can have several claimants, so neighbours are asked even after a hit.
-        if self.find_in_gossip(now, key) && !matches!(key, LookupKey::Name(_)) {
-            return true;
+        if self.find_in_gossip(key) && !matches!(key, LookupKey::Name(_)) {
+            return;
         }
         if gossips {
-            self.resolver.enter(now.mono, key, Layer::Neighbours, timeout);
+            self.own().resolver.enter(now.mono, key, Layer::Neighbours, timeout);
         }
         for (link, peer) in neighbours {
             self.ask(link, peer, key);
         }
-        true
+    }
+
+    /// Takes the matching records from the gossip table, and returns whether one is an answer.
+    fn find_in_gossip(&mut self, key: &LookupKey) -> bool {
+        let records: Vec<Record> = gossip::records_about(self, key).into_iter().cloned().collect();
+        let found = records.iter().any(|record| is_answer(self, key, record));
+        if found {
+            self.own().resolver.on_gossip(key);
+        }
+        for record in records {
+            self.emit(Change::record_found(record));
+        }
+        found
     }
 
     fn ask(&mut self, link: LinkId, peer: NodeId, key: &LookupKey) {
-        // Do not ask a peer for its own location.
-        if *key == LookupKey::NodeId(peer) {
-            return;
-        }
-        if let Some(ask) = self.resolver.question(key, link, peer) {
+        // A peer is not asked for its own location.
+        if *key != LookupKey::NodeId(peer)
+            && let Some(ask) = self.own().resolver.question(key, link, peer)
+        {
             self.send(link, Message::Ask(ask));
         }
     }
 
-    /// Lists the peers to query: public nodes, then seeds, then trusted peers.
-    fn neighbours(&self, now: Now) -> Vec<(LinkId, NodeId)> {
-        let mut ranked: Vec<(u8, LinkId, NodeId)> = Vec::new();
-        for peer in self.links.peers().filter(|peer| self.links.has_persistent(*peer)) {
-            let main = self.candidates.get(&peer).map(|c| c.endpoint);
-            let Some(link) = self.links.best(peer, main) else { continue };
-            if let Some(rank) = self.neighbour_rank(now, peer) {
-                ranked.push((rank, link.id, peer));
-            }
-        }
-        ranked.sort_unstable();
-        ranked.truncate(LOOKUP_NEIGHBOURS_MAX);
-        ranked.into_iter().map(|(_, link, peer)| (link, peer)).collect()
-    }
-
-    fn neighbour_rank(&self, now: Now, peer: NodeId) -> Option<u8> {
-        let public = self.links.of(peer).any(|l| l.proven.is_some_and(|p| p.public));
-        if public {
-            Some(0)
-        } else if !self.seeds_of(peer).is_empty() {
-            Some(1)
-        } else {
-            self.is_admitted(now, peer).then_some(2)
-        }
-    }
-
-    pub(super) fn is_neighbour(&self, peer: NodeId) -> bool {
-        self.links.of(peer).any(|l| l.proven.is_some_and(|p| p.public))
-    }
-
     /// Sends the running lookups to a newly connected neighbour.
-    pub(super) fn ask_new_neighbour(&mut self, now: Now, link: LinkId, peer: NodeId) {
-        let persistent = self.links.link(link).is_some_and(|l| !l.brief);
-        if persistent && self.neighbour_rank(now, peer).is_some() {
-            for key in self.resolver.keys() {
+    fn ask_new_neighbour(&mut self, link: LinkId, peer: NodeId) {
+        let persistent = self.connections.links.link(link).is_some_and(|link| !link.brief);
+        if persistent && neighbour_rank(self, peer).is_some() {
+            for key in self.lookups.resolver.keys() {
                 self.ask(link, peer, &key);
             }
         }
     }
 
-    pub(super) fn on_answer(
-        &mut self,
-        now: Now,
-        id: LinkId,
-        peer: NodeId,
-        answer: &LookupResponse,
-    ) {
-        let Some(key) = self.resolver.key_of(id, answer.id) else { return };
+    pub(crate) fn on_answer(&mut self, link: LinkId, peer: NodeId, answer: &LookupResponse) {
+        let Some(key) = self.lookups.resolver.key_of(link, answer.id) else { return };
         let mut found = false;
         for bytes in answer.records.iter().take(ANSWER_RECORDS_MAX) {
-            match self.read_record(now, bytes) {
-                Ok(None) => found |= !self.resolver.requires_newer(&key),
-                Ok(Some(record)) if !key.is_about(&record) => {
-                    debug!(link = id.0, "ignoring an answer that does not match the lookup");
+            match self.read_record(link, bytes) {
+                Ok(None) => found |= !self.lookups.resolver.requires_newer(&key),
+                Ok(Some(record)) if key.is_about(&record) => {
+                    found |= record.node_id() == self.me || is_answer(self, &key, &record);
+                    self.emit(Change::RecordFound { record: Box::new(record), from: Some(link) });
                 }
-                Ok(Some(record)) if record.node_id() == self.me => {
-                    found = true;
-                    self.on_own_seen(now, &record);
-                }
-                Ok(Some(record)) => {
-                    found |= self.is_answer(&key, &record);
-                    self.accept_record(now, record, Some(id));
-                }
-                Err(error) => self.on_record_refused(id, &error),
+                Ok(Some(_)) => debug!(link = link.0, "an answer does not match its lookup"),
+                Err(_) => {}
             }
         }
-        self.resolver.on_answer(&key, answer.id, peer, found);
-    }
-
-    /// Returns whether a record satisfies a lookup: it must be newer than any previously known one.
-    pub(super) fn is_answer(&self, key: &LookupKey, record: &Record) -> bool {
-        let newer = |known: &Record| record.precedence(known).is_gt();
-        !self.resolver.requires_newer(key) || self.known.record(record.node_id()).is_none_or(newer)
+        self.own().resolver.on_answer(&key, answer.id, peer, found);
     }
 
     /// Continues a lookup in the DHT; returns `false` if it is unavailable or was already queried.
-    fn continue_in_dht(&mut self, now: Now, key: &LookupKey) -> bool {
-        let asked_so_far = self.resolver.layer_of(key);
+    fn continue_in_dht(&mut self, key: &LookupKey) -> bool {
+        let is_asked = self.lookups.resolver.layer_of(key).is_none_or(|layer| layer == Layer::Dht);
         // The DHT would only return this run's own record.
-        let own = *key == LookupKey::NodeId(self.me);
-        if own || asked_so_far.is_none_or(|layer| layer == Layer::Dht) {
+        if is_asked || *key == LookupKey::NodeId(self.me) || !may_ask_dht(self, key) {
             return false;
         }
-        let Some(timeout) = self.ask_dht(now, key) else { return false };
-        self.resolver.enter(now.mono, key, Layer::Dht, timeout);
-        self.delegate_lookup(key);
-        self.pump_dht(now);
+        let now = self.now.mono;
+        self.own().resolver.enter(now, key, Layer::Dht, LOOKUP_DHT_TIMEOUT);
+        for link in dht::delegate_links(self).take(DHT_DELEGATES_MAX).collect::<Vec<_>>() {
+            if let Some(ask) = self.own().resolver.delegated(key, link) {
+                self.send(link, Message::Ask(ask));
+            }
+        }
+        let find = DhtCommand::FindValue { slot: dht::slot(key) };
+        self.emit(Change::run_in_dht(Purpose::Resolve(key.clone()), find));
         true
     }
 
-    /// Completes finished lookups and resumes the commands that wait for them.
-    pub(super) fn finish_lookups(&mut self, now: Now) {
-        let joining = self.is_joining();
-        for key in self.resolver.over(now.mono, joining) {
-            if !self.resolver.has_found(&key) && self.continue_in_dht(now, &key) {
-                continue;
-            }
-            let Some(finished) = self.resolver.finish(now.mono, &key) else { continue };
-            if finished.key == LookupKey::NodeId(self.me) {
-                self.finish_recovery(now);
-            }
-            self.resume_pending(now, &finished);
+    fn on_dht_result(&mut self, key: &LookupKey, outcome: &Outcome<Reach, Item>, holders: u32) {
+        let (now, records) = (self.now.mono, dht::records_in(outcome));
+        let found = records.iter().any(|r| key.is_about(r) && is_answer(self, key, r));
+        let Lookups { resolver, dht_misses } = self.own();
+        resolver.on_dht(key, found.then_some(holders));
+        if dht_misses.len() >= MISSES_MAX {
+            dht_misses.retain(|_, at| now.since(*at) < DHT_MISS_MEMORY);
+        }
+        if !found && dht_misses.len() < MISSES_MAX {
+            dht_misses.insert(key.clone(), now);
+        }
+        for record in records {
+            self.emit(Change::record_found(record));
         }
     }
-}
 
-/// Converts a peer reference to a lookup key.
-pub(super) fn lookup_key(reference: &PeerRef) -> LookupKey {
-    match reference {
-        PeerRef::NodeId(id) => LookupKey::NodeId(*id),
-        PeerRef::Address(address) => LookupKey::Address(address.prefix()),
-        PeerRef::Name(name) => LookupKey::Name(name.clone()),
-        PeerRef::Member(name) => LookupKey::Name(name.member.clone()),
+    /// Answers a lookup. Only a public node answers peers that it has not admitted.
+    pub(crate) fn on_ask(&mut self, link: LinkId, peer: NodeId, ask: LookupRequest) {
+        if !self.settings.public && !self.is_admitted(peer) {
+            return;
+        }
+        let records = records_for(self, &ask.key);
+        if records.is_empty() && ask.delegated == Some(true) && dht::takes_delegated_lookup(self) {
+            let find = DhtCommand::FindValue { slot: dht::slot(&ask.key) };
+            return self.emit(Change::run_in_dht(Purpose::Delegated { link, ask }, find));
+        }
+        self.answer(link, ask.id, records);
+    }
+
+    fn answer(&mut self, link: LinkId, id: u32, records: Vec<ByteVec>) {
+        self.counters().asks_answered += 1;
+        self.send(link, Message::Answer(LookupResponse { id, records }));
     }
 }
 
-/// Returns whether the answer came from a neighbour.
-pub(super) fn is_from_neighbour(finished: Option<&FinishedLookup>) -> Option<NodeId> {
-    finished.and_then(|l| l.flight.found_by)
+/// Returns whether a lookup of `key` is running or could start: there is a source to ask, and no
+/// miss is cached.
+pub(super) fn is_possible(state: &State, key: &LookupKey) -> bool {
+    let resolver = &state.lookups.resolver;
+    let has_source = || {
+        !neighbours(state).is_empty()
+            || may_ask_dht(state, key)
+            || !gossip::records_about(state, key).is_empty()
+    };
+    resolver.is_in_flight(key)
+        || is_joining(state)
+        || (state.is_active() && !resolver.missed(state.now.mono, key) && has_source())
+}
+
+/// Returns whether a record satisfies a lookup: it must be newer than any previously known one.
+pub(super) fn is_answer(state: &State, key: &LookupKey, record: &Record) -> bool {
+    let known = state.directory.known.record(record.node_id());
+    !state.lookups.resolver.requires_newer(key)
+        || known.is_none_or(|known| record.precedence(known).is_gt())
+}
+
+fn may_ask_dht(state: &State, key: &LookupKey) -> bool {
+    let missed = state.lookups.dht_misses.get(key);
+    let missed = missed.is_some_and(|at| state.now.mono.since(*at) < DHT_MISS_MEMORY);
+    dht::has_network(state) && (!missed || state.requests.awaits(key))
+}
+
+/// Lists the peers to query: public nodes, then seeds, then trusted peers.
+fn neighbours(state: &State) -> Vec<(LinkId, NodeId)> {
+    let links = &state.connections.links;
+    let persistent = links.peers().filter(|peer| links.has_persistent(*peer));
+    let rank = |p| Some((neighbour_rank(state, p)?, state.connections.best_link(p)?.id, p));
+    let mut ranked: Vec<_> = persistent.filter_map(rank).collect();
+    ranked.sort_unstable();
+    ranked.into_iter().take(LOOKUP_NEIGHBOURS_MAX).map(|(_, link, peer)| (link, peer)).collect()
+}
+
+fn neighbour_rank(state: &State, peer: NodeId) -> Option<u8> {
+    if state.connections.is_public(peer) {
+        Some(0)
+    } else if state.dialer.is_seed(peer) {
+        Some(1)
+    } else {
+        state.is_admitted(peer).then_some(2)
+    }
+}
+
+/// Lists the encoded records that answer another node's lookup.
+fn records_for(state: &State, key: &LookupKey) -> Vec<ByteVec> {
+    let known = &state.directory.known;
+    let ids = match key {
+        LookupKey::NodeId(id) => vec![*id],
+        LookupKey::Address(prefix) => known.by_address(*prefix).into_iter().collect(),
+        LookupKey::Name(name) => known.claimants(state.now, name),
+    };
+    let mut found: Vec<&Record> = ids.iter().filter_map(|id| known.valid(state.now, *id)).collect();
+    found.extend(state.instance.newest_record().filter(|record| key.is_about(record)));
+    for gossiped in gossip::records_about(state, key) {
+        if found.iter().all(|record| record.node_id() != gossiped.node_id()) {
+            found.push(gossiped);
+        }
+    }
+    found.into_iter().take(ANSWER_RECORDS_MAX).map(|r| r.bytes().to_vec().into()).collect()
 }

@@ -2,96 +2,298 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::{NodeId, Now};
+use homing_base::fleet::{FleetId, Ledger};
+use homing_base::record::CardRef;
+use homing_base::{InstanceId, MessageId, Name, NodeId, Now, Record, Reference, Service};
 
-use super::Agent;
-use crate::io::TrustState;
+use super::access::{Access, Relation};
+use super::protocols::{dht, gossip};
+use super::{Agent, authorization, naming};
+use crate::audit::NoteKey;
+use crate::io::{
+    AttestationView, Challenge, DhtView, Failure, FleetView, GossipView, Incoming, LinkId,
+    Outgoing, OutgoingState, PeerRef, ReferenceKey, ReferenceView, RosterEntry, Subscription,
+    TrustState,
+};
+use crate::links::Link;
 use crate::trust::access::{open_request, services_of};
-use crate::view::{LinkView, PeerView, TrustView};
+use crate::trust::is_undelivered;
+use crate::view::{Counters, LinkView, PeerView, TrustView};
 
 impl Agent {
-    /// Lists every related or connected peer, ordered by node ID.
+    /// Returns this agent's node ID.
     #[must_use]
-    pub fn peers(&self, now: Now) -> Vec<PeerView> {
-        let shown = self.links.peers().filter(|peer| self.links.has_persistent(*peer));
-        let seeds = self.seeds.iter().filter_map(|seed| seed.peer);
-        let all: BTreeSet<NodeId> = self.related().into_iter().chain(shown).chain(seeds).collect();
-        all.into_iter().filter(|peer| *peer != self.me).map(|p| self.peer(now, p)).collect()
+    pub fn node_id(&self) -> NodeId {
+        self.state.me
     }
 
-    /// Describes one identity, related or not.
+    /// Returns this run's latest record; `None` before the first publication.
     #[must_use]
-    pub fn peer(&self, now: Now, peer: NodeId) -> PeerView {
-        let pair = self.trust.pair(peer).cloned().unwrap_or_default();
-        PeerView {
-            node_id: peer,
-            alias: self.names.alias_of(peer).cloned(),
-            name: if self.shares_fleet(now, peer) && !self.trust.is_mutual(now, peer) {
-                self.fleets.machine.name_of(now, peer).cloned()
-            } else {
-                self.claimed_name(peer)
-            },
-            trust: TrustView {
-                state: match pair.state(now) {
-                    TrustState::None => self.effective_trust(now, peer),
-                    state => state,
-                },
-                ours: pair.ours.clone(),
-                theirs: pair.theirs.clone(),
-            },
-            record: self.known.record(peer).cloned(),
-            links: self.link_views(peer),
-            last_seen: self.last_seen.get(&peer).copied(),
-            network: self.candidates.get(&peer).map(|door| door.network),
-            software: self.links.of(peer).find_map(|link| link.software.clone()),
-            undelivered: crate::trust::is_undelivered(now, &pair),
-            neighbour: self.is_neighbour(peer),
+    pub fn own_record(&self) -> Option<&Record> {
+        self.state.instance.own.record()
+    }
+
+    /// Returns the card for the next record. The previous run's card applies until it is changed.
+    #[must_use]
+    pub fn own_card(&self) -> Option<&CardRef> {
+        self.state.instance.own.card.as_ref()
+    }
+
+    /// Returns the newer instance of this identity, if one runs elsewhere.
+    #[must_use]
+    pub fn superseded_by(&self) -> Option<InstanceId> {
+        self.state.instance.own.superseded().map(|record| record.instance)
+    }
+
+    /// Counts since the start of this run.
+    #[must_use]
+    pub fn counters(&self) -> &Counters {
+        &self.effects.counters
+    }
+
+    /// Returns whether a peer's clock has disagreed with ours recently, and not agreed since.
+    #[must_use]
+    pub fn has_clock_skew(&self, now: Now) -> bool {
+        self.state.connections.clock_skews.any(now.mono)
+    }
+
+    /// Returns what decides whether a peer and this agent may use each other's services.
+    #[must_use]
+    pub fn access(&self, now: Now, peer: NodeId) -> Access<'_> {
+        self.state.access(now, peer)
+    }
+
+    /// Returns the reason to reset an open stream for lack of evidence, if any.
+    #[must_use]
+    pub fn stream_objection(
+        &self,
+        now: Now,
+        (peer, endpoint): (NodeId, InstanceId),
+        service: &Service,
+        incoming: bool,
+    ) -> Option<String> {
+        let access = self.access(now, peer).at(endpoint);
+        // A stream that is no longer permitted is closed for that reason.
+        let evidence = if incoming {
+            access.incoming(service).check().ok()?
+        } else {
+            access.outgoing(service).evidence
+        };
+        if self.state.authorization.is_untracked(peer, service, &evidence) {
+            return Some("the service now requires evidence".into());
         }
+        evidence.status.objection().map(str::to_owned)
     }
 
-    /// Describes one peer if [`Agent::peers`] lists it.
+    /// Prepares a challenge for every kind of evidence, if the peer's main door is connected.
     #[must_use]
-    pub fn listed_peer(&self, now: Now, peer: NodeId) -> Option<PeerView> {
-        let listed = peer != self.me && (self.links.has_persistent(peer) || self.is_related(peer));
-        listed.then(|| self.peer(now, peer))
+    pub fn challenge_for(&self, now: Now, peer: NodeId) -> Option<Challenge> {
+        authorization::challenge_for(&self.state, now, peer)
+    }
+
+    /// Describes every peer that must present evidence or has been asked for it.
+    #[must_use]
+    pub fn attestation_views(&self, now: Now) -> Vec<AttestationView> {
+        authorization::verdicts::views(&self.state, now)
+    }
+
+    /// Resolves a peer reference from local knowledge, without lookups or pinning.
+    ///
+    /// # Errors
+    /// [`Failure::NotFound`], [`Failure::Ambiguous`], [`Failure::NameMoved`].
+    pub fn resolve_locally(&self, now: Now, reference: &PeerRef) -> Result<NodeId, Failure> {
+        naming::resolve(&self.state, now, reference, 0).map(|found| found.peer)
+    }
+
+    /// Returns the aliases, by name.
+    #[must_use]
+    pub fn aliases(&self) -> Vec<(Name, NodeId)> {
+        self.state.directory.names.aliases().clone().into_iter().collect()
+    }
+
+    /// Returns the pinned names in sorted order.
+    #[must_use]
+    pub fn pins(&self) -> Vec<(Name, NodeId)> {
+        self.state.directory.names.pins().clone().into_iter().collect()
     }
 
     /// Returns whether another identity claims a pinned name that no alias has settled.
     #[must_use]
     pub fn has_contested_name(&self, now: Now) -> bool {
-        self.names.pins().iter().any(|(name, pinned)| {
-            !self.names.aliases().contains_key(name)
-                && self.known.claimants(now, name).iter().any(|claimant| claimant != pinned)
+        let (names, known) = (&self.state.directory.names, &self.state.directory.known);
+        names.pins().iter().any(|(name, pinned)| {
+            !names.aliases().contains_key(name)
+                && known.claimants(now, name).iter().any(|claimant| claimant != pinned)
         })
     }
 
-    /// Returns the peer that is authenticated on a link.
+    /// Lists every related or connected peer, ordered by node ID.
     #[must_use]
-    pub fn peer_on(&self, link: crate::io::LinkId) -> Option<NodeId> {
-        self.links.link(link)?.peer()
+    pub fn peers(&self, now: Now) -> Vec<PeerView> {
+        let (state, links) = (&self.state, &self.state.connections.links);
+        let mut all: BTreeSet<NodeId> = state.related();
+        all.extend(links.peers().filter(|peer| links.has_persistent(*peer)));
+        all.extend(state.dialer.seed_peers().filter(|peer| *peer != state.me));
+        all.into_iter().map(|peer| self.peer(now, peer)).collect()
     }
 
-    fn link_views(&self, peer: NodeId) -> Vec<LinkView> {
-        let addresses_since = self.candidates.get(&peer).map(|door| door.since).unwrap_or_default();
-        let view = |link: &crate::links::Link| {
+    /// Describes one peer if [`Agent::peers`] lists it.
+    #[must_use]
+    pub fn listed_peer(&self, now: Now, peer: NodeId) -> Option<PeerView> {
+        let listed =
+            self.state.connections.links.has_persistent(peer) || self.state.is_related(peer);
+        (listed && peer != self.state.me).then(|| self.peer(now, peer))
+    }
+
+    /// Describes one identity, related or not.
+    #[must_use]
+    pub fn peer(&self, now: Now, peer: NodeId) -> PeerView {
+        let (state, connections) = (&self.state, &self.state.connections);
+        let pair = state.statements.trust.pair(peer).cloned().unwrap_or_default();
+        let (relation, door) = (self.access(now, peer).relation(), connections.doors.get(&peer));
+        let name = match relation {
+            Relation::Member => state.fleets.machine.name_of(now, peer),
+            _ => naming::claimed_name(state, peer),
+        };
+        let link_view = |link: &Link| {
             link.proven.map(|proven| LinkView {
                 link: link.id,
                 door: link.door,
                 endpoint: link.remote,
                 proven_at: proven.at,
-                punching_since: link.path_since.max(addresses_since),
+                punching_since: link.path_since.max(door.map(|d| d.since).unwrap_or_default()),
                 last_heard: link.liveness.heard,
                 rtt: link.liveness.rtt,
             })
         };
-        self.links.of(peer).filter_map(view).collect()
+        PeerView {
+            node_id: peer,
+            alias: state.directory.names.alias_of(peer).cloned(),
+            name: name.cloned(),
+            record: state.directory.known.record(peer).cloned(),
+            links: connections.links.of(peer).filter_map(link_view).collect(),
+            last_seen: connections.last_seen.get(&peer).copied(),
+            network: door.map(|door| door.network),
+            software: connections.links.of(peer).find_map(|link| link.software.clone()),
+            undelivered: is_undelivered(now, &pair),
+            neighbour: connections.is_public(peer),
+            trust: TrustView {
+                relation,
+                state: match (pair.state(now), relation) {
+                    (TrustState::None, Relation::Member) => TrustState::Mutual,
+                    (state, _) => state,
+                },
+                ours: pair.ours,
+                theirs: pair.theirs,
+            },
+        }
+    }
+
+    /// Returns the peer that is authenticated on a link.
+    #[must_use]
+    pub fn peer_on(&self, link: LinkId) -> Option<NodeId> {
+        self.state.connections.caller_on(link).map(|(peer, _)| peer)
+    }
+
+    /// Describes the DHT; `None` if it is disabled.
+    #[must_use]
+    pub fn dht_view(&self, now: Now) -> Option<DhtView> {
+        dht::view(&self.state, now)
+    }
+
+    /// Describes gossip; `None` if it is disabled.
+    #[must_use]
+    pub fn gossip_view(&self) -> Option<GossipView> {
+        self.state.gossip.view()
+    }
+
+    /// Returns the unexpired record of `peer` in the gossip table.
+    #[must_use]
+    pub fn gossiped(&self, peer: &NodeId) -> Option<&Record> {
+        gossip::record_of(&self.state, peer)
+    }
+
+    /// Lists up to `max` gossiped records after `after`, by node ID, including tombstones.
+    #[must_use]
+    pub fn gossip_records(&self, after: Option<NodeId>, max: usize) -> Vec<Record> {
+        gossip::records_after(&self.state, after).take(max).cloned().collect()
+    }
+
+    /// Returns the key that verifies this agent's cosignatures.
+    #[must_use]
+    pub fn witness_key(&self) -> &NoteKey {
+        self.state.witness.machine.key()
+    }
+
+    /// Describes the fleets that this agent has joined or administers.
+    #[must_use]
+    pub fn fleets(&self, now: Now) -> Vec<FleetView> {
+        self.state.fleets.machine.views(now)
+    }
+
+    /// Returns the ledger of a fleet that this node is involved in or carries.
+    #[must_use]
+    pub fn fleet_ledger(&self, fleet: FleetId) -> Option<&Ledger> {
+        self.state.fleets.machine.ledger(fleet)
+    }
+
+    /// Lists an identity's valid memberships, including those in fleets that this node only carries.
+    #[must_use]
+    pub fn memberships(&self, now: Now, peer: NodeId) -> Vec<RosterEntry> {
+        self.state.fleets.machine.memberships(now, peer)
+    }
+
+    /// Returns unread messages, oldest first, including files not yet fetched.
+    pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {
+        self.state.mail.machine.inbox()
+    }
+
+    /// Returns undelivered messages, ordered by peer and age.
+    pub fn outbox(&self) -> impl Iterator<Item = (&Outgoing, OutgoingState)> {
+        self.state.mail.machine.outbox()
+    }
+
+    /// Looks up an undelivered message.
+    #[must_use]
+    pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {
+        self.state.mail.machine.outgoing(id)
+    }
+
+    /// Returns this agent's subscriptions.
+    #[must_use]
+    pub fn subscriptions(&self) -> Vec<Subscription> {
+        self.state.mail.machine.subscriptions()
+    }
+
+    /// Returns the peers' subscriptions to this agent's topics.
+    #[must_use]
+    pub fn subscribers(&self) -> Vec<(NodeId, Subscription)> {
+        self.state.mail.machine.subscribers()
+    }
+
+    /// References of this identity and those kept for others.
+    #[must_use]
+    pub fn references(&self, now: Now) -> Vec<ReferenceView> {
+        self.state.references.machine.views(now)
+    }
+
+    /// Returns the latest known version of a reference, even if it has expired.
+    #[must_use]
+    pub fn known_reference(&self, key: &ReferenceKey) -> Option<Reference> {
+        self.state.references.machine.newest(&key.slot())
     }
 }
 
 impl TrustView {
+    /// Returns the state that access follows, which is mutual for any trusted peer.
+    #[must_use]
+    pub fn effective_state(&self) -> TrustState {
+        if let Relation::Untrusted(state) = self.relation { state } else { TrustState::Mutual }
+    }
+
     /// Returns the services of the peer's pending request, if any. `Some(None)` means all services.
     #[must_use]
-    pub fn pending_services(&self) -> Option<Option<Vec<homing_base::Service>>> {
+    pub fn pending_services(&self) -> Option<Option<Vec<Service>>> {
         let theirs = self.theirs.as_ref()?;
         match self.state {
             TrustState::Pending => Some(theirs.services.clone()),

@@ -83,16 +83,6 @@ impl Fleets {
         })
     }
 
-    /// Returns the reason if the policies deny this agent access to a fellow member's service.
-    #[must_use]
-    pub fn denial(&self, now: Now, peer: NodeId, service: &Service) -> Option<Failure> {
-        let (fleet, verdict) = self
-            .verdicts(now, self.me, peer, service)
-            .max_by_key(|(_, verdict)| verdict.allowed)?;
-        let cause = FleetCause::Denied { peer, service: service.clone(), reason: verdict.reason };
-        (!verdict.allowed).then(|| failure(fleet, cause))
-    }
-
     /// Explains why a peer that is known from a fleet is not a fellow member.
     #[must_use]
     pub fn exclusion(&self, now: Now, peer: NodeId) -> Option<Failure> {

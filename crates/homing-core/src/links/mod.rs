@@ -64,10 +64,6 @@ pub(crate) struct Link {
     pub relayed: bool,
     /// When the link came up, or last changed between a relayed and a direct path.
     pub path_since: Mono,
-    /// When the DHT last sent something over it.
-    pub dht_sent: Mono,
-    /// When the oldest unanswered DHT request was sent.
-    pub dht_pending_since: Option<Mono>,
 }
 
 /// The facts established by a valid `Hello`.
@@ -118,14 +114,12 @@ impl Link {
             budgets: BTreeMap::new(),
             relayed: false,
             path_since: now,
-            dht_sent: now,
-            dht_pending_since: None,
         }
     }
 
-    /// Returns when the DHT last used the link.
-    pub(crate) fn dht_used(&self) -> Mono {
-        self.dht_sent.max(self.liveness.heard)
+    /// Returns whether protocols other than the DHT may use the link.
+    pub(crate) fn is_usable(&self) -> bool {
+        !self.brief && self.last_sent.record.is_some()
     }
 
     pub(crate) fn peer(&self) -> Option<NodeId> {
@@ -197,6 +191,15 @@ impl Links {
     /// Returns the authenticated links to a peer, oldest first.
     pub(crate) fn of(&self, peer: NodeId) -> impl Iterator<Item = &Link> {
         self.by_peer.get(&peer).into_iter().flatten().filter_map(|id| self.table.get(id))
+    }
+
+    /// Lists the IDs of some links, so that the table can be changed while going through them.
+    pub(crate) fn select(&self, is_wanted: impl Fn(&Link) -> bool) -> Vec<LinkId> {
+        self.iter().filter(|link| is_wanted(link)).map(|link| link.id).collect()
+    }
+
+    pub(crate) fn ids(&self) -> Vec<LinkId> {
+        self.select(|_| true)
     }
 
     pub(crate) fn ids_of(&self, peer: NodeId) -> Vec<LinkId> {

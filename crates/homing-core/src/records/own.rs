@@ -212,15 +212,18 @@ impl OwnRecord {
     }
 
     /// Signs the next record, which takes effect after [`OwnRecord::keep`]. An oversized record
-    /// drops addresses first, then services, then all relays except the home relay.
+    /// drops addresses first, then services, then all relays except the home relay. `floor` is a
+    /// trust floor that is about to be raised.
     pub(crate) fn sign(
         &self,
         now: Now,
         key: &IdentityKey,
         settings: &Settings,
         facts: &EndpointFacts,
+        floor: Option<Wall>,
     ) -> Result<PendingRecord, RecordError> {
-        let content = self.content(key, settings, facts);
+        let mut content = self.content(key, settings, facts);
+        content.trust_floor = content.trust_floor.max(floor);
         let mut record = content.clone();
         record.sequence = match self.resumed_step {
             Some(step) => Seq(self.previous.0.saturating_add(step)),

@@ -148,6 +148,13 @@ impl Trust {
         self.state(now, peer) == TrustState::Mutual
     }
 
+    /// Lists the peers with mutual trust.
+    pub(crate) fn mutual(&self, now: Now) -> impl Iterator<Item = NodeId> {
+        self.iter()
+            .filter(move |(_, pair)| pair.state(now) == TrustState::Mutual)
+            .map(|(peer, _)| peer)
+    }
+
     /// Signs a statement that supersedes all earlier ones with `peer`. The caller persists it and
     /// then calls [`Trust::keep_ours`].
     pub(crate) fn sign(

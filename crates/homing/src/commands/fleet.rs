@@ -29,15 +29,18 @@ struct Context<'a> {
     /// The client, if the daemon is running.
     daemon: Option<&'a Client>,
     admin: Admin<'a>,
+    /// Whether `admin` uses the key directory of the home, as the daemon does.
+    has_own_keys: bool,
     /// The fleet that the user selected.
     fleet: Option<String>,
 }
 
 pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
+    let has_own_keys = args.keys.is_none();
     let keyring = args.keys.map_or_else(|| Keyring::of(&session.home), Keyring::at);
     let daemon = launch::running(session).await?.and(Some(session.client()?));
     let admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon));
-    let mut context = Context { session, daemon, admin, fleet: args.fleet };
+    let mut context = Context { session, daemon, admin, has_own_keys, fleet: args.fleet };
     context.fleet = context.selected(args.command.fleet()).await?;
     let context = &context;
     match args.command {

@@ -43,7 +43,10 @@ fn persists_before_it_tells_anybody() {
     let mut world = World::pair();
     world.log.clear();
     world.command(1, handshake(2)).unwrap();
-    let statement = |o: &Output| matches!(o, Output::Persist(batch) if batch.iter().any(|w| matches!(w, Write::Statement(_))));
+    let statement = |o: &Output| {
+        matches!(o, Output::Persist(batch)
+        if batch.iter().any(|w| matches!(w, Write::Statement(_))))
+    };
     let told = |o: &Output| {
         matches!(o, Output::Reply { .. } | Output::Send { message: Message::Trust(_), .. })
     };

@@ -86,7 +86,7 @@ impl Node {
         })?;
         let (peer, now) = (stream.peer(), self.now());
         let known = self.query(move |agent| {
-            let granted = agent.grant_requirement(peer).cloned();
+            let granted = agent.access(now, peer).grant_evidence().by_grant;
             let views = agent.attestation_views(now).into_iter().filter(|view| view.peer == peer);
             let in_force: Vec<_> = views.flat_map(|view| view.required).collect();
             Some((

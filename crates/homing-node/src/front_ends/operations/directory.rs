@@ -190,7 +190,7 @@ impl Node {
         let transport = &self.shared.transport;
         let reason = paths::why_relayed(&PathConditions {
             peer: &self.myself().label(),
-            trust: view.trust.state,
+            trust: view.trust.effective_state(),
             ours: view.network?,
             theirs: Some(transport.facts().network),
             age: paths::age(paths::best(view, transport).link, self.now().mono),

@@ -7,19 +7,21 @@ use async_trait::async_trait;
 use homing_api::agent::{Done, Info};
 use homing_api::fleets::{
     ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember, FleetMembers, JoinFleet,
-    LeaveFleet,
+    LeaveFleet, PolicyVerdict, TestPolicy,
 };
 use homing_api::peers::Path;
-use homing_api::{ApiError, Schema, Stamp};
+use homing_api::{ApiError, Schema, Stamp, words};
 use homing_base::fleet::{FleetError, FleetId};
 use homing_base::{Address, NodeId};
-use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry};
+use homing_core::access::{Basis, Relation};
+use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry, TrustState};
 use homing_core::{Answer, Command};
 
 use crate::composers::node::Node;
-use crate::handles::agent::expect_answer;
+use crate::handles::agent::{expect_answer, peer_ref};
 use crate::handles::problem::fleet as problem;
 use crate::resources::config::{Value, peer_hint};
+use crate::resources::events::state_of;
 use crate::resources::transport::paths;
 use crate::roles::fleet::monitor::Monitor;
 use crate::roles::fleet::startup::Join;
@@ -42,6 +44,42 @@ impl Node {
     #[must_use]
     pub fn fleet_admin(&self) -> Admin<'_> {
         Admin::new(Keyring::of(self.home()), Some(self))
+    }
+
+    /// Explains whether one member may use a service of another. If this agent is one of the two,
+    /// its statements with the other can replace the policy in force.
+    pub(crate) async fn test_fleet_policy(
+        &self,
+        request: TestPolicy,
+    ) -> Result<PolicyVerdict, ApiError> {
+        let verdict = self.fleet_admin().test_policy(&request).await?;
+        let (now, TestPolicy { from, to, service, policy, .. }) = (self.now(), request);
+        let decide = self.query(move |agent| {
+            let find = |text: &str| agent.resolve_locally(now, &peer_ref(text).ok()?).ok();
+            match (find(&from)?, find(&to)?) {
+                (from, to) if to == agent.node_id() => {
+                    Some(agent.access(now, from).incoming(&service))
+                }
+                (from, to) if from == agent.node_id() => {
+                    Some(agent.access(now, to).outgoing(&service))
+                }
+                _ => None,
+            }
+        });
+        let Some(decision) = decide.await?.filter(|_| policy.is_none()) else { return Ok(verdict) };
+        let reason = match (&decision.basis, decision.relation) {
+            (Basis::Grant(scope), _) => {
+                format!("a handshake between the two replaces the policy, and allows: {scope}")
+            }
+            (_, Relation::Untrusted(state)) if state != TrustState::None => {
+                format!(
+                    "trust between the two overrides the policy: {}",
+                    words::trust_state(state_of(state))
+                )
+            }
+            _ => return Ok(verdict),
+        };
+        Ok(PolicyVerdict { allowed: decision.is_permitted(), rule: None, reason, ..verdict })
     }
 
     /// Lists the fleets that this agent has joined or administers.

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use homing_api::ApiError;
 use homing_base::Now;
 use homing_core::Agent;
-use homing_core::io::TrustState;
 use homing_core::view::{Counters, DhtView};
 use homing_http::metrics::Text;
 
@@ -25,7 +24,7 @@ fn snapshot(agent: &Agent, now: Now) -> Snapshot {
     let peers = agent.peers(now);
     Snapshot {
         counters: agent.counters().clone(),
-        trusted: peers.iter().filter(|p| p.trust.state == TrustState::Mutual).count(),
+        trusted: peers.iter().filter(|p| p.trust.relation.is_trusted()).count(),
         links: peers.iter().map(|p| p.links.len()).sum(),
         peers: peers.len(),
     }

@@ -30,6 +30,7 @@ use homing_api::trust::TrustFacts;
 use homing_api::{HOMING, Stamp};
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Now, Service, StatementKind, Wall};
+use homing_core::access::Relation;
 use homing_core::io::TrustState;
 use homing_core::view::{PeerView, TrustView};
 
@@ -62,7 +63,7 @@ fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> WithPres
     let best = paths::best(peer, &shared.transport);
     let reason = reason(shared, peer, now, idle);
     let path = explained(best.path, reason.clone());
-    let presence = Presence::of(Some(&path), idle, state_of(peer.trust.state));
+    let presence = Presence::of(Some(&path), idle, state_of(peer.trust.effective_state()));
     let (streams, received_bytes, sent_bytes) = shared.streams.traffic(peer.node_id);
     let record = peer.record.as_ref();
     let heard = best.link.map(|_| now.wall);
@@ -130,7 +131,7 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
         }
         PathKind::Relay | PathKind::Connecting => Some(paths::why_relayed(&PathConditions {
             peer: &label,
-            trust: peer.trust.state,
+            trust: peer.trust.effective_state(),
             ours: shared.transport.facts().network,
             theirs: peer.network,
             age: paths::age(best.link, now.mono),
@@ -149,7 +150,7 @@ fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
         Some(record) if record.expires <= now => {
             format!("its record expired at {}", record.expires)
         }
-        Some(_) if peer.trust.state == TrustState::Mutual && peer.trust.ours.is_none() => {
+        Some(_) if peer.trust.relation == Relation::Member => {
             "it is connected neither to this agent nor to its neighbours in the fleet".to_owned()
         }
         Some(_) if peer.trust.state == TrustState::Pending => {

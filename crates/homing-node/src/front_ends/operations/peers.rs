@@ -13,7 +13,7 @@ use homing_api::peers::{
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{Address, Name, NodeId};
-use homing_core::io::{Layer, Resolution as Resolved, TrustState};
+use homing_core::io::{Layer, Resolution as Resolved};
 use homing_core::view::{DhtView, PeerView};
 use homing_core::{Answer, Command};
 
@@ -192,7 +192,7 @@ impl Node {
                 };
                 agent.aliases().into_iter().for_each(|(n, p)| note(n, p, AliasKind::Alias));
                 for view in agent.peers(now) {
-                    if let (TrustState::Mutual, Some(name)) = (view.trust.state, view.name) {
+                    if let Some(name) = view.name.filter(|_| view.trust.relation.is_trusted()) {
                         note(name, view.node_id, AliasKind::Claim);
                     }
                 }

@@ -376,7 +376,8 @@ impl Node {
         let mut keepers = Vec::new();
         for (peer, until) in &view.keepers {
             let (holds_until, id) = (until.map(Stamp), *peer);
-            let trusted = self.query(move |agent| agent.is_trusted(now, id)).await?;
+            let trusted =
+                self.query(move |agent| agent.access(now, id).relation().is_trusted()).await?;
             keepers.push(Keeper { peer: self.summary(id).await?, holds_until, trusted });
         }
         let shown = match (&owner, &name) {

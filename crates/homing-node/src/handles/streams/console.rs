@@ -30,7 +30,8 @@ impl Streams {
         }
         let console = self.tables().console.clone().ok_or(Refusal::NoSuchService)?;
         let (now, service) = (self.agent.now(), service.clone());
-        let named = self.agent.query(move |agent| agent.grants_by_name(now, peer, &service));
+        let named =
+            self.agent.query(move |agent| agent.access(now, peer).may_use_console(&service));
         if !named.await.unwrap_or(false) {
             return Err(Refusal::ScopeDenied);
         }

@@ -282,7 +282,7 @@ fn describe_general(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Even
 
 /// Describes a peer, or a fellow member even if it is not in use.
 pub(crate) fn known_peer(agent: &Agent, peer: NodeId, now: Now) -> Option<PeerView> {
-    let member = || Some(agent.peer(now, peer)).filter(|v| v.trust.state == TrustState::Mutual);
+    let member = || Some(agent.peer(now, peer)).filter(|v| v.trust.relation.is_trusted());
     agent.listed_peer(now, peer).or_else(member)
 }
 

@@ -17,7 +17,6 @@ use bao_tree::io::{BaoContentItem, DecodeError};
 use bytes::BytesMut;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{ContentId, NodeId, Service};
-use homing_core::io::TrustState;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -151,7 +150,7 @@ impl Content {
     async fn holders(self: &Arc<Self>, named: &[String]) -> Result<Vec<String>, ApiError> {
         let now = self.dialer.agent.clock.now();
         let mut peers = self.dialer.agent.query(move |agent| agent.peers(now)).await?;
-        peers.retain(|peer| peer.trust.state == TrustState::Mutual);
+        peers.retain(|peer| peer.trust.relation.is_trusted());
         peers.sort_by_key(|peer| (peer.links.is_empty(), std::cmp::Reverse(peer.last_seen)));
         let mut holders = Vec::new();
         for text in named {

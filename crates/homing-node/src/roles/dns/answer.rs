@@ -201,8 +201,9 @@ fn find_address(
         return Ok(found(agent, now, id, name, expires));
     }
     let view = agent.peer(now, id);
+    // An administrator resolves the members of its fleet without being one.
     let is_member = view.trust.state == TrustState::None && matches!(peer, PeerRef::Member(_));
-    if scope == DnsScope::Trusted && view.trust.state != TrustState::Mutual && !is_member {
+    if scope == DnsScope::Trusted && !view.trust.relation.is_trusted() && !is_member {
         return Err(Reply::nothing(zone).why(
             PROHIBITED,
             "that agent is not trusted; run homing handshake or set dns.scope = \"all\"",

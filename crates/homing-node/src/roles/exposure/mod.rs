@@ -207,16 +207,17 @@ impl Exposures {
 
     /// Returns the services that `peer` may use, as a JSON array. See [`crate::handles::service_list`].
     pub(crate) async fn service_list(&self, peer: NodeId, wanted: &Service) -> String {
-        let now = self.agent.now();
-        let grant = self.agent.query(move |agent| agent.peer(now, peer).trust.ours).await;
-        let scope = grant.ok().flatten().map(|grant| grant.scope());
-        let mut services = self.streams.services();
-        let table = self.table();
+        let (now, mut services) = (self.agent.now(), self.streams.services());
         services.retain(|name| {
-            let hidden = name.is_reserved() || named(&table, name).any(|(_, e)| e.entry.unlisted);
-            (name == wanted || !hidden) && scope.as_ref().is_some_and(|scope| scope.admits(name))
+            let is_unlisted = || named(&self.table(), name).any(|(_, e)| e.entry.unlisted);
+            name == wanted || !(name.is_reserved() || is_unlisted())
         });
-        serde_json::json!(services).to_string()
+        let permitted = self.agent.query(move |agent| {
+            let access = agent.access(now, peer);
+            services.retain(|name| access.incoming(name).is_permitted());
+            services
+        });
+        serde_json::json!(permitted.await.unwrap_or_default()).to_string()
     }
 
     /// Returns the protocol of any service, exposed or not.

@@ -8,7 +8,7 @@ use homing_base::fleet::Membership;
 use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
 use homing_core::audit::Hash;
 use homing_core::audit::witness::{self, CosignError};
-use homing_core::io::{self, PeerRef, TrustState};
+use homing_core::io::{self, PeerRef};
 use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command, Failure};
 use homing_registry::entity::EntityKey;
@@ -110,7 +110,7 @@ impl Network for NodeNetwork {
 
     async fn registries(&self) -> Vec<NodeId> {
         let trusted = self.views().await.into_iter();
-        let serving = trusted.filter(|p| p.trust.state == TrustState::Mutual && serves(p));
+        let serving = trusted.filter(|p| p.trust.relation.is_trusted() && serves(p));
         serving.map(|p| p.node_id).collect()
     }
 

@@ -126,7 +126,11 @@ fn summary(policy: &Policy) -> String {
 }
 
 async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
-    let verdict = context.admin.test_policy(request).await?;
+    // Only the daemon knows whether a handshake has replaced the policy for this agent.
+    let verdict = match context.daemon {
+        Some(client) if context.has_own_keys => client.test_fleet_policy(request).await?,
+        _ => context.admin.test_policy(request).await?,
+    };
     let TestPolicy { from, to, service, .. } = request;
     let (word, verb) = if verdict.allowed { ("allowed", "may") } else { ("denied", "may not") };
     let (fleet, reason) = (&verdict.fleet, &verdict.reason);

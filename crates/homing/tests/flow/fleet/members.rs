@@ -43,9 +43,20 @@ fn the_policy_is_explained_enforced_and_overridden_by_a_revocation() {
     }
 
     let query = until("the stream opens", || open(&worker, "db-1.research", "5432"));
+    let wider = POLICY.replace("'5432'", "'5432', 'typo'");
+    set_policy(admin, &wider);
+    let missing = until_refused(&worker, "db-1.research", "typo", "no_such_service");
+    assert_eq!(missing["why"], "available services: 5432", "the list follows the policy");
+
     db.json(&["trust", "revoke", "worker-3.research", "--yes"]);
     wait_until_closed(&query);
     until_refused(&worker, "db-1.research", "5432", "peer_not_trusted");
+    for party in [&db, &worker] {
+        until("the test knows of the revocation", || {
+            let done = party.run(&["fleet", "policy", "test", "worker-3", "db-1", "5432"]);
+            if done.code == 5 && done.stdout.contains("revoked") { Ok(()) } else { Err(done) }
+        });
+    }
 }
 
 #[test]

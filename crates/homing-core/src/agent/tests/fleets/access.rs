@@ -63,7 +63,8 @@ fn a_pairwise_revocation_wins_even_if_the_peer_asks_again() {
     fleet.world.command(WORKER, handshake(DB)).unwrap();
     fleet.world.run_for(secs(2));
     assert_eq!(fleet.world.state(DB, WORKER), TrustState::Pending);
-    assert!(!fleet.world.agent(DB).is_trusted(fleet.world.clock(DB), id(WORKER)));
+    let access = fleet.world.agent(DB).access(fleet.world.clock(DB), id(WORKER));
+    assert!(!access.relation().is_trusted());
 }
 
 #[test]

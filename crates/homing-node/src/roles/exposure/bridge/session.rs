@@ -218,7 +218,10 @@ impl Session {
         loop {
             sleep(CHECK_PERIOD).await;
             let (now, peer) = (self.agent.now(), self.key.peer);
-            let is_trusted = self.agent.query(move |agent| agent.is_trusted(now, peer)).await;
+            let is_trusted = self
+                .agent
+                .query(move |agent| agent.access(now, peer).relation().is_trusted())
+                .await;
             if !is_trusted.unwrap_or(false) || self.routes().is_expired(now.mono) {
                 return;
             }

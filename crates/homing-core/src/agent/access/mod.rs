@@ -1,0 +1,263 @@
+//! The one place that decides whether a peer may use a service, and on what basis.
+//!
+//! | pairwise statements | fellow member | other peer |
+//! |---|---|---|
+//! | mutual trust | the grant decides | the grant decides |
+//! | none, or only the peer's request | the policy decides | no access |
+//! | our open request | the policy decides, within the request's scope | no access |
+//! | rejected, revoked or expired | no access | no access |
+//!
+//! What a grant or policy permits may still need [`Evidence`]. Nothing here changes any state:
+//! fetching evidence and closing streams are the jobs of the parts that ask.
+
+mod evidence;
+#[cfg(test)]
+mod tests;
+
+use homing_base::fleet::{self, Reason};
+use homing_base::{InstanceId, Name, NodeId, Now, Scope, Service};
+
+use crate::fleets::Fleets;
+use crate::io::{
+    EvidenceStatus, Failure, FleetCause, FleetFailure, Report, ServiceRequirements, TrustState,
+};
+use crate::message::Refusal;
+use crate::trust::Pair;
+use crate::trust::state::is_consent;
+pub use evidence::Evidence;
+
+/// Everything that bears on access between this agent and one peer, at one time.
+#[derive(Clone, Copy)]
+pub struct Access<'a> {
+    pub(super) now: Now,
+    pub(super) me: NodeId,
+    pub(super) peer: NodeId,
+    /// The endpoint that the evidence must belong to; `None` for the peer's current one.
+    pub(super) endpoint: Option<InstanceId>,
+    pub(super) pair: Option<&'a Pair>,
+    pub(super) fleets: &'a Fleets,
+    pub(super) services: &'a ServiceRequirements,
+    /// The latest report on the peer's current instance.
+    pub(super) report: Option<&'a Report>,
+}
+
+/// Why a peer is trusted, if it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// Both sides consent, so their grants decide.
+    Pairwise,
+    /// Both are members of a fleet, so its policy decides.
+    Member,
+    /// The peer has no access. This is the state of the statements with it.
+    Untrusted(TrustState),
+}
+
+impl Relation {
+    /// Returns whether the peer is trusted, pairwise or as a fellow member.
+    #[must_use]
+    pub fn is_trusted(self) -> bool {
+        !matches!(self, Self::Untrusted(_))
+    }
+}
+
+/// The answer for one service in one direction.
+#[derive(Clone, Debug)]
+pub struct Decision {
+    /// The relation to the peer.
+    pub relation: Relation,
+    /// Whether the call may go ahead.
+    pub verdict: Verdict,
+    /// What permitted or denied it.
+    pub basis: Basis,
+    /// What the peer has to prove, and whether it has.
+    pub evidence: Evidence,
+}
+
+/// Whether a call may go ahead.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Verdict {
+    /// The call may go ahead.
+    Allow,
+    /// It is permitted, but the peer's evidence does not meet the requirements.
+    NeedsEvidence,
+    /// It is not permitted, for this reason.
+    Deny(Failure),
+}
+
+/// What a verdict rests on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Basis {
+    /// The peer is not trusted.
+    NoTrust,
+    /// The statement of the service's owner, which has this scope.
+    Grant(Scope),
+    /// The policy of a fleet that both are in.
+    Policy {
+        /// The fleet's name.
+        fleet: Name,
+        /// The rule or default that applied.
+        reason: Reason,
+    },
+}
+
+impl Decision {
+    fn new(relation: Relation, basis: Basis, denial: Option<Failure>, evidence: Evidence) -> Self {
+        let verdict = match denial {
+            Some(failure) => Verdict::Deny(failure),
+            None if evidence.status == EvidenceStatus::Verified => Verdict::Allow,
+            None => Verdict::NeedsEvidence,
+        };
+        Self { relation, verdict, basis, evidence }
+    }
+
+    /// Returns whether a grant or policy permits the call, whatever the evidence.
+    #[must_use]
+    pub fn is_permitted(&self) -> bool {
+        !matches!(self.verdict, Verdict::Deny(_))
+    }
+
+    /// Turns a denial into its failure.
+    pub(crate) fn check(self) -> Result<Evidence, Failure> {
+        if let Verdict::Deny(failure) = self.verdict { Err(failure) } else { Ok(self.evidence) }
+    }
+}
+
+impl Access<'_> {
+    /// Judges the evidence for one of the peer's endpoints instead of its current one.
+    #[must_use]
+    pub fn at(self, endpoint: InstanceId) -> Self {
+        Self { endpoint: Some(endpoint), ..self }
+    }
+
+    /// Returns the relation to the peer.
+    #[must_use]
+    pub fn relation(&self) -> Relation {
+        match self.pair.map_or(TrustState::None, |pair| pair.state(self.now)) {
+            TrustState::Mutual => Relation::Pairwise,
+            _ if self.is_member() => Relation::Member,
+            state => Relation::Untrusted(state),
+        }
+    }
+
+    /// Returns whether the peer shares a fleet with this agent and no statement excludes it. It may
+    /// be trusted pairwise as well.
+    pub(crate) fn is_member(&self) -> bool {
+        // The state is not enough: a revoked peer can change it to `Pending` with a new request.
+        let excludes = |pair: &Pair| match (&pair.ours, &pair.theirs) {
+            (Some(ours), Some(theirs)) => !ours.consents(self.now) || !theirs.consents(self.now),
+            (ours, theirs) => ours.iter().chain(theirs).any(|only| !is_consent(only)),
+        };
+        self.peer != self.me
+            && self.fleets.shared_until(self.now, self.peer).is_some()
+            && !self.pair.is_some_and(excludes)
+    }
+
+    /// Decides whether the peer may use a service of this agent.
+    #[must_use]
+    pub fn incoming(&self, service: &Service) -> Decision {
+        let (peer, relation) = (self.peer, self.relation());
+        let ours = self.pair.and_then(|pair| pair.ours.as_ref());
+        let narrowed = ours.is_some_and(|s| s.consents(self.now) && !s.scope().admits(service));
+        let mut rules = Vec::new();
+        let (basis, permitted) = match relation {
+            Relation::Untrusted(_) => (Basis::NoTrust, false),
+            Relation::Member if !narrowed => {
+                rules.extend(self.fleets.verdicts(self.now, peer, self.me, service));
+                self.best_rule(&rules)
+            }
+            _ => (Basis::Grant(self.granted()), !narrowed),
+        };
+        let denial = (!permitted).then(|| match relation {
+            Relation::Untrusted(TrustState::Expired) => {
+                Failure::Refused { peer, refusal: Refusal::TrustExpired }
+            }
+            Relation::Untrusted(state) => Failure::NotTrusted { peer, state },
+            _ => Failure::ScopeDenied { peer, service: service.clone(), scope: self.granted() },
+        });
+        Decision::new(relation, basis, denial, self.evidence_for(service, &rules))
+    }
+
+    /// Decides whether the peer may use the web console, which a wildcard never covers.
+    #[must_use]
+    pub fn may_use_console(&self, service: &Service) -> bool {
+        let decision = self.incoming(service);
+        let approved = self.pair.and_then(|pair| Some(pair.ours.as_ref()?.approved_scope()));
+        let is_named = match decision.basis {
+            Basis::Grant(_) => matches!(approved, Some(Scope::Only(all)) if all.contains(service)),
+            // A policy covers the console only in rules that name it.
+            _ => true,
+        };
+        decision.is_permitted() && is_named
+    }
+
+    /// Decides whether this agent may use a service of the peer, as far as it knows.
+    #[must_use]
+    pub fn outgoing(&self, service: &Service) -> Decision {
+        let (peer, relation) = (self.peer, self.relation());
+        let (basis, denial) = match relation {
+            Relation::Pairwise => {
+                let theirs = self.pair.and_then(|pair| pair.theirs.as_ref());
+                let scope = theirs.map_or(Scope::All, |statement| statement.scope());
+                let denial = (!scope.admits(service)).then(|| Failure::ScopeDenied {
+                    peer,
+                    service: service.clone(),
+                    scope: scope.clone(),
+                });
+                (Basis::Grant(scope), denial)
+            }
+            Relation::Member => {
+                let verdicts = self.fleets.verdicts(self.now, self.me, peer, service);
+                let (fleet, fleet::Verdict { allowed, reason, .. }) =
+                    verdicts.max_by_key(|(_, rule)| rule.allowed).expect("they share a fleet");
+                let denial = (!allowed).then(|| {
+                    let (service, reason) = (service.clone(), reason.clone());
+                    let cause = FleetCause::Denied { peer, service, reason };
+                    Failure::Fleet(Box::new(FleetFailure { fleet: fleet.clone(), cause }))
+                });
+                (Basis::Policy { fleet: fleet.clone(), reason }, denial)
+            }
+            Relation::Untrusted(state) => {
+                let exclusion = self.fleets.exclusion(self.now, peer);
+                let exclusion = exclusion.filter(|_| state == TrustState::None);
+                (Basis::NoTrust, exclusion.or(Some(Failure::NotTrusted { peer, state })))
+            }
+        };
+        let evidence = if is_exempt(service) { Evidence::none() } else { self.grant_evidence() };
+        Decision::new(relation, basis, denial, evidence)
+    }
+
+    /// Checks a ping against a fleet's policy. A pairwise grant is checked by the peer alone.
+    pub(crate) fn check_ping(&self) -> Result<(), Failure> {
+        if self.relation() == Relation::Pairwise {
+            return Ok(());
+        }
+        self.outgoing(&built_in(Service::PING)).check().map(drop)
+    }
+
+    /// Returns the scope of our statement about the peer.
+    pub(crate) fn granted(&self) -> Scope {
+        let ours = self.pair.and_then(|pair| pair.ours.as_ref());
+        ours.map_or(Scope::Only([].into()), |statement| statement.scope())
+    }
+
+    /// Picks the fleet whose policy is best for the caller, since one that allows is enough.
+    fn best_rule(&self, rules: &[(&Name, fleet::Verdict)]) -> (Basis, bool) {
+        let best = rules.iter().max_by_key(|(_, rule)| {
+            let required = rule.requirement.as_ref();
+            let is_met = required.is_some_and(|r| self.judge(r) == EvidenceStatus::Verified);
+            (rule.allowed, required.is_none(), is_met)
+        });
+        let (fleet, rule) = best.expect("they share a fleet");
+        (Basis::Policy { fleet: (*fleet).clone(), reason: rule.reason.clone() }, rule.allowed)
+    }
+}
+
+/// Returns whether a service needs no evidence, because evidence is fetched through it.
+fn is_exempt(service: &Service) -> bool {
+    service.as_str() == Service::ATTEST
+}
+
+/// Returns the service for one of the constants of [`Service`].
+pub(crate) fn built_in(name: &'static str) -> Service {
+    name.parse().expect("built-in services have valid names")
+}

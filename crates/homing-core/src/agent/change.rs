@@ -1,0 +1,162 @@
+//! The only way in which one part of the agent affects another.
+
+use homing_base::fleet::Membership;
+use homing_base::{Mono, Name, NodeId, Record, RelayRef, Service, Wall};
+
+use super::authorization::Call;
+use super::context::Outcome;
+use super::protocols::dht::Purpose;
+use crate::dht::{self, DhtCommand, Item, Reach, Report};
+use crate::io::{Command, DialId, DialTarget, LinkId, PeerRef, RequestId, TrustState};
+use crate::links::PeerIdentity;
+use crate::links::redial::Goal;
+use crate::message::{ByeReason, LookupKey, Message};
+use crate::records::own::PendingRecord;
+use crate::resolve::RunningLookup;
+
+/// Something that has happened (a past tense), or work for the part that owns it (an imperative).
+///
+/// Every part sees every change, after the function that queued it has returned. A part that must
+/// continue after the others have reacted queues a second change for itself.
+pub(crate) enum Change {
+    // This run.
+    /// The agent was created.
+    Started,
+    /// The agent is about to stop, and can still send.
+    StopRequested,
+    /// The agent has stopped for good.
+    Stopped,
+    /// The host's network changed, so any link may be dead.
+    NetworkChanged,
+    /// This agent's addresses or relays changed. It has `moved` if one address replaced another.
+    EndpointChanged { came_online: bool, moved: bool },
+    /// A new record of this agent was persisted.
+    OwnRecordPublished,
+    /// A restriction raised the trust floor. The record that states it has been persisted.
+    FloorRaised { floor: Wall, record: Option<Box<PendingRecord>> },
+    /// The memberships for this agent's next record changed.
+    OwnMembershipsChanged(Vec<Membership>),
+    /// A newer instance of this identity was seen.
+    Superseded,
+    /// Another instance of this identity sent a valid `Hello`.
+    OwnInstanceGreeted { link: LinkId, record: Box<Record> },
+    /// A relay or peer connected to this superseded run, so the host is online.
+    StandbyReached,
+
+    // Links.
+    /// A `Hello` was valid, and its record has been stored.
+    HelloVerified { link: LinkId, identity: PeerIdentity },
+    /// A link was authenticated.
+    LinkUp { link: LinkId, peer: NodeId },
+    /// An authenticated peer announced its DHT role again.
+    HelloRepeated { link: LinkId, peer: NodeId, stopped_serving: bool },
+    /// A DHT-only link became an ordinary one.
+    LinkPromoted { link: LinkId, peer: NodeId },
+    /// An authenticated link closed.
+    LinkDown { link: LinkId, peer: NodeId, was_stable: bool, was_last: bool },
+    /// The main door or the preferred link of a peer may have changed.
+    PeerChanged(NodeId),
+    /// A link carried a message that its protocol could not read.
+    GarbageReceived(LinkId),
+    /// A statement showed that a peer's clock differs from ours.
+    ClockSkewed { peer: NodeId, offset_ms: i64 },
+    /// Close a link and tell the peer why.
+    CloseLink(LinkId, ByeReason),
+    /// Turn a DHT-only link into an ordinary one.
+    PromoteLink(LinkId),
+    /// Probe a peer's links with a short deadline.
+    ProbePeer(NodeId),
+    /// Send our candidates again, because the peer has ignored them so far.
+    ResendCandidates(NodeId),
+    /// Give a message to its protocol again, because what it was waiting for has happened.
+    Redeliver { link: LinkId, peer: NodeId, message: Box<Message> },
+
+    // Dials.
+    /// A dial led to an authenticated link.
+    DialSucceeded { dial: DialId, peer: NodeId },
+    /// A dial led to a link that closed before it was authenticated.
+    DialFailed(DialId),
+    /// A dial led to this very instance.
+    DialledSelf(DialId),
+    /// The set of peers that should be connected was brought up to date.
+    GoalsReviewed,
+    /// A command has started to wait for a link to the peer.
+    PeerNeeded(NodeId),
+    /// Dial once.
+    Dial(Goal, DialTarget),
+    /// Stay connected to a relay's node.
+    AddRelay(RelayRef),
+
+    // Records and names.
+    /// A verified record arrived. It may be old, or one of this identity.
+    RecordFound { record: Box<Record>, from: Option<LinkId> },
+    /// A peer's newest record names a new instance. `RecordAccepted` follows.
+    PeerMoved(Box<Record>),
+    /// A peer's record was newer than the known one, and has replaced it.
+    RecordAccepted { record: Box<Record>, from: Option<LinkId> },
+    /// Another part's batch has persisted a peer's record.
+    RecordSaved(NodeId),
+    /// A record with memberships passed through gossip.
+    MembershipsSeen(Box<Record>),
+    /// Gossip brought a record that answers a running lookup.
+    FoundInGossip(LookupKey),
+    /// A lookup ended; `lookup` is `None` if it could not start.
+    LookupEnded { key: LookupKey, lookup: Option<Box<RunningLookup>> },
+    /// Start or join a lookup. `LookupEnded` always follows.
+    LookUp(LookupKey),
+    /// Tie a name to a peer.
+    Pin(Name, NodeId),
+
+    // Access.
+    /// A statement was signed or received.
+    StatementsChanged(NodeId),
+    /// The state of pairwise trust changed. If it ended, the peer's streams have been closed.
+    TrustChanged { peer: NodeId, from: TrustState, to: TrustState },
+    /// A fellow member was admitted to the main door.
+    ContactAdded(NodeId),
+    /// A member that is not trusted pairwise lost its admission, and its streams have been closed.
+    ContactDropped(NodeId),
+    /// A grant or policy permitted a stream.
+    StreamPermitted { peer: NodeId, service: Service },
+    /// A peer met a requirement that it had not met before.
+    EvidenceAccepted(NodeId),
+    /// Watch a service's requirement for a peer from now on.
+    TrackService { peer: NodeId, service: Service },
+    /// Ask a peer for evidence.
+    Challenge(NodeId),
+    /// Keep a call until the peer's evidence arrives.
+    HoldCall(NodeId, Call),
+
+    // The DHT.
+    /// This agent started or stopped serving.
+    DhtRoleChanged,
+    /// A dial for the DHT failed.
+    DhtDialFailed(NodeId),
+    /// A DHT command ended.
+    DhtDone { purpose: Purpose, outcome: Box<dht::Outcome<Reach, Item>>, report: Box<Report> },
+    /// Run a DHT command, if the DHT is enabled.
+    RunInDht(Purpose, Box<DhtCommand<Reach, Item>>),
+
+    // Commands.
+    /// A command's peer is known, so the part that owns the command runs it.
+    CommandResolved { request: RequestId, peer: NodeId, command: Box<Command> },
+    /// A command has its result.
+    Finished { request: RequestId, outcome: Box<Outcome> },
+    /// Ask this agent's fleets about a command's peer. `Locate` follows.
+    FindMember { request: RequestId, reference: PeerRef, command: Box<Command>, ends: Mono },
+    /// Resolve a command's peer in the ordinary way, and run the command.
+    Locate { request: RequestId, command: Box<Command>, ends: Mono },
+    /// Answer a `Resolve` command with the record that is known now.
+    AnswerWithRecord { request: RequestId, peer: NodeId },
+}
+
+impl Change {
+    /// Offers a verified record that did not arrive on a link of its own.
+    pub(crate) fn record_found(record: Record) -> Self {
+        Self::RecordFound { record: Box::new(record), from: None }
+    }
+
+    pub(crate) fn run_in_dht(purpose: Purpose, command: DhtCommand<Reach, Item>) -> Self {
+        Self::RunInDht(purpose, Box::new(command))
+    }
+}

@@ -1,0 +1,135 @@
+//! Sends this agent's record, statements, candidates and watches on every link that lacks them.
+
+use homing_base::limits::{DIRECT_ADDRESSES_MAX, RELAYS_MAX};
+use homing_base::{Mono, NodeId};
+
+use super::Connections;
+use crate::agent::context::Context;
+use crate::io::LinkId;
+use crate::limits::{REDIAL_MAX, TRUST_REPEAT_FIRST, WATCHES_MAX};
+use crate::links::Link;
+use crate::message::{Candidates, Message};
+use crate::trust::is_undelivered;
+
+impl Context<'_, Connections> {
+    /// Sends a new record, as a `Hello` on the links that were waiting for the first one.
+    pub(super) fn announce_record(&mut self) {
+        for id in self.connections.links.select(|link| link.last_sent.record.is_none()) {
+            self.send_hello(id);
+        }
+        for id in self.connections.links.ids() {
+            self.send_own_record(id);
+        }
+        self.send_candidates_to_all();
+    }
+
+    pub(super) fn repeat_hellos(&mut self) {
+        for id in self.connections.links.select(|link| link.last_sent.record.is_some()) {
+            self.send_hello(id);
+        }
+    }
+
+    /// Sends our latest record on an authenticated link that has carried an older one.
+    pub(super) fn send_own_record(&mut self, id: LinkId) {
+        let Some((record, link)) = self.instance.own.record().zip(self.connections.links.link(id))
+        else {
+            return;
+        };
+        if link.proven.is_some() && link.last_sent.record.is_some_and(|s| s < record.sequence) {
+            let (sequence, bytes) = (record.sequence, record.bytes().to_vec());
+            self.send_record(id, &bytes);
+            if let Some(link) = self.link_mut(id) {
+                link.last_sent.record = Some(sequence);
+            }
+        }
+    }
+
+    /// Sends both statements with a peer.
+    pub(super) fn send_trust(&mut self, peer: NodeId) {
+        let (now, sync) = (self.now.mono, self.statements.trust.sync(peer));
+        let is_empty = sync.mine.is_none() && sync.yours.is_none();
+        for id in self.connections.links.ids_of(peer) {
+            let Some(Link { last_sent, .. }) = self.link_mut(id) else { continue };
+            if last_sent.trust.as_ref().map_or(!is_empty, |sent| *sent != sync) {
+                last_sent.trust = Some(sync.clone());
+                (last_sent.trust_at, last_sent.trust_repeats) = (now, 0);
+                self.send(id, Message::Trust(sync.clone()));
+            }
+        }
+    }
+
+    /// Resends statements that a connected peer has not confirmed.
+    pub(super) fn repeat_trust(&mut self) {
+        let now = self.now.mono;
+        let is_due = |link: &Link| self.trust_repeat_at(link).is_some_and(|at| at <= now);
+        for id in self.connections.links.select(is_due) {
+            let Some(Link { last_sent, .. }) = self.link_mut(id) else { continue };
+            last_sent.trust_at = now;
+            last_sent.trust_repeats += 1;
+            if let Some(sync) = last_sent.trust.clone() {
+                self.send(id, Message::Trust(sync));
+            }
+        }
+    }
+
+    pub(super) fn trust_repeat_at(&self, link: &Link) -> Option<Mono> {
+        link.last_sent.trust.as_ref()?;
+        self.statements.trust.pair(link.peer()?).filter(|pair| is_undelivered(self.now, pair))?;
+        let wait = TRUST_REPEAT_FIRST.saturating_mul(1 << link.last_sent.trust_repeats.min(8));
+        Some(link.last_sent.trust_at.after(wait.min(REDIAL_MAX)))
+    }
+
+    /// Sends our main door's addresses to a peer that is admitted to it.
+    pub(super) fn send_candidates(&mut self, peer: NodeId) {
+        let is_ready = self.is_active() && self.instance.own.record().is_some();
+        let facts = self.instance.facts.as_ref().filter(|_| is_ready && self.is_admitted(peer));
+        let Some(facts) = facts else { return };
+        let candidates = Candidates {
+            endpoint: self.settings.main,
+            proof: self.instance.main_proof.clone(),
+            direct: facts.direct.iter().take(DIRECT_ADDRESSES_MAX).copied().collect(),
+            relays: facts.relays.iter().take(RELAYS_MAX).cloned().collect(),
+            network: facts.network,
+            port_prediction: self.settings.port_prediction.then_some(true),
+        };
+        for id in self.connections.links.ids_of(peer) {
+            let Some(Link { last_sent, .. }) = self.link_mut(id) else { continue };
+            if last_sent.candidates.as_ref() != Some(&candidates) {
+                last_sent.candidates = Some(candidates.clone());
+                self.send(id, Message::Candidates(candidates.clone()));
+            }
+        }
+    }
+
+    pub(super) fn send_candidates_to_all(&mut self) {
+        for peer in self.connections.links.peers().collect::<Vec<_>>() {
+            self.send_candidates(peer);
+        }
+    }
+
+    pub(super) fn resend_candidates(&mut self, peer: NodeId) {
+        for id in self.connections.links.ids_of(peer) {
+            if let Some(link) = self.link_mut(id) {
+                link.last_sent.candidates = None;
+            }
+        }
+        self.send_candidates(peer);
+    }
+
+    /// Sends the list of watched peers to public neighbours.
+    pub(crate) fn send_watches(&mut self) {
+        let is_public = |link: &Link| link.proven.is_some_and(|p| p.public) && !link.brief;
+        let ids = self.connections.links.select(is_public);
+        if ids.is_empty() || !self.is_active() {
+            return;
+        }
+        let wanted: Vec<NodeId> = self.related().into_iter().take(WATCHES_MAX).collect();
+        for id in ids {
+            let Some(Link { last_sent, .. }) = self.link_mut(id) else { continue };
+            if last_sent.watch.as_deref().unwrap_or_default() != wanted {
+                last_sent.watch = Some(wanted.clone());
+                self.send(id, Message::Watch(wanted.clone()));
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Limits the rate of incoming messages, and handles those that concern the link itself.
+
+use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORDS_PER_MESSAGE_MAX, RELAYS_MAX};
+use homing_base::{NodeId, RelayRef};
+use minicbor::bytes::ByteVec;
+use tracing::debug;
+
+use super::{Connections, MainDoor};
+use crate::agent::change::Change;
+use crate::agent::context::Context;
+use crate::agent::protocols;
+use crate::io::{LinkId, Output, Write};
+use crate::limits::{GARBAGE_MAX, WATCHES_MAX};
+use crate::links::hello;
+use crate::message::{ByeReason, Candidates, Message};
+
+impl Context<'_, Connections> {
+    /// Charges a message to its budget and notes that the link is alive. Returns whether to handle it.
+    pub(crate) fn admit_message(&mut self, id: LinkId, message: &Message) -> bool {
+        let (now, kind, budget) = (self.now, message.kind(), protocols::budget(message));
+        let Some(link) = self.link_mut(id) else { return false };
+        let bucket = match &budget {
+            Some(budget) => link.budgets.entry(kind).or_insert_with(|| budget.bucket(now.mono)),
+            None => &mut link.messages,
+        };
+        let (is_within, peer) = (bucket.take(now.mono), link.peer());
+        if is_within {
+            link.liveness.on_heard(now.mono);
+        }
+        *self.counters().messages_in.entry(kind).or_default() += 1;
+        match (budget, peer) {
+            (Some(budget), _) if !is_within => (budget.shed)(self.counters()),
+            (None, _) if !is_within => {
+                self.counters().messages_shed += 1;
+                self.close(id, ByeReason::Overload);
+            }
+            (_, Some(peer)) => {
+                self.own().last_seen.insert(peer, now.wall);
+                self.confirm(id, message);
+            }
+            (_, None) => {}
+        }
+        is_within
+    }
+
+    /// Marks a link as confirmed by a message that the peer sends only once it has authenticated us.
+    fn confirm(&mut self, id: LinkId, message: &Message) {
+        use Message::{Bye, Hello, Ping, Records};
+        if let Some(proven) = self.link_mut(id).and_then(|link| link.proven.as_mut())
+            && !proven.confirmed
+            && !matches!(message, Hello(_) | Records(_) | Bye(_) | Ping(_))
+        {
+            proven.confirmed = true;
+            let peer = proven.peer;
+            self.own().clock_skews.on_agreement(peer);
+            self.emit(Change::PeerChanged(peer));
+        }
+    }
+
+    /// Returns whether to read a peer's statements. Those of an untrusted peer have their own budget.
+    pub(crate) fn admit_statements(&mut self, id: LinkId, peer: NodeId) -> bool {
+        let now = self.now;
+        let is_within = self.statements.trust.is_mutual(now, peer)
+            || self.link_mut(id).is_some_and(|link| link.statements.take(now.mono));
+        self.counters().messages_shed += u64::from(!is_within);
+        is_within
+    }
+
+    pub(crate) fn on_garbage(&mut self, id: LinkId) {
+        let Some(link) = self.link_mut(id) else { return };
+        link.garbage += 1;
+        // Messages from a newer version may not decode, so authenticated links tolerate a few.
+        if link.proven.is_none() || link.garbage > GARBAGE_MAX {
+            self.close_for_violation(id, "unreadable messages");
+        }
+    }
+
+    pub(crate) fn on_bye(&mut self, id: LinkId, reason: ByeReason) {
+        debug!(link = id.0, reason = reason.label(), "peer closed the link");
+        if reason == ByeReason::ClockSkew {
+            self.report_clock_skew(self.connections.caller_on(id).map(|(peer, _)| peer), None);
+        }
+        self.output(Output::Close { link: id, reason });
+        self.remove(id, reason.label().to_owned(), Some(reason));
+    }
+
+    /// Takes the records that concern this agent. A public node takes all.
+    pub(crate) fn on_records(&mut self, id: LinkId, list: &[ByteVec]) {
+        if list.len() > RECORDS_PER_MESSAGE_MAX {
+            return self.close_for_violation(id, "too many records in one message");
+        }
+        let sender = self.connections.caller_on(id).map(|(peer, _)| peer);
+        for bytes in list {
+            let Ok(Some(record)) = self.read_record(id, bytes) else { continue };
+            let peer = record.node_id();
+            if [sender, Some(self.me)].contains(&Some(peer))
+                || self.settings.public
+                || self.is_related(peer)
+            {
+                self.emit(Change::RecordFound { record: Box::new(record), from: Some(id) });
+            }
+        }
+    }
+
+    pub(crate) fn on_candidates(&mut self, id: LinkId, peer: NodeId, candidates: Candidates) {
+        // The peer resends its candidates once it is admitted here too.
+        let record = self.directory.known.record(peer).filter(|_| self.is_admitted(peer));
+        let Some((key, instance)) = record.map(|r| (r.public_key, r.instance)) else { return };
+        let port_prediction = candidates.port_prediction == Some(true);
+        let Candidates { endpoint, proof, direct, relays, network, .. } = candidates;
+        if direct.len() > DIRECT_ADDRESSES_MAX
+            || relays.len() > RELAYS_MAX
+            || !relays.iter().all(RelayRef::is_well_formed)
+        {
+            return self.close_for_violation(id, "invalid or too many candidates");
+        }
+        let proven = self.connections.links.link(id).and_then(|link| link.proven);
+        if proven.is_none_or(|proven| proven.instance != instance) {
+            return;
+        }
+        if !hello::binds(&key, instance, endpoint, proof.as_deref()) {
+            return self.close_for_violation(id, "candidates lack a valid endpoint proof");
+        }
+        if !direct.is_empty() && self.connections.last_addresses.get(&peer) != Some(&direct) {
+            self.persist(vec![Write::LastAddresses { peer, direct: direct.clone() }]);
+            self.own().last_addresses.insert(peer, direct.clone());
+        }
+        self.note_endpoint(endpoint, peer);
+        let is_same = |old: &&MainDoor| old.endpoint == endpoint && old.direct == direct;
+        let old = self.connections.doors.get(&peer).filter(is_same);
+        let since = old.map_or(self.now.mono, |old| old.since);
+        let door = MainDoor { endpoint, direct, relays, network, port_prediction, since };
+        self.own().doors.insert(peer, door);
+        self.emit(Change::PeerChanged(peer));
+    }
+
+    pub(crate) fn on_watch(&mut self, id: LinkId, peer: NodeId, keys: Vec<NodeId>) {
+        if (self.settings.public || self.is_admitted(peer))
+            && let Some(link) = self.link_mut(id)
+        {
+            link.watches = keys.into_iter().take(WATCHES_MAX).collect();
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! The links to peers, and which endpoints the main door accepts.
+//!
+//! `hello` authenticates a link, `messages` takes what arrives on it, `announcements` keeps the peer
+//! up to date, and `upkeep` probes it. This file has the state and closes links.
+
+mod announcements;
+mod clock_skew;
+mod hello;
+mod messages;
+mod upkeep;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use homing_base::{InstanceId, Mono, NodeId, Record, RelayRef, Wall};
+
+use super::change::Change;
+use super::context::{Context, Part};
+use super::state::Setup;
+use crate::io::{DialTarget, Door, Event, LinkId, Output, Reach, TrustState, Write};
+use crate::limits::LINK_STABLE;
+use crate::links::admission::Admission;
+use crate::links::{Link, Links, duplicates};
+use crate::message::{ByeReason, Message, Network};
+use clock_skew::ClockSkews;
+
+/// The links, and what they have taught this agent about where its peers are.
+#[derive(Default)]
+pub(crate) struct Connections {
+    pub links: Links,
+    pub admission: Admission,
+    pub doors: BTreeMap<NodeId, MainDoor>,
+    pub last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
+    pub last_seen: BTreeMap<NodeId, Wall>,
+    pub clock_skews: ClockSkews,
+}
+
+/// A trusted peer's main door as the peer reported it.
+#[derive(Clone, Debug)]
+pub(crate) struct MainDoor {
+    pub endpoint: InstanceId,
+    pub direct: Vec<SocketAddr>,
+    pub relays: Vec<RelayRef>,
+    pub network: Network,
+    pub port_prediction: bool,
+    /// When its endpoint or addresses last changed.
+    pub since: Mono,
+}
+
+impl MainDoor {
+    pub(crate) fn target(&self) -> DialTarget {
+        let (relays, direct) = (self.relays.clone(), self.direct.clone());
+        DialTarget::Endpoint { endpoint: self.endpoint, from: Door::Main, relays, direct }
+    }
+}
+
+impl Connections {
+    pub(super) fn new(Setup { stored, .. }: &mut Setup<'_>) -> Self {
+        Self {
+            last_addresses: stored.last_addresses.drain(..).collect(),
+            last_seen: stored.last_seen.drain(..).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the link between the main doors, or the most recently active one if there are two.
+    pub(crate) fn main_link(&self, peer: NodeId) -> Option<&Link> {
+        let endpoint = self.doors.get(&peer)?.endpoint;
+        let links = self.links.of(peer).filter(|l| l.local_main && l.remote == endpoint);
+        links.max_by_key(|l| (!l.liveness.is_suspected(), l.is_confirmed(), l.liveness.heard))
+    }
+
+    pub(crate) fn best_link(&self, peer: NodeId) -> Option<&Link> {
+        self.links.best(peer, self.doors.get(&peer).map(|door| door.endpoint))
+    }
+
+    /// Returns the best link if protocols other than the DHT may use it.
+    pub(crate) fn usable_link(&self, peer: NodeId) -> Option<&Link> {
+        self.best_link(peer).filter(|link| link.is_usable())
+    }
+
+    /// Returns the peer that is authenticated on a link, and its endpoint.
+    pub(crate) fn caller_on(&self, link: LinkId) -> Option<(NodeId, InstanceId)> {
+        let link = self.links.link(link)?;
+        Some((link.peer()?, link.remote))
+    }
+
+    /// Returns whether the peer is connected and answers anyone's lookups.
+    pub(crate) fn is_public(&self, peer: NodeId) -> bool {
+        self.links.of(peer).any(|link| link.proven.is_some_and(|proven| proven.public))
+    }
+}
+
+impl Part for Context<'_, Connections> {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            Change::HelloVerified { link, identity } => self.on_proven(*link, *identity),
+            Change::OwnInstanceGreeted { link, record } => self.dismiss_own_instance(*link, record),
+            Change::PeerChanged(peer) => self.drop_duplicates(*peer),
+            Change::GarbageReceived(link) => self.on_garbage(*link),
+            Change::ClockSkewed { peer, offset_ms } => {
+                self.report_clock_skew(Some(*peer), Some(*offset_ms))
+            }
+            Change::CloseLink(link, reason) => self.close(*link, *reason),
+            Change::PromoteLink(link) => self.promote(*link),
+            Change::GoalsReviewed => self.review_needs(),
+            Change::ProbePeer(peer) => self.put_on_trial(self.connections.links.ids_of(*peer)),
+            Change::NetworkChanged => self.put_on_trial(self.connections.links.ids()),
+            Change::EndpointChanged { moved, .. } => {
+                self.send_candidates_to_all();
+                if *moved {
+                    self.put_on_trial(self.connections.links.ids());
+                }
+            }
+            Change::OwnRecordPublished => self.announce_record(),
+            Change::DhtRoleChanged => self.repeat_hellos(),
+            Change::StatementsChanged(peer) => self.send_trust(*peer),
+            Change::ResendCandidates(peer) => self.resend_candidates(*peer),
+            Change::PeerMoved(record) => self.on_moved(record),
+            Change::RecordAccepted { record, from } => self.on_record(record, *from),
+            Change::TrustChanged { peer, from, to } => self.on_trust_changed(*peer, *from, *to),
+            Change::ContactAdded(peer) => self.admit(*peer),
+            Change::ContactDropped(peer) => self.forget_contact(*peer),
+            Change::Superseded => self.redirect_to_successor(),
+            Change::Stopped => self.close_all(self.connections.links.ids(), ByeReason::Stopping),
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self) {
+        self.tick_links();
+        self.repeat_trust();
+        let now = self.now.mono;
+        for (endpoint, admitted) in self.own().admission.leave(now) {
+            if admitted {
+                self.output(Output::Expel { endpoint });
+            }
+        }
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        self.links_deadline().into_iter().chain(self.connections.admission.deadline()).min()
+    }
+}
+
+impl Context<'_, Connections> {
+    fn link_mut(&mut self, id: LinkId) -> Option<&mut Link> {
+        self.own().links.link_mut(id)
+    }
+
+    fn send_record(&mut self, id: LinkId, record: &[u8]) {
+        self.send(id, Message::Records(vec![record.to_vec().into()]));
+    }
+
+    /// Sends `Bye`, closes the link and removes it immediately.
+    fn close(&mut self, link: LinkId, reason: ByeReason) {
+        if self.connections.links.link(link).is_some() {
+            self.send(link, Message::Bye(reason));
+            self.output(Output::Close { link, reason });
+            *self.counters().links_closed.entry(reason.label()).or_default() += 1;
+            self.remove(link, reason.label().to_owned(), Some(reason));
+        }
+    }
+
+    fn close_all(&mut self, links: Vec<LinkId>, reason: ByeReason) {
+        for link in links {
+            self.close(link, reason);
+        }
+    }
+
+    fn close_for_violation(&mut self, link: LinkId, what: &str) {
+        self.notify(Event::Misbehaviour { link, what: what.to_owned() });
+        self.close(link, ByeReason::Protocol);
+    }
+
+    /// Forgets a link that has closed. `bye` is the reason that either side gave, if one did.
+    pub(crate) fn remove(&mut self, id: LinkId, reason: String, bye: Option<ByeReason>) {
+        let (now, Connections { links, admission, .. }) = (self.now, self.own());
+        let Some(link) = links.remove(id) else { return };
+        if links.iter().all(|other| other.remote != link.remote) {
+            admission.on_link_gone(link.remote);
+        }
+        let Some(proven) = link.proven else {
+            if let Some(dial) = link.dial {
+                self.emit(Change::DialFailed(dial));
+            }
+            return;
+        };
+        let (peer, was_last) = (proven.peer, !links.is_connected(proven.peer));
+        if !link.brief && !links.has_persistent(peer) {
+            self.notify(Event::PeerDisconnected { peer, reason });
+        }
+        let was_stable =
+            now.mono.since(proven.at) >= LINK_STABLE && bye != Some(ByeReason::Stopping);
+        self.emit(Change::LinkDown { link: id, peer, was_stable, was_last });
+        if was_last && self.is_related(peer) {
+            let at = self.connections.last_seen.get(&peer).copied().unwrap_or(now.wall);
+            self.persist(vec![Write::LastSeen { peer, at }]);
+        } else if was_last {
+            self.own().last_seen.remove(&peer);
+        }
+    }
+
+    fn drop_duplicates(&mut self, peer: NodeId) {
+        let links: Vec<&Link> = self.connections.links.of(peer).collect();
+        if links.len() > 1 {
+            let main = self.connections.doors.get(&peer).map(|door| door.endpoint);
+            let redundant = duplicates::redundant(self.now.mono, &links, self.me, peer, main);
+            self.close_all(redundant, ByeReason::Duplicate);
+        }
+    }
+
+    /// Records that an endpoint is the peer's, and opens the main door to it if the peer is admitted.
+    fn note_endpoint(&mut self, endpoint: InstanceId, peer: NodeId) {
+        let admitted = self.is_admitted(peer);
+        if self.own().admission.note(endpoint, peer, admitted) {
+            self.output(Output::Admit { endpoint, peer });
+        }
+    }
+
+    /// Closes or opens the main door. Users and the peer hear of an end only after it has taken effect.
+    fn on_trust_changed(&mut self, peer: NodeId, from: TrustState, to: TrustState) {
+        if from == TrustState::Mutual {
+            self.expel(peer);
+        }
+        self.notify(Event::TrustChanged { peer, from, to });
+        if from == TrustState::Mutual {
+            self.send_trust(peer);
+            self.close_all(self.connections.links.ids_of(peer), ByeReason::Idle);
+        } else if to == TrustState::Mutual {
+            self.admit(peer);
+        }
+    }
+
+    fn admit(&mut self, peer: NodeId) {
+        for endpoint in self.own().admission.admit(peer) {
+            self.output(Output::Admit { endpoint, peer });
+        }
+        self.send_trust(peer);
+        self.send_candidates(peer);
+    }
+
+    fn expel(&mut self, peer: NodeId) {
+        for endpoint in self.own().admission.expel(peer) {
+            self.output(Output::Expel { endpoint });
+        }
+        self.own().doors.remove(&peer);
+    }
+
+    fn forget_contact(&mut self, peer: NodeId) {
+        self.close_all(self.connections.links.ids_of(peer), ByeReason::Idle);
+        self.expel(peer);
+        self.own().admission.forget(peer);
+        if !self.is_related(peer) {
+            self.own().last_addresses.remove(&peer);
+            self.own().last_seen.remove(&peer);
+        }
+    }
+
+    /// Closes the links to a peer's previous instance.
+    fn on_moved(&mut self, new: &Record) {
+        let (now, peer) = (self.now.mono, new.node_id());
+        let Connections { links, admission, doors, .. } = self.own();
+        doors.remove(&peer);
+        let is_linked = |endpoint| links.iter().any(|link| link.remote == endpoint);
+        admission.drain(now, peer, new.instance, is_linked);
+        let stale = links.of(peer).filter(|l| l.proven.is_some_and(|p| p.instance != new.instance));
+        for id in stale.map(|link| link.id).collect::<Vec<_>>() {
+            self.send_record(id, new.bytes());
+            self.close(id, ByeReason::Superseded);
+        }
+    }
+
+    /// Updates a peer's location on its links, and forwards its new record to those who watch it.
+    fn on_record(&mut self, record: &Record, from: Option<LinkId>) {
+        let peer = record.node_id();
+        for id in self.connections.links.ids_of(peer) {
+            let is_current =
+                |l: &&mut Link| l.proven.is_some_and(|p| p.instance == record.instance);
+            if let Some(link) = self.link_mut(id).filter(is_current) {
+                link.place = Some(Reach::of(record));
+            }
+        }
+        let watchers = self.connections.links.proven().filter(|(link, proven)| {
+            Some(link.id) != from && link.watches.contains(&peer) && proven.peer != peer
+        });
+        for id in watchers.map(|(link, _)| link.id).collect::<Vec<_>>() {
+            self.send_record(id, record.bytes());
+        }
+    }
+
+    /// Shows everyone the newer instance. Links to trusted peers stay open briefly to drain streams.
+    fn redirect_to_successor(&mut self) {
+        let Some(newer) = self.instance.own.superseded().cloned() else { return };
+        for id in self.connections.links.ids() {
+            self.send_record(id, newer.bytes());
+            if !self.connections.caller_on(id).is_some_and(|(peer, _)| self.is_admitted(peer)) {
+                self.close(id, ByeReason::Idle);
+            }
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Routes each input, message and command to the part that owns it.
+
+use homing_base::NodeId;
+
+use super::authorization::Authorization;
+use super::change::Change;
+use super::connections::Connections;
+use super::dialer::Dialer;
+use super::directory::Directory;
+use super::instance::Instance;
+use super::lookups::Lookups;
+use super::protocols::dht::DhtState;
+use super::protocols::fleets::FleetState;
+use super::protocols::gossip::GossipState;
+use super::protocols::mail::MailState;
+use super::protocols::ports::PortState;
+use super::protocols::references::ReferenceState;
+use super::protocols::witness::WitnessState;
+use super::requests::Requests;
+use super::statements::Statements;
+use super::{Agent, protocols};
+use crate::io::{
+    Answer, AttestationCommand, Command, DialError, Input, LinkId, PortEvent, RequestId,
+};
+use crate::message::Message;
+
+impl Agent {
+    pub(super) fn route(&mut self, input: Input) {
+        match input {
+            // These are frequent, so they make the parts tick only if they change something.
+            Input::Wakeup => return,
+            Input::Message { link, message } => return self.on_message(link, *message),
+            Input::Garbage { link } => return self.part::<Connections>().on_garbage(link),
+
+            Input::LinkUp(up) => self.part::<Connections>().on_link_up(up),
+            Input::LinkDown { link, reason } => {
+                self.part::<Connections>().remove(link, reason, None)
+            }
+            Input::DialFailed { dial, error } => {
+                if let DialError::ClockSkew { peer, issued } = error {
+                    self.part::<Connections>().report_untimely_record(peer, issued);
+                }
+                self.part::<Dialer>().on_dial_error(dial, &error);
+            }
+            Input::Endpoint(facts) => self.part::<Instance>().on_facts(*facts),
+            Input::Command { request, command } => self.on_command(request, command),
+            Input::Audit(event) => self.part::<WitnessState>().on_log_event(*event),
+            Input::Ports(PortEvent::Relayed { link, relayed }) => {
+                self.part::<Connections>().on_path(link, relayed);
+            }
+            Input::Ports(event) => self.part::<PortState>().on_event(event),
+        }
+        self.wake_now();
+    }
+
+    /// Before `Hello`, a link may carry only `Bye`, probes and records, which verify themselves.
+    fn on_message(&mut self, id: LinkId, message: Message) {
+        if !self.part::<Connections>().admit_message(id, &message) {
+            return;
+        }
+        self.apply_changes();
+        let Some(link) = self.state.connections.links.link(id) else { return };
+        match (message, link.peer()) {
+            (Message::Ping(token), _) => {
+                return self.part::<Connections>().send(id, Message::Pong(token));
+            }
+            (Message::Pong(token), _) => return self.part::<Connections>().on_pong(id, token),
+            (Message::Hello(hello), _) => self.part::<Connections>().on_hello(id, &hello),
+            (Message::Bye(reason), _) => self.part::<Connections>().on_bye(id, reason),
+            (Message::Records(list), _) => self.part::<Connections>().on_records(id, &list),
+            (_, None) => {}
+            (Message::Trust(sync), Some(peer)) => {
+                if self.part::<Connections>().admit_statements(id, peer) {
+                    self.part::<Statements>().on_trust(id, peer, &sync);
+                }
+            }
+            (Message::Candidates(candidates), Some(peer)) => {
+                self.part::<Connections>().on_candidates(id, peer, candidates);
+            }
+            (Message::Watch(keys), Some(peer)) => {
+                self.part::<Connections>().on_watch(id, peer, keys)
+            }
+            (Message::Ask(ask), Some(peer)) => self.part::<Lookups>().on_ask(id, peer, ask),
+            (Message::Answer(answer), Some(peer)) => {
+                self.part::<Lookups>().on_answer(id, peer, &answer)
+            }
+            (Message::Echo(token), Some(_)) => self.part::<Authorization>().on_echo(id, token),
+            (Message::EchoReply(reply), Some(peer)) => {
+                self.part::<Requests>().on_echo_reply(peer, reply)
+            }
+            (message, Some(peer)) => return self.deliver(id, peer, &message),
+        }
+        self.wake_now();
+    }
+
+    /// Gives a message to the protocol that it belongs to.
+    pub(super) fn deliver(&mut self, link: LinkId, peer: NodeId, message: &Message) {
+        let wakeup = protocols::deliver(&mut self.state, &mut self.effects, link, peer, message);
+        self.wakeup = self.wakeup.into_iter().chain(wakeup).min();
+    }
+
+    /// Runs a local command. Each gets exactly one reply and is safe to repeat.
+    fn on_command(&mut self, request: RequestId, command: Command) {
+        let done = Ok(Answer::Done { changed: true });
+        let outcome = match command {
+            // These can wait, so their parts reply to them.
+            Command::Handshake { .. }
+            | Command::Resolve { .. }
+            | Command::Ping { .. }
+            | Command::Connect { .. }
+            | Command::Send { .. }
+            | Command::Alias { peer: Some(_), .. } => {
+                return self.part::<Requests>().begin(request, command);
+            }
+            Command::DhtLookup { key, timeout } => {
+                return self.part::<Requests>().look_up_in_dht(request, key, timeout);
+            }
+            Command::Authorize { endpoint, service } => {
+                return self.part::<Authorization>().authorize_stream(request, endpoint, service);
+            }
+            Command::Fleet(command) => {
+                return self.part::<FleetState>().on_command(request, command);
+            }
+            Command::ResolveReference { key, timeout } => {
+                return self.part::<ReferenceState>().resolve(request, key, timeout);
+            }
+
+            Command::Approve { peer, services, lifetime } => {
+                self.part::<Statements>().approve(&peer, services, lifetime, None)
+            }
+            Command::ApproveIf { peer, services, lifetime, requirement } => {
+                self.part::<Statements>().approve(&peer, services, lifetime, Some(requirement))
+            }
+            Command::Reject { peer } => self.part::<Statements>().reject(&peer),
+            Command::Revoke { peer } => self.part::<Statements>().revoke(&peer),
+            Command::Alias { name, peer: None } => self.part::<Directory>().set_alias(name, None),
+            Command::AddPeer(hint) => self.part::<Dialer>().add_peer(hint),
+            Command::SetServices(services) => self.part::<Instance>().set_services(services),
+            Command::SetCard(card) => self.part::<Instance>().set_card(card),
+            Command::Attestation(command) => {
+                match command {
+                    AttestationCommand::Publish(digest) => {
+                        self.part::<Instance>().set_evidence(digest)
+                    }
+                    AttestationCommand::Report(report) => {
+                        self.part::<Authorization>().on_report(*report)
+                    }
+                    AttestationCommand::Log(verdict) => {
+                        self.part::<Authorization>().audit_evidence(verdict)
+                    }
+                    AttestationCommand::Require(services) => {
+                        self.part::<Authorization>().require(services)
+                    }
+                }
+                done
+            }
+            Command::DhtMode(mode) => self.part::<DhtState>().set_mode(mode),
+            Command::Offer { record } => self.part::<GossipState>().offer(*record),
+            Command::OfferBatch(records) => self.part::<GossipState>().offer_batch(records),
+            Command::RestoreGossip(entries) => self.part::<GossipState>().restore(entries),
+            Command::Messages(command) => self.part::<MailState>().on_command(command),
+            Command::Reference(command) => self.part::<ReferenceState>().on_command(command),
+            Command::Cosign(submission) => self.part::<WitnessState>().cosign(&submission),
+            Command::NetworkChanged => {
+                self.effects.changes.push(Change::NetworkChanged);
+                done
+            }
+            Command::Stop => {
+                self.effects.changes.extend([Change::StopRequested, Change::Stopped]);
+                done
+            }
+        };
+        self.part::<Requests>().finish(request, outcome);
+    }
+}

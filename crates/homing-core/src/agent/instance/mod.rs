@@ -1,0 +1,215 @@
+//! This run of the agent: publishes its record, and yields to a newer run of the same identity.
+
+mod standby;
+
+use std::net::SocketAddr;
+
+use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
+use homing_base::record::CardRef;
+use homing_base::{Mono, Record, Service, StatementKind, Wall};
+use tracing::{info, warn};
+
+use super::change::Change;
+use super::context::{Context, Outcome, Part};
+use super::state::{Setup, State};
+use crate::audit::Hash;
+use crate::audit::entry::{Fact, RecordChange, endpoints_digest};
+use crate::io::{Answer, EndpointFacts, Event, Failure, Write};
+use crate::links::hello;
+use crate::records::own::{OwnRecord, OwnRecordOutcome, PendingRecord};
+use standby::Standby;
+
+/// This run's record and reachability.
+pub(crate) struct Instance {
+    pub own: OwnRecord,
+    pub facts: Option<EndpointFacts>,
+    /// Binds the main door's endpoint to this run; `None` if there is only one door.
+    pub main_proof: Option<Vec<u8>>,
+    pub stopped: bool,
+    /// Set once a newer instance has superseded this one.
+    standby: Option<Standby>,
+    /// Whether the streams of this superseded run have been closed.
+    drained: bool,
+    /// The digest of the endpoints most recently written to the audit log.
+    audited_endpoints: Option<Hash>,
+}
+
+impl Instance {
+    pub(super) fn new(Setup { now, settings, key, stored, .. }: &mut Setup<'_>) -> Self {
+        let mut own = OwnRecord::new(*now, settings, stored.own_record.as_ref());
+        // A revocation raises the floor even if no record was ever published with it.
+        let revocations = stored.statements.iter().filter(|s| s.kind == StatementKind::Revoke);
+        own.raise_floor(revocations.filter(|s| s.from == key.public()).map(|s| s.issued).max());
+        let (instance, main) = (settings.instance, settings.main);
+        Self {
+            own,
+            facts: None,
+            main_proof: (main != instance).then(|| hello::sign_proof(key, instance, main)),
+            stopped: false,
+            standby: None,
+            drained: false,
+            audited_endpoints: stored.own_record.as_ref().map(|record| endpoints_digest(record)),
+        }
+    }
+
+    /// Returns the newest record of this identity, which may be a newer instance's.
+    pub(crate) fn newest_record(&self) -> Option<&Record> {
+        self.own.superseded().or(self.own.record())
+    }
+
+    /// Returns whether a relay is connected.
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.facts.as_ref().is_some_and(|facts| !facts.relays.is_empty())
+    }
+}
+
+impl Part for Context<'_, Instance> {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            Change::RecordFound { record, .. } if record.node_id() == self.me => {
+                self.on_own_seen(record)
+            }
+            Change::FloorRaised { floor, record } => {
+                self.own().own.raise_floor(Some(*floor));
+                if let Some(record) = record {
+                    self.adopt(PendingRecord::clone(record));
+                }
+            }
+            Change::OwnMembershipsChanged(all) => self.own().own.memberships.clone_from(all),
+            Change::OwnInstanceGreeted { record, .. } => self.on_instance_alive(record.instance),
+            Change::StandbyReached => self.on_others_alive(),
+            Change::Stopped => self.own().stopped = true,
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self) {
+        self.tick_standby();
+        self.publish_if_due();
+        self.finish_draining();
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        let own = &self.instance.own;
+        let publication = facts_to_publish(self).and_then(|facts| {
+            let is_due = own.due(self.now, &self.key, &self.settings, facts);
+            if is_due { own.not_before() } else { own.deadline(self.now, &self.settings) }
+        });
+        [publication, self.drain_deadline(), self.standby_deadline()].into_iter().flatten().min()
+    }
+}
+
+impl Context<'_, Instance> {
+    pub(crate) fn on_facts(&mut self, facts: EndpointFacts) {
+        let old = self.instance.facts.as_ref();
+        let came_online = facts.online && !old.is_some_and(|old| old.online);
+        let moved = old.is_some_and(|old| has_moved(&old.direct, &facts.direct));
+        self.own().facts = Some(facts);
+        self.emit(Change::EndpointChanged { came_online, moved });
+    }
+
+    pub(crate) fn set_services(&mut self, services: Vec<Service>) -> Outcome {
+        if services.len() > SERVICES_MAX {
+            return Err(Failure::Limit { what: "services", max: SERVICES_MAX });
+        }
+        let changed = self.instance.own.services != services;
+        self.own().own.services = services;
+        Ok(Answer::Done { changed })
+    }
+
+    pub(crate) fn set_card(&mut self, card: Option<CardRef>) -> Outcome {
+        if let Some(CardRef { url, .. }) = &card
+            && (url.len() > CARD_URL_BYTES_MAX || url.contains(char::is_control))
+        {
+            let why = format!("a card's URL must be at most {CARD_URL_BYTES_MAX} printable bytes");
+            return Err(Failure::Invalid(why));
+        }
+        let changed = self.instance.own.card != card;
+        self.own().own.card = card;
+        Ok(Answer::Done { changed })
+    }
+
+    /// Sets the digest of this agent's attestation evidence for its next record.
+    pub(crate) fn set_evidence(&mut self, digest: Option<[u8; 32]>) {
+        self.own().own.attestation = digest;
+    }
+
+    fn publish_if_due(&mut self) {
+        let Some(facts) = facts_to_publish(self) else { return };
+        let own = &self.instance.own;
+        if own.due(self.now, &self.key, &self.settings, facts)
+            && own.may_publish(self.now)
+            && let Some(signed) = sign_record(self, None)
+        {
+            self.persist(vec![Write::OwnRecord(signed.record.clone())]);
+            self.adopt(signed);
+        }
+    }
+
+    /// Makes a persisted record the current one.
+    fn adopt(&mut self, signed: PendingRecord) {
+        let (now, sequence) = (self.now, signed.record.sequence);
+        self.audit_record(&signed.record);
+        self.own().own.keep(now, signed);
+        let links = self.connections.links.proven().count();
+        info!(seq = sequence.0, links, "own record published");
+        self.notify(Event::Published { sequence, links });
+        self.emit(Change::OwnRecordPublished);
+    }
+
+    /// Logs this agent's record when its endpoints change or it is withdrawn.
+    fn audit_record(&mut self, record: &Record) {
+        let new = endpoints_digest(record);
+        let old = self.own().audited_endpoints.replace(new);
+        if old != Some(new) || record.withdrawn.is_some() {
+            let (sequence, withdrawn) = (record.sequence.0, record.withdrawn);
+            let record = Hash::digest(record.bytes());
+            self.audit(Fact::Record(RecordChange { sequence, old, new, record, withdrawn }));
+        }
+    }
+
+    /// Handles a record of this identity from another run.
+    fn on_own_seen(&mut self, seen: &Record) {
+        let (now, settings, seq) = (self.now, self.settings.clone(), seen.sequence.0);
+        let own = &mut self.own().own;
+        own.raise_floor(seen.trust_floor);
+        let before = own.superseded().map(|newer| newer.instance);
+        match own.on_seen(now, seen, &settings) {
+            OwnRecordOutcome::Known | OwnRecordOutcome::Old => {}
+            OwnRecordOutcome::Outbid => {
+                info!(seq, "superseding an older run's higher sequence");
+                self.publish_if_due();
+            }
+            OwnRecordOutcome::Superseded => {
+                self.persist(vec![Write::OwnRecord(seen.clone())]);
+                if before != Some(seen.instance) {
+                    warn!(seq, "a newer instance of this identity runs elsewhere");
+                    self.audit_instance(format!("superseded at sequence {seq}"), seen.instance);
+                    self.notify(Event::Superseded { by: seen.instance });
+                    self.enter_standby(seen.instance);
+                    self.emit(Change::Superseded);
+                }
+            }
+        }
+    }
+}
+
+/// Signs this agent's next record, with a trust floor of at least `floor`.
+pub(super) fn sign_record(state: &State, floor: Option<Wall>) -> Option<PendingRecord> {
+    let State { now, key, settings, instance, .. } = state;
+    let signed = instance.own.sign(*now, key, settings, facts_to_publish(state)?, floor);
+    signed.inspect_err(|error| warn!(%error, "cannot sign this agent's record")).ok()
+}
+
+/// Returns the endpoint facts, except during a takeover before this run is reachable.
+fn facts_to_publish(state: &State) -> Option<&EndpointFacts> {
+    let facts = state.instance.facts.as_ref().filter(|_| state.is_active())?;
+    let begins = !state.settings.takeover || facts.online;
+    (begins || state.instance.own.record().is_some()).then_some(facts)
+}
+
+/// Returns whether one address replaced another, which may have broken existing links.
+fn has_moved(old: &[SocketAddr], new: &[SocketAddr]) -> bool {
+    let lacks = |list: &[SocketAddr], other: &[SocketAddr]| other.iter().any(|a| !list.contains(a));
+    lacks(new, old) && lacks(old, new)
+}

@@ -1,0 +1,119 @@
+//! Decides which identity a user means, from local knowledge alone.
+//!
+//! An alias comes first, then a fleet's members, then pins and claims as in [`crate::names`], and
+//! last a prefix of a node ID.
+
+use std::collections::BTreeSet;
+
+use homing_base::{Name, NodeId, Now};
+
+use super::access::Relation;
+use super::state::State;
+use crate::io::{Failure, PeerRef, TrustState};
+use crate::message::LookupKey;
+use crate::names::{self, Claims, NameMatch};
+
+/// Resolves `reference`; `asked` is the number of neighbours that were queried without success.
+pub(super) fn resolve(
+    state: &State,
+    now: Now,
+    reference: &PeerRef,
+    asked: usize,
+) -> Result<NameMatch, Failure> {
+    let settled = |peer| NameMatch { peer, settled: true, pin: false };
+    if let Some(member) = member(state, now, reference)? {
+        return Ok(settled(member));
+    }
+    let found = match reference {
+        PeerRef::NodeId(id) => Some(*id).filter(|id| knows(state, *id)),
+        PeerRef::Member(_) => None,
+        PeerRef::Address(address) => known_ids(state).find(|id| address.matches(id)),
+        PeerRef::Name(name) => {
+            let claims = claims(state, now, name);
+            if let Some(found) = state.directory.names.resolve_locally(name, &claims)? {
+                return Ok(found);
+            }
+            names::by_prefix(name, known_ids(state)).transpose()?
+        }
+    };
+    found.map(settled).ok_or_else(|| Failure::NotFound { what: reference.to_string(), asked })
+}
+
+/// Resolves a reference among the known members.
+pub(super) fn member(
+    state: &State,
+    now: Now,
+    reference: &PeerRef,
+) -> Result<Option<NodeId>, Failure> {
+    let fleets = &state.fleets.machine;
+    if fleets.is_empty() && fleet_of(reference).is_none() || is_personal(state, now, reference) {
+        return Ok(None);
+    }
+    fleets.resolve(now, fleet_of(reference), &lookup_key(reference))
+}
+
+/// Returns whether the reference is an alias, or is tied to a peer that is trusted pairwise.
+pub(super) fn is_personal(state: &State, now: Now, reference: &PeerRef) -> bool {
+    let (names, trust) = (&state.directory.names, &state.statements.trust);
+    match reference {
+        PeerRef::Name(name) => {
+            let pinned = names.pins().get(name).map(|peer| state.access(now, *peer));
+            names.aliases().contains_key(name)
+                || pinned.is_some_and(|p| p.relation() == Relation::Pairwise && !p.is_member())
+        }
+        PeerRef::NodeId(peer) => trust.is_mutual(now, *peer),
+        PeerRef::Address(address) => trust.mutual(now).any(|peer| address.matches(&peer)),
+        PeerRef::Member(_) => false,
+    }
+}
+
+/// Returns the name that a peer claims in its record or its statement.
+pub(super) fn claimed_name(state: &State, peer: NodeId) -> Option<&Name> {
+    match state.directory.known.record(peer) {
+        Some(record) => record.name.as_ref(),
+        None => state.statements.trust.pair(peer)?.theirs.as_ref()?.name.as_ref(),
+    }
+}
+
+/// Lists the claimants of `name`, from valid records, trusted peers' last records and requests.
+fn claims(state: &State, now: Now, name: &Name) -> Claims {
+    let mut all = BTreeSet::from_iter(state.directory.known.claimants(now, name));
+    let mut trusted = Vec::new();
+    for (peer, pair) in state.statements.trust.iter() {
+        if claimed_name(state, peer) == Some(name) && pair.state(now) != TrustState::None {
+            all.insert(peer);
+            trusted.extend((pair.state(now) == TrustState::Mutual).then_some(peer));
+        }
+    }
+    if state.settings.name.as_ref() == Some(name) {
+        all.insert(state.me);
+    }
+    Claims { trusted, all: all.into_iter().collect() }
+}
+
+fn knows(state: &State, peer: NodeId) -> bool {
+    peer == state.me
+        || state.is_related(peer)
+        || state.directory.known.record(peer).is_some()
+        || state.connections.last_addresses.contains_key(&peer)
+}
+
+fn known_ids(state: &State) -> impl Iterator<Item = NodeId> {
+    let mut ids = state.related();
+    ids.extend(state.directory.known.ids().chain(state.dialer.seed_peers()).chain([state.me]));
+    ids.into_iter()
+}
+
+pub(super) fn fleet_of(reference: &PeerRef) -> Option<&Name> {
+    if let PeerRef::Member(name) = reference { Some(&name.fleet) } else { None }
+}
+
+/// Converts a peer reference to a lookup key.
+pub(super) fn lookup_key(reference: &PeerRef) -> LookupKey {
+    match reference {
+        PeerRef::NodeId(id) => LookupKey::NodeId(*id),
+        PeerRef::Address(address) => LookupKey::Address(address.prefix()),
+        PeerRef::Name(name) => LookupKey::Name(name.clone()),
+        PeerRef::Member(name) => LookupKey::Name(name.member.clone()),
+    }
+}

@@ -1,0 +1,153 @@
+//! Joins the DHT, and merges networks that meet.
+//!
+//! The agent bootstraps through connected servers or its stored contacts until one responds. After
+//! that, each new server on a long-lived link or among the k closest is asked for its neighbours,
+//! which reveals whether it belongs to a different network.
+
+use std::time::Duration;
+
+use homing_base::{Mono, NodeId};
+use tracing::debug;
+
+use super::DhtState;
+use super::Purpose;
+use crate::agent::context::Context;
+use crate::dht::{Contact, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
+use crate::io::LinkId;
+use crate::limits::{
+    DHT_NEWCOMERS_INTERVAL, DHT_NEWCOMERS_MAX, DHT_REJOIN_FIRST, DHT_REJOIN_MAX, DHT_ROLE_DELAY,
+};
+
+/// The bootstrap contacts and the retry schedule.
+#[derive(Debug)]
+pub(super) struct Bootstrap {
+    /// Contacts from this run or the previous one.
+    pub(super) stored: Vec<Contact<Reach>>,
+    /// Servers that are not in the routing table yet.
+    newcomers: Vec<Contact<Reach>>,
+    /// Whether a join is in progress.
+    pub(super) under_way: bool,
+    /// The next time to try the stored contacts while the table is empty.
+    retry_at: Option<Mono>,
+    retry_after: Duration,
+    /// The earliest time for the next check of new servers.
+    newcomers_at: Option<Mono>,
+    /// When the current role became unsuitable.
+    pub(super) unsuitable_since: Option<Mono>,
+    /// Whether a peer with a public address has connected to us.
+    pub(super) reached: bool,
+}
+
+impl Bootstrap {
+    pub(super) fn new(stored: Vec<Contact<Reach>>) -> Self {
+        Self {
+            stored,
+            newcomers: Vec::new(),
+            under_way: false,
+            retry_at: None,
+            retry_after: DHT_REJOIN_FIRST,
+            newcomers_at: None,
+            unsuitable_since: None,
+            reached: false,
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        let meet = self.newcomers_at.filter(|_| !self.newcomers.is_empty() && !self.under_way);
+        let role = self.unsuitable_since.map(|at| at.after(DHT_ROLE_DELAY));
+        let retry = self.retry_at.filter(|_| !self.under_way);
+        [meet, role, retry].into_iter().flatten().min()
+    }
+
+    fn enqueue(&mut self, contact: Contact<Reach>) {
+        self.newcomers.retain(|c| c.id != contact.id);
+        if self.newcomers.len() == DHT_NEWCOMERS_MAX {
+            self.newcomers.remove(0);
+        }
+        self.newcomers.push(contact);
+    }
+}
+
+impl Context<'_, DhtState> {
+    /// Queues a newly seen server; on a DHT-only link, only if it is among our k closest.
+    pub(super) fn meet_server(&mut self, id: LinkId, peer: NodeId) {
+        let Some(link) = self.connections.links.link(id).filter(|l| l.dht == Some(true)) else {
+            return;
+        };
+        let Some(place) = link.place.clone() else { return };
+        let persistent = !link.brief;
+        let Some(dht) = self.node_mut() else { return };
+        let table = dht.machine.table();
+        if table.entry(&peer).is_none() && (persistent || table.is_sibling(&peer)) {
+            dht.bootstrap.enqueue(Contact { id: peer, place });
+            if persistent {
+                dht.bootstrap.newcomers_at = None;
+            }
+        }
+    }
+
+    pub(super) fn tick_bootstrap(&mut self) {
+        let now = self.now;
+        let Some(dht) = self.node_mut().filter(|f| !f.bootstrap.under_way) else { return };
+        let table = dht.machine.table();
+        if !table.is_empty() {
+            return self.ask_newcomers();
+        }
+        let mut seeds = std::mem::take(&mut dht.bootstrap.newcomers);
+        if dht.bootstrap.retry_at.is_none_or(|at| at <= now.mono) {
+            dht.dial_queue.forget_unreachable();
+            seeds.extend(dht.bootstrap.stored.iter().cloned());
+        }
+        if seeds.is_empty() {
+            // No timer is needed, because `meet_server` queues the next server that connects.
+            dht.bootstrap.retry_at = dht.bootstrap.retry_at.filter(|at| *at > now.mono);
+            return;
+        }
+        debug!(seeds = seeds.len(), "joining the DHT");
+        dht.bootstrap.under_way = true;
+        dht.start(Purpose::Join, DhtCommand::Join { seeds });
+    }
+
+    /// Checks whether queued servers belong to a different network.
+    fn ask_newcomers(&mut self) {
+        let now = self.now;
+        let jitter = self.rng().jitter(DHT_NEWCOMERS_INTERVAL);
+        let Some(dht) = self.node_mut() else { return };
+        let (bootstrap, table) = (&mut dht.bootstrap, dht.machine.table());
+        bootstrap.retry_at = None;
+        bootstrap.newcomers.retain(|c| table.entry(&c.id).is_none());
+        let due = bootstrap.newcomers_at.is_none_or(|at| at <= now.mono);
+        if bootstrap.newcomers.is_empty() || !due {
+            return;
+        }
+        bootstrap.newcomers_at = Some(now.mono.after(jitter));
+        for contact in std::mem::take(&mut dht.bootstrap.newcomers) {
+            dht.enqueue(DhtInput::Stranger { contact });
+        }
+    }
+
+    pub(super) fn on_joined(&mut self, outcome: &Outcome<Reach, Item>, report: &Report) {
+        let now = self.now;
+        let jitter = self.rng().jitter(Duration::from_secs(1));
+        let Some(dht) = self.node_mut() else { return };
+        let contacts = dht.machine.table().len();
+        debug!(?outcome, ?report, contacts, "joined the DHT");
+        let bootstrap = &mut dht.bootstrap;
+        bootstrap.under_way = false;
+        bootstrap.newcomers_at = Some(now.mono.after(DHT_NEWCOMERS_INTERVAL));
+        if contacts == 0 {
+            bootstrap.retry_at =
+                Some(now.mono.after(bootstrap.retry_after.mul_f64(jitter.as_secs_f64())));
+            bootstrap.retry_after = (bootstrap.retry_after * 2).min(DHT_REJOIN_MAX);
+        } else {
+            (bootstrap.retry_at, bootstrap.retry_after) = (None, DHT_REJOIN_FIRST);
+            dht.put_soon(now.mono);
+        }
+        for (purpose, command) in std::mem::take(&mut dht.held) {
+            dht.start(purpose, command);
+        }
+        for peer in self.connections.links.peers().collect::<Vec<_>>() {
+            self.queue_delegated_record(peer);
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Admits and disconnects *contacts*, the members that this agent is currently working with.
+//!
+//! Links between members are opened on demand. A contact outlives its link, because its streams must
+//! still be closed when it is removed or the policy changes.
+
+use std::collections::BTreeSet;
+
+use homing_base::{Mono, NodeId, Scope, Service};
+
+use super::FleetState;
+use super::lookups::awaits_seed;
+use crate::agent::access::{Relation, built_in};
+use crate::agent::change::Change;
+use crate::agent::context::Context;
+use crate::agent::state::State;
+use crate::fleets::limits::{
+    CONTACT_IDLE, CONTACT_SERVICES_MAX, CONTACTS_MAX, MAIL_LINKS_MAX, MEMBERS_CACHED_MAX,
+    RING_CANDIDATES_MAX, RING_LINKS,
+};
+use crate::io::Output;
+use crate::links::redial::Goal;
+
+/// A member that is admitted to the main door.
+#[derive(Default)]
+pub(super) struct Contact {
+    used: Mono,
+    /// The services that it may have streams to.
+    granted: BTreeSet<Service>,
+    /// Whether the shell holds a scope for it. That scope must stay in sync with `granted`.
+    confined: bool,
+    /// Whether it held a name at the last review.
+    named: bool,
+    /// Whether it has lost that name to another member.
+    replaced: bool,
+}
+
+impl FleetState {
+    pub(crate) fn is_contact(&self, peer: NodeId) -> bool {
+        self.contacts.contains_key(&peer)
+    }
+
+    pub(crate) fn contacts(&self) -> impl Iterator<Item = NodeId> {
+        self.contacts.keys().copied()
+    }
+
+    /// Lists the services that contacts may have streams to.
+    pub(crate) fn granted(&self) -> impl Iterator<Item = (NodeId, &Service)> {
+        self.contacts.iter().flat_map(|(peer, c)| c.granted.iter().map(|service| (*peer, service)))
+    }
+}
+
+impl Context<'_, FleetState> {
+    /// Admits the peer if it is a fellow member.
+    pub(super) fn add_contact(&mut self, peer: NodeId) {
+        let now = self.now;
+        if let Some(contact) = self.own().contacts.get_mut(&peer) {
+            contact.used = now.mono;
+            return;
+        }
+        if !self.access(now, peer).is_member() {
+            return;
+        }
+        let FleetState { contacts, in_use, .. } = &self.fleets;
+        if contacts.len() >= CONTACTS_MAX
+            && let Some(oldest) = self
+                .fleets
+                .contacts()
+                .min_by_key(|peer| (in_use.contains(peer), contacts[peer].used))
+        {
+            self.drop_contact(oldest);
+        }
+        let FleetState { contacts, machine, .. } = self.own();
+        contacts.insert(peer, Contact { used: now.mono, ..Contact::default() });
+        machine.set_pinned(peer, true);
+        // This makes the peer repeat any candidates that were ignored until now.
+        machine.refresh(peer);
+        self.emit(Change::ContactAdded(peer));
+    }
+
+    /// Closes a contact's streams and links, unless it is also trusted pairwise.
+    fn drop_contact(&mut self, peer: NodeId) {
+        self.own().contacts.remove(&peer);
+        self.own().machine.set_pinned(peer, false);
+        let access = self.access(self.now, peer);
+        if access.relation() == Relation::Pairwise {
+            self.output(Output::Confine { peer, scope: access.granted() });
+        } else {
+            self.output(Output::Sever { peer });
+            self.emit(Change::ContactDropped(peer));
+        }
+    }
+
+    /// Records that a stream was permitted, so that it can be closed when the verdict changes.
+    pub(super) fn note_stream(&mut self, peer: NodeId, service: &Service) {
+        self.add_contact(peer);
+        let Some(contact) = self.own().contacts.get_mut(&peer) else { return };
+        if contact.granted.len() >= CONTACT_SERVICES_MAX && !contact.granted.contains(service) {
+            contact.granted.pop_first();
+            contact.confined = true;
+        }
+        if contact.granted.insert(service.clone()) && contact.confined {
+            self.confine_contact(peer);
+        }
+    }
+
+    fn confine_contact(&mut self, peer: NodeId) {
+        let (access, mut granted) =
+            (self.access(self.now, peer), self.fleets.contacts[&peer].granted.clone());
+        granted.retain(|service| access.incoming(service).is_permitted());
+        let scope = match access.relation() {
+            Relation::Pairwise => access.granted(),
+            _ => Scope::Only(granted.clone()),
+        };
+        if let Some(contact) = self.own().contacts.get_mut(&peer) {
+            (contact.granted, contact.confined) = (granted, true);
+        }
+        self.output(Output::Confine { peer, scope });
+    }
+
+    /// Admits connected and wanted members, and applies removals, expiry and the policy.
+    pub(super) fn review_contacts(&mut self) {
+        let FleetState { machine, up, contacts, in_use, .. } = &self.fleets;
+        if contacts.is_empty() && !self.fleets.has_joined() {
+            return;
+        }
+        let introduced = up.keys().filter(|peer| machine.has_hello_from(**peer));
+        let goals = self.dialer.goals.keys();
+        let dialled =
+            goals.filter_map(|goal| if let Goal::Peer(p) = goal { Some(p) } else { None });
+        for peer in introduced.chain(dialled).chain(in_use).copied().collect::<Vec<_>>() {
+            if self.fleets.is_contact(peer) || self.fleets.contacts.len() < CONTACTS_MAX {
+                self.add_contact(peer);
+            }
+        }
+        for peer in self.fleets.contacts().collect::<Vec<_>>() {
+            let is_lost = self.review_name(peer);
+            let (access, contact) = (self.access(self.now, peer), &self.fleets.contacts[&peer]);
+            if is_lost || !access.is_member() || self.now.mono.since(contact.used) >= CONTACT_IDLE {
+                self.drop_contact(peer);
+            } else if !contact.granted.iter().all(|service| access.incoming(service).is_permitted())
+            {
+                self.confine_contact(peer);
+            }
+        }
+    }
+
+    /// Probes a contact that has just been replaced, and returns whether it has stopped answering.
+    /// If so, dropping it makes the streams that are still opening fail, so that they are retried.
+    fn review_name(&mut self, peer: NodeId) -> bool {
+        let named = self.fleets.machine.name_of(self.now, peer).is_some();
+        let Some(contact) = self.own().contacts.get_mut(&peer) else { return false };
+        let just_replaced = std::mem::replace(&mut contact.named, named) && !named;
+        contact.replaced = !named && (contact.replaced || just_replaced);
+        let is_lost = contact.replaced && !self.connections.links.carries(peer);
+        if just_replaced {
+            self.emit(Change::ProbePeer(peer));
+        }
+        is_lost
+    }
+
+    /// Returns when the next contact's membership expires.
+    pub(super) fn contacts_deadline(&self) -> Option<Mono> {
+        let (now, fleets) = (self.now, &self.fleets);
+        let end =
+            fleets.contacts().filter_map(|peer| fleets.machine.shared_until(now, peer)).min()?;
+        Some(now.mono.after(end.since(now.wall)))
+    }
+}
+
+/// Lists the members to stay connected to.
+pub(crate) fn wanted_members(state: &State) -> Vec<NodeId> {
+    let (now, FleetState { machine, in_use, .. }) = (state.now, &state.fleets);
+    if !state.fleets.has_joined() {
+        return Vec::new();
+    }
+    let mut wanted: Vec<NodeId> = machine.counters().collect();
+    wanted.extend(in_use.iter().filter(|peer| state.fleets.is_contact(**peer)));
+    let recipients: BTreeSet<NodeId> = state.mail.machine.outbox().map(|(m, _)| m.to).collect();
+    let recipients = recipients.into_iter().filter(|peer| state.access(now, *peer).is_member());
+    wanted.extend(recipients.take(MAIL_LINKS_MAX));
+    let subscribes = !state.mail.machine.subscriptions().is_empty();
+    for id in machine.ids(None) {
+        if subscribes {
+            let topic = built_in(Service::TOPIC);
+            let may_subscribe =
+                |peer: &NodeId| state.access(now, *peer).outgoing(&topic).is_permitted();
+            let known = machine.successors(now, id).take(MEMBERS_CACHED_MAX);
+            wanted.extend(known.filter(may_subscribe).take(MAIL_LINKS_MAX));
+        }
+        if !machine.has_seed(id) && !awaits_seed(state) {
+            wanted.extend(ring(state, machine.successors(now, id)));
+        }
+    }
+    wanted
+}
+
+/// Takes successors until enough of them are reachable, so that notices spread without a relay.
+fn ring(state: &State, successors: impl Iterator<Item = NodeId>) -> impl Iterator<Item = NodeId> {
+    successors.take(RING_CANDIDATES_MAX).scan(0, |reachable, peer| {
+        let is_needed = *reachable < RING_LINKS;
+        let has_failed =
+            state.dialer.goals.get(&Goal::Peer(peer)).is_some_and(|goal| goal.failures() > 0);
+        *reachable += usize::from(state.connections.links.is_connected(peer) || !has_failed);
+        is_needed.then_some(peer)
+    })
+}

@@ -1,0 +1,122 @@
+//! Resolves members for commands, before the ordinary lookup.
+//!
+//! A command that names a member is tracked until it ends, and starts again if the name gets a new
+//! holder meanwhile.
+
+use homing_base::Mono;
+
+use super::FleetState;
+use crate::agent::change::Change;
+use crate::agent::context::Context;
+use crate::agent::naming::{self, fleet_of, lookup_key};
+use crate::agent::state::State;
+use crate::io::{Command, PeerRef, RequestId};
+
+/// A command whose peer may be a member.
+pub(super) struct MemberCommand {
+    command: Command,
+    reference: PeerRef,
+    stage: Stage,
+    /// When the command stops waiting for a seed, early enough to leave time to connect.
+    seed_deadline: Mono,
+    ends: Mono,
+}
+
+impl MemberCommand {
+    pub(super) fn deadline(&self) -> Mono {
+        if self.stage == Stage::AwaitingSeed { self.seed_deadline } else { self.ends }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Stage {
+    AwaitingSeed,
+    Resolving,
+    Running,
+}
+
+impl FleetState {
+    /// Counts the commands that are waiting for a fleet.
+    pub(crate) fn member_lookups(&self) -> usize {
+        self.commands.values().filter(|tracked| tracked.stage != Stage::Running).count()
+    }
+}
+
+/// Returns whether a relay or seed may still connect after a start or a join.
+pub(super) fn awaits_seed(state: &State) -> bool {
+    state.now.mono < state.fleets.startup_ends
+        && state.dialer.seeds.iter().any(|seed| seed.peer != Some(state.me))
+}
+
+impl Context<'_, FleetState> {
+    pub(super) fn track_command(
+        &mut self,
+        request: RequestId,
+        reference: &PeerRef,
+        command: &Command,
+        ends: Mono,
+    ) {
+        let (now, reference, command) = (self.now.mono, reference.clone(), command.clone());
+        // Without a fleet, the command can only succeed if a seed returns a lost membership.
+        let seed_deadline =
+            if self.fleets.has_joined() { now.after(ends.since(now) / 3) } else { ends };
+        let stage = Stage::AwaitingSeed;
+        self.own()
+            .commands
+            .insert(request, MemberCommand { command, reference, stage, seed_deadline, ends });
+    }
+
+    pub(super) fn advance_commands(&mut self) {
+        for request in self.fleets.commands.keys().copied().collect::<Vec<_>>() {
+            let MemberCommand { stage, ends, .. } = self.fleets.commands[&request];
+            match stage {
+                Stage::Running => self.follow_name(request),
+                _ if ends <= self.now.mono || !self.is_active() => self.resume_command(request),
+                Stage::AwaitingSeed => self.find_member(request),
+                Stage::Resolving => {}
+            }
+        }
+    }
+
+    fn find_member(&mut self, request: RequestId) {
+        let (now, awaits_seed) = (self.now, awaits_seed(self));
+        let FleetState { machine, commands, .. } = self.own();
+        let Some(tracked) = commands.get_mut(&request) else { return };
+        let (fleet, key) = (fleet_of(&tracked.reference), lookup_key(&tracked.reference));
+        let is_ready = |id| {
+            machine.has_seed(id)
+                && machine.ledger(id).is_some_and(|ledger| ledger.policy().is_some())
+        };
+        if awaits_seed && now.mono < tracked.seed_deadline && !machine.ids(fleet).any(is_ready) {
+            return;
+        }
+        if machine.is_settled(now, fleet, &key) {
+            return self.resume_command(request);
+        }
+        tracked.stage = Stage::Resolving;
+        machine.find(now, request, fleet, &key);
+    }
+
+    pub(super) fn resume_command(&mut self, request: RequestId) {
+        if let Some(tracked) = self.own().commands.get_mut(&request)
+            && std::mem::replace(&mut tracked.stage, Stage::Running) != Stage::Running
+        {
+            self.run_command(request);
+        }
+    }
+
+    /// Restarts a waiting command whose name has a new holder.
+    fn follow_name(&mut self, request: RequestId) {
+        let reference = &self.fleets.commands[&request].reference;
+        if let Ok(Some(holder)) = naming::member(self, self.now, reference)
+            && self.requests.waits_for_other(request, holder)
+        {
+            self.run_command(request);
+        }
+    }
+
+    fn run_command(&mut self, request: RequestId) {
+        let MemberCommand { command, ends, .. } = &self.fleets.commands[&request];
+        self.emit(Change::Locate { request, command: Box::new(command.clone()), ends: *ends });
+    }
+}

@@ -1,0 +1,283 @@
+//! Connects [`crate::fleets`] to the agent.
+//!
+//! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
+
+mod contacts;
+mod lookups;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+use homing_base::{Mono, NodeId, Record};
+
+use super::{Budget, Protocol, gossip};
+use crate::agent::change::Change;
+use crate::agent::context::{Context, Part};
+use crate::agent::state::Setup;
+use crate::audit::entry::{Fact, FleetFact};
+use crate::fleets::limits::{MEMBERS_CACHED_MAX, STARTUP};
+use crate::fleets::wire::FleetMessage;
+use crate::fleets::{Fleets, FleetsOutput, Interest, PeerInfo};
+use crate::io::{
+    Answer, Batch, Event, FleetChange, FleetCommand, FleetEvent, LinkId, RequestId, Write,
+};
+use crate::message::Message;
+pub(crate) use contacts::wanted_members;
+
+/// The agent's fleet state.
+pub(crate) struct FleetState {
+    pub machine: Fleets,
+    /// The peers that the protocol considers connected, with their link and whether they are seeds.
+    up: BTreeMap<NodeId, (LinkId, bool)>,
+    contacts: BTreeMap<NodeId, contacts::Contact>,
+    /// The peers with open streams.
+    in_use: BTreeSet<NodeId>,
+    commands: BTreeMap<RequestId, lookups::MemberCommand>,
+    /// The time until which a relay or seed is expected to connect.
+    startup_ends: Mono,
+}
+
+impl FleetState {
+    pub(crate) fn new(Setup { now, settings, key, stored, .. }: &mut Setup<'_>) -> Self {
+        let mut machine =
+            Fleets::new(*now, key.clone(), settings.public, settings.software.clone());
+        machine.restore(*now, &stored.fleets);
+        machine.handle_wakeup(*now);
+        Self {
+            machine,
+            up: BTreeMap::new(),
+            contacts: BTreeMap::new(),
+            in_use: BTreeSet::new(),
+            commands: BTreeMap::new(),
+            startup_ends: now.mono.after(STARTUP),
+        }
+    }
+
+    /// Returns whether this agent has joined or administers any fleet.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.machine.ids(None).next().is_some()
+    }
+}
+
+impl Part for Context<'_, FleetState> {
+    fn on_change(&mut self, change: &Change) {
+        let now = self.now;
+        match change {
+            Change::Started => self.update_own_memberships(),
+            Change::RecordFound { record, .. } if record.node_id() == self.me => {
+                self.own().machine.handle_record(now, record, Interest::Needed);
+            }
+            Change::RecordAccepted { record, .. } => {
+                self.own().machine.handle_record(now, record, Interest::Needed)
+            }
+            Change::MembershipsSeen(record) => {
+                self.own().machine.handle_record(now, record, Interest::Incidental)
+            }
+            Change::PeerMoved(record) => {
+                self.own().up.remove(&record.node_id());
+                self.own().machine.handle_move(now, record.node_id());
+            }
+            Change::LinkPromoted { .. } => self.update_peers(),
+            Change::PeerNeeded(peer) => self.add_contact(*peer),
+            Change::StreamPermitted { peer, service } => self.note_stream(*peer, service),
+            Change::FindMember { request, reference, command, ends } => {
+                self.track_command(*request, reference, command, *ends)
+            }
+            Change::Finished { request, .. } => {
+                self.own().commands.remove(request);
+            }
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self) {
+        let now = self.now;
+        self.own().machine.handle_wakeup(now);
+        self.update_peers();
+        self.review_contacts();
+        self.advance_commands();
+        self.pump();
+        self.update_own_memberships();
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        let (now, state) = (self.now, &self.fleets);
+        let is_waiting = !state.machine.is_empty() || !state.commands.is_empty();
+        let all = [
+            state.machine.has_output().then_some(now.mono),
+            state.machine.next_wakeup(now),
+            Some(state.startup_ends).filter(|at| is_waiting && *at > now.mono),
+            state.commands.values().map(lookups::MemberCommand::deadline).min(),
+            self.contacts_deadline(),
+        ];
+        all.into_iter().flatten().min()
+    }
+}
+
+impl Protocol for Context<'_, FleetState> {
+    const BUDGET: Option<Budget> =
+        Some(Budget { per_second: 64, burst: 1_024, shed: |c| c.messages_shed += 1 });
+
+    fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
+        let Ok(message) = FleetMessage::decode(bytes) else {
+            return self.emit(Change::GarbageReceived(link));
+        };
+        let (now, is_hello) = (self.now, matches!(message, FleetMessage::FleetHello(_)));
+        if is_hello && self.connections.links.link(link).is_some_and(|link| link.brief) {
+            // The peer has started to use a DHT-only link for other traffic.
+            let message = Box::new(Message::Fleet(bytes.to_vec()));
+            self.emit(Change::PromoteLink(link));
+            return self.emit(Change::Redeliver { link, peer, message });
+        }
+        self.update_peer(peer);
+        self.own().machine.handle_message(now, peer, message);
+        self.pump();
+        if is_hello && self.fleets.is_contact(peer) {
+            // The peer ignored candidates that were sent before it accepted our membership.
+            self.emit(Change::ResendCandidates(peer));
+        }
+    }
+}
+
+impl Context<'_, FleetState> {
+    pub(crate) fn on_command(&mut self, request: RequestId, command: FleetCommand) {
+        let (now, active, name) = (self.now, self.check_active(), self.settings.name.clone());
+        let FleetState { machine, in_use, startup_ends, .. } = self.own();
+        let changed = match command {
+            FleetCommand::Join { token, ephemeral } => {
+                *startup_ends = now.mono.after(STARTUP);
+                let joined = active.and_then(|()| machine.join(now, &token, name, ephemeral));
+                if joined.is_ok() {
+                    for relay in token.relays {
+                        self.emit(Change::AddRelay(relay));
+                    }
+                }
+                joined
+            }
+            FleetCommand::Leave(fleet) => active.map(|()| machine.leave(fleet)),
+            FleetCommand::Publish(notices) => active.and_then(|()| machine.publish(now, notices)),
+            FleetCommand::Roster { fleet, after } => match machine.list(now, request, fleet, after)
+            {
+                Ok(()) => return self.pump(),
+                Err(failure) => Err(failure),
+            },
+            FleetCommand::InUse(peers) => {
+                *in_use = peers.into_iter().collect();
+                Ok(false)
+            }
+        };
+        self.tick();
+        self.finish(request, changed.map(|changed| Answer::Done { changed }));
+    }
+
+    /// Reports a peer's link to the protocol, staying on the same link for as long as it works.
+    fn update_peer(&mut self, peer: NodeId) {
+        let (now, before) = (self.now, self.fleets.up.get(&peer).copied());
+        let usable = self.connections.links.of(peer).filter(|link| link.is_usable());
+        let best = usable.max_by_key(|link| {
+            (!link.liveness.is_suspected(), before.is_some_and(|(id, _)| id == link.id))
+        });
+        let Some(link) = best else {
+            self.own().up.remove(&peer);
+            return self.own().machine.handle_peer_down(now, peer);
+        };
+        let (id, seed) = (link.id, self.dialer.is_seed(peer));
+        if before != Some((id, seed)) {
+            let (public, software) = (self.connections.is_public(peer), link.software.clone());
+            self.own().up.insert(peer, (id, seed));
+            self.own().machine.handle_peer_up(peer, PeerInfo { seed, public, software });
+        }
+    }
+
+    /// Sends a hello to the peers whose links are new.
+    fn update_peers(&mut self) {
+        let mut peers: BTreeSet<NodeId> = self.fleets.up.keys().copied().collect();
+        if !self.fleets.machine.is_empty() {
+            peers.extend(self.connections.links.peers());
+        }
+        for peer in peers {
+            self.update_peer(peer);
+        }
+        self.pump();
+    }
+
+    fn update_own_memberships(&mut self) {
+        let own = || self.fleets.machine.own(self.now);
+        if own().ne(&self.instance.own.memberships) {
+            self.emit(Change::OwnMembershipsChanged(own().cloned().collect()));
+        }
+    }
+
+    fn pump(&mut self) {
+        let mut batch = Batch::new();
+        while let Some(output) = self.own().machine.poll_output() {
+            if !matches!(output, FleetsOutput::Persist(_)) {
+                self.persist(take(&mut batch));
+            }
+            match output {
+                FleetsOutput::Persist(write) => batch.push(Write::Fleet(write)),
+                FleetsOutput::Send(to, message) => self.send_message(to, message),
+                FleetsOutput::Notify(event) => self.on_event(event),
+                FleetsOutput::Record(record) if record.node_id() == self.me => {}
+                FleetsOutput::Record(record) => {
+                    self.emit(Change::RecordFound { record, from: None })
+                }
+                FleetsOutput::Found(request) => self.resume_command(request),
+                FleetsOutput::Roster(request, mut roster) => {
+                    for entry in &mut roster.entries {
+                        let local = self.newest_record(entry.membership.node_id()).cloned();
+                        entry.record =
+                            entry.record.take().into_iter().chain(local).max_by(Record::precedence);
+                    }
+                    self.finish(request, Ok(Answer::Roster(Box::new(roster))));
+                }
+            }
+        }
+        self.persist(batch);
+    }
+
+    fn send_message(&mut self, to: NodeId, mut message: FleetMessage) {
+        for listing in message.listings_mut() {
+            listing.record =
+                self.newest_record(listing.member).map(|record| record.bytes().to_vec().into());
+        }
+        if let Some(&(link, _)) = self.fleets.up.get(&to) {
+            self.send(link, Message::Fleet(message.encode()));
+        }
+    }
+
+    fn newest_record(&self, node: NodeId) -> Option<&Record> {
+        if node == self.me {
+            return self.instance.own.record();
+        }
+        self.directory
+            .known
+            .record(node)
+            .into_iter()
+            .chain(gossip::record_of(self, &node))
+            .max_by(|a, b| a.precedence(b))
+    }
+
+    fn on_event(&mut self, event: FleetEvent) {
+        let FleetEvent { fleet, name, change } = &event;
+        let fact = FleetFact {
+            fleet: fleet.0,
+            name: name.to_string(),
+            event: change.label().into(),
+            subject: change.subject(),
+            detail: change.to_string(),
+        };
+        self.audit(Fact::Fleet(fact));
+        let joined = matches!(change, FleetChange::Admitted { member, .. } if *member == self.me);
+        if joined || matches!(change, FleetChange::Delegated { .. } | FleetChange::Rotated { .. }) {
+            // The memberships in records that arrived earlier could not be checked then.
+            let (now, known) = (self.now, &self.directory.known);
+            let stored = known.ids().filter_map(|id| known.record(id)).take(MEMBERS_CACHED_MAX);
+            let gossiped = gossip::records_after(self, None).take(MEMBERS_CACHED_MAX);
+            for record in stored.chain(gossiped).cloned().collect::<Vec<_>>() {
+                self.own().machine.handle_record(now, &record, Interest::Incidental);
+            }
+        }
+        self.notify(Event::Fleet(event));
+    }
+}

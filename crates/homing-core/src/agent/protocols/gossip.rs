@@ -1,0 +1,278 @@
+//! Connects [`crate::gossip`] to the agent.
+//!
+//! Two agents gossip when they trust each other or one of them is public. Records of related peers
+//! and of peers being looked up also go to the directory; the others stay in the gossip table until
+//! they are requested.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+
+use homing_base::fleet::Membership;
+use homing_base::{Address, Mono, NodeId, Record};
+use tracing::debug;
+
+use super::dht::{self, Purpose};
+use super::{Budget, Protocol};
+use crate::agent::change::Change;
+use crate::agent::context::{Context, Outcome, Part};
+use crate::agent::lookups::is_answer;
+use crate::agent::state::{Setup, State};
+use crate::gossip::{Config, Gossip, GossipInput, GossipOutput, wire};
+use crate::io::{Answer, Batch, Event, Failure, GossipSettings, GossipView, LinkId, Output, Write};
+use crate::limits::ANSWER_RECORDS_MAX;
+use crate::message::{LookupKey, Message};
+
+/// The agent's gossip state.
+pub(crate) struct GossipState {
+    /// `None` when gossip is disabled.
+    machine: Option<Box<Gossip<Record>>>,
+    /// The peers that the protocol considers connected.
+    up: BTreeSet<NodeId>,
+}
+
+impl GossipState {
+    pub(crate) fn new(Setup { now, settings, me, stored, rng, .. }: &mut Setup<'_>) -> Self {
+        let machine = settings.gossip.map(|GossipSettings { round }| {
+            let usual = Config::of(settings.public);
+            let config = Config { round, round_fast: usual.round_fast.min(round), ..usual };
+            let mut gossip = Gossip::new(config, *me, rng.bytes(), *now);
+            let entries = take(&mut stored.gossip).into_iter();
+            gossip.restore(*now, entries.filter(|(record, _)| record.node_id() != *me));
+            Box::new(gossip)
+        });
+        Self { machine, up: BTreeSet::new() }
+    }
+
+    pub(crate) fn view(&self) -> Option<GossipView> {
+        let machine = self.machine.as_deref()?;
+        let table = machine.table();
+        Some(GossipView {
+            entries: table.len(),
+            entry_bytes: table.bytes(),
+            depth: table.depth(),
+            peers: machine.peers().count(),
+            eager: machine.peers().filter(|(_, is_eager)| *is_eager).count(),
+            changed: machine.changed(),
+            stats: *machine.stats(),
+        })
+    }
+}
+
+impl Part for Context<'_, GossipState> {
+    fn on_change(&mut self, change: &Change) {
+        if let Change::OwnRecordPublished = change
+            && let Some(record) = self.instance.own.record()
+        {
+            self.feed(GossipInput::Publish(record.clone()));
+            self.pump();
+        }
+    }
+
+    fn tick(&mut self) {
+        if self.machine().is_none() {
+            return;
+        }
+        let peers = self.connections.links.peers();
+        let up: BTreeSet<NodeId> = peers.filter(|peer| self.link(*peer).is_some()).collect();
+        let before = take(&mut self.own().up);
+        for peer in before.difference(&up) {
+            self.feed(GossipInput::PeerDown { peer: *peer });
+        }
+        for peer in up.difference(&before) {
+            self.feed(GossipInput::PeerUp { peer: *peer });
+        }
+        self.own().up = up;
+        if self.next_wakeup().is_some_and(|at| at <= self.now.mono) {
+            self.feed(GossipInput::Wakeup);
+        }
+        self.pump();
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        self.gossip.machine.as_deref().filter(|_| self.is_active())?.next_wakeup()
+    }
+}
+
+impl Protocol for Context<'_, GossipState> {
+    const BUDGET: Option<Budget> =
+        Some(Budget { per_second: 64, burst: 512, shed: |c| c.gossip_shed += 1 });
+    const HIGH_VOLUME: bool = true;
+
+    fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
+        if !self.gossip.up.contains(&peer) {
+            // The peer may have become eligible since the last tick.
+            self.tick();
+        }
+        if !self.is_active() || !self.gossip.up.contains(&peer) {
+            self.counters().gossip_ignored += 1;
+        } else if let Ok(message) = wire::decode(bytes) {
+            self.feed(GossipInput::Message { from: peer, message });
+            self.pump();
+        } else {
+            self.counters().gossip_shed += 1;
+            self.emit(Change::GarbageReceived(link));
+        }
+    }
+}
+
+impl Context<'_, GossipState> {
+    /// Returns the protocol unless it is disabled or the agent is inactive.
+    fn machine(&mut self) -> Option<&mut Gossip<Record>> {
+        let is_active = self.is_active();
+        self.own().machine.as_deref_mut().filter(|_| is_active)
+    }
+
+    fn feed(&mut self, input: GossipInput<Record>) {
+        if let (now, Some(machine)) = (self.now, self.machine()) {
+            machine.handle(now, input);
+        }
+    }
+
+    /// Returns the link for gossip with `peer`, if the peer is eligible.
+    fn link(&self, peer: NodeId) -> Option<LinkId> {
+        let link = self.connections.usable_link(peer)?;
+        let may =
+            self.settings.public || self.connections.is_public(peer) || self.is_admitted(peer);
+        may.then_some(link.id)
+    }
+
+    /// Spreads a record that this node's registry accepted, by gossip and in the DHT.
+    pub(crate) fn offer(&mut self, record: Record) -> Outcome {
+        record.check_lifetime(self.now).map_err(|error| Failure::Invalid(error.to_string()))?;
+        if self.machine().is_none() && dht::node(self).is_none() {
+            return Err(Failure::Disabled { what: "gossip and the DHT" });
+        }
+        let changed = record_of(self, &record.node_id()) != Some(&record);
+        self.spread(vec![record]);
+        Ok(Answer::Done { changed })
+    }
+
+    pub(crate) fn offer_batch(&mut self, mut records: Vec<Record>) -> Outcome {
+        records.retain(|r| {
+            r.check_lifetime(self.now).is_ok() && record_of(self, &r.node_id()) != Some(r)
+        });
+        let changed = !records.is_empty();
+        self.spread(records);
+        Ok(Answer::Done { changed })
+    }
+
+    fn spread(&mut self, records: Vec<Record>) {
+        for record in records {
+            self.share_memberships(&record);
+            if record.node_id() != self.me && self.is_related(record.node_id()) {
+                self.emit(Change::record_found(record.clone()));
+            }
+            for put in dht::puts(&record, false) {
+                self.emit(Change::run_in_dht(Purpose::Nothing, put));
+            }
+            self.feed(GossipInput::Publish(record));
+        }
+        self.pump();
+    }
+
+    /// Adds stored entries to the table and deletes the rows of those that it does not keep.
+    pub(crate) fn restore(&mut self, entries: Vec<(Record, bool)>) -> Outcome {
+        let (now, Some(machine)) = (self.now, self.machine()) else {
+            return Ok(Answer::Done { changed: false });
+        };
+        let mut ids: Vec<NodeId> = entries.iter().map(|(record, _)| record.node_id()).collect();
+        machine.restore(now, entries);
+        ids.retain(|id| machine.table().entry(id).is_none());
+        self.persist(ids.into_iter().map(Write::ForgetGossip).collect());
+        self.pump();
+        Ok(Answer::Done { changed: true })
+    }
+
+    fn pump(&mut self) {
+        let (mut batch, mut messages) = (Batch::new(), Vec::new());
+        while let Some(output) = self.machine().and_then(Gossip::poll_output) {
+            match output {
+                GossipOutput::Persist { value, local } if value.node_id() != self.me => {
+                    batch.push(Write::GossipEntry { record: value, local });
+                }
+                GossipOutput::Persist { .. } => {}
+                GossipOutput::Forget(peer) => batch.push(Write::ForgetGossip(peer)),
+                GossipOutput::Send { to, message } => messages.push((to, message)),
+                GossipOutput::Accepted { value, from, hops, .. } => {
+                    self.on_heard(value, from, hops)
+                }
+                GossipOutput::Equivocation { kept, other } => {
+                    self.notify(Event::Equivocation {
+                        peer: kept.node_id(),
+                        sequence: kept.sequence,
+                    });
+                    batch.push(Write::Evidence { first: kept, second: other });
+                }
+                GossipOutput::Muted { peer } => {
+                    if let Some(link) = self.link(peer) {
+                        let what = "gossiped forged records".to_owned();
+                        self.notify(Event::Misbehaviour { link, what });
+                    }
+                }
+            }
+        }
+        // Records are durable before they are forwarded.
+        self.persist(batch);
+        for (to, message) in messages {
+            if let Some(link) = self.link(to) {
+                self.send(link, Message::Gossip(wire::encode(&message)));
+            }
+        }
+    }
+
+    fn on_heard(&mut self, record: Record, from: NodeId, hops: u8) {
+        let peer = record.node_id();
+        debug!(peer = %peer.fmt_short(), seq = record.sequence.0, hops, "record heard");
+        if peer == self.me {
+            return self.emit(Change::record_found(record));
+        }
+        self.share_memberships(&record);
+        self.output(Output::Heard { record: Box::new(record.clone()), from, hops });
+        let by_name = record.name.clone().filter(|_| !record.is_withdrawn()).map(LookupKey::Name);
+        let by_id = [LookupKey::NodeId(peer), LookupKey::Address(Address::of(&peer).prefix())];
+        let mut keys: Vec<LookupKey> = by_id.into_iter().chain(by_name).collect();
+        keys.retain(|key| self.lookups.resolver.is_in_flight(key) && is_answer(self, key, &record));
+        if self.is_related(peer) || !keys.is_empty() {
+            for key in keys {
+                self.emit(Change::FoundInGossip(key));
+            }
+            self.emit(Change::record_found(record));
+        }
+    }
+
+    /// Most records concern no fleet here, and a change for each would make every part tick.
+    fn share_memberships(&mut self, record: &Record) {
+        let follows_fleets = self.settings.public || self.fleets.has_joined();
+        if follows_fleets && !Membership::encoded_in(record).is_empty() {
+            self.emit(Change::MembershipsSeen(Box::new(record.clone())));
+        }
+    }
+}
+
+/// Returns the unexpired record of `peer` in the gossip table.
+pub(crate) fn record_of<'a>(state: &'a State, peer: &NodeId) -> Option<&'a Record> {
+    Some(&state.gossip.machine.as_deref()?.table().current(state.now, peer)?.value)
+}
+
+/// Lists the unexpired records by node ID, including tombstones.
+pub(crate) fn records_after(state: &State, after: Option<NodeId>) -> impl Iterator<Item = &Record> {
+    let entries = state.gossip.machine.iter().flat_map(move |m| m.table().iter_after(after));
+    entries.map(|(_, entry)| &entry.value).filter(|record| record.expires > state.now.wall)
+}
+
+/// Lists the records of other identities that match `key`, without tombstones.
+pub(crate) fn records_about<'a>(state: &'a State, key: &LookupKey) -> Vec<&'a Record> {
+    let Some(machine) = state.gossip.machine.as_deref().filter(|_| state.is_active()) else {
+        return Vec::new();
+    };
+    let ids = match key {
+        LookupKey::NodeId(id) => vec![*id],
+        LookupKey::Address(prefix) => {
+            Vec::from_iter(machine.table().by_address(&Address::from_prefix(*prefix)))
+        }
+        LookupKey::Name(name) => machine.table().claimants(state.now, name),
+    };
+    let records = ids.iter().filter_map(|id| record_of(state, id));
+    let live = records.filter(|record| !record.is_withdrawn() && record.node_id() != state.me);
+    live.take(ANSWER_RECORDS_MAX).collect()
+}

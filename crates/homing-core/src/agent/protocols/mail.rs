@@ -1,0 +1,246 @@
+//! Connects [`crate::messages`] to the agent.
+//!
+//! A sender needs access to the receiver's service `message`, and a subscriber to the publisher's
+//! `topic`.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+
+use homing_base::{InstanceId, Mono, NodeId, Service};
+
+use super::{Budget, Protocol};
+use crate::agent::access::built_in;
+use crate::agent::authorization::{Call, Gate};
+use crate::agent::change::Change;
+use crate::agent::context::{Context, Outcome, Part};
+use crate::agent::state::Setup;
+use crate::io::{
+    Answer, Batch, Command, Draft, Event, EvidenceStatus, Failure, LinkId, MessageCommand, Verdict,
+    Write,
+};
+use crate::message::Message;
+use crate::messages::wire::{self, Mail, Receipt};
+use crate::messages::{LimitReached, Messages, MessagesInput, MessagesOutput, Rights, SendError};
+
+/// The agent's messaging state.
+pub(crate) struct MailState {
+    pub machine: Messages,
+    /// The peers that the protocol considers connected.
+    up: BTreeMap<NodeId, (LinkId, InstanceId)>,
+}
+
+impl MailState {
+    pub(crate) fn new(Setup { now, me, stored, rng, .. }: &mut Setup<'_>) -> Self {
+        let machine = Messages::new(*me, rng.bytes(), take(&mut stored.messages), *now);
+        Self { machine, up: BTreeMap::new() }
+    }
+}
+
+impl Part for Context<'_, MailState> {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            Change::CommandResolved { request, peer, command } => {
+                if let Command::Send { draft, .. } = &**command {
+                    let outcome = self.send_message(*peer, draft.clone());
+                    self.finish(*request, outcome);
+                }
+            }
+            // The peer's messages are sent again, as if it had just connected.
+            Change::EvidenceAccepted(peer) => {
+                if let Some(&(_, instance)) = self.mail.up.get(peer) {
+                    self.feed(MessagesInput::PeerUp { peer: *peer, instance });
+                    self.pump();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self) {
+        if !self.is_active() {
+            return;
+        }
+        let peers = self.connections.links.peers();
+        let up: BTreeMap<_, _> = peers.filter_map(|peer| Some((peer, self.link(peer)?))).collect();
+        let before = take(&mut self.own().up);
+        for peer in before.keys().filter(|peer| !up.contains_key(peer)) {
+            self.feed(MessagesInput::PeerDown { peer: *peer });
+        }
+        for (peer, place) in up.iter().filter(|(peer, place)| before.get(peer) != Some(place)) {
+            self.feed(MessagesInput::PeerUp { peer: *peer, instance: place.1 });
+        }
+        self.own().up = up;
+        if self.next_wakeup().is_some_and(|at| at <= self.now.mono) {
+            self.feed(MessagesInput::Wakeup);
+        }
+        self.pump();
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        self.mail.machine.next_wakeup().filter(|_| self.is_active())
+    }
+}
+
+impl Protocol for Context<'_, MailState> {
+    const BUDGET: Option<Budget> =
+        Some(Budget { per_second: 64, burst: 256, shed: |c| c.mail_shed += 1 });
+    const HIGH_VOLUME: bool = true;
+
+    fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
+        if !self.is_active() || self.connections.caller_on(link).is_none() {
+            return;
+        }
+        let Ok(mail) = wire::decode(bytes) else { return self.emit(Change::GarbageReceived(link)) };
+        if !self.mail.up.contains_key(&peer) {
+            // The peer may have become eligible since the last tick.
+            self.tick();
+        }
+        let access = self.access(self.now, peer);
+        let may_use = |service| access.incoming(&built_in(service)).is_permitted();
+        let (message, topic) = (may_use(Service::MESSAGE), may_use(Service::TOPIC));
+        let rights = Rights { trusted: access.relation().is_trusted(), message, topic };
+        if !rights.trusted {
+            self.counters().mail_refused += 1;
+            return self.refuse(link, &mail, Verdict::NotTrusted);
+        }
+        if let Mail::Deliver(parcels) = &mail {
+            let is_message = message && parcels.iter().any(|parcel| parcel.topic.is_none());
+            match self.gate_on(link, is_message.then_some(Service::MESSAGE)) {
+                Gate::Open => {}
+                Gate::Wait => {
+                    return self
+                        .emit(Change::HoldCall(peer, Call::Mail { link, bytes: bytes.to_vec() }));
+                }
+                Gate::Closed(_) => return self.refuse(link, &mail, Verdict::ScopeDenied),
+            }
+        }
+        self.feed(MessagesInput::Mail { from: peer, mail, rights });
+        self.pump();
+    }
+}
+
+impl Context<'_, MailState> {
+    fn feed(&mut self, input: MessagesInput) {
+        let now = self.now;
+        self.own().machine.handle(now, input);
+    }
+
+    /// Returns the best link to an admitted peer, with the peer's instance.
+    fn link(&self, peer: NodeId) -> Option<(LinkId, InstanceId)> {
+        let link = self.is_admitted(peer).then(|| self.connections.usable_link(peer))??;
+        Some((link.id, link.proven?.instance))
+    }
+
+    /// Checks the evidence of a link's peer for any traffic, or for one of our built-in services.
+    fn gate_on(&mut self, link: LinkId, service: Option<&'static str>) -> Gate {
+        let Some((peer, endpoint)) = self.connections.caller_on(link) else {
+            return Gate::Closed("the link has closed".into());
+        };
+        let (access, service) = (self.access(self.now, peer).at(endpoint), service.map(built_in));
+        let evidence = match &service {
+            Some(service) => access.incoming(service).evidence,
+            None => access.grant_evidence(),
+        };
+        self.gate(peer, service.as_ref(), &evidence)
+    }
+
+    /// Refuses a batch with a single receipt.
+    fn refuse(&mut self, link: LinkId, mail: &Mail, verdict: Verdict) {
+        if let Mail::Deliver(parcels) = mail
+            && let Some(first) = parcels.first()
+        {
+            let receipts = Mail::Receipts(vec![Receipt { id: first.id, verdict }]);
+            self.send(link, Message::Mail(wire::encode(&receipts)));
+        }
+    }
+
+    /// Queues a message for a peer that lets this agent send one.
+    fn send_message(&mut self, peer: NodeId, draft: Draft) -> Outcome {
+        let now = self.now;
+        self.check_active()?;
+        self.access(now, peer).outgoing(&built_in(Service::MESSAGE)).check()?;
+        let sent = self.own().machine.send(now, peer, draft);
+        self.pump();
+        Ok(Answer::Sent { peer, id: sent.map_err(failure)? })
+    }
+
+    pub(crate) fn on_command(&mut self, command: MessageCommand) -> Outcome {
+        self.check_active()?;
+        let (now, messages) = (self.now, &mut self.own().machine);
+        let done = |changed| Answer::Done { changed };
+        let full = |full: LimitReached| failure(SendError::Full(full));
+        let answer = match command {
+            MessageCommand::Cancel(id) => Ok(done(messages.cancel(id))),
+            MessageCommand::Consume(list) => Ok(done(messages.consume(&list) > 0)),
+            MessageCommand::Fetched { from, id, outcome } => {
+                Ok(done(messages.fetched(from, id, outcome)))
+            }
+            MessageCommand::Listen(topics) => messages.listen(topics).map(done).map_err(full),
+            MessageCommand::Keep(topic, keep) => messages.keep(topic, keep).map(done).map_err(full),
+            MessageCommand::Publish { topic, body } => {
+                let mut allowed = messages.subscribers();
+                allowed.retain(|(peer, _)| self.may_subscribe(*peer));
+                let is_allowed = |peer| allowed.iter().any(|(other, _)| *other == peer);
+                let sent = self.own().machine.publish(now, &topic, &body, is_allowed);
+                sent.map(|peers| Answer::Published { peers }).map_err(failure)
+            }
+        };
+        self.pump();
+        answer
+    }
+
+    /// Returns whether to queue an event for a subscriber. Missing evidence only delays delivery.
+    fn may_subscribe(&self, peer: NodeId) -> bool {
+        let topic = built_in(Service::TOPIC);
+        self.access(self.now, peer).incoming(&topic).check().is_ok_and(|evidence| {
+            !matches!(evidence.status, EvidenceStatus::Rejected(_))
+                || self.authorization.is_untracked(peer, &topic, &evidence)
+        })
+    }
+
+    pub(crate) fn set_writable(&mut self, writable: bool) {
+        self.own().machine.set_writable(writable);
+        self.pump();
+    }
+
+    /// Returns whether the peer's evidence lets it receive this mail. If not, the outbox retries.
+    fn may_deliver(&mut self, link: LinkId, mail: &Mail) -> bool {
+        let Mail::Deliver(parcels) = mail else { return true };
+        let has_event = parcels.iter().any(|parcel| parcel.topic.is_some());
+        self.gate_on(link, has_event.then_some(Service::TOPIC)) == Gate::Open
+    }
+
+    fn pump(&mut self) {
+        let mut batch = Batch::new();
+        while let Some(output) = self.own().machine.poll_output() {
+            match output {
+                MessagesOutput::Persist(write) => batch.push(Write::Message(write)),
+                MessagesOutput::Send { to, mail } => {
+                    // Messages and receipts are persisted before they are sent.
+                    self.persist(take(&mut batch));
+                    if let Some((link, _)) = self.link(to)
+                        && self.may_deliver(link, &mail)
+                    {
+                        self.send(link, Message::Mail(wire::encode(&mail)));
+                    }
+                }
+                MessagesOutput::Notify(event) => {
+                    self.persist(take(&mut batch));
+                    self.notify(Event::Message(event));
+                }
+            }
+        }
+        self.persist(batch);
+    }
+}
+
+fn failure(error: SendError) -> Failure {
+    match error {
+        SendError::Full(LimitReached { what, max }) => Failure::Limit { what, max },
+        SendError::Long(bytes) => Failure::Invalid(format!(
+            "the message has {bytes} bytes but the limit is {}; send it as a file",
+            crate::messages::limits::BODY_BYTES_MAX
+        )),
+        SendError::Malformed => Failure::Invalid("the message body does not match its type".into()),
+    }
+}

@@ -1,0 +1,122 @@
+//! Connects [`crate::ports`] to the agent and selects the peers that port prediction can help.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use homing_base::{Mono, NodeId};
+
+use super::Protocol;
+use crate::agent::change::Change;
+use crate::agent::connections::MainDoor;
+use crate::agent::context::{Context, Part};
+use crate::agent::state::Setup;
+use crate::io::{LinkId, Output, PortEvent};
+use crate::message::{Message, Network};
+use crate::ports::wire::PortMessage;
+use crate::ports::{Pair, Ports, PortsOutput, Role};
+
+/// The state of port prediction.
+pub(crate) struct PortState {
+    machine: Ports,
+}
+
+impl PortState {
+    pub(crate) fn new(setup: &mut Setup<'_>) -> Self {
+        let seed = if setup.settings.port_prediction { setup.rng.bytes() } else { [0; 32] };
+        Self { machine: Ports::new(seed) }
+    }
+}
+
+impl Part for Context<'_, PortState> {
+    fn on_change(&mut self, change: &Change) {
+        if let (Change::NetworkChanged, now) = (change, self.now.mono) {
+            self.own().machine.on_network_changed(now);
+            self.pump();
+        }
+    }
+
+    fn tick(&mut self) {
+        let (now, pairs) = (self.now.mono, self.pairs());
+        self.own().machine.maintain(now, pairs);
+        self.pump();
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        self.ports.machine.deadline()
+    }
+}
+
+impl Protocol for Context<'_, PortState> {
+    fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
+        let Ok(message) = PortMessage::decode(bytes) else {
+            return self.emit(Change::GarbageReceived(link));
+        };
+        self.tick();
+        let now = self.now.mono;
+        if self.is_active() && self.is_admitted(peer) {
+            self.own().machine.on_message(now, peer, message);
+            self.pump();
+        }
+    }
+}
+
+impl Context<'_, PortState> {
+    pub(crate) fn on_event(&mut self, event: PortEvent) {
+        let now = self.now.mono;
+        self.own().machine.on_event(now, event);
+        self.pump();
+    }
+
+    /// Lists the trusted peers that are relayed because exactly one NAT is symmetric.
+    fn pairs(&self) -> BTreeMap<NodeId, Pair> {
+        let is_enabled = self.settings.port_prediction && self.is_active();
+        let Some(facts) = self.instance.facts.as_ref().filter(|_| is_enabled) else {
+            return BTreeMap::new();
+        };
+        let pair = |(peer, door): (&NodeId, &MainDoor)| {
+            let link =
+                self.connections.main_link(*peer).filter(|l| l.relayed && l.is_confirmed())?;
+            let named = door.direct.iter().filter_map(|addr| match addr.ip() {
+                IpAddr::V4(ip) => Some(ip),
+                IpAddr::V6(_) => None,
+            });
+            let pair = Pair {
+                role: role(facts.network, door.network, self.me < *peer)?,
+                since: link.proven?.at,
+                endpoint: door.endpoint,
+                dialled: link.dial.is_some(),
+                named: named.collect(),
+            };
+            self.is_admitted(*peer).then_some((*peer, pair))
+        };
+        let doors = self.connections.doors.iter();
+        doors.filter(|(_, door)| door.port_prediction).filter_map(pair).collect()
+    }
+
+    fn pump(&mut self) {
+        while let Some(output) = self.own().machine.poll_output() {
+            match output {
+                PortsOutput::Request(request) => self.output(Output::Ports(request)),
+                PortsOutput::Send(peer, message) => {
+                    let link = self.connections.main_link(peer).map(|link| link.id);
+                    if let Some(link) = link.filter(|_| self.is_admitted(peer)) {
+                        self.send(link, Message::Port(message.encode()));
+                    }
+                }
+            }
+        }
+        self.counters().ports = self.ports.machine.counts();
+    }
+}
+
+/// Returns our role, or `None` if prediction cannot work between these networks.
+fn role(ours: Network, theirs: Network, lower_id: bool) -> Option<Role> {
+    let v4 = |network: Network| network.udp_v4 == Some(true);
+    match (ours.mapping_varies?, theirs.mapping_varies?) {
+        _ if !v4(ours) || !v4(theirs) => None,
+        (false, true) => Some(Role::Easy),
+        (true, false) => Some(Role::Hard),
+        (false, false) => Some(if lower_id { Role::Initiator } else { Role::Responder }),
+        (true, true) => None,
+    }
+}

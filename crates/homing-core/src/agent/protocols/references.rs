@@ -1,0 +1,206 @@
+//! Connects [`crate::references`] to the agent's links and to the DHT.
+//!
+//! A node that hides its address relies on its public neighbours to store its references in the
+//! DHT.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_base::{Mono, NodeId, Reference};
+
+use super::dht::{self, Purpose};
+use super::{Budget, Protocol};
+use crate::agent::change::Change;
+use crate::agent::context::{Context, Outcome, Part};
+use crate::agent::state::Setup;
+use crate::dht::{DhtCommand, Item, Slot};
+use crate::io::{
+    Event, LinkId, ReferenceCommand, ReferenceEvent, ReferenceKey, ReferenceSettings, RequestId,
+    Write,
+};
+use crate::message::Message;
+use crate::references::{PeerRole, References, ReferencesInput, ReferencesOutput, wire};
+
+/// The agent's reference state.
+pub(crate) struct ReferenceState {
+    pub machine: References,
+    /// The peers that the protocol considers connected, each with the link that is up to date.
+    up: BTreeMap<NodeId, (PeerRole, Option<LinkId>)>,
+    /// The peers whose links or trust have changed since they were last compared with `up`.
+    changed: BTreeSet<NodeId>,
+}
+
+impl ReferenceState {
+    pub(crate) fn new(Setup { now, settings, key, stored, rng, .. }: &mut Setup<'_>) -> Self {
+        let chosen = ReferenceSettings { gossip: settings.gossip.is_some(), ..settings.references };
+        let (public, stored) = (settings.public, take(&mut stored.references));
+        let machine = References::new(chosen, key.clone(), public, stored, rng.bytes(), *now);
+        Self { machine, up: BTreeMap::new(), changed: BTreeSet::new() }
+    }
+}
+
+impl Part for Context<'_, ReferenceState> {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            Change::LinkDown { peer, .. } => {
+                // Messages in flight may be lost, so everything is resent on any remaining link.
+                if let Some((_, link)) = self.own().up.get_mut(peer) {
+                    *link = None;
+                }
+                self.own().changed.insert(*peer);
+            }
+            Change::PeerChanged(peer)
+            | Change::LinkPromoted { peer, .. }
+            | Change::TrustChanged { peer, .. }
+            | Change::ContactAdded(peer)
+            | Change::ContactDropped(peer) => {
+                self.own().changed.insert(*peer);
+            }
+            Change::DhtDone { purpose: Purpose::PutReference(slot), outcome, .. } => {
+                let (replicas, asked) = match **outcome {
+                    crate::dht::Outcome::Stored { replicas, asked } => (replicas, asked),
+                    _ => (0, 0),
+                };
+                self.feed(ReferencesInput::Stored { slot: *slot, replicas, asked });
+                self.pump();
+            }
+            Change::DhtDone { purpose: Purpose::FindReference(slot), outcome, report } => {
+                let values = dht::values_in(outcome).iter().filter_map(|item| match item {
+                    Item::Reference(reference) => Some(Reference::clone(reference)),
+                    Item::Agent(_) => None,
+                });
+                let (values, replicas, agreed) = (values.collect(), report.holders, report.agreed);
+                self.feed(ReferencesInput::Found { slot: *slot, values, replicas, agreed });
+                self.pump();
+            }
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self) {
+        if !self.is_active() {
+            return;
+        }
+        self.update_peers();
+        if self.next_wakeup().is_some_and(|at| at <= self.now.mono) {
+            self.feed(ReferencesInput::Wakeup);
+        }
+        self.pump();
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        // Before the first record is published there are no peers to announce to.
+        let is_ready = self.is_active() && self.instance.own.record().is_some();
+        self.references.machine.next_wakeup().filter(|_| is_ready)
+    }
+}
+
+impl Protocol for Context<'_, ReferenceState> {
+    // A message costs up to two signature checks; the burst covers all references of one agent.
+    const BUDGET: Option<Budget> =
+        Some(Budget { per_second: 16, burst: 512, shed: |c| c.references_shed += 1 });
+    const HIGH_VOLUME: bool = true;
+
+    fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
+        if !self.is_active() {
+            return;
+        }
+        let Ok(note) = wire::decode(bytes) else { return self.emit(Change::GarbageReceived(link)) };
+        if !self.references.up.contains_key(&peer) {
+            // The peer may have become eligible since the last tick.
+            self.own().changed.insert(peer);
+            self.update_peers();
+        }
+        self.feed(ReferencesInput::Note { from: peer, note });
+        self.pump();
+    }
+}
+
+impl Context<'_, ReferenceState> {
+    fn feed(&mut self, input: ReferencesInput) {
+        let now = self.now;
+        self.own().machine.handle(now, input);
+    }
+
+    fn update_peers(&mut self) {
+        for peer in take(&mut self.own().changed) {
+            let role = PeerRole {
+                trusted: self.is_admitted(peer),
+                public: self.connections.is_public(peer),
+            };
+            let is_relevant = self.settings.public || role != PeerRole::default();
+            let link = self.connections.usable_link(peer).filter(|_| is_relevant).map(|l| l.id);
+            let up = &mut self.own().up;
+            match link {
+                Some(_) if up.insert(peer, (role, link)) != Some((role, link)) => {
+                    self.feed(ReferencesInput::PeerUp { peer, role })
+                }
+                None if up.remove(&peer).is_some() => self.feed(ReferencesInput::PeerDown { peer }),
+                _ => {}
+            }
+        }
+    }
+
+    pub(crate) fn on_command(&mut self, command: ReferenceCommand) -> Outcome {
+        let now = self.now;
+        self.check_active()?;
+        let answer = self.own().machine.command(now, command);
+        self.pump();
+        answer
+    }
+
+    pub(crate) fn resolve(&mut self, request: RequestId, key: ReferenceKey, timeout: Duration) {
+        if let Err(failure) = self.check_active() {
+            return self.finish(request, Err(failure));
+        }
+        let now = self.now;
+        self.own().machine.resolve(now, request, key, timeout);
+        self.pump();
+    }
+
+    fn pump(&mut self) {
+        while let Some(output) = self.own().machine.poll_output() {
+            match output {
+                ReferencesOutput::Persist(write) => self.persist(vec![Write::Reference(write)]),
+                ReferencesOutput::Send { to, note } => {
+                    if let Some(link) = self.connections.usable_link(to) {
+                        self.send(link.id, Message::Reference(wire::encode(&note)));
+                    }
+                }
+                ReferencesOutput::Put(reference) => self.put(*reference),
+                ReferencesOutput::Find(slot) if dht::node(self).is_some() => {
+                    let find = DhtCommand::FindValue { slot };
+                    self.emit(Change::run_in_dht(Purpose::FindReference(slot), find));
+                }
+                ReferencesOutput::Find(slot) => {
+                    let (values, agreed) = (Vec::new(), Default::default());
+                    self.feed(ReferencesInput::Found { slot, values, replicas: 0, agreed });
+                }
+                ReferencesOutput::Reply { request, answer } => self.finish(request, answer),
+                ReferencesOutput::Notify(event) => {
+                    if let ReferenceEvent::Updated { version, reference, .. } = &event {
+                        self.audit_reference(version, &reference.record);
+                    }
+                    self.notify(Event::Reference(event));
+                }
+            }
+        }
+    }
+
+    /// Stores a reference under its IPNS name and, if it is bound, under its owner and name.
+    fn put(&mut self, reference: Reference) {
+        let slot = Slot::reference(&reference);
+        if dht::node(self).is_none_or(|node| !node.is_joined()) {
+            return self.feed(ReferencesInput::Stored { slot, replicas: 0, asked: 0 });
+        }
+        let unbound = reference.binding.is_some().then(|| (Purpose::Nothing, reference.unbound()));
+        for (purpose, reference) in
+            unbound.into_iter().chain([(Purpose::PutReference(slot), reference)])
+        {
+            let (slot, value) = (Slot::reference(&reference), Item::Reference(Arc::new(reference)));
+            self.emit(Change::run_in_dht(purpose, DhtCommand::Put { slot, value, keep: false }));
+        }
+    }
+}

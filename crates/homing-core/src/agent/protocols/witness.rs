@@ -1,0 +1,149 @@
+//! Connects [`crate::audit::witness`] to the agent; connected trusted peers witness each other's
+//! logs.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+
+use homing_base::{Mono, NodeId};
+
+use super::Protocol;
+use crate::agent::change::Change;
+use crate::agent::context::{Context, Outcome, Part};
+use crate::agent::state::Setup;
+use crate::audit::Hash;
+use crate::audit::entry::EvidenceVerdict;
+use crate::audit::witness::{
+    Fork, Submission, Witness, WitnessMessage, WitnessOutput, proves_fork,
+};
+use crate::io::{Answer, Event, LinkId, LogEvent, LogRequest, Output, Write};
+use crate::message::Message;
+
+/// The state of log cosigning, in both directions.
+pub(crate) struct WitnessState {
+    pub machine: Witness,
+    /// The owners of the logs that were known to be forked at the start.
+    forked: Vec<NodeId>,
+}
+
+impl WitnessState {
+    pub(crate) fn new(Setup { key, stored, .. }: &mut Setup<'_>) -> Self {
+        let forked = stored.forks.iter().filter_map(proves_fork).map(|(owner, _)| owner).collect();
+        Self {
+            machine: Witness::new(key, take(&mut stored.heads), take(&mut stored.forks)),
+            forked,
+        }
+    }
+}
+
+impl Part for Context<'_, WitnessState> {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            Change::Started => {
+                for owner in take(&mut self.own().forked) {
+                    self.notify(Event::LogForked { owner });
+                }
+            }
+            // Messages in flight may be lost, even if another link remains.
+            Change::LinkDown { peer, .. } => self.own().machine.peer_down(*peer),
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self) {
+        if !self.is_active() {
+            return;
+        }
+        let (now, connections) = (self.now, &self.connections);
+        let trusted =
+            connections.links.peers().filter(|p| self.statements.trust.is_mutual(now, *p));
+        let up: BTreeMap<NodeId, LinkId> =
+            trusted.filter_map(|peer| Some((peer, connections.usable_link(peer)?.id))).collect();
+        let witness = &mut self.own().machine;
+        for peer in witness.up().filter(|peer| !up.contains_key(peer)).collect::<Vec<_>>() {
+            witness.peer_down(peer);
+        }
+        for (peer, link) in up {
+            witness.peer_up(peer, link);
+        }
+        if witness.next_wakeup().is_some_and(|at| at <= now.mono) {
+            witness.wake(now);
+        }
+        self.pump();
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        self.witness.machine.next_wakeup().filter(|_| self.is_active())
+    }
+}
+
+impl Protocol for Context<'_, WitnessState> {
+    fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
+        let now = self.now;
+        if !self.is_active() || !self.statements.trust.is_mutual(now, peer) {
+            return;
+        }
+        let Ok(message) = WitnessMessage::decode(bytes) else {
+            return self.emit(Change::GarbageReceived(link));
+        };
+        self.tick();
+        self.own().machine.on_message(now, peer, message);
+        self.pump();
+    }
+}
+
+impl Context<'_, WitnessState> {
+    pub(crate) fn on_log_event(&mut self, event: LogEvent) {
+        let (now, machine) = (self.now, &mut self.own().machine);
+        match event {
+            LogEvent::Opened { delegation, head } => machine.open(now, &delegation, head),
+            LogEvent::Head(head) => machine.commit(now, head),
+            LogEvent::Proof { witness, head, proof } => machine.on_proof(witness, &head, proof),
+        }
+        self.pump();
+    }
+
+    /// Cosigns a head submitted over HTTP; the reply follows the write that stores the head.
+    pub(crate) fn cosign(&mut self, submission: &Submission) -> Outcome {
+        let now = self.now;
+        let cosigned = self.own().machine.cosign(now, submission).map(Box::new);
+        self.pump();
+        Ok(Answer::Cosigned(cosigned))
+    }
+
+    fn pump(&mut self) {
+        while let Some(output) = self.own().machine.poll_output() {
+            match output {
+                WitnessOutput::Persist(write) => self.persist(vec![Write::Witness(write)]),
+                WitnessOutput::Send(peer, message) => {
+                    let link = self.connections.usable_link(peer).map(|link| link.id);
+                    if let Some(link) = link.filter(|_| self.is_admitted(peer)) {
+                        self.send(link, Message::Audit(message.encode()));
+                    }
+                }
+                WitnessOutput::Forked(owner, fork) => self.on_forked(owner, &fork),
+                WitnessOutput::Prove { witness, old } => {
+                    self.ask_log(LogRequest::Prove { witness, old })
+                }
+                WitnessOutput::Release => self.ask_log(LogRequest::Release),
+                WitnessOutput::Refuse(why) => self.ask_log(LogRequest::Refuse(why)),
+                WitnessOutput::Cosigned(note, delegation) => {
+                    self.ask_log(LogRequest::Cosigned(note, delegation))
+                }
+            }
+        }
+    }
+
+    fn ask_log(&mut self, request: LogRequest) {
+        self.output(Output::AuditLog(request));
+    }
+
+    fn on_forked(&mut self, owner: NodeId, fork: &Fork) {
+        self.audit_evidence(EvidenceVerdict {
+            subject: owner,
+            evidence: "log_fork".into(),
+            digest: Hash::digest(&[fork.first.as_bytes(), fork.second.as_bytes()].concat()),
+            verdict: "two histories".into(),
+        });
+        self.notify(Event::LogForked { owner });
+    }
+}

@@ -1,0 +1,125 @@
+//! Advances the commands that need the peer itself: a ping, and the link for a stream.
+
+use std::collections::BTreeMap;
+
+use homing_base::{Mono, NodeId, Service};
+
+use super::{Requests, Stage};
+use crate::agent::authorization::Gate;
+use crate::agent::context::Context;
+use crate::agent::{dialer, routes};
+use crate::io::{Answer, Failure, LinkId, RequestId};
+use crate::limits::{ECHO_AFTER_REFUSAL, ECHO_REFUSALS_MAX, ECHO_REPEAT};
+use crate::links::redial::Goal;
+use crate::message::{EchoReply, Message, Refusal};
+
+/// A user's ping and its retries.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Echoes {
+    sent: BTreeMap<u64, (LinkId, Mono)>,
+    pub again: Option<Mono>,
+    refusals: u32,
+    refusal: Option<Refusal>,
+}
+
+impl Context<'_, Requests> {
+    pub(super) fn advance_echo(
+        &mut self,
+        request: RequestId,
+        peer: NodeId,
+        mut echoes: Echoes,
+        ends: Mono,
+    ) {
+        let now = self.now.mono;
+        if let Err(failure) = self.access(self.now, peer).check_ping() {
+            return self.reply(request, Err(failure));
+        }
+        let Some(link) = self.connections.best_link(peer).map(|link| link.id) else {
+            return self.advance_unconnected(request, peer, ends <= now);
+        };
+        if ends <= now {
+            return match echoes.refusal {
+                Some(refusal) => self.reply(request, Err(Failure::Refused { peer, refusal })),
+                None => self.time_out(request, "an answer over a live link"),
+            };
+        }
+        let is_new_link = echoes.sent.values().all(|(over, _)| *over != link);
+        if is_new_link || echoes.again.is_none_or(|at| at <= now) {
+            let token = self.rng().token();
+            echoes.sent.insert(token, (link, now));
+            echoes.again = Some(now.after(ECHO_REPEAT));
+            self.send(link, Message::Echo(token));
+            self.wait(request, Stage::Echo { peer, echoes }, ends);
+        }
+    }
+
+    pub(crate) fn on_echo_reply(&mut self, peer: NodeId, reply: EchoReply) {
+        let now = self.now.mono;
+        let found = self.own().pending.iter_mut().find_map(|(request, pending)| {
+            let Stage::Echo { peer: asked, echoes } = &mut pending.stage else { return None };
+            let sent = *echoes.sent.get(&reply.token).filter(|_| *asked == peer)?;
+            Some((*request, echoes, sent))
+        });
+        let Some((request, echoes, (link, sent))) = found else { return };
+        let Some(refusal) = reply.refused else {
+            return self.reply(request, Ok(Answer::Pinged { peer, rtt: now.since(sent), link }));
+        };
+        echoes.refusals += 1;
+        echoes.refusal = Some(refusal);
+        echoes.again = Some(now.after(ECHO_AFTER_REFUSAL));
+        // The peer does not see mutual trust yet; our statements may still be in flight.
+        if refusal != Refusal::NotTrusted || echoes.refusals >= ECHO_REFUSALS_MAX {
+            self.reply(request, Err(Failure::Refused { peer, refusal }));
+        }
+    }
+
+    pub(super) fn advance_path(
+        &mut self,
+        request: RequestId,
+        peer: NodeId,
+        service: &Service,
+        is_over: bool,
+    ) {
+        let link = self.connections.main_link(peer).filter(|link| link.is_confirmed());
+        let access = self.access(self.now, peer);
+        let evidence =
+            match link.map_or(access, |link| access.at(link.remote)).outgoing(service).check() {
+                Ok(evidence) => evidence,
+                Err(failure) => return self.reply(request, Err(failure)),
+            };
+        if let Some((link, door)) = link.zip(self.connections.doors.get(&peer)) {
+            let connected = Answer::Connected { peer, link: link.id, target: door.target() };
+            match self.gate(peer, None, &evidence) {
+                Gate::Open => self.reply(request, Ok(connected)),
+                Gate::Wait if is_over => self.time_out(request, "attestation evidence"),
+                Gate::Wait => {}
+                Gate::Closed(reason) => {
+                    self.reply(request, Err(Failure::Unattested { peer, reason }))
+                }
+            }
+        } else if !self.connections.links.is_connected(peer) {
+            self.advance_unconnected(request, peer, is_over);
+        } else if is_over {
+            self.time_out(request, "a link with the peer's main door");
+        }
+    }
+
+    /// Keeps waiting for a link, or fails if no route or time is left.
+    fn advance_unconnected(&mut self, request: RequestId, peer: NodeId, is_over: bool) {
+        let goal = self.dialer.goals.get(&Goal::Peer(peer));
+        let is_hopeless = goal.is_some_and(|g| g.attempted) && dialer::is_unroutable(self, peer);
+        if !is_hopeless && !is_over {
+            return;
+        }
+        let tried: Vec<String> = goal.iter().flat_map(|goal| &goal.tried).cloned().collect();
+        let failure = if self.instance.own.record().is_none() {
+            Failure::NoRoute { peer, missing: "this node has no endpoint yet".to_owned() }
+        } else if is_hopeless || tried.is_empty() {
+            Failure::NoRoute { peer, missing: routes::missing(self, peer) }
+        } else {
+            let last_seen = self.connections.last_seen.get(&peer).copied();
+            Failure::Offline { peer, last_seen, tried }
+        };
+        self.reply(request, Err(failure));
+    }
+}

@@ -1,0 +1,215 @@
+//! Resolves the peer of a command, and then runs the command or hands it to the part that owns it.
+
+use std::time::Duration;
+
+use homing_base::{Mono, NodeId, Record};
+
+use super::{Echoes, PendingCommand, Requests, Stage};
+use crate::agent::access::Relation;
+use crate::agent::change::Change;
+use crate::agent::context::Context;
+use crate::agent::naming::{self, lookup_key};
+use crate::io::{Answer, Command, Failure, Layer, PeerRef, RequestId, Resolution, TrustState};
+use crate::limits::LOOKUP_TIMEOUT_JOINING;
+use crate::message::LookupKey;
+use crate::names::NameMatch;
+use crate::resolve::RunningLookup;
+
+impl Context<'_, Requests> {
+    /// Starts a command, first asking this agent's fleets about its peer if that may be a member.
+    pub(crate) fn begin(&mut self, request: RequestId, command: Command) {
+        if let Err(failure) = self.check_room() {
+            return self.reply(request, Err(failure));
+        }
+        let ends = self.now.mono.after(timeout_of(&command));
+        let reference = match peer_of(&command) {
+            PeerRef::Name(name) => self.directory.names.aliases().get(name).copied(),
+            _ => None,
+        };
+        let reference = reference.map_or_else(|| peer_of(&command).clone(), PeerRef::NodeId);
+        let may_be_member = self.fleets.has_joined() || naming::fleet_of(&reference).is_some();
+        if may_be_member && !naming::is_personal(self, self.now, &reference) {
+            self.emit(Change::FindMember { request, reference, command: Box::new(command), ends });
+        } else {
+            self.locate(request, command, ends);
+        }
+    }
+
+    /// Runs a command as soon as the ordinary lookup has resolved its peer.
+    pub(super) fn locate(&mut self, request: RequestId, command: Command, ends: Mono) {
+        let reference = peer_of(&command).clone();
+        match naming::resolve(self, self.now, &reference, 0) {
+            Ok(found) if found.settled => self.run(request, command, found, ends, None),
+            Ok(_) | Err(Failure::NotFound { .. }) => {
+                self.emit(Change::LookUp(lookup_key(&reference)));
+                self.wait(request, Stage::Find { reference, command: Box::new(command) }, ends);
+            }
+            Err(failure) => self.reply(request, Err(failure)),
+        }
+    }
+
+    pub(super) fn on_lookup_ended(&mut self, key: &LookupKey, lookup: Option<&RunningLookup>) {
+        let is_awaited = |stage: &Stage| stage.key().as_ref() == Some(key);
+        for (request, PendingCommand { stage, ends }) in self.select(is_awaited) {
+            match stage {
+                Stage::Find { command, .. } => {
+                    self.resolve_and_run(request, *command, ends, lookup)
+                }
+                Stage::Record { peer } => self.reply_with_record(request, peer, lookup),
+                _ => {}
+            }
+        }
+    }
+
+    /// Resumes commands whose peer has sent its statements or whose wait has expired.
+    pub(super) fn resume_after_recovery(&mut self) {
+        for (request, pending) in self.select(|stage| matches!(stage, Stage::Statement { .. })) {
+            if let PendingCommand { stage: Stage::Statement { peer, command, .. }, ends } = pending
+                && (ends <= self.now.mono || self.recovery_deadline(peer, &command).is_none())
+            {
+                // The name may resolve to a different peer by now.
+                self.resolve_and_run(request, *command, ends, None);
+            }
+        }
+    }
+
+    fn select(&self, is_wanted: impl Fn(&Stage) -> bool) -> Vec<(RequestId, PendingCommand)> {
+        let wanted = self.requests.pending.iter().filter(|(_, pending)| is_wanted(&pending.stage));
+        wanted.map(|(request, pending)| (*request, pending.clone())).collect()
+    }
+
+    /// Returns how long a command should wait for the peer to resend statements that were lost here.
+    fn recovery_deadline(&self, peer: NodeId, command: &Command) -> Option<Mono> {
+        let until = self.statements.recovering_until().filter(|until| *until > self.now.mono)?;
+        let needs_trust = matches!(
+            command,
+            Command::Ping { .. } | Command::Connect { .. } | Command::Send { .. }
+        );
+        // `Pending` means that the peer's statement has arrived and ours is held back.
+        let is_open = matches!(
+            self.access(self.now, peer).relation(),
+            Relation::Untrusted(TrustState::None | TrustState::Pending)
+        );
+        (needs_trust && is_open && peer != self.me).then_some(until)
+    }
+
+    fn resolve_and_run(
+        &mut self,
+        request: RequestId,
+        command: Command,
+        ends: Mono,
+        lookup: Option<&RunningLookup>,
+    ) {
+        let asked = lookup.map_or(0, |lookup| lookup.asked.len());
+        match naming::resolve(self, self.now, peer_of(&command), asked) {
+            Ok(found) => self.run(request, command, found, ends, lookup),
+            Err(failure) => self.reply(request, Err(failure)),
+        }
+    }
+
+    fn run(
+        &mut self,
+        request: RequestId,
+        command: Command,
+        NameMatch { peer, pin, .. }: NameMatch,
+        ends: Mono,
+        lookup: Option<&RunningLookup>,
+    ) {
+        if let Some(until) = self.recovery_deadline(peer, &command).filter(|_| ends > self.now.mono)
+        {
+            let stage = Stage::Statement { peer, command: Box::new(command), until };
+            return self.wait(request, stage, ends);
+        }
+        if let (true, PeerRef::Name(name)) = (pin && peer != self.me, peer_of(&command)) {
+            self.emit(Change::Pin(name.clone(), peer));
+        }
+        let access = self.access(self.now, peer);
+        let stage = match command {
+            Command::Resolve { .. } => return self.find_record(request, peer, ends, lookup),
+            _ if peer == self.me => Err(Failure::Myself),
+            Command::Ping { .. } => {
+                access.check_ping().map(|()| Stage::Echo { peer, echoes: Echoes::default() })
+            }
+            Command::Connect { service, .. } => {
+                access.outgoing(&service).check().map(|_| Stage::Path { peer, service })
+            }
+            command => {
+                self.own().pending.remove(&request);
+                let command = Box::new(command);
+                return self.emit(Change::CommandResolved { request, peer, command });
+            }
+        };
+        match stage {
+            Ok(stage) => {
+                self.wait(request, stage, ends);
+                self.emit(Change::PeerNeeded(peer));
+            }
+            Err(failure) => self.reply(request, Err(failure)),
+        }
+    }
+
+    fn find_record(
+        &mut self,
+        request: RequestId,
+        peer: NodeId,
+        ends: Mono,
+        lookup: Option<&RunningLookup>,
+    ) {
+        // A connected peer pushes its own updates.
+        if peer == self.me || lookup.is_some() || self.connections.links.is_connected(peer) {
+            return self.reply_with_record(request, peer, lookup.filter(|_| peer != self.me));
+        }
+        self.wait(request, Stage::Record { peer }, ends);
+        self.emit(Change::LookUp(LookupKey::NodeId(peer)));
+        // A known record is served at once, and refreshed in the background.
+        if self.directory.known.valid(self.now, peer).is_some() {
+            self.emit(Change::AnswerWithRecord { request, peer });
+        }
+    }
+
+    pub(super) fn reply_with_record(
+        &mut self,
+        request: RequestId,
+        peer: NodeId,
+        lookup: Option<&RunningLookup>,
+    ) {
+        let own = self.instance.newest_record().filter(|_| peer == self.me);
+        let local = [(Layer::Local, Duration::ZERO)];
+        let resolve = |record: &Record| Resolution {
+            record: record.clone(),
+            age: self.now.wall.since(record.issued),
+            layer: lookup.and_then(|lookup| lookup.found_in).unwrap_or(Layer::Local),
+            spent: local.into_iter().chain(lookup.iter().flat_map(|l| l.spent.clone())).collect(),
+            from: lookup.and_then(|lookup| lookup.found_by),
+            replicas: lookup.and_then(|lookup| lookup.replicas),
+        };
+        let asked = lookup.map_or(0, |lookup| lookup.asked.len());
+        let outcome = match own.or(self.directory.known.valid(self.now, peer)) {
+            Some(record) => Ok(Answer::Resolved(Box::new(resolve(record)))),
+            None => Err(Failure::NotFound { what: peer.to_string(), asked }),
+        };
+        self.reply(request, outcome);
+    }
+}
+
+/// Returns the peer that must be resolved before the command can run.
+fn peer_of(command: &Command) -> &PeerRef {
+    match command {
+        Command::Handshake { peer, .. }
+        | Command::Resolve { peer, .. }
+        | Command::Ping { peer, .. }
+        | Command::Connect { peer, .. }
+        | Command::Send { peer, .. }
+        | Command::Alias { peer: Some(peer), .. } => peer,
+        _ => unreachable!("only commands with a peer are routed here"),
+    }
+}
+
+fn timeout_of(command: &Command) -> Duration {
+    match command {
+        Command::Resolve { timeout, .. }
+        | Command::Ping { timeout, .. }
+        | Command::Connect { timeout, .. } => *timeout,
+        _ => 2 * LOOKUP_TIMEOUT_JOINING,
+    }
+}

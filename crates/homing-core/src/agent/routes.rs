@@ -1,0 +1,103 @@
+//! Lists the ways to reach a peer, and explains why there is none.
+
+use std::net::SocketAddr;
+
+use homing_base::{NodeId, Record};
+
+use super::dialer::{Seed, SeedTarget};
+use super::state::State;
+use crate::io::{DialTarget, Door, PeerHint};
+use crate::links::redial::Goal;
+
+/// A dial target and its description for error messages.
+pub(super) type Route = (DialTarget, String);
+
+/// Lists all current routes to a peer.
+pub(super) fn to_peer(state: &State, peer: NodeId) -> Vec<Route> {
+    let (admitted, door) = (state.is_admitted(peer), state.connections.doors.get(&peer));
+    let mut routes = Vec::from_iter(to_main_door(state, peer).filter(|_| admitted));
+    let has_main = !routes.is_empty();
+    let is_main_door = |record: &&Record| {
+        has_main && !state.has_two_doors() && door.is_some_and(|d| d.endpoint == record.instance)
+    };
+    let record = state.directory.known.valid(state.now, peer).filter(|r| !is_main_door(r));
+    routes.extend(record.and_then(|record| to_instance(state, record)));
+    // A peer that restarted without its store has a new endpoint key and will not dial us.
+    // Without a relay, the only way to learn that key is to ask at the old addresses.
+    let restarted = door.is_some_and(|door| door.relays.is_empty())
+        && state.dialer.goals.get(&Goal::Peer(peer)).is_some_and(|goal| goal.failures() > 0);
+    if admitted && (!has_main || restarted) {
+        routes.extend(state.connections.last_addresses.get(&peer).and_then(|all| to_sockets(all)));
+    }
+    routes
+}
+
+/// Returns the route to a record's instance, from the front door if a relay can hide our address.
+pub(super) fn to_instance(state: &State, record: &Record) -> Option<Route> {
+    if record.relays.is_empty() && record.direct.is_empty() {
+        return None;
+    }
+    // A relay that is connected or only configured is a reason to hide our address.
+    let has_relay = !state.settings.relays.is_empty() || state.instance.is_relayed();
+    let hidden = has_relay && !record.relays.is_empty();
+    let direct = if hidden && state.has_two_doors() { Vec::new() } else { record.direct.clone() };
+    let relays = record.relays.iter().map(|relay| relay.url.clone());
+    let places: Vec<String> = relays.chain(direct.iter().map(SocketAddr::to_string)).collect();
+    let target = DialTarget::Endpoint {
+        endpoint: record.instance,
+        from: if hidden { Door::Front } else { Door::Main },
+        relays: record.relays.clone(),
+        direct,
+    };
+    let short = &record.instance.to_string()[..10];
+    Some((target, format!("its instance {short} at {}", places.join(", "))))
+}
+
+pub(super) fn to_main_door(state: &State, peer: NodeId) -> Option<Route> {
+    let door = state.connections.doors.get(&peer)?;
+    (!door.direct.is_empty() || !door.relays.is_empty())
+        .then(|| (door.target(), format!("its main door at {} addresses", door.direct.len())))
+}
+
+pub(super) fn to_seed(state: &State, seed: &Seed) -> Vec<Route> {
+    match &seed.target {
+        SeedTarget::Relay(relay) => {
+            vec![(DialTarget::Relay(relay.clone()), format!("the relay {}", relay.url))]
+        }
+        SeedTarget::Hint(PeerHint::At { direct, .. }) => to_sockets(direct).into_iter().collect(),
+        SeedTarget::Hint(PeerHint::Ticket { record, direct }) => {
+            let newest = state.directory.known.valid(state.now, record.node_id());
+            let route = newest.and_then(|record| to_instance(state, record));
+            route.into_iter().chain(to_sockets(direct)).collect()
+        }
+    }
+}
+
+fn to_sockets(direct: &[SocketAddr]) -> Option<Route> {
+    let places: Vec<String> = direct.iter().map(SocketAddr::to_string).collect();
+    let target = DialTarget::Sockets { direct: direct.to_vec() };
+    (!direct.is_empty()).then(|| (target, format!("its last addresses {}", places.join(", "))))
+}
+
+/// Describes what is missing for a route to the peer.
+pub(super) fn missing(state: &State, peer: NodeId) -> String {
+    let neighbours = state.connections.links.peers().filter(|p| *p != peer).count();
+    let record = match state.directory.known.record(peer) {
+        None => "no record of the peer is known",
+        Some(r) if r.relays.is_empty() && r.direct.is_empty() => {
+            "the peer's record has no relay or address"
+        }
+        Some(r) if r.is_withdrawn() => "the peer's record is withdrawn",
+        Some(_) => "the peer's last record has expired",
+    };
+    let relay = if state.settings.relays.is_empty() {
+        "no relay is configured"
+    } else {
+        "no configured relay answers"
+    };
+    let asked = match neighbours {
+        0 => "no other peer is connected to ask".to_owned(),
+        n => format!("{n} connected peers have no newer record"),
+    };
+    format!("{record}, no last address works, {relay}, {asked}")
+}

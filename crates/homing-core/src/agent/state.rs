@@ -1,0 +1,145 @@
+//! The list of the agent's parts, and the questions that concern several of them.
+
+use std::collections::BTreeSet;
+
+use homing_base::{IdentityKey, NodeId, Now};
+
+use super::access::Access;
+use super::authorization::{self, Authorization};
+use super::connections::Connections;
+use super::context::{Context, Effects, Part};
+use super::dialer::Dialer;
+use super::directory::Directory;
+use super::instance::Instance;
+use super::lookups::Lookups;
+use super::protocols::{self, with_protocols};
+use super::requests::Requests;
+use super::statements::Statements;
+use crate::io::{Failure, Settings, Stored};
+use crate::rng::SeededRng;
+
+/// What the parts are created from. Each takes its share of `stored`.
+pub(crate) struct Setup<'a> {
+    pub now: Now,
+    pub settings: Settings,
+    pub key: IdentityKey,
+    pub me: NodeId,
+    pub stored: Stored,
+    pub rng: &'a mut SeededRng,
+}
+
+/// A part's state, which is one field of [`State`].
+pub(crate) trait Field {
+    fn of(state: &mut State) -> &mut Self;
+}
+
+/// Calls a function with one part.
+pub(super) type Visit = fn(&mut State, &mut Effects, &mut dyn FnMut(&mut dyn Part));
+
+macro_rules! define_state {
+    ($($field:ident: $part:ty,)*) => {
+        /// Everything that the agent knows. No part can change the first four fields.
+        pub(crate) struct State {
+            /// The time of the latest input.
+            pub now: Now,
+            pub settings: Settings,
+            pub key: IdentityKey,
+            pub me: NodeId,
+            $(pub $field: $part,)*
+        }
+
+        impl State {
+            pub(super) fn new(mut setup: Setup<'_>) -> Self {
+                $(let $field = <$part>::new(&mut setup);)*
+                let Setup { now, settings, key, me, .. } = setup;
+                Self { now, settings, key, me, $($field,)* }
+            }
+        }
+
+        $(impl Field for $part {
+            fn of(state: &mut State) -> &mut Self {
+                &mut state.$field
+            }
+        })*
+
+        /// Every part, in the order in which they tick and see a change.
+        pub(super) const PARTS: &[Visit] =
+            &[$(|state, effects, call| call(&mut Context::<$part>::new(state, effects)),)*];
+    };
+}
+
+macro_rules! parts {
+    ($($(#[$doc:meta])* $variant:ident = $number:tt, $kind:tt, $module:ident::$part:ident;)*) => {
+        define_state! {
+            instance: Instance,
+            statements: Statements,
+            connections: Connections,
+            directory: Directory,
+            $($module: protocols::$module::$part,)*
+            authorization: Authorization,
+            lookups: Lookups,
+            dialer: Dialer,
+            requests: Requests,
+        }
+    };
+}
+
+with_protocols!(parts);
+
+impl State {
+    /// Returns whether this run has neither stopped nor been superseded.
+    pub(crate) fn is_active(&self) -> bool {
+        !self.instance.stopped && self.instance.own.superseded().is_none()
+    }
+
+    /// Refuses a command that signs or sends while a newer instance runs elsewhere.
+    pub(crate) fn check_active(&self) -> Result<(), Failure> {
+        match self.instance.own.superseded() {
+            Some(newer) => Err(Failure::Superseded { by: newer.instance }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether the main door is an endpoint of its own, hidden from strangers.
+    pub(crate) fn has_two_doors(&self) -> bool {
+        self.settings.main != self.settings.instance
+    }
+
+    /// Collects what decides a peer's access.
+    pub(crate) fn access(&self, now: Now, peer: NodeId) -> Access<'_> {
+        Access {
+            now,
+            me: self.me,
+            peer,
+            endpoint: None,
+            pair: self.statements.trust.pair(peer),
+            fleets: &self.fleets.machine,
+            services: &self.authorization.services,
+            report: authorization::current_report(self, peer),
+        }
+    }
+
+    /// Returns whether the main door is open to the peer: it is trusted pairwise, or is a member
+    /// that this agent is working with.
+    pub(crate) fn is_admitted(&self, peer: NodeId) -> bool {
+        self.statements.trust.is_mutual(self.now, peer) || self.fleets.is_contact(peer)
+    }
+
+    /// Returns whether the peer is a contact or has a statement, name, seed or pending command.
+    pub(crate) fn is_related(&self, peer: NodeId) -> bool {
+        self.statements.trust.pair(peer).is_some()
+            || self.fleets.is_contact(peer)
+            || self.directory.names.mentions(peer)
+            || self.dialer.is_seed(peer)
+            || self.requests.peers().any(|awaited| awaited == peer)
+    }
+
+    /// Lists the peers whose moves this agent watches.
+    pub(crate) fn related(&self) -> BTreeSet<NodeId> {
+        let names = &self.directory.names;
+        let pairs = self.statements.trust.iter().map(|(peer, _)| peer);
+        let named = names.aliases().values().chain(names.pins().values()).copied();
+        let all = pairs.chain(named).chain(self.requests.peers()).chain(self.fleets.contacts());
+        all.filter(|peer| *peer != self.me).collect()
+    }
+}

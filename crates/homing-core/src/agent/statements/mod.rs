@@ -1,0 +1,235 @@
+//! Pairwise trust: issues, receives and expires statements.
+//!
+//! Every transition has the same order: persist one batch, close or admit streams and endpoints,
+//! then inform the peer.
+
+mod commands;
+mod recovery;
+
+use std::time::Duration;
+
+use homing_base::statement::SignedStatement;
+use homing_base::{Mono, NodeId, Seq, StatementError, StatementKind, Wall};
+use tracing::{debug, info};
+
+use super::change::Change;
+use super::context::{Context, Part};
+use super::instance::sign_record;
+use super::state::Setup;
+use crate::io::{Command, Event, LinkId, Output, TrustState, Write};
+use crate::limits::EXPIRY_RECHECK;
+use crate::message::{LookupKey, TrustSync};
+use crate::trust::access::services_of;
+use crate::trust::{StatementRejection, SyncOutcome, Terms, Trust, is_misdated};
+use recovery::Recovery;
+
+/// The statements exchanged with all peers.
+pub(crate) struct Statements {
+    pub trust: Trust,
+    /// Set when this run started without a store and has peers to recover from.
+    recovery: Option<Recovery>,
+}
+
+impl Statements {
+    pub(super) fn new(Setup { now, settings, me, stored, .. }: &mut Setup<'_>) -> Self {
+        let lost_store = stored.own_record.is_none() && stored.statements.is_empty();
+        let joins = !settings.relays.is_empty() || !settings.peers.is_empty();
+        Self {
+            trust: Trust::new(*now, *me, std::mem::take(&mut stored.statements)),
+            recovery: (lost_store && joins).then(|| Recovery::new(*now)),
+        }
+    }
+}
+
+impl Part for Context<'_, Statements> {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            Change::CommandResolved { request, peer, command } => {
+                if let Command::Handshake { reason, services, lifetime, .. } = &**command {
+                    let outcome =
+                        self.handshake(*peer, reason.clone(), services.clone(), *lifetime);
+                    self.finish(*request, outcome);
+                }
+            }
+            Change::PeerMoved(record) => {
+                // The new run may have lost its store, so our statement is sent again.
+                if let Some(pair) = self.own().trust.pair_mut(record.node_id()) {
+                    pair.confirmed = false;
+                }
+            }
+            Change::LookupEnded { key, lookup: Some(_) } if *key == LookupKey::NodeId(self.me) => {
+                self.finish_recovery();
+            }
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self) {
+        self.reissue_future_statements();
+        for peer in self.statements.trust.unannounced(self.now) {
+            self.announce(peer);
+        }
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        let left = self.statements.trust.next_expiry(self.now)?;
+        Some(self.now.mono.after(left.clamp(Duration::from_millis(1), EXPIRY_RECHECK)))
+    }
+}
+
+impl Context<'_, Statements> {
+    pub(crate) fn on_trust(&mut self, link: LinkId, peer: NodeId, sync: &TrustSync) {
+        let confirmed = |trust: &Trust| trust.pair(peer).is_some_and(|pair| pair.confirmed);
+        let before = confirmed(&self.statements.trust);
+        let mut synced = self.compare(peer, sync);
+        for refused in std::mem::take(&mut synced.refused) {
+            self.on_refused(link, peer, refused);
+        }
+        if let Some(recovery) = &mut self.own().recovery {
+            recovery.hold_back(peer, sync, &mut synced);
+        }
+        self.apply(peer, synced);
+        if !before && confirmed(&self.statements.trust) {
+            // The peer ignored candidates that were sent before it accepted our statement.
+            self.emit(Change::ResendCandidates(peer));
+        }
+    }
+
+    fn compare(&mut self, peer: NodeId, sync: &TrustSync) -> SyncOutcome {
+        let (now, me, floor) = (self.now, self.me, self.instance.own.floor);
+        self.own().trust.learn(now, me, peer, sync, floor)
+    }
+
+    fn apply(&mut self, peer: NodeId, SyncOutcome { theirs, restored, void, .. }: SyncOutcome) {
+        // A grant of ours that predates the trust floor is answered with a revocation.
+        let revoked = void.and_then(|void| {
+            self.sign(peer, Terms { above: void.sequence, ..Terms::no(StatementKind::Revoke) }).ok()
+        });
+        let ours = revoked.or(restored.clone());
+        let mut batch: Vec<Write> =
+            [&theirs, &ours].into_iter().flatten().cloned().map(Write::Statement).collect();
+        if !batch.is_empty() {
+            batch.extend(self.write_record_of(peer));
+            self.persist(batch);
+        }
+        if let Some(statement) = theirs {
+            self.counters().statements_accepted += 1;
+            self.own().trust.keep_theirs(peer, statement);
+        }
+        if let Some(statement) = ours {
+            self.own().trust.keep_ours(statement);
+        }
+        if let (Some(_), Some(pair)) = (restored, self.own().trust.pair_mut(peer)) {
+            pair.confirmed = true;
+            info!(peer = %peer.fmt_short(), "own statement restored from the peer's copy");
+            self.notify(Event::TrustRestored { peer });
+        }
+        self.on_statements(peer);
+    }
+
+    fn on_refused(&mut self, link: LinkId, peer: NodeId, refused: StatementRejection) {
+        self.counters().statements_refused += 1;
+        debug!(peer = %peer.fmt_short(), ?refused, "statement refused");
+        match refused {
+            StatementRejection::Invalid(what) => self.notify(Event::Misbehaviour { link, what }),
+            StatementRejection::Clock(offset_ms) => {
+                self.emit(Change::ClockSkewed { peer, offset_ms })
+            }
+            StatementRejection::Full => {}
+        }
+    }
+
+    /// Applies the statements with a peer, and has them sent to it.
+    fn on_statements(&mut self, peer: NodeId) {
+        self.announce(peer);
+        self.emit(Change::StatementsChanged(peer));
+    }
+
+    /// Logs a changed state of trust, and closes the peer's streams if trust has ended.
+    fn announce(&mut self, peer: NodeId) {
+        let now = self.now;
+        let Some(pair) = self.own().trust.pair_mut(peer) else { return };
+        let to = pair.state(now);
+        let from = pair.announced.replace(to).unwrap_or(TrustState::None);
+        if from == to {
+            return;
+        }
+        self.audit_trust(peer, from, to);
+        if from == TrustState::Mutual {
+            self.output(Output::Sever { peer });
+        }
+        info!(peer = %peer.fmt_short(), ?from, ?to, "trust changed");
+        self.emit(Change::TrustChanged { peer, from, to });
+    }
+
+    fn sign(&self, peer: NodeId, terms: Terms) -> Result<SignedStatement, StatementError> {
+        self.statements.trust.sign(self.now, &self.key, peer, terms)
+    }
+
+    /// Persists statements of ours in one batch with `more`, and applies them.
+    fn keep(&mut self, statements: Vec<SignedStatement>, more: Option<Write>) {
+        self.persist(statements.iter().cloned().map(Write::Statement).chain(more).collect());
+        for statement in statements {
+            let peer = statement.to;
+            self.own().trust.keep_ours(statement);
+            self.on_statements(peer);
+        }
+    }
+
+    /// Signs, persists and applies a statement about `peer`.
+    fn issue(&mut self, peer: NodeId, terms: Terms) -> Result<(), StatementError> {
+        let statement = self.sign(peer, terms)?;
+        let record = self.write_record_of(peer);
+        self.keep(vec![statement], record);
+        Ok(())
+    }
+
+    /// Revokes or narrows a grant and raises the trust floor, so the old grant cannot be restored.
+    /// The statement, the reissued other grants and the new record are persisted in one batch.
+    fn restrict(&mut self, peer: NodeId, terms: Terms) -> Result<(), StatementError> {
+        let (now, trust) = (self.now, &self.statements.trust);
+        let ours = trust.pair(peer).and_then(|pair| pair.ours.as_ref());
+        // The floor must exceed the revoked grant's date, even if a wrong clock put it in the
+        // future.
+        let floor = now.wall.max(ours.map_or(Wall(0), |s| Wall(s.issued.0.saturating_add(1))));
+        let mut statements = vec![self.sign(peer, terms)?];
+        let others = trust.iter().filter(|(other, pair)| {
+            *other != peer && matches!(pair.state(now), TrustState::Mutual | TrustState::Requested)
+        });
+        statements.extend(others.filter_map(|(other, _)| self.reissue(other)));
+        let record = sign_record(self, Some(floor)).map(Box::new);
+        self.keep(statements, record.as_ref().map(|r| Write::OwnRecord(r.record.clone())));
+        self.emit(Change::FloorRaised { floor, record });
+        Ok(())
+    }
+
+    /// Signs a statement again with a new date; a request becomes a grant once trust is mutual.
+    fn reissue(&self, peer: NodeId) -> Option<SignedStatement> {
+        let (now, pair) = (self.now, self.statements.trust.pair(peer)?);
+        let ours = pair.ours.as_deref()?;
+        let mutual = pair.state(now) == TrustState::Mutual;
+        let life = ours.expires.map(|end| end.since(ours.issued));
+        let redated = life.filter(|_| is_misdated(now, ours)).map(|life| now.wall.after(life));
+        let terms = Terms {
+            kind: if mutual { StatementKind::Grant } else { ours.kind },
+            services: services_of(if mutual { ours.approved_scope() } else { ours.scope() }),
+            expires: redated.or(ours.expires),
+            reason: ours.reason.clone().filter(|_| !mutual),
+            name: ours.name.clone(),
+            above: Seq(0),
+            requested: pair.requested_by_us(now),
+            require: None,
+        };
+        self.sign(peer, terms).ok()
+    }
+
+    /// Reissues statements that were signed while the clock was ahead, because peers would reject
+    /// them. Their lifetimes are preserved.
+    fn reissue_future_statements(&mut self) {
+        if self.is_active() {
+            let misdated = self.statements.trust.misdated(self.now);
+            let renewed = misdated.filter_map(|peer| self.reissue(peer)).collect();
+            self.keep(renewed, None);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Recovers trust from peers when a run starts with its key but no store.
+//!
+//! The agent first asks its neighbours for its own latest record, whose trust floor shows which
+//! grants were revoked. Until it arrives or `RECOVERY_LOOKUP_TIMEOUT` passes, peers' copies of this
+//! agent's statements are held back. Until `RECOVERY_TIMEOUT` passes, pings, streams and messages
+//! wait for the peer's statements; trusted peers reconnect without being dialled.
+
+use std::collections::BTreeMap;
+
+use homing_base::{Mono, NodeId, Now};
+
+use super::Statements;
+use crate::agent::context::Context;
+use crate::limits::{LINKS_MAX, RECOVERY_TIMEOUT};
+use crate::message::TrustSync;
+use crate::trust::SyncOutcome;
+
+/// The state of a recovery in progress.
+#[derive(Debug)]
+pub(super) struct Recovery {
+    /// Peers' copies of our statements, held until the trust floor is known; `None` afterwards.
+    held_back: Option<BTreeMap<NodeId, TrustSync>>,
+    /// The time by which trusted peers are expected to have reconnected.
+    until: Mono,
+}
+
+impl Recovery {
+    pub(super) fn new(now: Now) -> Self {
+        Self { held_back: Some(BTreeMap::new()), until: now.mono.after(RECOVERY_TIMEOUT) }
+    }
+
+    /// Removes our own statement from `synced` and holds it until the trust floor is known.
+    pub(super) fn hold_back(&mut self, peer: NodeId, sync: &TrustSync, synced: &mut SyncOutcome) {
+        let Some(held) = &mut self.held_back else { return };
+        let (restored, void) = (synced.restored.take(), synced.void.take());
+        if (restored.is_some() || void.is_some()) && held.len() < LINKS_MAX {
+            held.insert(peer, sync.clone());
+        }
+    }
+}
+
+impl Statements {
+    /// Returns until when lost statements are expected back; `None` if this run lost none.
+    pub(crate) fn recovering_until(&self) -> Option<Mono> {
+        self.recovery.as_ref().map(|recovery| recovery.until)
+    }
+}
+
+impl Context<'_, Statements> {
+    /// Applies the held statements once the lookup of our record has ended.
+    pub(super) fn finish_recovery(&mut self) {
+        let held = self.own().recovery.as_mut().and_then(|recovery| recovery.held_back.take());
+        for (peer, sync) in held.unwrap_or_default() {
+            let synced = self.compare(peer, &sync);
+            self.apply(peer, synced);
+        }
+    }
+}
