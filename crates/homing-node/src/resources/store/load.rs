@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use homing_base::statement::SignedStatement;
-use homing_base::time::Mono;
 use homing_base::{
     InstanceId, Name, NodeId, Now, Record, UnverifiedRecord, UnverifiedStatement, Wall,
 };
@@ -11,7 +10,7 @@ use homing_core::dht::{Contact, Reach};
 use homing_core::io::Stored;
 use rusqlite::{Connection, Row};
 
-use super::sql::{id_of, rows};
+use super::sql::{WHENEVER, id_of, number_of, rows};
 use super::{fleets, messages, references, schema, witness};
 
 /// Rows loaded before the agent starts: the whole table of a node that is not public.
@@ -45,8 +44,7 @@ pub(super) fn contents(
     })?;
     let sql = "SELECT node_id, at FROM last_seen";
     stored.last_seen = rows(connection, sql, &mut damaged, |row| {
-        let at: i64 = row.get(1).ok()?;
-        Some((id_of(row, 0)?, Wall(u64::try_from(at).ok()?)))
+        Some((id_of(row, 0)?, Wall(number_of(row, 1)?)))
     })?;
     let sql = "SELECT node_id, instance, direct, relay FROM dht_contacts ORDER BY place";
     stored.dht_contacts = rows(connection, sql, &mut damaged, contact_of)?;
@@ -71,9 +69,7 @@ fn record_of(row: &Row<'_>) -> Option<Record> {
 
 fn statement_of(row: &Row<'_>) -> Option<SignedStatement> {
     let bytes: Vec<u8> = row.get(0).ok()?;
-    // The statement stays valid even if the clock has since been set back.
-    let whenever = Now { mono: Mono::default(), wall: Wall(u64::MAX) };
-    UnverifiedStatement::parse(&bytes).ok()?.verify(whenever).ok()
+    UnverifiedStatement::parse(&bytes).ok()?.verify(WHENEVER).ok()
 }
 
 fn named(row: &Row<'_>) -> Option<(Name, NodeId)> {
@@ -82,14 +78,10 @@ fn named(row: &Row<'_>) -> Option<(Name, NodeId)> {
 }
 
 fn contact_of(row: &Row<'_>) -> Option<Contact<Reach>> {
-    let direct = match row.get::<_, Option<String>>(2).ok()? {
-        Some(text) => Some(text.parse().ok()?),
-        None => None,
-    };
-    let relay = match row.get::<_, Option<String>>(3).ok()? {
-        Some(text) => Some(Arc::new(text.parse().ok()?)),
-        None => None,
-    };
+    let direct: Option<String> = row.get(2).ok()?;
+    let direct = direct.map(|text| text.parse()).transpose().ok()?;
+    let relay: Option<String> = row.get(3).ok()?;
+    let relay = relay.map(|text| text.parse()).transpose().ok()?.map(Arc::new);
     let instance = InstanceId(row.get(1).ok()?);
     Some(Contact { id: id_of(row, 0)?, place: Reach { instance, direct, relay } })
 }

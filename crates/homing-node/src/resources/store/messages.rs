@@ -10,7 +10,7 @@ use homing_core::messages::limits::BATCH_BYTES_MAX;
 use homing_core::messages::wire::is_well_formed;
 use rusqlite::{Connection, Row, Transaction, params};
 
-use super::sql::{id_of, rows, run};
+use super::sql::{id_of, number_of, rows, run, signed};
 
 pub(super) const TABLES: &str = "
 -- Messages that are not delivered yet, oldest first; `path` and `modified_ns` of a file that is offered.
@@ -33,16 +33,10 @@ pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Resu
     match write {
         MessageWrite::Outgoing(message) => put_outgoing(t, message),
         MessageWrite::ForgetOutgoing(number) => forget("outbox", *number),
-        MessageWrite::Incoming(m) => run(
+        MessageWrite::Incoming(Incoming { number, from, received, file, parcel }) => run(
             t,
             "INSERT OR REPLACE INTO inbox VALUES (?1, ?2, ?3, ?4, ?5)",
-            params![
-                signed(m.number),
-                m.from.0,
-                signed(m.received.0),
-                m.file,
-                cbor::encode(&m.parcel)
-            ],
+            params![signed(*number), from.0, signed(received.0), file, cbor::encode(parcel)],
         ),
         MessageWrite::ForgetIncoming(number) => forget("inbox", *number),
         MessageWrite::Seen(StoredReceipt { number, from, id, verdict }) => run(
@@ -130,12 +124,4 @@ fn parcel_of(row: &Row<'_>, column: usize) -> Option<Envelope> {
     let bytes: Vec<u8> = row.get(column).ok()?;
     let parcel: Envelope = cbor::decode(&bytes, BATCH_BYTES_MAX).ok()?;
     is_well_formed(&parcel).then_some(parcel)
-}
-
-fn number_of(row: &Row<'_>, column: usize) -> Option<u64> {
-    u64::try_from(row.get::<_, i64>(column).ok()?).ok()
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }

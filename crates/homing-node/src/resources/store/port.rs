@@ -7,14 +7,12 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use crate::primitives::text_file;
+
 const FILE_NAME: &str = "last-port";
 
 pub(super) fn read(database: &Path) -> Option<u16> {
-    crate::primitives::text_file::read(&database.with_file_name(FILE_NAME), 16)
-        .ok()?
-        .trim()
-        .parse()
-        .ok()
+    text_file::read(&database.with_file_name(FILE_NAME), 16).ok()?.trim().parse().ok()
 }
 
 pub(super) fn write(database: &Path, port: u16) {

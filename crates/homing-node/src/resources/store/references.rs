@@ -5,8 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::time::Mono;
-use homing_base::{IpnsName, NodeId, Now, Reference, Wall};
+use homing_base::{IpnsName, NodeId, Reference, Wall};
 use homing_core::io::{
     Keep, Kind, KnownReference, OwnReference, ReferenceKey, ReferenceWrite, Slot, StoredReferences,
     Version,
@@ -14,7 +13,7 @@ use homing_core::io::{
 use homing_core::references::limits::HISTORY_MAX;
 use rusqlite::{Connection, Row, Transaction, params};
 
-use super::sql::{rows, run};
+use super::sql::{WHENEVER, number_of, rows, run, signed};
 
 pub(super) const TABLES: &str = "
 -- References of this identity: the newest signed form, and how it is published. Keepers: node IDs, space-separated.
@@ -134,10 +133,10 @@ fn version_of(
 ) -> Option<(String, Version)> {
     let ipns = *ipns_names.entry(row.get(5).ok()?).or_insert_with_key(|text| text.parse().ok());
     let version = Version {
-        sequence: number(row, 1)?,
+        sequence: number_of(row, 1)?,
         value: row.get(2).ok()?,
         previous: row.get(3).ok()?,
-        at: Wall(number(row, 4)?),
+        at: Wall(number_of(row, 4)?),
         ipns: ipns?,
         withdrawn: row.get(6).ok()?,
     };
@@ -155,7 +154,7 @@ fn known_of(row: &Row<'_>) -> Option<KnownReference> {
         Some(_) => Some(reference_of(row, 5)?),
         None => None,
     };
-    Some(KnownReference { slot, reference, since: Wall(number(row, 2)?), kept })
+    Some(KnownReference { slot, reference, since: Wall(number_of(row, 2)?), kept })
 }
 
 fn key_of(text: &str) -> Option<ReferenceKey> {
@@ -169,17 +168,7 @@ fn key_of(text: &str) -> Option<ReferenceKey> {
 
 fn reference_of(row: &Row<'_>, column: usize) -> Option<Reference> {
     let bytes: Vec<u8> = row.get(column).ok()?;
-    // The reference stays valid even if the clock has since been set back.
-    let whenever = Now { mono: Mono::default(), wall: Wall(u64::MAX) };
-    Reference::verify_expired(&bytes, whenever).ok()
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
-}
-
-fn number(row: &Row<'_>, column: usize) -> Option<u64> {
-    u64::try_from(row.get::<_, i64>(column).ok()?).ok()
+    Reference::verify_expired(&bytes, WHENEVER).ok()
 }
 
 fn millis(duration: Duration) -> i64 {
@@ -187,5 +176,5 @@ fn millis(duration: Duration) -> i64 {
 }
 
 fn duration(row: &Row<'_>, column: usize) -> Option<Duration> {
-    number(row, column).map(Duration::from_millis)
+    number_of(row, column).map(Duration::from_millis)
 }

@@ -8,7 +8,7 @@ use homing_core::Write;
 use homing_core::dht::{Contact, Reach};
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
-use super::sql::run;
+use super::sql::{run, signed};
 use super::{fleets, messages, references, witness};
 
 /// Commits `batch` atomically.
@@ -54,7 +54,7 @@ fn one(t: &Transaction<'_>, write: &Write) -> rusqlite::Result<()> {
         Write::LastSeen { peer, at } => run(
             t,
             "INSERT OR REPLACE INTO last_seen VALUES (?1, ?2)",
-            params![peer.0, i64::try_from(at.0).unwrap_or(i64::MAX)],
+            params![peer.0, signed(at.0)],
         ),
         Write::ForgetRecord(peer) => forget(t, peer),
         Write::DhtContacts(contacts) => put_contacts(t, contacts),
