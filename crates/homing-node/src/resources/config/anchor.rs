@@ -11,10 +11,12 @@ use homing_core::audit::limits::EXTERNAL_WITNESSES_MAX;
 use homing_core::audit::note::KeyType;
 
 use super::error::ConfigError;
-use super::layers::{Layers, duration};
+use super::layers::{Layers, duration, one_of};
 use super::value::{Setting, Value};
 
 const WITNESSES: &str = "audit.witnesses";
+const KINDS: &[(&str, AnchorKind)] = &[("evm", AnchorKind::Evm), ("rfc3161", AnchorKind::Rfc3161)];
+const MODES: &[(&str, bool)] = &[("checkpoint", false), ("update", true)];
 
 /// The `[audit.anchor]` settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,12 +65,10 @@ pub enum AnchorKind {
 impl Layers {
     pub(super) fn anchor(&self) -> Result<Option<AnchorConfig>, ConfigError> {
         if self.list(WITNESSES, witness)?.len() > EXTERNAL_WITNESSES_MAX {
-            return Err(self.refuse(
-                WITNESSES,
-                format!("at most {EXTERNAL_WITNESSES_MAX} witnesses are supported"),
-            ));
+            let why = format!("at most {EXTERNAL_WITNESSES_MAX} witnesses are supported");
+            return Err(self.refuse(WITNESSES, why));
         }
-        let kind = self.maybe("audit.anchor.kind", kind)?;
+        let kind = self.maybe("audit.anchor.kind", one_of(KINDS))?;
         let path = |name| self.maybe(name, |text: &str| Ok(PathBuf::from(text)));
         let number = |name, least, most| self.number(name, least, most);
         // Validate every value, even while anchoring is off.
@@ -80,7 +80,7 @@ impl Layers {
             key_file: path("audit.anchor.key_file")?,
             keystore: path("audit.anchor.keystore")?,
             passphrase_file: path("audit.anchor.passphrase_file")?,
-            updates: self.one("audit.anchor.mode", mode)?,
+            updates: self.one("audit.anchor.mode", one_of(MODES))?,
             batch: number("audit.anchor.batch", 1, 1_000)? as usize,
             interval: self.one("audit.anchor.interval", duration)?,
             max_fee_gwei: number("audit.anchor.max_fee_gwei", 1, 1_000_000_000)?,
@@ -106,22 +106,6 @@ fn witness(text: &str) -> Result<(String, NoteKey), String> {
     let key: NoteKey = super::layers::parsed(key)?;
     // Operators often publish the plain Ed25519 form of their cosigning key.
     Ok((url(prefix)?, NoteKey { kind: KeyType::CosignatureV1, ..key }))
-}
-
-fn kind(text: &str) -> Result<AnchorKind, String> {
-    match text {
-        "evm" => Ok(AnchorKind::Evm),
-        "rfc3161" => Ok(AnchorKind::Rfc3161),
-        _ => Err("expected evm or rfc3161".into()),
-    }
-}
-
-fn mode(text: &str) -> Result<bool, String> {
-    match text {
-        "checkpoint" => Ok(false),
-        "update" => Ok(true),
-        _ => Err("expected checkpoint or update".into()),
-    }
 }
 
 pub(super) fn url(text: &str) -> Result<String, String> {

@@ -10,7 +10,7 @@ use homing_core::dht::limits::{ALPHA_LAST, K, K_MAX, K_MIN};
 use homing_core::io::{DhtRole, DhtSettings};
 
 use super::error::ConfigError;
-use super::layers::Layers;
+use super::layers::{Layers, one_of};
 
 /// A shorter interval would flood the network.
 const REPUBLISH_SECONDS_MIN: u64 = 60;
@@ -103,7 +103,7 @@ impl Layers {
             mode: self.mode()?,
             network_key: self.network_key()?,
             decide_after: self.decide_after()?,
-            server: self.one("dht.server", server)?,
+            server: self.one("dht.server", one_of(SERVERS))?,
             k: k as usize,
             alpha: self.alpha(k)? as usize,
             republish: Duration::from_secs(republish),
@@ -114,7 +114,7 @@ impl Layers {
     fn mode(&self) -> Result<Mode, ConfigError> {
         let (min, max) = (u64::from(Bounds::MIN), u64::from(Bounds::MAX));
         let split_above = self.number("dht.cluster_size", min, max)? as u16;
-        Ok(match self.one("dht.mode", form)? {
+        Ok(match self.one("dht.mode", one_of(FORMS))? {
             // `auto` uses Kademlia until the network's choice is known.
             Form::Kademlia | Form::Auto => Mode::Kademlia,
             Form::Cluster => Mode::Cluster(Bounds { split_above }),
@@ -123,7 +123,7 @@ impl Layers {
 
     fn network_key(&self) -> Result<Option<NodeId>, ConfigError> {
         let key = self.optional(NETWORK_KEY)?;
-        match (self.one("dht.mode", form)?, key) {
+        match (self.one("dht.mode", one_of(FORMS))?, key) {
             (Form::Auto, None) => Err(self.refuse(
                 "dht.mode",
                 format!("it needs {NETWORK_KEY}, the agent that chooses the mode"),
@@ -135,7 +135,7 @@ impl Layers {
 
     fn decide_after(&self) -> Result<Option<Duration>, ConfigError> {
         let after = self.number("dht.decide_after_seconds", 10, EXPIRY_SECONDS_MAX)?;
-        match (self.bool(DECIDE), self.one("dht.mode", form)?) {
+        match (self.bool(DECIDE), self.one("dht.mode", one_of(FORMS))?) {
             (true, Form::Auto) => Ok(Some(Duration::from_secs(after))),
             (true, _) => Err(self.refuse(DECIDE, "it needs dht.mode = auto")),
             (false, _) => Ok(None),
@@ -154,27 +154,14 @@ impl Layers {
 const DECIDE: &str = "dht.decide";
 const NETWORK_KEY: &str = "dht.network_key";
 const REPUBLISH: &str = "dht.republish_interval_seconds";
+const FORMS: &[(&str, Form)] =
+    &[("kademlia", Form::Kademlia), ("cluster", Form::Cluster), ("auto", Form::Auto)];
+const SERVERS: &[(&str, DhtServer)] =
+    &[("auto", DhtServer::Auto), ("always", DhtServer::Always), ("never", DhtServer::Never)];
 
+#[derive(Clone, Copy)]
 enum Form {
     Kademlia,
     Cluster,
     Auto,
-}
-
-fn form(text: &str) -> Result<Form, String> {
-    match text {
-        "kademlia" => Ok(Form::Kademlia),
-        "cluster" => Ok(Form::Cluster),
-        "auto" => Ok(Form::Auto),
-        _ => Err("expected kademlia, cluster or auto".into()),
-    }
-}
-
-fn server(text: &str) -> Result<DhtServer, String> {
-    match text {
-        "auto" => Ok(DhtServer::Auto),
-        "always" => Ok(DhtServer::Always),
-        "never" => Ok(DhtServer::Never),
-        _ => Err("expected auto, always or never".into()),
-    }
 }

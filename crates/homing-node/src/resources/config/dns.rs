@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 
 use super::error::ConfigError;
-use super::layers::{Layers, parsed};
+use super::layers::{Layers, one_of, parsed};
+
+const SCOPES: &[(&str, DnsScope)] = &[("trusted", DnsScope::Trusted), ("all", DnsScope::All)];
 
 /// The DNS server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,15 +31,7 @@ impl Layers {
     pub(super) fn dns(&self) -> Result<DnsConfig, ConfigError> {
         Ok(DnsConfig {
             listen: self.maybe("dns.listen", parsed)?,
-            scope: self.one("dns.scope", scope)?,
+            scope: self.one("dns.scope", one_of(SCOPES))?,
         })
-    }
-}
-
-fn scope(text: &str) -> Result<DnsScope, String> {
-    match text {
-        "trusted" => Ok(DnsScope::Trusted),
-        "all" => Ok(DnsScope::All),
-        _ => Err("expected trusted or all".into()),
     }
 }

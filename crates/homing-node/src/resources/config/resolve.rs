@@ -5,12 +5,14 @@ use std::time::Duration;
 use homing_base::limits::RECORD_LIFETIME_MAX;
 
 use super::error::ConfigError;
-use super::layers::{Layers, duration, parsed, peer_hint};
+use super::layers::{Layers, duration, one_of, parsed, peer_hint};
 use super::model::{
     AuditConfig, Config, ContentConfig, GossipConfig, LogConfig, MessagesConfig, ReferencesConfig,
     RelayAccess, RelayConfig, TrustConfig,
 };
 use crate::primitives::spelling;
+
+const RATE_LIMIT: &str = "relay.rate_limit_bytes_per_second";
 
 impl Layers {
     /// Validates all values and builds the configuration.
@@ -62,7 +64,8 @@ impl Layers {
     }
 
     fn relay(&self) -> Result<RelayConfig, ConfigError> {
-        let access = self.one("relay.access", access)?;
+        let choices = [("open", RelayAccess::Open), ("allow", RelayAccess::Allow)];
+        let access = self.one("relay.access", one_of(&choices))?;
         let has_fleets = !self.relay_fleets()?.is_empty();
         let relay = RelayConfig {
             enabled: self.bool("relay.enabled"),
@@ -73,11 +76,7 @@ impl Layers {
             hostname: self.maybe("relay.hostname", host)?,
             access: if has_fleets { RelayAccess::Allow } else { access },
             allow: self.list("relay.allow", parsed)?,
-            rate_limit_bytes_per_second: self.number(
-                "relay.rate_limit_bytes_per_second",
-                0,
-                u32::MAX.into(),
-            )? as u32,
+            rate_limit_bytes_per_second: self.number(RATE_LIMIT, 0, u32::MAX.into())? as u32,
         };
         match (&relay.cert, &relay.key) {
             (Some(_), None) => Err(self.refuse("relay.cert", "it needs relay.key too")),
@@ -96,14 +95,6 @@ fn host(text: &str) -> Result<String, String> {
         return Err("expected a host name or IP address, without a port".into());
     }
     Ok(text.to_owned())
-}
-
-fn access(text: &str) -> Result<RelayAccess, String> {
-    match text {
-        "open" => Ok(RelayAccess::Open),
-        "allow" => Ok(RelayAccess::Allow),
-        _ => Err("expected open or allow".into()),
-    }
 }
 
 fn log_level(text: &str) -> Result<String, String> {
