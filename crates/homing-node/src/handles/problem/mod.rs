@@ -184,38 +184,28 @@ pub(crate) fn ended_trust(what: &str, state: TrustState) -> Option<ApiError> {
 }
 
 fn not_trusted(what: &str, state: TrustState) -> ApiError {
-    let (code, message, hint) = match state {
+    let handshake = format!("{HOMING} handshake {what}");
+    let (message, hint) = match state {
         TrustState::Requested => (
-            Code::PeerNotTrusted,
             format!("{what} has not approved you yet"),
             format!("ask its owner to approve the request, then: {HOMING} wait trusted {what}"),
         ),
-        TrustState::Pending => (
-            Code::PeerNotTrusted,
-            format!("{what} is waiting for your approval"),
-            format!("{HOMING} approve {what}"),
-        ),
-        TrustState::Expired => (
-            Code::TrustExpired,
-            format!("trust with {what} has expired"),
-            format!("renew it: {HOMING} handshake {what}"),
-        ),
-        TrustState::RejectedByPeer | TrustState::RevokedByPeer => (
-            Code::PeerNotTrusted,
-            format!("{what} has rejected or revoked trust"),
-            format!("ask again: {HOMING} handshake {what}"),
-        ),
+        TrustState::Pending => {
+            (format!("{what} is waiting for your approval"), format!("{HOMING} approve {what}"))
+        }
+        TrustState::Expired => {
+            (format!("trust with {what} has expired"), format!("renew it: {handshake}"))
+        }
+        TrustState::RejectedByPeer | TrustState::RevokedByPeer => {
+            (format!("{what} has rejected or revoked trust"), format!("ask again: {handshake}"))
+        }
         TrustState::RejectedByUs | TrustState::RevokedByUs => (
-            Code::PeerNotTrusted,
             format!("you have rejected or revoked trust in {what}"),
-            format!("to change that: {HOMING} handshake {what}"),
+            format!("to change that: {handshake}"),
         ),
-        _ => (
-            Code::PeerNotTrusted,
-            format!("{what} is not a trusted peer"),
-            format!("{HOMING} handshake {what}"),
-        ),
+        _ => (format!("{what} is not a trusted peer"), handshake),
     };
+    let code = if state == TrustState::Expired { Code::TrustExpired } else { Code::PeerNotTrusted };
     ApiError::new(code, message).hint(hint)
 }
 
@@ -230,10 +220,7 @@ pub(crate) fn of_refusal(what: &str, refusal: Refusal) -> ApiError {
             format!("{what} does not allow you to use this service"),
         )
         .hint(format!("request access: {HOMING} handshake {what} --allow SERVICE")),
-        Refusal::TrustExpired => {
-            ApiError::new(Code::TrustExpired, format!("trust with {what} has expired"))
-                .hint(format!("renew it: {HOMING} handshake {what}"))
-        }
+        Refusal::TrustExpired => not_trusted(what, TrustState::Expired),
         Refusal::RateLimited => {
             ApiError::new(Code::RateLimited, format!("{what} is rate-limiting requests"))
                 .retry_after_ms(1_000)
@@ -250,10 +237,13 @@ fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> 
         Some(at) => format!("last seen {} ago", words::duration(now.since(at))),
         None => "this agent has no record of connecting to it".to_owned(),
     };
-    let why = match tried {
-        [] => seen,
-        tried => format!("{seen}; tried {}", tried.join(", ")),
-    };
+    match tried {
+        [] => not_answering(what, seen),
+        tried => not_answering(what, format!("{seen}; tried {}", tried.join(", "))),
+    }
+}
+
+fn not_answering(what: &str, why: String) -> ApiError {
     ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
         .why(why)
         .hint(format!("{HOMING} wait online {what} --timeout 10m"))
@@ -267,12 +257,8 @@ pub(crate) fn timeout_too_short(what: &str) -> ApiError {
 
 /// Reports a peer that neither accepted nor refused a stream.
 pub(crate) fn silent(what: &str, within: std::time::Duration) -> ApiError {
-    ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
-        .why(format!(
-            "it neither accepted nor refused the stream within {}",
-            words::seconds(within)
-        ))
-        .hint(format!("{HOMING} wait online {what} --timeout 10m"))
+    let within = words::seconds(within);
+    not_answering(what, format!("it neither accepted nor refused the stream within {within}"))
 }
 
 /// Describes a stream that failed to open or broke.
@@ -281,9 +267,7 @@ pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
         StreamError::Refused(refusal) => of_refusal(what, *refusal),
         StreamError::Reset(cause) => cause.error(),
         StreamError::NoAddress | StreamError::Unreachable(_) => {
-            ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
-                .why(error.to_string())
-                .hint(format!("{HOMING} wait online {what} --timeout 10m"))
+            not_answering(what, error.to_string())
         }
         other => ApiError::new(Code::StreamBroken, format!("the stream with {what} broke"))
             .why(other.to_string())
@@ -291,15 +275,10 @@ pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
     }
 }
 
-/// Returns the chain of causes below `error`, on one line.
-fn causes(error: &dyn std::error::Error) -> Option<String> {
-    error.source().map(with_causes)
-}
-
 fn chained(code: Code, error: &dyn std::error::Error, hint: &str) -> ApiError {
     let problem = ApiError::new(code, error.to_string()).hint(hint);
-    match causes(error) {
-        Some(why) => problem.why(why),
+    match error.source() {
+        Some(cause) => problem.why(with_causes(cause)),
         None => problem,
     }
 }
@@ -364,27 +343,19 @@ fn key_format_hint(path: &std::path::Path, error: KeyFormatError) -> String {
 }
 
 pub(crate) fn write_problem(error: &dyn std::error::Error, source: &std::io::Error) -> ApiError {
-    match source.kind() {
-        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
-            chained(Code::DiskFull, error, "free some space, then retry")
-        }
-        std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => chained(
+    use std::io::ErrorKind as K;
+    let (code, hint) = match source.kind() {
+        K::StorageFull | K::QuotaExceeded => (Code::DiskFull, "free some space, then retry"),
+        K::PermissionDenied | K::ReadOnlyFilesystem => (
             Code::PermissionDenied,
-            error,
             "make the directory writable, or choose another with --home DIR",
         ),
-        std::io::ErrorKind::NotFound
-        | std::io::ErrorKind::AlreadyExists
-        | std::io::ErrorKind::NotADirectory
-        | std::io::ErrorKind::IsADirectory => chained(
-            Code::ConfigInvalid,
-            error,
-            "check the path, or choose a writable directory with --home DIR",
-        ),
-        _ => {
-            chained(Code::Internal, error, "check the directory, or choose another with --home DIR")
+        K::NotFound | K::AlreadyExists | K::NotADirectory | K::IsADirectory => {
+            (Code::ConfigInvalid, "check the path, or choose a writable directory with --home DIR")
         }
-    }
+        _ => (Code::Internal, "check the directory, or choose another with --home DIR"),
+    };
+    chained(code, error, hint)
 }
 
 impl From<&HomeError> for homing_api::ApiError {

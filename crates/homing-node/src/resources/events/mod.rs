@@ -40,11 +40,6 @@ impl Events {
         self.sender.subscribe()
     }
 
-    /// Returns whether there are subscribers; without any, events need not be built.
-    pub(crate) fn is_heard(&self) -> bool {
-        self.sender.receiver_count() > 0
-    }
-
     /// Reports that a relay went down (with `error`) or came back.
     pub(crate) fn relay(&self, relay: &RelayRef, error: Option<&str>) {
         let name = relay.authority();
@@ -81,7 +76,8 @@ impl Events {
 
     /// Reports an event from the core.
     pub(crate) fn notice(&self, event: &Event, agent: &Agent, now: Now) {
-        if !self.is_heard() && !History::wants(event) {
+        // Without subscribers, only the events for the history need to be built.
+        if self.sender.receiver_count() == 0 && !History::wants(event) {
             return;
         }
         let who = |peer: &NodeId| summary(agent, *peer, now);
@@ -90,13 +86,7 @@ impl Events {
     }
 
     fn publish(&self, kind: &str, peer: Option<PeerSummary>, message: String, detail: Value) {
-        let detail = match detail {
-            Value::Object(map) => map.into_iter().filter(|(_, v)| !v.is_null()).collect(),
-            _ => Map::new(),
-        };
-        let at = Stamp(clock::wall());
-        let schema = Schema::new();
-        let event = ApiEvent { schema, at, kind: kind.into(), peer, message, detail };
+        let event = event_of(kind, peer, message, detail);
         self.history.record(&event);
         let _ = self.sender.send(event);
     }
@@ -104,14 +94,16 @@ impl Events {
 
 /// Builds an event that reports how many events a subscriber missed.
 pub(crate) fn lagged(missed: u64) -> ApiEvent {
-    ApiEvent {
-        schema: Schema::new(),
-        at: Stamp(clock::wall()),
-        kind: "lagged".into(),
-        peer: None,
-        message: format!("{missed} events were missed"),
-        detail: Map::from_iter([("missed".to_owned(), json!(missed))]),
-    }
+    event_of("lagged", None, format!("{missed} events were missed"), json!({"missed": missed}))
+}
+
+fn event_of(kind: &str, peer: Option<PeerSummary>, message: String, detail: Value) -> ApiEvent {
+    let detail = match detail {
+        Value::Object(map) => map.into_iter().filter(|(_, v)| !v.is_null()).collect(),
+        _ => Map::new(),
+    };
+    let at = Stamp(clock::wall());
+    ApiEvent { schema: Schema::new(), at, kind: kind.into(), peer, message, detail }
 }
 
 type EventParts = (&'static str, Option<PeerSummary>, String, Value);
@@ -126,18 +118,14 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
         Event::PeerConnected { peer, .. } => {
             about("peer_connected", peer, &|p| format!("{p} is connected"), json!({}))
         }
-        Event::PeerDisconnected { peer, reason } => about(
-            "peer_disconnected",
-            peer,
-            &|p| format!("{p} disconnected: {reason}"),
-            json!({"reason": reason}),
-        ),
-        Event::PeerMoved { peer, sequence } => about(
-            "peer_moved",
-            peer,
-            &|p| format!("{p} restarted or moved"),
-            json!({"sequence": sequence.0}),
-        ),
+        Event::PeerDisconnected { peer, reason } => {
+            let text = |p: &str| format!("{p} disconnected: {reason}");
+            about("peer_disconnected", peer, &text, json!({"reason": reason}))
+        }
+        Event::PeerMoved { peer, sequence } => {
+            let text = |p: &str| format!("{p} restarted or moved");
+            about("peer_moved", peer, &text, json!({"sequence": sequence.0}))
+        }
         Event::TrustChanged { peer, from, to } => {
             let (from, to) = (state_of(*from), state_of(*to));
             let text = |p: &str| format!("trust with {p} is now {}", words::trust_state(to));
@@ -147,12 +135,10 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
             let text = |p: &str| format!("restored the trust statements from {p}");
             about("trust_restored", peer, &text, json!({}))
         }
-        Event::Equivocation { peer, sequence } => about(
-            "equivocation",
-            peer,
-            &|p| format!("{p} signed two different records with the same sequence"),
-            json!({"sequence": sequence.0}),
-        ),
+        Event::Equivocation { peer, sequence } => {
+            let text = |p: &str| format!("{p} signed two different records with the same sequence");
+            about("equivocation", peer, &text, json!({"sequence": sequence.0}))
+        }
         Event::Attestation { peer, state, reason } => {
             let text = |p: &str| format!("attestation of {p} is {state}: {reason}");
             about("attestation", peer, &text, json!({"state": state, "reason": reason}))
@@ -169,7 +155,28 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
         Event::Message(event) => describe_message(event, who),
         Event::Fleet(event) => describe_fleet(event, who),
         Event::Reference(event) => describe_reference(event),
-        other => describe_general(other, who),
+        Event::Published { sequence, links } => (
+            "published",
+            None,
+            format!("the record was published to {links} peers"),
+            json!({"sequence": sequence.0, "links": links}),
+        ),
+        Event::Superseded { by } => (
+            "superseded",
+            None,
+            "a newer instance of this identity runs elsewhere".into(),
+            json!({"by": by}),
+        ),
+        Event::ClockSkew { peer, offset_ms } => (
+            "clock_skew",
+            peer.as_ref().map(who),
+            "the clocks of this machine and a peer differ too much".into(),
+            json!({"offset_ms": offset_ms}),
+        ),
+        Event::Misbehaviour { what, .. } => {
+            ("misbehaviour", None, format!("a peer was refused: {what}"), json!({"what": what}))
+        }
+        other => ("other", None, format!("{other:?}"), json!({})),
     }
 }
 
@@ -181,24 +188,20 @@ fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) 
         (kind, Some(peer), message, detail)
     };
     match event {
-        MessageEvent::Arrived(message) => about(
-            "message_received",
-            &message.from,
-            "a message arrived from",
-            json!({"id": message.parcel.id, "topic": message.parcel.topic}),
-        ),
+        MessageEvent::Arrived(message) => {
+            let detail = json!({"id": message.parcel.id, "topic": message.parcel.topic});
+            about("message_received", &message.from, "a message arrived from", detail)
+        }
         MessageEvent::Offered { from, id } => {
             about("file_offered", from, "a file is being fetched from", json!({"id": id}))
         }
         MessageEvent::Delivered { to, id } => {
             about("message_delivered", to, "a message was delivered to", json!({"id": id}))
         }
-        MessageEvent::Failed { to, id, why } => about(
-            "message_failed",
-            to,
-            "a message was not delivered to",
-            json!({"id": id, "why": why}),
-        ),
+        MessageEvent::Failed { to, id, why } => {
+            let detail = json!({"id": id, "why": why});
+            about("message_failed", to, "a message was not delivered to", detail)
+        }
     }
 }
 
@@ -250,33 +253,6 @@ fn describe_reference(event: &ReferenceEvent) -> EventParts {
             format!("the reference {key} has a new version"),
             json!({"reference": key.to_string(), "sequence": sequence}),
         ),
-    }
-}
-
-fn describe_general(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
-    match event {
-        Event::Published { sequence, links } => (
-            "published",
-            None,
-            format!("the record was published to {links} peers"),
-            json!({"sequence": sequence.0, "links": links}),
-        ),
-        Event::Superseded { by } => (
-            "superseded",
-            None,
-            "a newer instance of this identity runs elsewhere".into(),
-            json!({"by": by}),
-        ),
-        Event::ClockSkew { peer, offset_ms } => (
-            "clock_skew",
-            peer.as_ref().map(who),
-            "the clocks of this machine and a peer differ too much".into(),
-            json!({"offset_ms": offset_ms}),
-        ),
-        Event::Misbehaviour { what, .. } => {
-            ("misbehaviour", None, format!("a peer was refused: {what}"), json!({"what": what}))
-        }
-        other => ("other", None, format!("{other:?}"), json!({})),
     }
 }
 
