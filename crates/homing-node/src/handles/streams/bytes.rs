@@ -4,10 +4,11 @@ use std::io;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use iroh::endpoint::{ReadError, WriteError};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::Stream;
 use crate::primitives::reset::ResetCause;
@@ -54,6 +55,13 @@ impl Stream {
         let bytes = piece.len() as u64;
         self.send.write_chunk(piece).await?;
         self.open.entry.sent.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Closes the sending half and waits up to `limit` until the peer has received everything.
+    pub(crate) async fn finish(&mut self, limit: Duration) -> io::Result<()> {
+        self.shutdown().await?;
+        tokio::time::timeout(limit, self.send.stopped()).await.ok();
         Ok(())
     }
 }

@@ -30,9 +30,10 @@ use super::pipe::{PipeReader, pipe};
 use super::store::{Partial, failed};
 use super::tree::{GROUP_BYTES, bytes_in, geometry, groups, last_group, ranges};
 use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
-use super::{Content, blocking};
+use super::{Content, read_error};
 use crate::handles::streams::Stream;
 use crate::primitives::clock::Clock;
+use crate::primitives::task::blocking;
 
 #[derive(Clone, Debug)]
 pub(crate) struct FetchSpec {
@@ -86,14 +87,6 @@ impl From<io::Error> for FetchError {
     }
 }
 
-impl Content {
-    pub(super) fn download(&self, cid: ContentId) -> Arc<Download> {
-        let mut downloads = self.downloads.lock();
-        downloads.retain(|_, download| Arc::strong_count(download) > 1);
-        downloads.entry(cid).or_default().clone()
-    }
-}
-
 impl Download {
     fn set(&self, change: impl FnOnce(&mut Progress)) {
         change(&mut self.progress.lock());
@@ -110,6 +103,12 @@ struct Fetch<'a> {
 }
 
 impl Content {
+    pub(super) fn download(&self, cid: ContentId) -> Arc<Download> {
+        let mut downloads = self.downloads.lock();
+        downloads.retain(|_, download| Arc::strong_count(download) > 1);
+        downloads.entry(cid).or_default().clone()
+    }
+
     pub(crate) fn fetch_progress(&self, cid: ContentId) -> Progress {
         *self.download(cid).progress.lock()
     }
@@ -122,10 +121,9 @@ impl Content {
         self: &Arc<Self>,
         wanted: FetchSpec,
     ) -> Result<FetchSummary, ApiError> {
-        let content = self;
-        let download = content.download(wanted.cid);
+        let download = self.download(wanted.cid);
         let _gate = download.gate.lock().await;
-        let _permit = content.fetching.acquire().await.expect("never closed");
+        let _permit = self.fetching.acquire().await.expect("never closed");
         download.set(|progress| *progress = Progress::default());
         let mut fetch = Fetch {
             role: self,
@@ -139,7 +137,7 @@ impl Content {
             return Ok(FetchSummary { size, ..fetch.done });
         }
         let asked = fetch.ask_holders().await;
-        let counts = &content.counts;
+        let counts = &self.counts;
         counts.fetched_bytes.add(fetch.done.fetched);
         counts.blamed.add(fetch.done.blamed.len() as u64);
         if asked.is_ok() { &counts.fetched } else { &counts.failed }.add(1);
@@ -262,10 +260,8 @@ impl Fetch<'_> {
         let Some(partial) = self.partial.take() else { return Ok(()) };
         let content = self.role.clone();
         let settled = tokio::task::spawn_blocking(move || content.store.commit(cid, &partial.tree));
-        settled
-            .await
-            .map_err(|e| FetchError::Fatal(super::read_error(&e)))?
-            .map_err(FetchError::Fatal)?;
+        let settled = settled.await.unwrap_or_else(|e| Err(read_error(&e)));
+        settled.map_err(FetchError::Fatal)?;
         self.role.note_damage(cid, false);
         Ok(())
     }
@@ -284,7 +280,7 @@ impl Fetch<'_> {
         self.done.size = size;
         let (content, cid) = (self.role.clone(), self.wanted.cid);
         let opened = tokio::task::spawn_blocking(move || content.store.partial(cid, size)).await;
-        let mut partial = opened.map_err(|e| super::read_error(&e))??;
+        let mut partial = opened.map_err(|e| read_error(&e))??;
         let mut sink = partial.sink().map_err(|e| failed("cannot store the content", &e))?;
         for item in items {
             sink(item).map_err(|e| failed("cannot store the content", &e))?;
@@ -497,7 +493,7 @@ async fn receive(
     }
     .await;
     drop(pieces);
-    let decoded = decoding.await.map_err(|e| FetchError::Fatal(super::read_error(&e)))?;
+    let decoded = decoding.await.map_err(|e| FetchError::Fatal(read_error(&e)))?;
     match (decoded, read) {
         (Err(FetchError::Interrupted(_)), Err(error)) => Err(error.into()),
         (decoded, _) => decoded,

@@ -20,11 +20,10 @@ mod tree;
 mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use homing_api::content::{ContentItem, ContentList};
+use homing_api::content::ContentList;
 use homing_api::{ApiError, Code, HomeFlag, Schema};
 use homing_base::ContentId;
 use parking_lot::Mutex;
@@ -34,6 +33,7 @@ use tracing::warn;
 use self::fetch::Download;
 pub(crate) use self::fetch::FetchSpec;
 use crate::handles::dialer::Dialer;
+use crate::primitives::task::blocking;
 
 /// A node's content store and active transfers.
 pub(crate) struct Content {
@@ -88,10 +88,9 @@ impl Content {
 
     pub(crate) async fn kept_content(self: &Arc<Self>) -> Result<ContentList, ApiError> {
         let content = self.clone();
-        let listed = blocking(move || Ok((content.store.list()?, content.store.used_bytes()?)));
-        let (items, used_bytes): (Vec<ContentItem>, u64) =
-            listed.await.map_err(|e| read_error(&e))?;
-        let max_bytes = self.store.max_bytes();
+        let listed = blocking(move || Ok((content.store.list()?, content.store.used_bytes())));
+        let (items, used_bytes) = listed.await.map_err(|e| read_error(&e))?;
+        let max_bytes = self.store.max_bytes;
         Ok(ContentList { schema: Schema::new(), items, used_bytes, max_bytes })
     }
 
@@ -128,12 +127,6 @@ async fn on_damaged(role: &Arc<Content>, cid: ContentId) {
     if let Err(error) = blocking(move || content.store.demote(cid)).await {
         warn!(%cid, %error, "damaged content could not be set aside");
     }
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
 fn read_error(error: &dyn std::fmt::Display) -> ApiError {

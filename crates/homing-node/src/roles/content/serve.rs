@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use bao_tree::io::EncodeError;
 use homing_base::{ContentId, Service};
-use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -49,16 +48,12 @@ impl Content {
 async fn serve(role: &Arc<Content>, stream: &mut Stream, has_permit: bool) -> io::Result<()> {
     let frame = timeout(IDLE_TIMEOUT, read_frame(stream)).await??;
     let request = Request::decode(&frame.unwrap_or_default()).map_err(io::Error::other)?;
-    let whole = match has_permit {
-        true => {
-            let (content, cid) = (role.clone(), request.cid);
-            super::blocking(move || content.store.whole(cid)).await?
-        }
-        false => {
-            role.counts.busy.add(1);
-            return refuse(stream, BUSY).await;
-        }
-    };
+    if !has_permit {
+        role.counts.busy.add(1);
+        return refuse(stream, BUSY).await;
+    }
+    let (content, cid) = (role.clone(), request.cid);
+    let whole = task::blocking(move || content.store.whole(cid)).await?;
     let Some(tree) = whole else { return refuse(stream, NOT_HERE).await };
     let size = tree.pairs.tree.size();
     let wanted = request.wanted(groups(size));
@@ -66,12 +61,12 @@ async fn serve(role: &Arc<Content>, stream: &mut Stream, has_permit: bool) -> io
     write_frame(stream, &Reply::yes(size)).await?;
     role.counts.served.add(1);
     send(role, stream, request.cid, tree, wanted).await?;
-    finish(stream).await
+    stream.finish(IDLE_TIMEOUT).await
 }
 
 async fn refuse(stream: &mut Stream, why: u32) -> io::Result<()> {
     write_frame(stream, &Reply::no(why)).await?;
-    finish(stream).await
+    stream.finish(IDLE_TIMEOUT).await
 }
 
 /// Sends groups with their proofs, verifying them on a blocking thread.
@@ -111,11 +106,4 @@ fn is_damage(error: &EncodeError) -> bool {
         EncodeError::Io(e) => e.kind() == ErrorKind::UnexpectedEof,
         _ => false,
     }
-}
-
-/// Closes the sending half and waits until the peer has received everything.
-async fn finish(stream: &mut Stream) -> io::Result<()> {
-    stream.shutdown().await?;
-    timeout(IDLE_TIMEOUT, stream.send.stopped()).await.ok();
-    Ok(())
 }

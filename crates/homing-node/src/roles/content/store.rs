@@ -33,7 +33,7 @@ const INCOMING: &str = "incoming-";
 #[derive(Debug)]
 pub(crate) struct Store {
     dir: PathBuf,
-    max_bytes: u64,
+    pub(super) max_bytes: u64,
     /// Makes the quota check and the allocation atomic.
     room: Mutex<()>,
 }
@@ -53,10 +53,6 @@ impl Store {
             }
         }
         store
-    }
-
-    pub(super) fn max_bytes(&self) -> u64 {
-        self.max_bytes
     }
 
     pub(super) fn path(&self, cid: ContentId) -> PathBuf {
@@ -147,7 +143,7 @@ impl Store {
         let kept = (|| {
             pairs.persist(pairs_of(&path)).map_err(|e| e.error)?;
             data.persist(&path).map_err(|e| e.error)?;
-            self.forget_partial(cid)?;
+            remove_with_tree(&self.partial_path(cid))?;
             File::open(&self.dir)?.sync_all()
         })();
         kept.map_err(failed)?;
@@ -171,12 +167,8 @@ impl Store {
                 };
                 let Ok(metadata) = entry.metadata() else { continue };
                 let changed = u64::try_from(metadata.mtime()).unwrap_or(0) * 1_000;
-                items.push(ContentItem {
-                    cid,
-                    size_bytes: metadata.len(),
-                    whole,
-                    since: Stamp(Wall(changed)),
-                });
+                let since = Stamp(Wall(changed));
+                items.push(ContentItem { cid, size_bytes: metadata.len(), whole, since });
             }
         }
         items.sort_by_key(|item| (item.cid, !item.whole));
@@ -186,44 +178,32 @@ impl Store {
     }
 
     /// Bytes that count against the limit.
-    pub(super) fn used_bytes(&self) -> io::Result<u64> {
+    pub(super) fn used_bytes(&self) -> u64 {
         let lengths = |dir: &Path| -> u64 {
             let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
             let data = entries.filter(|e| !e.file_name().to_string_lossy().ends_with(".tree"));
             data.filter_map(|e| e.metadata().ok()).filter(|m| m.is_file()).map(|m| m.len()).sum()
         };
-        Ok(lengths(&self.dir) + lengths(&self.partial_dir()))
+        lengths(&self.dir) + lengths(&self.partial_dir())
     }
 
     /// Removes content and returns whether it existed. Open readers are not affected.
     pub(super) fn remove(&self, cid: ContentId) -> io::Result<bool> {
-        let path = self.path(cid);
-        let whole = remove_file(&path)?;
-        remove_file(&pairs_of(&path))?;
-        Ok(self.forget_partial(cid)? || whole)
-    }
-
-    fn forget_partial(&self, cid: ContentId) -> io::Result<bool> {
-        let path = self.partial_path(cid);
-        let was = remove_file(&path)?;
-        remove_file(&pairs_of(&path))?;
-        Ok(was)
+        let whole = remove_with_tree(&self.path(cid))?;
+        Ok(remove_with_tree(&self.partial_path(cid))? || whole)
     }
 
     fn check_room(&self, what: &str, size: u64, before: u64) -> Result<(), ApiError> {
-        let failed = |e| failed("cannot measure the stored content", &e);
-        let used = self.used_bytes().map_err(failed)?.saturating_sub(before);
+        let used = self.used_bytes().saturating_sub(before);
         if used.saturating_add(size) > self.max_bytes {
             let left = self.max_bytes.saturating_sub(used);
-            return Err(ApiError::new(
-                Code::LimitReached,
-                format!("{what} exceeds the content quota"),
-            )
-            .why(format!("it needs {size} bytes; {left} of {} are free", self.max_bytes))
-            .hint(format!(
-                "{HOMING} content rm CID, or {HOMING} config set content.max_bytes BYTES and \
+            let message = format!("{what} exceeds the content quota");
+            return Err(ApiError::new(Code::LimitReached, message)
+                .why(format!("it needs {size} bytes; {left} of {} are free", self.max_bytes))
+                .hint(format!(
+                    "{HOMING} content rm CID, or {HOMING} config set content.max_bytes BYTES and \
                      start the daemon again"
-            )));
+                )));
         }
         crate::primitives::disk::check_space(&self.dir, size.saturating_sub(before))
             .map_err(disk_full)
@@ -250,6 +230,13 @@ fn pairs_of(path: &Path) -> PathBuf {
 fn open_for_both(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false).mode(0o600).open(path)
+}
+
+/// Removes a file and its hash tree, and returns whether the file existed.
+fn remove_with_tree(path: &Path) -> io::Result<bool> {
+    let existed = remove_file(path)?;
+    remove_file(&pairs_of(path))?;
+    Ok(existed)
 }
 
 fn remove_file(path: &Path) -> io::Result<bool> {

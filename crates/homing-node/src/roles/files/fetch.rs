@@ -21,7 +21,7 @@ use tracing::{debug, info, warn};
 
 use super::inbox_dir::InboxDir;
 use super::{ANSWER_BYTES, ANSWER_CHANGED, CHUNK_BYTES, FETCHED_MAX, Files, GIVE_UP, IDLE_TIMEOUT};
-use crate::primitives::task::SpawnBoxed;
+use crate::primitives::task::{SpawnBoxed, blocking};
 use crate::resources::health::Health;
 #[cfg(doc)]
 use crate::roles::message_state::MessageState;
@@ -269,12 +269,6 @@ async fn attempt(
 fn give_up(inbox_dir: &InboxDir, from: NodeId, id: MessageId, verdict: Verdict) -> Outcome {
     inbox_dir.discard(from, id);
     Outcome::Failed(verdict)
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use homing_core::io::FileOffer;
 use sha2::{Digest, Sha256};
 
 use super::hash;
+use crate::primitives::disk;
 
 const DIRECTORY: &str = "inbox";
 /// The maximum file name length, leaving room for a numeric suffix.
@@ -69,11 +70,9 @@ impl InboxDir {
             let path = self.0.join(numbered(&sanitize(&offer.name), number));
             match std::fs::hard_link(&partial, &path) {
                 Ok(()) => {}
-                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => match is_same(&path, offer) {
-                    true => {}
-                    false => continue,
-                },
-                Err(e) => return Err(e),
+                Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
+                Err(_) if is_same(&path, offer) => {}
+                Err(_) => continue,
             }
             std::fs::remove_file(&partial)?;
             File::open(&self.0)?.sync_all()?;
@@ -85,14 +84,9 @@ impl InboxDir {
     /// Checks that the rest of a file of `size` bytes fits on the disk.
     pub(super) fn check_space(&self, from: NodeId, id: MessageId, size: u64) -> io::Result<()> {
         let received = self.partial_path(from, id).metadata().map_or(0, |file| file.len());
-        crate::primitives::disk::check_space(&self.0, size.saturating_sub(received)).map_err(
-            |figures| {
-                io::Error::new(
-                    io::ErrorKind::StorageFull,
-                    format!("not enough disk space ({figures})"),
-                )
-            },
-        )
+        disk::check_space(&self.0, size.saturating_sub(received)).map_err(|figures| {
+            io::Error::new(io::ErrorKind::StorageFull, format!("not enough disk space ({figures})"))
+        })
     }
 
     fn partial_path(&self, from: NodeId, id: MessageId) -> PathBuf {
@@ -121,10 +115,8 @@ pub(super) fn sanitize(name: &str) -> String {
             c, '\u{200B}'..='\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2060}'..='\u{2069}' | '\u{FEFF}'
         )
     };
-    let clean = |c: char| match c.is_control() || hides(c) || "<>:\"|?*".contains(c) {
-        true => '_',
-        false => c,
-    };
+    let clean =
+        |c: char| if c.is_control() || hides(c) || "<>:\"|?*".contains(c) { '_' } else { c };
     let name: String = last.chars().map(clean).collect();
     let mut name = name.trim_start_matches(['.', ' ', '-']).trim_end_matches([' ', '.']).to_owned();
     while name.len() > NAME_BYTES_MAX {

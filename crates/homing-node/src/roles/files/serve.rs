@@ -2,7 +2,7 @@
 //!
 //! A peer can only request files that were offered to it, and never supplies a path.
 
-use std::io::SeekFrom;
+use std::io::{self, SeekFrom};
 
 use homing_base::{MessageId, NodeId, Service};
 use homing_core::io::{FileOffer, FileSource, MessageKind};
@@ -38,7 +38,7 @@ impl Files {
         &self,
         to: NodeId,
         id: MessageId,
-    ) -> std::io::Result<Option<(FileOffer, FileSource)>> {
+    ) -> io::Result<Option<(FileOffer, FileSource)>> {
         let inspect = move |agent: &homing_core::Agent| {
             let (message, _) = agent.outgoing(id).filter(|(message, _)| message.to == to)?;
             let offer = file_offer(&message.parcel.body);
@@ -46,11 +46,11 @@ impl Files {
             offer.filter(|_| is_file).zip(message.source.clone())
         };
         // A stopping daemon must not answer "unknown": the receiver would discard the file.
-        self.dialer.agent.query(inspect).await.map_err(std::io::Error::other)
+        self.dialer.agent.query(inspect).await.map_err(io::Error::other)
     }
 }
 
-async fn serve(files: &Files, mut stream: Stream) -> std::io::Result<()> {
+async fn serve(files: &Files, mut stream: Stream) -> io::Result<()> {
     let mut request = [0; REQUEST_BYTES];
     timeout(IDLE_TIMEOUT, stream.read_exact(&mut request)).await??;
     let (id, offset) = request.split_at(16);
@@ -77,19 +77,12 @@ async fn serve(files: &Files, mut stream: Stream) -> std::io::Result<()> {
         at += read as u64;
         files.message_state.note_fetched(id, at);
     }
-    finish(stream).await
+    stream.finish(IDLE_TIMEOUT).await
 }
 
-async fn answer(mut stream: Stream, what: u8) -> std::io::Result<()> {
+async fn answer(mut stream: Stream, what: u8) -> io::Result<()> {
     stream.write_all(&[what]).await?;
-    finish(stream).await
-}
-
-/// Closes the sending half and waits until the peer has received everything.
-async fn finish(mut stream: Stream) -> std::io::Result<()> {
-    stream.shutdown().await?;
-    timeout(IDLE_TIMEOUT, stream.send.stopped()).await.ok();
-    Ok(())
+    stream.finish(IDLE_TIMEOUT).await
 }
 
 /// Opens the file if its size and modification time still match. The receiver checks the hash.
