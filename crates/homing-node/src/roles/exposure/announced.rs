@@ -14,7 +14,7 @@ use http_body_util::{BodyExt, Either};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, LOCATION};
 use hyper::{Method, Request, Response, Uri};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use url::{Position, Url};
 
 /// A longer first event is not treated as an endpoint.
@@ -59,7 +59,7 @@ impl AnnouncedPaths {
         if request.uri().path() == public.path() {
             return None;
         }
-        let (state, wanted) = (self.state(), public.path_and_query()?.as_str());
+        let (state, wanted) = (self.0.lock(), public.path_and_query()?.as_str());
         if request.method() == Method::POST {
             for slot in state.endpoints.iter().filter_map(Weak::upgrade) {
                 if let Some(endpoint) = slot.get().filter(|e| e.peer == peer && e.public == wanted)
@@ -87,7 +87,7 @@ impl AnnouncedPaths {
     ) -> Response<UpstreamBody> {
         let Some(root) = root else { return response.map(Either::Left) };
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if response.status().is_redirection()
             && let Some(Ok(to)) = header(LOCATION).map(|to| root.upstream.join(to))
             && to.path().trim_end_matches('/') == root.upstream.path().trim_end_matches('/')
@@ -102,10 +102,6 @@ impl AnnouncedPaths {
         state.endpoints.retain(|slot| slot.strong_count() > 0);
         state.endpoints.push(Arc::downgrade(&slot));
         response.map(|body| Either::Right(root.watch(body, slot)))
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
     }
 }
 

@@ -44,8 +44,7 @@ impl TargetAddress {
                 TargetAddress::Unix { path } => UnixStream::connect(&**path).await.map(Local::Unix),
             }
         };
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
-        connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        timeout(CONNECT_TIMEOUT, connecting).await?
     }
 }
 
@@ -69,10 +68,6 @@ pub(super) struct TargetConnection {
 }
 
 impl TargetConnection {
-    pub(super) fn new(local: Local) -> Self {
-        Self { local, received: Vec::new() }
-    }
-
     /// Waits for the target to send data or close, and returns whether it is HTTP. Cancel-safe.
     pub(super) async fn is_http_banner(&mut self) -> bool {
         loop {
@@ -95,15 +90,9 @@ impl TargetConnection {
 /// A plain or TLS connection for HTTP.
 pub(super) struct Wire {
     io: Box<dyn Stream>,
-    http2: bool,
+    /// Whether ALPN selected HTTP/2.
+    pub(super) http2: bool,
     _permit: OwnedSemaphorePermit,
-}
-
-impl Wire {
-    /// Returns whether ALPN selected HTTP/2.
-    pub(super) fn agreed_on_http2(&self) -> bool {
-        self.http2
-    }
 }
 
 impl Connection for Wire {
@@ -189,8 +178,7 @@ impl Connector {
         match (local, &self.tls) {
             (Local::Tcp(tcp), Some((connector, name))) => {
                 let secured = connector.connect(name.clone(), tcp);
-                let secured = tokio::time::timeout(CONNECT_TIMEOUT, secured).await;
-                let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+                let secured = timeout(CONNECT_TIMEOUT, secured).await??;
                 let http2 = secured.get_ref().1.alpn_protocol() == Some(b"h2");
                 Ok(Wire { io: Box::new(secured), http2, _permit })
             }

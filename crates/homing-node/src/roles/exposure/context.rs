@@ -53,10 +53,6 @@ pub(super) struct StreamContext {
 }
 
 impl StreamContext {
-    pub(super) fn identity(&self) -> &Identity {
-        &self.identity
-    }
-
     /// Resolves when trust ends or the service is removed.
     pub(super) fn ended(&self) -> ShutdownSignal {
         self.ended.clone()

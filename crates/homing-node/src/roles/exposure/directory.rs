@@ -58,11 +58,9 @@ pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response
         Some(PathMatch::File { file, facts, path }) => of_file(request, file, &facts, &path),
         Some(PathMatch::Listing(html)) => text(StatusCode::OK, html),
         Some(PathMatch::Below(place)) => {
+            let Ok(place) = place.parse::<HeaderValue>() else { return missing() };
             let mut response = text(StatusCode::MOVED_PERMANENTLY, String::new());
-            match place.parse() {
-                Ok(place) => drop(response.headers_mut().insert(LOCATION, place)),
-                Err(_) => return missing(),
-            }
+            response.headers_mut().insert(LOCATION, place);
             response
         }
         Some(PathMatch::Nothing) | None => missing(),

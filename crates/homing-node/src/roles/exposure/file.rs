@@ -63,20 +63,16 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
     let text = match std::fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Ok(facts) if facts.len() > FILE_BYTES_MAX => {
-            return Err(damaged(format!(
-                "it has {} bytes; the limit is {FILE_BYTES_MAX}",
-                facts.len()
-            )));
+            let bytes = facts.len();
+            return Err(damaged(format!("it has {bytes} bytes; the limit is {FILE_BYTES_MAX}")));
         }
         _ => std::fs::read(path).map_err(|e| damaged(e.to_string()))?,
     };
     let document: Document = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
     let services = document.services;
     if services.len() > SERVICES_MAX {
-        return Err(damaged(format!(
-            "it lists {} services; the limit is {SERVICES_MAX}",
-            services.len()
-        )));
+        let count = services.len();
+        return Err(damaged(format!("it lists {count} services; the limit is {SERVICES_MAX}")));
     }
     for (i, entry) in services.iter().enumerate() {
         entry.target.check().map_err(|e| damaged(format!("{}: {e}", entry.name)))?;

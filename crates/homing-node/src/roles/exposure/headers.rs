@@ -18,55 +18,34 @@ use hyper::header::{
 };
 use hyper::{HeaderMap, Version};
 
-const ADDRESS: HeaderName = HeaderName::from_static("homing-peer-address");
-const NODE_ID: HeaderName = HeaderName::from_static("homing-peer-node-id");
-const NAME: HeaderName = HeaderName::from_static("homing-peer-name");
-const SERVICE: HeaderName = HeaderName::from_static("homing-service");
-
 /// The verified identity of the caller, as header values.
 #[derive(Clone, Debug)]
-pub(super) struct Identity {
-    address: HeaderValue,
-    node_id: HeaderValue,
-    name: Option<HeaderValue>,
-    service: HeaderValue,
-    fleet: Vec<(&'static str, HeaderValue)>,
-}
+pub(super) struct Identity(Vec<(&'static str, HeaderValue)>);
 
 impl Identity {
-    pub(super) fn new(peer: &PeerSummary, service: &Service) -> Self {
+    /// Describes a caller, with its membership of a shared `fleet` if it has one.
+    pub(super) fn new(peer: &PeerSummary, service: &Service, fleet: Option<&Membership>) -> Self {
         let value =
             |text: &str| HeaderValue::from_str(text).expect("labels and hex are visible ASCII");
-        Self {
-            address: value(&peer.address.to_string()),
-            node_id: value(&peer.node_id.to_string()),
-            name: peer.name.as_ref().map(|name| value(name.as_str())),
-            service: value(service.as_str()),
-            fleet: Vec::new(),
-        }
-    }
-
-    /// Adds the caller's membership of a shared fleet.
-    pub(super) fn in_fleet(self, membership: Option<&Membership>) -> Self {
-        let names = ["homing-peer-fleet", "homing-peer-member", "homing-peer-tags"];
-        let fleet = names
+        let mut fields = vec![
+            ("homing-peer-address", value(&peer.address.to_string())),
+            ("homing-peer-node-id", value(&peer.node_id.to_string())),
+            ("homing-service", value(service.as_str())),
+        ];
+        let membership = ["homing-peer-fleet", "homing-peer-member", "homing-peer-tags"]
             .into_iter()
-            .zip(Membership::environment(membership))
-            .filter(|(_, (_, value))| !value.is_empty())
-            .filter_map(|(name, (_, value))| Some((name, value.parse().ok()?)));
-        Self { fleet: fleet.collect(), ..self }
+            .zip(Membership::environment(fleet))
+            .filter(|(_, (_, text))| !text.is_empty())
+            .filter_map(|(name, (_, text))| Some((name, text.parse::<HeaderValue>().ok()?)));
+        fields.extend(membership);
+        fields.extend(peer.name.as_ref().map(|name| ("homing-peer-name", value(name.as_str()))));
+        Self(fields)
     }
 
     /// Sets the identity headers, replacing any that the peer sent.
     pub(super) fn put(&self, headers: &mut HeaderMap) {
-        headers.insert(ADDRESS, self.address.clone());
-        headers.insert(NODE_ID, self.node_id.clone());
-        headers.insert(SERVICE, self.service.clone());
-        for (name, value) in &self.fleet {
+        for (name, value) in &self.0 {
             headers.insert(*name, value.clone());
-        }
-        if let Some(name) = &self.name {
-            headers.insert(NAME, name.clone());
         }
     }
 }

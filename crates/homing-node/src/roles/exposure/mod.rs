@@ -101,9 +101,8 @@ impl Exposures {
         health: Arc<Health>,
     ) -> Self {
         let path = home.services();
-        let read = file::read(&path);
         let not_yet = || Err(ApiError::new(Code::Internal, "the node is still starting"));
-        let (entries, damaged) = match read {
+        let (entries, damaged) = match file::read(&path) {
             Ok(entries) => (entries, None),
             Err(error) => (Vec::new(), Some(error)),
         };
@@ -111,22 +110,13 @@ impl Exposures {
             |entry: Entry| ((entry.name.clone(), None), Exposure { entry, running: not_yet() });
         let table = Mutex::new(entries.into_iter().map(exposure).collect());
         let next_hold = AtomicU64::new(0);
-        Self {
-            agent,
-            streams,
-            health,
-            configured,
-            path,
-            table,
-            damaged,
-            next_hold,
-            changing: tokio::sync::Mutex::default(),
-        }
+        let changing = tokio::sync::Mutex::default();
+        Self { agent, streams, health, configured, path, table, damaged, next_hold, changing }
     }
 
     /// Returns the listed services, oldest first.
     fn listed(&self) -> Vec<Service> {
-        let table = self.table();
+        let table = self.table.lock();
         let mut listed: Vec<_> = table.values().filter(|e| !e.entry.unlisted).collect();
         listed.sort_by_key(|e| e.entry.since);
         listed.into_iter().map(|e| e.entry.name.clone()).collect()
@@ -137,16 +127,12 @@ impl Exposures {
     }
 
     fn save(&self, with: Option<&Entry>, without: Option<&Service>) -> Result<(), ApiError> {
-        let table = self.table();
+        let table = self.table.lock();
         let kept = table.iter().filter(|((_, hold), _)| hold.is_none()).map(|(_, e)| &e.entry);
         let kept = kept.filter(|e| with.is_none_or(|with| with.name != e.name));
         let kept = kept.filter(|e| without != Some(&e.name)).chain(with).cloned().collect();
         drop(table);
         file::write(&self.path, kept)
-    }
-
-    fn table(&self) -> parking_lot::MutexGuard<'_, Table> {
-        self.table.lock()
     }
 
     pub(crate) async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
@@ -167,7 +153,7 @@ impl Exposures {
     pub(crate) async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
         self.usable()?;
         let _changing = self.changing.lock().await;
-        let keys: Vec<_> = named(&self.table(), name).map(|(key, _)| key.clone()).collect();
+        let keys: Vec<_> = named(&self.table.lock(), name).map(|(key, _)| key.clone()).collect();
         let (_, hold) = keys.first().ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
                 .hint(format!("{HOMING} expose list"))
@@ -183,7 +169,7 @@ impl Exposures {
 
     /// Removes an exposure if it is still there, and lets its streams run for up to `drain`.
     async fn withdraw(&self, key: &Key, drain: Duration) {
-        let Some(Exposure { entry, running }) = self.table().remove(key) else { return };
+        let Some(Exposure { entry, running }) = self.table.lock().remove(key) else { return };
         if let Ok(running) = running {
             running.stop(&self.streams, drain).await;
         }
@@ -195,7 +181,7 @@ impl Exposures {
         self.usable()?;
         let advertised = self.advertised();
         let mut services: Vec<ServiceView> = Vec::new();
-        for (key, exposure) in self.table().iter() {
+        for (key, exposure) in self.table.lock().iter() {
             let view = view(key, exposure, &advertised);
             match services.last_mut().filter(|last| last.name == view.name) {
                 Some(shared) => shared.streams += view.streams,
@@ -209,7 +195,7 @@ impl Exposures {
     pub(crate) async fn service_list(&self, peer: NodeId, wanted: &Service) -> String {
         let (now, mut services) = (self.agent.now(), self.streams.services());
         services.retain(|name| {
-            let is_unlisted = || named(&self.table(), name).any(|(_, e)| e.entry.unlisted);
+            let is_unlisted = || named(&self.table.lock(), name).any(|(_, e)| e.entry.unlisted);
             name == wanted || !(name.is_reserved() || is_unlisted())
         });
         let permitted = self.agent.query(move |agent| {
@@ -239,7 +225,7 @@ impl Exposures {
 
     /// Starts every stored service.
     pub(crate) fn restore(self: &Arc<Self>) {
-        let entries: Vec<_> = self.table().values().map(|e| e.entry.clone()).collect();
+        let entries: Vec<_> = self.table.lock().values().map(|e| e.entry.clone()).collect();
         let mut failed = Vec::new();
         for entry in &entries {
             let running = RunningService::start(&self.agent, &self.streams, entry, None);
@@ -247,15 +233,13 @@ impl Exposures {
                 warn!(service = %entry.name, %error, "cannot expose a service");
                 failed.push(format!("{}: {error}", entry.name));
             }
-            if let Some(exposure) = self.table().get_mut(&(entry.name.clone(), None)) {
+            if let Some(exposure) = self.table.lock().get_mut(&(entry.name.clone(), None)) {
                 exposure.running = running;
             }
         }
-        failed.extend(
-            self.damaged
-                .iter()
-                .map(|error| format!("{error}: {}", error.why.as_deref().unwrap_or_default())),
-        );
+        if let Some(error) = &self.damaged {
+            failed.push(format!("{error}: {}", error.why.as_deref().unwrap_or_default()));
+        }
         self.health.set("services_not_exposed", !failed.is_empty(), || failed.join("; "));
         if !entries.is_empty() {
             let exposures = self.clone();
@@ -292,7 +276,7 @@ impl Exposures {
     /// running. Whether a hold that `is_shared` may join others is decided by [`Streams::listen`].
     fn existing(&self, entry: &Entry, is_shared: bool) -> Result<Option<ServiceView>, ApiError> {
         let advertised = self.advertised();
-        let table = self.table();
+        let table = self.table.lock();
         match named(&table, &entry.name).next() {
             Some((key @ (_, None), stored)) if stored.entry.is_same(entry) => {
                 Ok(stored.running.is_ok().then(|| view(key, stored, &advertised)))
@@ -310,10 +294,10 @@ impl Exposures {
     async fn insert(&self, entry: Entry, hold: Option<u64>, running: RunningService) -> Exposed {
         let key = (entry.name.clone(), hold);
         info!(service = %entry.name, target = %entry.target, "exposed");
-        self.table().insert(key.clone(), Exposure { entry, running: Ok(running) });
+        self.table.lock().insert(key.clone(), Exposure { entry, running: Ok(running) });
         self.publish_services().await;
         let advertised = self.advertised();
-        let table = self.table();
+        let table = self.table.lock();
         let service = table.get(&key).map(|exposure| view(&key, exposure, &advertised));
         let service = service.expect("nobody else changes the table now");
         Exposed { schema: Schema::new(), changed: true, service }
@@ -360,12 +344,9 @@ fn exists(target: &Target) -> Result<(), ApiError> {
         Target::Command { cwd: Some(cwd), .. } if !cwd.is_dir() => {
             Err(ApiError::new(Code::Usage, format!("{} is not a directory", cwd.display())))
         }
-        Target::Command { argv, .. } if argv[0].contains('/') => {
+        Target::Command { argv, cwd } if argv[0].contains('/') => {
             // A relative path is resolved against the working directory.
-            let from = match target {
-                Target::Command { cwd: Some(cwd), .. } => cwd.join(&argv[0]),
-                _ => PathBuf::from(&argv[0]),
-            };
+            let from = cwd.clone().unwrap_or_default().join(&argv[0]);
             let missing =
                 || ApiError::new(Code::Usage, format!("cannot find the program {}", argv[0]));
             from.is_file().then_some(()).ok_or_else(missing)

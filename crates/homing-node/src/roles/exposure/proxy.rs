@@ -187,7 +187,7 @@ impl Proxy {
             }
             (None, _) => {}
         }
-        context.identity().put(headers);
+        context.identity.put(headers);
         Ok(wanted)
     }
 
@@ -234,7 +234,7 @@ impl Proxy {
     async fn probe_http2(&self) -> std::io::Result<bool> {
         let mut wire = self.second.connect().await?;
         if self.scheme == Scheme::HTTPS {
-            return Ok(wire.agreed_on_http2());
+            return Ok(wire.http2);
         }
         let asked = async {
             wire.write_all(PREFACE).await?;

@@ -140,7 +140,7 @@ async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     let Ok((summary, fleets)) = host.agent.caller(peer).await else { return stream.abort() };
     let context = Arc::new(StreamContext {
         peer,
-        identity: Identity::new(&summary, &host.entry.name).in_fleet(fleets.first()),
+        identity: Identity::new(&summary, &host.entry.name, fleets.first()),
         summary,
         membership: fleets.into_iter().next(),
         ended: stream.severed().boxed().shared(),
@@ -242,5 +242,5 @@ async fn reach(context: &StreamContext) -> Option<TargetConnection> {
     if let Err(error) = &connected {
         debug!(service = %context.host.entry.name, %error, "the target is down");
     }
-    connected.ok().map(TargetConnection::new)
+    Some(TargetConnection { local: connected.ok()?, received: Vec::new() })
 }
