@@ -118,16 +118,14 @@ impl Node {
     /// Lists the current health conditions, worst first.
     #[must_use]
     pub fn health(&self) -> Vec<HealthItem> {
-        crate::resources::identity_file::update_health(
-            &self.shared.health,
-            &self.shared.home.identity(),
-        );
-        self.shared.health.check_disk(self.shared.home.dir());
-        crate::roles::descriptors::check(&self.shared.health);
-        self.shared.health.check_backup(&self.shared.home);
-        self.shared.health.on_network(&self.shared.transport.network_state());
+        let (health, home) = (&self.shared.health, &self.shared.home);
+        crate::resources::identity_file::update_health(health, &home.identity());
+        health.check_disk(home.dir());
+        crate::roles::descriptors::check(health);
+        health.check_backup(home);
+        health.on_network(&self.shared.transport.network_state());
         self.shared.databases.check_files();
-        self.shared.health.visible()
+        health.visible()
     }
 
     /// Returns the effective configuration of this run.

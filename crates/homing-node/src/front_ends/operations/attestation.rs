@@ -128,11 +128,8 @@ impl Node {
         let required = requirement.into_iter().collect();
         let view = AttestationView { peer, status, reason, required, report, expires: None };
         let verdict = verdict_of(self.summary(peer).await?, view);
-        Ok(AttestedPeer {
-            schema: Schema::new(),
-            verdict,
-            bundle: findings.bundle.map(|b| b.to_json()),
-        })
+        let bundle = findings.bundle.map(|b| b.to_json());
+        Ok(AttestedPeer { schema: Schema::new(), verdict, bundle })
     }
 }
 

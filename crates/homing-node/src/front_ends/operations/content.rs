@@ -5,10 +5,9 @@ use homing_api::content::{
     AddContentRequest, AddedContent, ContentList, FetchProgress, FetchRequest, Fetched,
     RemoveContentRequest,
 };
-use homing_api::peers::PeerSummary;
 use homing_api::references::ResolveReference;
 use homing_api::{ApiError, Code, Schema};
-use homing_base::{ContentId, NodeId};
+use homing_base::ContentId;
 
 use crate::composers::node::Node;
 use crate::roles::content::FetchSpec;
@@ -96,20 +95,9 @@ impl Node {
     /// Returns the download progress of `cid`.
     pub(crate) async fn progress_of(&self, cid: ContentId) -> Result<FetchProgress, ApiError> {
         let progress = self.shared.content.fetch_progress(cid);
-        let from = match progress.from {
-            Some(peer) => Some(self.summary(peer).await?),
-            None => None,
-        };
+        let from = self.maybe_summary(progress.from).await?;
         let (received_bytes, size_bytes) = (progress.received, progress.size);
         Ok(FetchProgress { schema: Schema::new(), cid, received_bytes, size_bytes, from })
-    }
-
-    async fn summaries(&self, peers: &[NodeId]) -> Result<Vec<PeerSummary>, ApiError> {
-        let mut summaries = Vec::new();
-        for peer in peers {
-            summaries.push(self.summary(*peer).await?);
-        }
-        Ok(summaries)
     }
 }
 

@@ -11,7 +11,7 @@ use homing_api::dht::{
 use homing_api::{ApiError, Schema, Stamp};
 use homing_base::{NodeId, Record};
 use homing_core::dht::{Intervals, Mode, Reach, Step};
-use homing_core::io::{DhtKey, DhtLookup as Found, PeerRef};
+use homing_core::io::{DhtKey, PeerRef};
 use homing_core::view::{Convergence, Counters, DhtContactView, DhtView};
 use homing_core::{Answer, Command};
 
@@ -59,21 +59,12 @@ impl Node {
         let answer = self.command(&text, Command::DhtLookup { key, timeout }).await?;
         expect_answer!(Answer::DhtLookup(found) = answer);
         self.shared.dht_lookups.fetch_add(1, Ordering::Relaxed);
-        self.found(text, kind, *found).await
-    }
-
-    async fn found(
-        &self,
-        key: String,
-        kind: DhtKeyKind,
-        found: Found,
-    ) -> Result<DhtLookup, ApiError> {
-        let now = self.now();
+        let (found, now) = (*found, self.now());
         self.query(move |agent| {
             let who = |id: NodeId| summary(agent, id, now);
             DhtLookup {
                 schema: Schema::new(),
-                key,
+                key: text,
                 kind,
                 target: found.point,
                 values: found.values.iter().map(|record| value(record, who)).collect(),

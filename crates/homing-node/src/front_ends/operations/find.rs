@@ -97,10 +97,8 @@ fn found(answer: &Value) -> Option<Found> {
 fn hit(hit: &Value) -> Option<FoundAgent> {
     let entity = &hit["entity"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let words = |value: &Value| -> Vec<String> {
-        value.as_array().into_iter().flatten().map(text).collect()
-    };
-    let matched = hit["score"]["matched"].as_array().into_iter().flatten();
+    let words = |value: &Value| -> Vec<String> { items(value).map(text).collect() };
+    let place = |m: &Value| format!("{} in {}", text(&m["word"]), text(&m["field"]));
     Some(FoundAgent {
         node_id: entity["node_id"].as_str()?.parse().ok()?,
         address: entity["address"].as_str()?.parse().ok()?,
@@ -108,20 +106,17 @@ fn hit(hit: &Value) -> Option<FoundAgent> {
         title: text(&entity["title"]),
         summary: text(&entity["summary"]),
         tags: words(&entity["tags"]),
-        skills: entity["skills"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|s| text(&s["name"]))
-            .collect(),
+        skills: items(&entity["skills"]).map(|s| text(&s["name"])).collect(),
         protocols: words(&entity["protocols"]),
         score: hit["score"]["total"].as_f64()?,
-        matched: matched
-            .map(|m| format!("{} in {}", text(&m["word"]), text(&m["field"])))
-            .collect(),
+        matched: items(&hit["score"]["matched"]).map(place).collect(),
         origin: text(&hit["origin"]),
         expires: Stamp(entity["expires"].as_str()?.parse::<Wall>().ok()?),
     })
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
 }
 
 fn asked(peer: &Value) -> Option<Asked> {

@@ -51,10 +51,8 @@ impl Node {
         let json = request.json.filter(|json| !(has_other_body && json.to_value().is_null()));
         let lifetime = lifetime_ms.map_or(LIFETIME, Duration::from_millis);
         if lifetime.is_zero() || lifetime > LIFETIME_MAX {
-            return Err(ApiError::new(
-                Code::Usage,
-                "the expiry must be greater than zero and at most 30 days",
-            ));
+            let message = "the expiry must be greater than zero and at most 30 days";
+            return Err(ApiError::new(Code::Usage, message));
         }
         let reference = peer_ref(&peer)?;
         let (kind, body, source) = match (text, json, file) {

@@ -4,31 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use homing_api::ApiError;
-use homing_base::Now;
-use homing_core::Agent;
-use homing_core::view::{Counters, DhtView};
+use homing_core::view::{Counters, DhtView, PeerView};
 use homing_http::metrics::Text;
 
 use crate::VERSION;
 use crate::composers::node::Node;
-
-/// Counters read from the agent in one query.
-struct Snapshot {
-    counters: Counters,
-    peers: usize,
-    trusted: usize,
-    links: usize,
-}
-
-fn snapshot(agent: &Agent, now: Now) -> Snapshot {
-    let peers = agent.peers(now);
-    Snapshot {
-        counters: agent.counters().clone(),
-        trusted: peers.iter().filter(|p| p.trust.relation.is_trusted()).count(),
-        links: peers.iter().map(|p| p.links.len()).sum(),
-        peers: peers.len(),
-    }
-}
+use crate::front_ends::metrics_endpoint;
 
 impl Node {
     /// Renders all metrics in the Prometheus text format.
@@ -37,13 +18,14 @@ impl Node {
     /// Fails if the node has stopped.
     pub async fn metrics(&self) -> Result<String, ApiError> {
         let now = self.shared.clock.now();
-        let snapshot = self.query(move |agent| snapshot(agent, now)).await?;
+        let (counters, peers) =
+            self.query(move |agent| (agent.counters().clone(), agent.peers(now))).await?;
         let mut text = Text { prefix: "homing_", ..Text::default() };
         text.head("build_info", "gauge", "Program version.");
         text.sample("build_info", &[("version", VERSION)], 1);
         let uptime = now.wall.since(self.shared.started).as_secs();
         text.gauge("uptime_seconds", "Time since the daemon started.", uptime);
-        self.agent_metrics(&mut text, &snapshot);
+        self.agent_metrics(&mut text, &counters, &peers);
         self.dht_metrics(&mut text).await?;
         self.gossip_metrics(&mut text).await?;
         self.reference_metrics(&mut text).await?;
@@ -61,14 +43,10 @@ impl Node {
     pub(crate) fn serve_metrics(&self, listen: Option<std::net::SocketAddr>) {
         let Some(listen) = listen else { return };
         let node = self.clone();
-        let serve = crate::front_ends::metrics_endpoint::serve(
-            listen,
-            self.shared.health.clone(),
-            move || {
-                let node = node.clone();
-                async move { node.metrics().await }
-            },
-        );
+        let serve = metrics_endpoint::serve(listen, self.shared.health.clone(), move || {
+            let node = node.clone();
+            async move { node.metrics().await }
+        });
         self.shared.agent.spawn(serve);
     }
 
@@ -94,7 +72,7 @@ impl Node {
     }
 
     #[cfg(feature = "anchors")]
-    fn anchor_metrics(&self, text: &mut Text, now: Now) {
+    fn anchor_metrics(&self, text: &mut Text, now: homing_base::Now) {
         let Some(w) = self.shared.anchored.waiting() else { return };
         let lag = w.since_ms.map_or(0, |since| now.wall.0.saturating_sub(since) / 1_000);
         text.gauge("anchor_waiting", "Entries or updates not anchored yet.", w.entries);
@@ -106,13 +84,14 @@ impl Node {
         text.counter("anchor_duplicates_total", "Updates anchored twice.", w.duplicates);
     }
 
-    fn agent_metrics(&self, text: &mut Text, snapshot: &Snapshot) {
-        let c = &snapshot.counters;
+    fn agent_metrics(&self, text: &mut Text, c: &Counters, peers: &[PeerView]) {
+        let trusted = peers.iter().filter(|p| p.trust.relation.is_trusted()).count();
+        let links: usize = peers.iter().map(|p| p.links.len()).sum();
         let facts = self.shared.transport.facts();
         text.gauge("online", "1 when the front door is reachable.", u8::from(facts.online));
-        text.gauge("peers", "Peers with a trust relationship or link.", snapshot.peers);
-        text.gauge("peers_trusted", "Peers with mutual trust.", snapshot.trusted);
-        text.gauge("links", "Open authenticated links.", snapshot.links);
+        text.gauge("peers", "Peers with a trust relationship or link.", peers.len());
+        text.gauge("peers_trusted", "Peers with mutual trust.", trusted);
+        text.gauge("links", "Open authenticated links.", links);
         text.by("messages_received_total", "Mesh messages.", "kind", &c.messages_in);
         text.by("messages_sent_total", "Mesh messages.", "kind", &c.messages_out);
         let bytes = self.shared.transport.message_bytes();
@@ -156,38 +135,23 @@ impl Node {
     fn dht_table_metrics(&self, text: &mut Text, view: Option<&DhtView>) {
         let number = |look: fn(&DhtView) -> f64| view.map_or(0.0, look);
         let suspects = |v: &DhtView| v.contacts.iter().filter(|c| c.failures > 0).count() as f64;
+        let size = view.and_then(|v| v.network_size).unwrap_or(0.0);
+        let convergence = view.map(|v| v.convergence).unwrap_or_default();
+        let seconds = convergence.last.unwrap_or_default().as_secs_f64();
+        let rounds = convergence.last_rounds.unwrap_or(0.0);
+        let ongoing = convergence.ongoing_rounds.unwrap_or(0.0);
         let gauges: [(&str, &str, f64); 11] = [
             ("contacts", "Contacts in the table.", number(|v| v.contacts.len() as f64)),
             ("contacts_suspect", "Contacts with recent failures.", view.map_or(0.0, suspects)),
             ("links", "Links that only the DHT uses.", number(|v| v.links as f64)),
             ("values", "Records held for others.", number(|v| v.values as f64)),
             ("values_bytes", "Total size in bytes.", number(|v| v.value_bytes as f64)),
-            (
-                "network_size",
-                "Estimated nodes; 0 if unknown.",
-                number(|v| v.network_size.unwrap_or(0.0)),
-            ),
+            ("network_size", "Estimated nodes; 0 if unknown.", size),
             ("session_seconds", "Estimated session length.", number(|v| v.session.as_secs_f64())),
-            (
-                "convergence_seconds",
-                "Duration of the last leafset convergence.",
-                number(|v| v.convergence.last.unwrap_or_default().as_secs_f64()),
-            ),
-            (
-                "convergence_rounds",
-                "Exchange rounds in the last convergence.",
-                number(|v| v.convergence.last_rounds.unwrap_or(0.0)),
-            ),
-            (
-                "convergence_rounds_ongoing",
-                "Exchange rounds in the current convergence.",
-                number(|v| v.convergence.ongoing_rounds.unwrap_or(0.0)),
-            ),
-            (
-                "convergence_rounds_expected",
-                "Expected maximum.",
-                number(|v| v.convergence.bound_rounds),
-            ),
+            ("convergence_seconds", "Duration of the last leafset convergence.", seconds),
+            ("convergence_rounds", "Exchange rounds in the last convergence.", rounds),
+            ("convergence_rounds_ongoing", "Exchange rounds in the current convergence.", ongoing),
+            ("convergence_rounds_expected", "Expected maximum.", convergence.bound_rounds),
         ];
         for (name, about, value) in gauges {
             text.gauge(&format!("dht_{name}"), about, value);
@@ -199,6 +163,7 @@ impl Node {
         let of_dht =
             |by_kind: &BTreeMap<&'static str, u64>| by_kind.get("dht").copied().unwrap_or(0);
         let s = view.map(|v| v.stats).unwrap_or_default();
+        let lookups = self.shared.dht_lookups.load(Ordering::Relaxed);
         let counters: [(&str, &str, u64); 16] = [
             ("messages_received_total", "DHT messages.", of_dht(&c.messages_in)),
             ("messages_sent_total", "DHT messages.", of_dht(&c.messages_out)),
@@ -215,11 +180,7 @@ impl Node {
             ("shed_total", "Messages over a rate limit or quota.", s.shed + c.dht_shed),
             ("ignored_total", "Messages ignored while the DHT is off.", c.dht_ignored),
             ("undelivered_total", "Undeliverable messages.", c.dht_undelivered),
-            (
-                "lookups_total",
-                "Lookups started by the local user.",
-                self.shared.dht_lookups.load(Ordering::Relaxed),
-            ),
+            ("lookups_total", "Lookups started by the local user.", lookups),
         ];
         for (name, about, value) in counters {
             text.counter(&format!("dht_{name}"), about, value);
@@ -288,15 +249,12 @@ impl Node {
         let (open, received, sent) = streams.traffic_of_all();
         let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
         let counts = &streams.counts;
+        let severed = count(&counts.severed);
         text.gauge("streams", "Application streams open now.", open);
         text.counter("streams_opened_total", "Streams to peers.", count(&counts.opened));
         text.counter("streams_accepted_total", "Inbound streams.", count(&counts.accepted));
         text.counter("streams_refused_total", "Streams refused.", count(&counts.refused));
-        text.counter(
-            "streams_severed_total",
-            "Streams closed on loss of trust.",
-            count(&counts.severed),
-        );
+        text.counter("streams_severed_total", "Streams closed on loss of trust.", severed);
         text.counter("stream_bytes_received_total", "Bytes from peers.", received);
         text.counter("stream_bytes_sent_total", "Bytes to peers.", sent);
         text.gauge("services", "Services exposed now.", streams.services().len());

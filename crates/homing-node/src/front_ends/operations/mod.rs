@@ -27,7 +27,7 @@ mod trust;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{Path, PathKind, PeerStatus, PeerSummary, Presence, WithPresence};
 use homing_api::trust::TrustFacts;
-use homing_api::{HOMING, Stamp};
+use homing_api::{ApiError, HOMING, Stamp};
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Now, Service, StatementKind, Wall};
 use homing_core::access::Relation;
@@ -176,7 +176,20 @@ impl Node {
     }
 
     /// Looks up a peer's name and address.
-    pub(crate) async fn summary(&self, peer: NodeId) -> Result<PeerSummary, homing_api::ApiError> {
+    pub(crate) async fn summary(&self, peer: NodeId) -> Result<PeerSummary, ApiError> {
         self.shared.agent.summary(peer).await
+    }
+
+    async fn maybe_summary(&self, peer: Option<NodeId>) -> Result<Option<PeerSummary>, ApiError> {
+        let Some(peer) = peer else { return Ok(None) };
+        self.summary(peer).await.map(Some)
+    }
+
+    async fn summaries(&self, peers: &[NodeId]) -> Result<Vec<PeerSummary>, ApiError> {
+        let mut summaries = Vec::new();
+        for peer in peers {
+            summaries.push(self.summary(*peer).await?);
+        }
+        Ok(summaries)
     }
 }

@@ -128,10 +128,7 @@ impl Node {
         let record = &resolved.record;
         let mut peer = self.summary(record.node_id()).await?;
         peer.name = peer.name.or_else(|| record.name.clone());
-        let answered_by = match resolved.from {
-            Some(neighbour) => Some(self.summary(neighbour).await?),
-            None => None,
-        };
+        let answered_by = self.maybe_summary(resolved.from).await?;
         let spent = resolved.spent.iter().map(|(layer, elapsed)| LayerTime {
             layer: layer_name(*layer).to_owned(),
             elapsed_ms: millis(*elapsed),
@@ -153,7 +150,7 @@ impl Node {
             spent: spent.collect(),
             card: record.card.as_ref().map(|card| CardFacts {
                 url: card.url.clone(),
-                sha256: data_encoding::HEXLOWER.encode(&card.sha256),
+                sha256: HEXLOWER.encode(&card.sha256),
             }),
             replicas: resolved.replicas,
         })

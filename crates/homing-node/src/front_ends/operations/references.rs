@@ -242,14 +242,8 @@ impl Node {
         let found = self.newest_reference(&text, key, timeout).await?;
         let (record, bound) = (&found.reference.record, found.reference.owner());
         let name = bound.map(|(_, name)| name.to_string());
-        let owner = match bound {
-            Some((owner, _)) => Some(self.summary(owner).await?),
-            None => None,
-        };
-        let mut peers = Vec::new();
-        for peer in &found.peers {
-            peers.push(self.summary(*peer).await?);
-        }
+        let owner = self.maybe_summary(bound.map(|(owner, _)| owner)).await?;
+        let peers = self.summaries(&found.peers).await?;
         Ok(ReferenceResolution {
             schema: Schema::new(),
             reference: text,
@@ -330,11 +324,9 @@ impl Node {
             }
         }
         let Some((owner, name)) = text.split_once('/') else {
-            return Err(ApiError::new(
-                Code::NotFound,
-                format!("this agent has no reference {text}"),
-            )
-            .hint("for another agent's reference, use AGENT/NAME or its IPNS name (k51…)"));
+            let message = format!("this agent has no reference {text}");
+            return Err(ApiError::new(Code::NotFound, message)
+                .hint("for another agent's reference, use AGENT/NAME or its IPNS name (k51…)"));
         };
         let name = reference_name(name)?;
         Ok(ReferenceKey::Bound { owner: self.owner_id(owner).await?, name })
