@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::jwks::{Jwk, VerifyingKey};
-use super::limits::{CARD_BYTES_MAX, PROTECTED_CHARS_MAX, SIGNATURES_MAX};
+use super::limits::{PROTECTED_CHARS_MAX, SIGNATURES_MAX};
 use super::{Card, CardError, canonical, did_key, text_of};
 
 /// The keys that may sign a card.
@@ -226,9 +226,6 @@ pub fn sign(card: &Card, key: &IdentityKey) -> Result<Card, CardError> {
     fields.insert("signatures".to_owned(), Value::Array(list));
     let mut text = serde_json::to_string_pretty(&fields).expect("JSON values serialise");
     text.push('\n');
-    if text.len() > CARD_BYTES_MAX {
-        return Err(CardError::TooLong { len: text.len(), max: CARD_BYTES_MAX });
-    }
     Card::parse(text.as_bytes())
 }
 

@@ -29,11 +29,7 @@ impl Target {
     /// # Errors
     /// [`TargetError`] if it is invalid or not allowed.
     pub fn parse(text: &str, allow_http: bool) -> Result<Self, TargetError> {
-        if text.len() > URL_BYTES_MAX {
-            return Err(TargetError::Url { why: format!("longer than {URL_BYTES_MAX} bytes") });
-        }
-        let url = Url::parse(text).map_err(|e| TargetError::Url { why: e.to_string() })?;
-        Self::of(url, allow_http)
+        Self::of(None, text, allow_http)
     }
 
     /// Resolves and validates the target of a redirect.
@@ -41,18 +37,19 @@ impl Target {
     /// # Errors
     /// [`TargetError`]; a redirect from `https` to `http` is always refused.
     pub fn redirected(&self, location: &str, allow_http: bool) -> Result<Self, TargetError> {
-        if location.len() > URL_BYTES_MAX {
-            return Err(TargetError::Url { why: format!("longer than {URL_BYTES_MAX} bytes") });
+        let next = Self::of(Some(&self.url), location, allow_http)?;
+        if self.is_https() && !next.is_https() {
+            return Err(TargetError::Downgrade);
         }
-        let url = self.url.join(location).map_err(|e| TargetError::Url { why: e.to_string() })?;
-        let next = Self::of(url, allow_http)?;
-        match self.is_https() && !next.is_https() {
-            true => Err(TargetError::Downgrade),
-            false => Ok(next),
-        }
+        Ok(next)
     }
 
-    fn of(mut url: Url, allow_http: bool) -> Result<Self, TargetError> {
+    fn of(base: Option<&Url>, text: &str, allow_http: bool) -> Result<Self, TargetError> {
+        if text.len() > URL_BYTES_MAX {
+            return Err(TargetError::Url { why: format!("longer than {URL_BYTES_MAX} bytes") });
+        }
+        let url = Url::options().base_url(base).parse(text);
+        let mut url = url.map_err(|e| TargetError::Url { why: e.to_string() })?;
         match url.scheme() {
             "https" => {}
             "http" if allow_http => {}

@@ -1,7 +1,7 @@
 //! Serves an agent's card unmodified, with the result of checking its signatures.
 
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::IntoResponse;
 use homing_api::Code;
 use homing_base::Record;
@@ -27,22 +27,14 @@ pub(super) async fn read(
         None => fetch_and_store(&app, &entity.record).await?,
     };
     let etag = format!("\"{}\"", data_encoding::HEXLOWER.encode(&card.sha256));
-    let unchanged = request::none_match(&headers, &etag);
     let signature = describe::signature(&app, &entity.record, &card.bytes).await;
-    let mut response = match unchanged {
-        true => StatusCode::NOT_MODIFIED.into_response(),
-        false => card.bytes.into_response(),
-    };
-    let out = response.headers_mut();
-    if unchanged {
-        out.remove(header::CONTENT_TYPE);
+    let response = if request::none_match(&headers, &etag) {
+        StatusCode::NOT_MODIFIED.into_response()
     } else {
-        out.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    }
-    out.insert(header::ETAG, HeaderValue::try_from(etag).expect("hexadecimal digits"));
-    out.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    out.insert(SIGNATURE, HeaderValue::from_static(signature));
-    Ok(response)
+        ([(header::CONTENT_TYPE, "application/json")], card.bytes).into_response()
+    };
+    let fields = [(header::CACHE_CONTROL, "no-cache"), (SIGNATURE, signature)];
+    Ok(([(header::ETAG, etag)], fields, response).into_response())
 }
 
 /// Looks up an entity whose record is currently valid.
@@ -69,11 +61,10 @@ pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<Store
     let Ok(_slot) = app.outside.try_acquire() else {
         return Err(Problem::busy("too many cards are being fetched").into());
     };
-    let bytes = describe::fetch(app, record)
-        .await
-        .map_err(|why| unavailable(&named.url, why.to_string()))?;
+    let fetched = app.cards.card_of(record, Some(app.network.clone())).await;
+    let fetched = fetched.map_err(|why| unavailable(&named.url, why.to_string()))?;
     let now = clock::now();
-    let card = describe::stored(bytes, now);
+    let card = describe::stored(fetched.bytes.to_vec(), now);
     if card.sha256 != named.sha256 {
         return Err(unavailable(
             &named.url,

@@ -1,12 +1,10 @@
-//! Card operations shared by the routes: hashing, listing, verifying and fetching.
-
-use std::sync::Arc;
+//! Card operations shared by the routes: hashing, listing and verifying.
 
 use homing_base::{Now, Record};
 
 use super::Shared;
+use crate::cards::Card;
 use crate::cards::signature::{self, Keys};
-use crate::cards::{Card, FetchError};
 use crate::entity::StoredCard;
 use crate::listing::Listing;
 use crate::proof::OwnerProof;
@@ -55,10 +53,4 @@ pub(super) async fn signature(app: &Shared, record: &Record, bytes: &[u8]) -> &'
     let identity = Keys::of_identity(record.public_key);
     let keys = app.cards.keys_of(&card, url, identity).await;
     signature::check(&card, &keys).word()
-}
-
-/// Fetches a record's card and checks its digest.
-pub(super) async fn fetch(app: &Shared, record: &Record) -> Result<Vec<u8>, FetchError> {
-    let network = Some(Arc::clone(&app.network));
-    app.cards.card_of(record, network).await.map(|fetched| fetched.bytes.to_vec())
 }

@@ -187,11 +187,9 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
                 .into());
         }
     };
-    if put != Put::Same {
-        // Replays do not count against the signer's rate limit.
-        if let Some(limiter) = &app.per_key {
-            let _ = limiter.take(id, 1, now.mono);
-        }
+    // Replays do not count against the signer's rate limit.
+    if let Some(limiter) = app.per_key.as_ref().filter(|_| put != Put::Same) {
+        let _ = limiter.take(id, 1, now.mono);
     }
     // Repeats count too: the first attempt may have been committed without confirmation.
     propagate(app, record, has_card).await;
@@ -281,9 +279,7 @@ pub(super) fn found_response(found: &Found, raw: bool, headers: &HeaderMap) -> R
     let media = if raw { COSE } else { "application/json" };
     let fresh = (answer.expires.since(now).as_secs()).min(FRESH_SECONDS);
     let out = response.headers_mut();
-    if unchanged {
-        out.remove(header::CONTENT_TYPE);
-    } else {
+    if !unchanged {
         out.insert(header::CONTENT_TYPE, HeaderValue::from_static(media));
     }
     out.insert(header::ETAG, etag.clone());

@@ -38,22 +38,12 @@ const BATCH: u32 = 256;
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// State shared between the change feed and the event streams.
+#[derive(Default)]
 pub(super) struct Events {
     recent: Mutex<VecDeque<Change>>,
     newest: watch::Sender<u64>,
     stopping: watch::Sender<bool>,
     woken: Arc<Notify>,
-}
-
-impl Default for Events {
-    fn default() -> Self {
-        Self {
-            recent: Mutex::default(),
-            newest: watch::Sender::new(0),
-            stopping: watch::Sender::new(false),
-            woken: Arc::default(),
-        }
-    }
 }
 
 impl Events {
@@ -164,10 +154,8 @@ pub(super) async fn stream(
         None => params.after,
         Some(value) => {
             let number = value.to_str().ok().and_then(|t| t.trim().parse().ok());
-            Some(
-                number
-                    .ok_or_else(|| Problem::usage("Last-Event-ID is not a valid event number"))?,
-            )
+            let invalid = || Problem::usage("Last-Event-ID is not a valid event number");
+            Some(number.ok_or_else(invalid)?)
         }
     };
     if app.events.is_stopping() {

@@ -23,7 +23,7 @@ use super::problem::{Outcome, Problem};
 use super::search::{self, HitView, HitsView, SearchBody};
 use super::views::{EntityMetadata, EntityView, SourceView};
 use super::{App, clock, describe};
-use crate::entity::{Status, StoredCard};
+use crate::entity::Status;
 use crate::limits::HITS_MAX;
 use crate::listing::{EntityKind, Listing};
 use crate::storage::{Filter, Match, Query, Score};
@@ -87,14 +87,6 @@ struct RemoteEntity {
     record: String,
 }
 
-/// A remote hit that was verified.
-struct VerifiedHit {
-    record: Record,
-    listing: Listing,
-    card: Option<StoredCard>,
-    score: Score,
-}
-
 /// Searches this registry and its peers.
 pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
     let query = body.query()?;
@@ -126,14 +118,17 @@ pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
         let Some(record) = own_record(&hit) else { continue };
         merged.insert(record.node_id(), (record, hit));
     }
-    while let Some((peer, mut view, bytes)) = asked.next().await {
-        if let Some(answer) = bytes {
-            for hit in answer.hits.into_iter().take(HITS_MAX as usize) {
-                let kept = match verify(now, hit, &query) {
-                    Some(verified) => merge(&mut merged, verified, now, &peer, body.enrich),
-                    None => false,
-                };
-                if kept { view.hits += 1 } else { view.dropped += 1 }
+    while let Some((mut view, answer)) = asked.next().await {
+        let hits = answer.map(|answer| answer.hits).unwrap_or_default();
+        for hit in hits.into_iter().take(HITS_MAX as usize) {
+            let Some((record, hit)) = verify(now, hit, &query, &view.peer, body.enrich) else {
+                view.dropped += 1;
+                continue;
+            };
+            view.hits += 1;
+            let id = record.node_id();
+            if merged.get(&id).is_none_or(|(have, _)| have.precedence(&record).is_lt()) {
+                merged.insert(id, (record, hit));
             }
         }
         local.partial |= view.state != PeerState::Answered;
@@ -167,7 +162,7 @@ async fn one(
     body: &SearchBody,
     wanted: u32,
     timeout: Duration,
-) -> (Peer, PeerView, Option<RemoteAnswer>) {
+) -> (PeerView, Option<RemoteAnswer>) {
     let began = clock::mono();
     let question = SearchBody {
         federated: false,
@@ -189,12 +184,17 @@ async fn one(
         Ok(Ok((status, _))) => (PeerState::Refused, Some(format!("status {status}")), None),
     };
     let elapsed_ms = u64::try_from(clock::mono().since(began).as_millis()).unwrap_or(u64::MAX);
-    let peer_text = peer.to_string();
-    let view = PeerView { peer: peer_text, state, hits: 0, dropped: 0, elapsed_ms, why };
-    (peer.clone(), view, answer)
+    (PeerView { peer: peer.to_string(), state, hits: 0, dropped: 0, elapsed_ms, why }, answer)
 }
 
-fn verify(now: Now, hit: RemoteHit, query: &Query) -> Option<VerifiedHit> {
+/// Verifies a hit from the registry `origin`, and describes it from its signed parts.
+fn verify(
+    now: Now,
+    hit: RemoteHit,
+    query: &Query,
+    origin: &str,
+    enrich: bool,
+) -> Option<(Record, HitView)> {
     let bytes = BASE64URL_NOPAD.decode(hit.entity.record.as_bytes()).ok()?;
     let record = UnverifiedRecord::parse(&bytes).ok()?.verify(now).ok()?;
     if record.is_withdrawn() {
@@ -206,7 +206,17 @@ fn verify(now: Now, hit: RemoteHit, query: &Query) -> Option<VerifiedHit> {
     });
     let listing = describe::listing(now, &record, card.as_ref().map(|c| c.bytes.as_slice()));
     let score = fits(&listing, &query.filter).then(|| score(&record, &listing, query, now))??;
-    Some(VerifiedHit { record, listing, card, score })
+    let known = EntityMetadata {
+        status: Status::Active,
+        source: SourceView::Federation,
+        registered: now.wall,
+        updated: now.wall,
+        heartbeat: None,
+        card_stored: false,
+    };
+    let entity = EntityView::build(&record, &listing, &known);
+    let card = card.filter(|_| enrich).map(|c| BASE64URL_NOPAD.encode(&c.bytes));
+    Some((record, HitView { entity, score, origin: origin.to_owned(), card }))
 }
 
 /// Applies the filter to a locally derived listing.
@@ -278,37 +288,6 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
     let exact = share(exact);
     let total = 0.6 * text + 0.2 * exact + 0.1 * freshness + 0.1;
     Some(Score { total, text, exact, freshness, active: 1.0, matched })
-}
-
-/// Adds a hit unless an equal or newer record is already present.
-fn merge(
-    merged: &mut HashMap<NodeId, (Record, HitView)>,
-    verified: VerifiedHit,
-    now: Now,
-    peer: &Peer,
-    enrich: bool,
-) -> bool {
-    let VerifiedHit { record, listing, card, score } = verified;
-    let id = record.node_id();
-    if merged.get(&id).is_some_and(|(have, _)| have.precedence(&record).is_ge()) {
-        return true;
-    }
-    let known = EntityMetadata {
-        status: Status::Active,
-        source: SourceView::Federation,
-        registered: now.wall,
-        updated: now.wall,
-        heartbeat: None,
-        card_stored: false,
-    };
-    let hit = HitView {
-        entity: EntityView::build(&record, &listing, &known),
-        score,
-        origin: peer.to_string(),
-        card: card.filter(|_| enrich).map(|c| BASE64URL_NOPAD.encode(&c.bytes)),
-    };
-    merged.insert(id, (record, hit));
-    true
 }
 
 fn page(merged: HashMap<NodeId, (Record, HitView)>, query: &Query) -> Vec<HitView> {

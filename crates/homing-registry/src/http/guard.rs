@@ -121,16 +121,8 @@ async fn admitted(app: &App, request: Request, next: Next) -> Response {
     }
 }
 
-/// Determines the client's address.
+/// Determines the client's address: the rightmost hop that is not a trusted proxy.
 pub(super) fn caller(settings: &Settings, far_end: IpAddr, headers: &HeaderMap) -> IpAddr {
-    match settings.trusted_proxies.is_empty() {
-        true => far_end,
-        false => forwarded(settings, far_end, headers),
-    }
-}
-
-/// Returns the rightmost hop that is not a trusted proxy.
-fn forwarded(settings: &Settings, far_end: IpAddr, headers: &HeaderMap) -> IpAddr {
     let trusted = |ip: IpAddr| settings.trusted_proxies.iter().any(|range| range.contains(ip));
     let mut caller = far_end;
     let lines: Vec<_> = headers.get_all(FORWARDED_FOR).iter().collect();
@@ -216,7 +208,7 @@ mod tests {
         for value in forwarded_for {
             headers.append(FORWARDED_FOR, value.parse().unwrap());
         }
-        forwarded(&settings, far_end.parse().unwrap(), &headers).to_string()
+        caller(&settings, far_end.parse().unwrap(), &headers).to_string()
     }
 
     #[test]

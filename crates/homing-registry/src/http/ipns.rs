@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
 use homing_api::Code;
@@ -61,7 +61,8 @@ pub(super) async fn write(
         return Err(problem.status(StatusCode::NOT_ACCEPTABLE).into());
     }
     let bytes = request::whole(body, IPNS_BYTES_MAX, REFERENCE_BODY_TIME).await?;
-    let record = IpnsRecord::verify(&bytes, &name, clock::now()).map_err(|e| refused(&e))?;
+    let record = IpnsRecord::verify(&bytes, &name, clock::now())
+        .map_err(|e| Problem::usage("the IPNS record was rejected").why(e.to_string()))?;
     let Ok(_slot) = app.outside.try_acquire() else {
         return Err(Problem::busy("too many concurrent network lookups").into());
     };
@@ -84,10 +85,6 @@ fn name_of(text: &str) -> Outcome<IpnsName> {
     })
 }
 
-fn refused(error: &IpnsError) -> Box<Problem> {
-    Problem::usage("the IPNS record was rejected").why(error.to_string()).into()
-}
-
 /// Builds a response that is cacheable for the record's TTL, capped at its expiry.
 fn answer(record: &IpnsRecord, headers: &HeaderMap) -> Response {
     let left = record.ends().since(clock::now().wall);
@@ -106,14 +103,8 @@ fn answer(record: &IpnsRecord, headers: &HeaderMap) -> Response {
             format!("attachment; filename=\"{}.ipns-record\"", record.name()),
         ),
     ];
-    let unchanged = request::none_match(headers, &etag);
-    let mut response = match unchanged {
-        true => StatusCode::NOT_MODIFIED.into_response(),
-        false => record.bytes().to_vec().into_response(),
-    };
-    for (name, value) in fields {
-        let value = HeaderValue::from_str(&value).expect("visible characters only");
-        response.headers_mut().insert(name, value);
+    if request::none_match(headers, &etag) {
+        return (StatusCode::NOT_MODIFIED, fields).into_response();
     }
-    response
+    (fields, record.bytes().to_vec()).into_response()
 }

@@ -66,14 +66,11 @@ impl PendingLookups {
 
     fn missed_recently(&self, key: &EntityKey, now: Mono) -> bool {
         let mut state = self.state.lock();
-        match state.missed.get(key) {
-            Some(at) if now.since(*at) < MISS_LIFE => true,
-            Some(_) => {
-                state.missed.remove(key);
-                false
-            }
-            None => false,
+        let is_recent = state.missed.get(key).is_some_and(|at| now.since(*at) < MISS_LIFE);
+        if !is_recent {
+            state.missed.remove(key);
         }
+        is_recent
     }
 
     /// Clears the cached misses for a new record's keys.

@@ -14,7 +14,7 @@ use super::{App, clock, federation, fleets};
 use crate::entity::Status;
 use crate::limits::{HITS_MAX, OFFSET_MAX, QUERY_BYTES_MAX};
 use crate::listing::EntityKind;
-use crate::storage::{Filter, Hit, Query, Score};
+use crate::storage::{Filter, Query, Score};
 
 pub(super) const SEARCH_BYTES_MAX: usize = 16 * 1_024;
 const HITS_DEFAULT: u32 = 20;
@@ -179,28 +179,18 @@ pub(super) async fn search_local(app: &App, body: &SearchBody, query: &Query) ->
     let now = clock::now();
     let found = app.storage.search(now, query).await?;
     let mut room = CARDS_BYTES_MAX;
-    let hits = found.hits.iter().map(|hit| {
+    let mut hits = Vec::new();
+    for hit in &found.hits {
         let card = hit.entity.card.as_ref().filter(|_| body.enrich);
         let card = card.filter(|c| c.bytes.len() <= room).map(|c| {
             room -= c.bytes.len();
             BASE64URL_NOPAD.encode(&c.bytes)
         });
-        local_hit(hit, now, card)
-    });
-    let mut hits: Vec<_> = hits.collect();
-    for (view, hit) in hits.iter_mut().zip(&found.hits) {
-        view.entity.fleets = fleets::verified(&*app.network, &hit.entity.record).await;
+        let fleets = fleets::verified(&*app.network, &hit.entity.record).await;
+        let entity = EntityView { fleets, ..EntityView::of(&hit.entity, now) };
+        hits.push(HitView { entity, score: hit.score.clone(), origin: "local".into(), card });
     }
     hits.retain(|hit| fleets::matches(&hit.entity, body.fleet.as_deref()));
     let total = found.total.saturating_sub((found.hits.len() - hits.len()) as u64);
     Ok(HitsView { schema: "homing.hits/v1", hits, total, partial: false, peers: Vec::new() })
-}
-
-fn local_hit(hit: &Hit, now: homing_base::Now, card: Option<String>) -> HitView {
-    HitView {
-        entity: EntityView::of(&hit.entity, now),
-        score: hit.score.clone(),
-        origin: "local".into(),
-        card,
-    }
 }

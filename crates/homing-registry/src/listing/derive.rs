@@ -3,8 +3,6 @@
 //! This untrusted text appears in terminals and web pages, so control and bidirectional characters
 //! (Unicode TR 9) become spaces. Whitespace is collapsed and long values are truncated.
 
-use std::net::IpAddr;
-
 use homing_base::fleet::Membership;
 use homing_base::limits::{TAG_BYTES_MAX, TAGS_MAX as RECORD_TAGS_MAX};
 use homing_base::{Address, Name, Record};
@@ -154,11 +152,7 @@ fn is_web(text: &str) -> bool {
 
 /// Accepts a web URL unless it uses the agent's Homing address, which only daemons can reach.
 fn web_url(text: &str, own: &Address) -> Option<String> {
-    if !is_web(text) {
-        return None;
-    }
     let url = url::Url::parse(text).ok()?;
-    let own: IpAddr = own.to_string().parse().ok()?;
-    let is_own = matches!(url.host(), Some(url::Host::Ipv6(ip)) if IpAddr::V6(ip) == own);
-    (!is_own).then(|| text.to_owned())
+    let is_own = matches!(url.host(), Some(url::Host::Ipv6(ip)) if ip == own.ip());
+    (is_web(text) && !is_own).then(|| text.to_owned())
 }

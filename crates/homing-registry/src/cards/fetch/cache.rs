@@ -8,7 +8,7 @@ use super::{FetchError, FetchedDocument, Outcome};
 use crate::cards::limits::{CACHE_ENTRIES_MAX, FAILURE_LIFE};
 use crate::cards::wire::Validators;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Entry {
     /// The URL after redirects.
     pub(super) url: String,
@@ -29,14 +29,7 @@ impl Entry {
 
     /// Returns the entry after a successful revalidation.
     pub(super) fn renewed(&self, life: Duration, now: Instant) -> Self {
-        Self {
-            url: self.url.clone(),
-            bytes: self.bytes.clone(),
-            sha256: self.sha256,
-            validators: self.validators.clone(),
-            fetched: now,
-            life,
-        }
+        Self { fetched: now, life, ..self.clone() }
     }
 
     /// Returns whether the entry has been stale for less than `stale_max`.
