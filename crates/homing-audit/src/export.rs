@@ -1,12 +1,11 @@
 //! Exports the log as a static C2SP tlog-tiles directory.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use homing_core::audit::limits::{TILE_LEVELS_MAX, TILE_WIDTH};
 use homing_core::audit::tiles::{TileKind, partial_width, push_entry, tile_bytes, tile_path};
 
-use crate::reader::{ReadError, Reader};
+use crate::reader::{ReadError, Reader, read};
 
 /// The result of an export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,10 +46,8 @@ pub fn export(reader: &mut Reader, to: &Path) -> Result<ExportSummary, ReadError
         }
     }
     for name in ["delegation", "cosigned.json"] {
-        match std::fs::read(reader.dir().join(name)) {
-            Ok(bytes) => out.write(name, &bytes)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(source) => return Err(ReadError::Io { path: reader.dir().join(name), source }),
+        if let Some(bytes) = read(&reader.dir().join(name))? {
+            out.write(name, &bytes)?;
         }
     }
     out.write("key", format!("{}\n", reader.key()).as_bytes())?;

@@ -50,6 +50,13 @@ impl Cosigned {
         }
     }
 
+    /// Reads `cosigned.json` in `dir`, if there is one.
+    pub(crate) fn load(dir: &Path) -> Result<Option<Self>, ReadError> {
+        let path = dir.join("cosigned.json");
+        let Some(bytes) = read(&path)? else { return Ok(None) };
+        serde_json::from_slice(&bytes).map(Some).map_err(|error| damaged(&path, error))
+    }
+
     /// Atomically replaces `cosigned.json` in `dir`.
     ///
     /// # Errors
@@ -120,10 +127,7 @@ impl Reader {
             _ => ReadError::Missing { dir: dir.to_path_buf() },
         };
         let key = std::fs::read_to_string(dir.join("key")).map_err(unreadable)?;
-        let key: NoteKey = key.trim_end().parse().map_err(|error| ReadError::Damaged {
-            file: dir.join("key"),
-            what: format!("{error}"),
-        })?;
+        let key: NoteKey = key.trim_end().parse().map_err(|e| damaged(&dir.join("key"), e))?;
         let mut tries = 0;
         loop {
             match Self::begin(dir, &key).and_then(|mut reader| reader.follow().map(|()| reader)) {
@@ -180,7 +184,7 @@ impl Reader {
         let size = self.edges.size();
         if batch.first > size {
             let what = format!("entries {size} to {} are missing", batch.first);
-            return Err(ReadError::Damaged { file: self.segment.path.clone(), what });
+            return Err(damaged(&self.segment.path, what));
         }
         let skip = usize::try_from(size - batch.first).unwrap_or(usize::MAX);
         let mut full = Vec::new();
@@ -189,10 +193,8 @@ impl Reader {
             self.tail.push_back(entry);
         }
         self.trim();
-        let note = SignedNote::parse(&batch.checkpoint).map_err(|error| ReadError::Damaged {
-            file: self.segment.path.clone(),
-            what: error.to_string(),
-        })?;
+        let note =
+            SignedNote::parse(&batch.checkpoint).map_err(|e| damaged(&self.segment.path, e))?;
         let size = Checkpoint::parse(&note.text).map_or(0, |head| head.size);
         if size == self.edges.size() {
             self.head = Some(note);
@@ -247,10 +249,7 @@ impl Reader {
         let path = self.dir.join(tile_path(TileKind::Entries, n, TILE_WIDTH));
         let bytes = std::fs::read(&path).map_err(at(&path))?;
         let entries = parse_bundle(&bytes).filter(|entries| entries.len() as u64 == TILE_WIDTH);
-        let entries = entries.ok_or_else(|| ReadError::Damaged {
-            file: path.clone(),
-            what: "not a bundle of 256 entries".into(),
-        })?;
+        let entries = entries.ok_or_else(|| damaged(&path, "not a bundle of 256 entries"))?;
         Ok(entries.into_iter().map(<[u8]>::to_vec).collect())
     }
 
@@ -300,10 +299,8 @@ impl Reader {
     }
 
     fn parsed(&mut self, index: u64) -> Result<UnverifiedEntry, ReadError> {
-        UnverifiedEntry::parse(&self.entry(index)?).map_err(|error| ReadError::Damaged {
-            file: self.dir.clone(),
-            what: format!("entry {index}: {error}"),
-        })
+        UnverifiedEntry::parse(&self.entry(index)?)
+            .map_err(|error| damaged(&self.dir, format!("entry {index}: {error}")))
     }
 
     /// Builds the inclusion proof for entry `index` in the tree of `size` entries.
@@ -335,14 +332,7 @@ impl Reader {
     /// # Errors
     /// [`ReadError`].
     pub fn cosigned(&self) -> Result<Option<Cosigned>, ReadError> {
-        let path = self.dir.join("cosigned.json");
-        match std::fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(at(&path)(error)),
-            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| {
-                ReadError::Damaged { file: path.clone(), what: error.to_string() }
-            }),
-        }
+        Cosigned::load(&self.dir)
     }
 
     /// Stores a checkpoint with the cosignatures of external witnesses, for use in proofs.
@@ -446,6 +436,18 @@ impl Reader {
     }
 }
 
+/// Reads a file, or returns `None` if it does not exist.
+pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, ReadError> {
+    match std::fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some).map_err(at(path)),
+    }
+}
+
+pub(crate) fn damaged(file: &Path, what: impl std::fmt::Display) -> ReadError {
+    ReadError::Damaged { file: file.to_path_buf(), what: what.to_string() }
+}
+
 fn at(path: &Path) -> impl FnOnce(io::Error) -> ReadError + use<> {
     let path = path.to_path_buf();
     move |source| ReadError::Io { path, source }
@@ -454,8 +456,6 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> ReadError + use<> {
 fn segment_error(path: &Path, bad: SegmentError) -> ReadError {
     match bad {
         SegmentError::Io(source) => at(path)(source),
-        SegmentError::Damaged(what) => {
-            ReadError::Damaged { file: path.to_path_buf(), what: what.into() }
-        }
+        SegmentError::Damaged(what) => damaged(path, what),
     }
 }

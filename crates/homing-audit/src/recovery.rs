@@ -10,7 +10,7 @@ use homing_core::audit::review::{Chains, Fault};
 use homing_core::audit::tiles::{Edges, push_entry};
 use homing_core::audit::{Checkpoint, EntryError, Hash, NoteSigner, SignedNote, UnverifiedEntry};
 
-use crate::error::LogError;
+use crate::error::{LogError, io_error};
 use crate::limits::PENDING_MAX;
 use crate::pending::TimedFact;
 use crate::tiler::{Work, load_edges};
@@ -38,20 +38,17 @@ pub(crate) fn recover(dir: &Path, signer: &NoteSigner) -> Result<RecoveredState,
     }
     let mut paths = wal::segments(dir).map_err(io)?;
     if paths.is_empty() {
-        paths.push(wal::begin(dir, &Head::default(), None).map_err(io)?.path);
+        paths.push(wal::begin(dir, &Head::default(), &[]).map_err(io)?.path);
     }
     let mut replay = Replay::begin(dir, signer, &paths[0])?;
-    for (at, path) in paths.iter().enumerate() {
-        let is_last = at + 1 == paths.len();
-        let offset = replay.segment(path, is_last)?;
-        if !is_last {
-            replay.work.push(Work::Retire { segment: path.clone() });
-            continue;
-        }
-        let segment = Appender::open(path, offset, replay.frames).map_err(io)?;
-        return replay.finish(segment);
+    let (last, earlier) = paths.split_last().expect("there is a last segment");
+    for path in earlier {
+        replay.segment(path, false)?;
+        replay.work.push(Work::Retire { segment: path.clone() });
     }
-    unreachable!("there is a last segment")
+    let offset = replay.segment(last, true)?;
+    let segment = Appender::open(last, offset, replay.frames).map_err(io)?;
+    replay.finish(segment)
 }
 
 struct Replay<'k> {
@@ -89,22 +86,18 @@ impl<'k> Replay<'k> {
 
     /// Replays a segment and returns the end of its last complete frame.
     fn segment(&mut self, path: &Path, is_last: bool) -> Result<u64, LogError> {
-        let bad = |bad| segment_error(self.dir, path, bad);
+        let dir = self.dir;
+        let bad = |bad| segment_error(dir, path, bad);
         let mut segment = Segment::open(path).map_err(bad)?;
         self.frames = 0;
         let known = segment.head.size;
         loop {
-            let next = segment.next().map_err(|b| segment_error(self.dir, path, b))?;
-            match next {
+            match segment.next().map_err(bad)? {
                 FrameRead::Batch(batch) => self.batch(path, batch, known)?,
                 FrameRead::End => return Ok(segment.offset),
                 FrameRead::Torn => {
                     let size = self.edges.size();
-                    let damaged = !is_last
-                        || segment.is_damaged(size).map_err(|source| {
-                            segment_error(self.dir, path, SegmentError::Io(source))
-                        })?;
-                    if damaged {
+                    if !is_last || segment.is_damaged(size).map_err(io_error(dir))? {
                         let what = format!("the frame after entry {size} was changed");
                         return Err(LogError::Damaged { file: path.to_path_buf(), what });
                     }

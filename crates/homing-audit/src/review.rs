@@ -1,6 +1,5 @@
 //! Verifies every entry, signature and tile of a live or exported log.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -18,7 +17,7 @@ use homing_core::audit::{
 };
 use parking_lot::Mutex;
 
-use crate::reader::{Cosigned, ReadError, Reader};
+use crate::reader::{Cosigned, ReadError, Reader, damaged, read};
 
 /// Blocks queued for signature verification.
 const BLOCKS_WAITING_MAX: usize = 64;
@@ -225,32 +224,22 @@ fn entry_of(fault: &Fault) -> Option<u64> {
 /// Threads that check signatures, one per core.
 struct Signatures {
     blocks: std::sync::mpsc::SyncSender<(u64, Vec<UnverifiedEntry>)>,
-    threads: Vec<std::thread::JoinHandle<()>>,
-    bad: Arc<Mutex<Option<(u64, Fault)>>>,
+    /// Each returns the earliest bad signature that it found.
+    threads: Vec<std::thread::JoinHandle<Option<(u64, Fault)>>>,
 }
 
 impl Signatures {
     fn start() -> Self {
         let (blocks, queue) = sync_channel::<(u64, Vec<UnverifiedEntry>)>(BLOCKS_WAITING_MAX);
         let queue = Arc::new(Mutex::new(queue));
-        let bad = Arc::new(Mutex::new(None));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let check = |queue: Arc<Mutex<std::sync::mpsc::Receiver<_>>>,
-                     bad: Arc<Mutex<Option<(u64, Fault)>>>| loop {
-            let next = queue.lock().recv();
-            let Ok((first, block)) = next else { return };
-            if let Some(fault) = first_bad(first, block) {
-                let mut bad = bad.lock();
-                if bad.as_ref().is_none_or(|(at, _)| fault.0 < *at) {
-                    *bad = Some(fault);
-                }
-            }
-        };
         let spawn = |_| {
-            let (queue, bad) = (queue.clone(), bad.clone());
-            std::thread::spawn(move || check(queue, bad))
+            let queue = queue.clone();
+            let next = move || queue.lock().recv().ok();
+            let bad = std::iter::from_fn(next).filter_map(|(first, block)| first_bad(first, block));
+            std::thread::spawn(move || bad.min_by_key(|(index, _)| *index))
         };
-        Self { threads: (0..cores).map(spawn).collect(), blocks, bad }
+        Self { threads: (0..cores).map(spawn).collect(), blocks }
     }
 
     fn check(&self, first: u64, block: Vec<UnverifiedEntry>) {
@@ -259,10 +248,8 @@ impl Signatures {
 
     fn finish(self) -> Option<(u64, Fault)> {
         drop(self.blocks);
-        for thread in self.threads {
-            let _ = thread.join();
-        }
-        self.bad.lock().take()
+        let bad = self.threads.into_iter().filter_map(|thread| thread.join().ok().flatten());
+        bad.min_by_key(|(index, _)| *index)
     }
 }
 
@@ -324,20 +311,17 @@ impl Source {
         let text = |name: &str| {
             let path = self.dir().join(name);
             let bytes = read(&path)?.ok_or_else(|| missing(&path))?;
-            let what = "it is not UTF-8 text".to_owned();
-            String::from_utf8(bytes).map_err(|_| ReadError::Damaged { file: path, what })
+            String::from_utf8(bytes).map_err(|_| damaged(&path, "it is not UTF-8 text"))
         };
-        let damaged =
-            |name: &str, what: String| ReadError::Damaged { file: self.dir().join(name), what };
+        let dir = self.dir();
         let key: NoteKey =
-            text("key")?.trim_end().parse().map_err(|e| damaged("key", format!("{e}")))?;
+            text("key")?.trim_end().parse().map_err(|e| damaged(&dir.join("key"), e))?;
         let note = match self {
-            Self::Live(reader) => match reader.head() {
-                Some(head) => head.clone(),
-                None => return Err(damaged("wal", "the log is empty".into()).into()),
-            },
+            Self::Live(reader) => {
+                reader.head().ok_or_else(|| damaged(&dir.join("wal"), "the log is empty"))?.clone()
+            }
             Self::Exported(_) => SignedNote::parse(&text("checkpoint")?)
-                .map_err(|e| damaged("checkpoint", e.to_string()))?,
+                .map_err(|e| damaged(&dir.join("checkpoint"), e))?,
         };
         Ok((key, note))
     }
@@ -358,10 +342,7 @@ impl Source {
 
     /// Returns the latest cosigned checkpoint, which the log must extend.
     fn cosigned_head(&self, key: &NoteKey) -> Result<Option<Checkpoint>, ReviewError> {
-        let path = self.dir().join("cosigned.json");
-        let Some(bytes) = read(&path)? else { return Ok(None) };
-        let cosigned: Cosigned = serde_json::from_slice(&bytes)
-            .map_err(|e| ReadError::Damaged { file: path.clone(), what: e.to_string() })?;
+        let Some(cosigned) = Cosigned::load(self.dir())? else { return Ok(None) };
         let note = SignedNote::parse(&cosigned.note).map_err(CheckpointError::from)?;
         Ok(Some(Checkpoint::verify(&note, key)?))
     }
@@ -398,22 +379,12 @@ impl Source {
         let Some(bytes) = read(&path)? else {
             return if live { Ok(None) } else { Err(missing(&path).into()) };
         };
-        let hashes = parse_tile(&bytes).ok_or_else(|| ReadError::Damaged {
-            file: path,
-            what: "its length is not a multiple of 32 bytes".into(),
-        })?;
+        let hashes = parse_tile(&bytes)
+            .ok_or_else(|| damaged(&path, "its length is not a multiple of 32 bytes"))?;
         Ok(Some(hashes))
     }
 }
 
 fn missing(path: &Path) -> ReadError {
-    ReadError::Damaged { file: path.to_path_buf(), what: "it is missing".into() }
-}
-
-fn read(path: &Path) -> Result<Option<Vec<u8>>, ReadError> {
-    match std::fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(ReadError::Io { path: path.to_path_buf(), source }),
-    }
+    damaged(path, "it is missing")
 }

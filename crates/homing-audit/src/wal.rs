@@ -85,33 +85,6 @@ pub(crate) fn push_frame(out: &mut Vec<u8>, payload: &[u8]) {
     out.extend(payload);
 }
 
-pub(crate) fn batch_payload<'e>(
-    first: u64,
-    entries: impl ExactSizeIterator<Item = &'e [u8]>,
-    checkpoint: &SignedNote,
-) -> Vec<u8> {
-    let mut payload = Vec::new();
-    push_batch(&mut payload, first, entries, checkpoint);
-    payload
-}
-
-fn push_batch<'e>(
-    out: &mut Vec<u8>,
-    first: u64,
-    entries: impl ExactSizeIterator<Item = &'e [u8]>,
-    checkpoint: &SignedNote,
-) {
-    out.extend(first.to_be_bytes());
-    let count = u32::try_from(entries.len()).expect("a batch is within its limit");
-    out.extend(count.to_be_bytes());
-    for entry in entries {
-        homing_core::audit::tiles::push_entry(out, entry);
-    }
-    let note = checkpoint.to_string();
-    out.extend(u16::try_from(note.len()).expect("a note is within its limit").to_be_bytes());
-    out.extend(note.as_bytes());
-}
-
 /// Encodes a batch as a frame without copying the payload.
 pub(crate) fn batch_frame<'e>(
     first: u64,
@@ -119,7 +92,15 @@ pub(crate) fn batch_frame<'e>(
     checkpoint: &SignedNote,
 ) -> Vec<u8> {
     let mut frame = vec![0; FRAME_HEAD];
-    push_batch(&mut frame, first, entries, checkpoint);
+    frame.extend(first.to_be_bytes());
+    let count = u32::try_from(entries.len()).expect("a batch is within its limit");
+    frame.extend(count.to_be_bytes());
+    for entry in entries {
+        homing_core::audit::tiles::push_entry(&mut frame, entry);
+    }
+    let note = checkpoint.to_string();
+    frame.extend(u16::try_from(note.len()).expect("a note is within its limit").to_be_bytes());
+    frame.extend(note.as_bytes());
     let (head, payload) = frame.split_at_mut(FRAME_HEAD);
     let len = u32::try_from(payload.len()).expect("a frame is within its limit");
     head[..4].copy_from_slice(&len.to_be_bytes());
@@ -141,14 +122,12 @@ fn head_payload(head: &Head) -> Vec<u8> {
     payload
 }
 
-/// Creates a segment from its header and the entries carried over from the previous one.
-pub(crate) fn begin(dir: &Path, head: &Head, carried: Option<&[u8]>) -> io::Result<Appender> {
+/// Creates a segment from its header and the frame, if any, carried over from the previous one.
+pub(crate) fn begin(dir: &Path, head: &Head, carried: &[u8]) -> io::Result<Appender> {
     let path = segment_path(dir, head.base);
     let mut bytes = MAGIC.to_vec();
     push_frame(&mut bytes, &head_payload(head));
-    if let Some(payload) = carried {
-        push_frame(&mut bytes, payload);
-    }
+    bytes.extend_from_slice(carried);
     replace(&path, &bytes)?;
     Appender::open(&path, bytes.len() as u64, 0)
 }
@@ -207,9 +186,7 @@ struct Cursor<'b>(&'b [u8]);
 
 impl<'b> Cursor<'b> {
     fn take(&mut self, len: usize) -> Option<&'b [u8]> {
-        let (taken, rest) = self.0.split_at_checked(len)?;
-        self.0 = rest;
-        Some(taken)
+        self.0.split_off(..len)
     }
 
     fn u64(&mut self) -> Option<u64> {
@@ -291,9 +268,7 @@ impl Segment {
     pub(crate) fn open(path: &Path) -> Result<Self, SegmentError> {
         let mut file = BufReader::with_capacity(256 * 1_024, File::open(path)?);
         let mut magic = [0; MAGIC.len()];
-        file.read_exact(&mut magic)
-            .map_err(|_| SegmentError::Damaged("it is not a log segment"))?;
-        if magic != MAGIC {
+        if file.read_exact(&mut magic).is_err() || magic != MAGIC {
             return Err(SegmentError::Damaged("it is not a log segment"));
         }
         let mut segment = Self {

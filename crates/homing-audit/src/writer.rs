@@ -301,8 +301,8 @@ impl Writer {
         let base = size - self.tail.len() as u64;
         let head = Head { base, size, authors: self.chains.authors().collect() };
         let carried = self.tail.iter().map(Vec::as_slice);
-        let carried = wal::batch_payload(base, carried, &self.head);
-        let next = self.retry.run(|| wal::begin(&self.dir, &head, Some(&carried)))?;
+        let carried = wal::batch_frame(base, carried, &self.head);
+        let next = self.retry.run(|| wal::begin(&self.dir, &head, &carried))?;
         let old = std::mem::replace(&mut self.segment, next);
         self.tiler.enqueue(Work::Retire { segment: old.path });
         Ok(())
