@@ -18,6 +18,8 @@ use homing_base::cbor;
 use minicbor::bytes::{ByteArray, ByteVec};
 use minicbor::{Decode, Encode};
 
+#[cfg(feature = "evm")]
+use crate::evm::confirm as confirm_evm;
 use crate::limits::EVIDENCE_BYTES_MAX;
 use crate::{Point, Update};
 
@@ -210,15 +212,6 @@ impl Evidence {
 pub(crate) enum Claim<'w> {
     Point(&'w Point),
     Update(u64, &'w Update),
-}
-
-#[cfg(feature = "evm")]
-fn confirm_evm(
-    evm: &EvmEvidence,
-    origin: &str,
-    wanted: Claim<'_>,
-) -> Result<VerifiedAnchor, EvidenceError> {
-    crate::evm::confirm(evm, origin, wanted)
 }
 
 #[cfg(not(feature = "evm"))]

@@ -56,6 +56,16 @@ impl Chain {
         Ok(self.rpc.call::<U64>("eth_chainId", json!([])).await?.to())
     }
 
+    /// Fails if the node is on another chain than the configured one.
+    pub(crate) async fn check_id(&self, wanted: u64) -> Result<(), AnchorError> {
+        let found = self.chain_id().await?;
+        if found == wanted {
+            return Ok(());
+        }
+        let text = format!("the node is on chain {found}, but `audit.anchor.chain_id` is {wanted}");
+        Err(AnchorError::Setting(text))
+    }
+
     /// Fetches a block by hexadecimal number, `latest` or `finalized`.
     pub(crate) async fn block(&self, tag: &str) -> Result<Option<Head>, AnchorError> {
         self.rpc.call("eth_getBlockByNumber", json!([tag, false])).await

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, TxKind, U64, U256};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::chain::Chain;
 use super::rpc::Rpc;
@@ -75,19 +75,14 @@ pub async fn deploy(
             None => tokio::time::sleep(ASK_EVERY).await,
         }
     }
-    let found: Option<Value> = chain.rpc.call("eth_getTransactionByHash", json!([hash])).await?;
-    let state = if found.is_some() { "is still pending" } else { "is unknown to the node" };
+    let state =
+        if chain.knows(hash).await? { "is still pending" } else { "is unknown to the node" };
     Err(AnchorError::Setting(format!("transaction {hash} {state} after five minutes")))
 }
 
 /// Builds the deployment transaction within the cost limits.
 async fn creation(chain: &Chain, nonce: u64, terms: &Terms) -> Result<TxEip1559, AnchorError> {
-    let (found, wanted) = (chain.chain_id().await?, terms.chain_id);
-    if found != wanted {
-        return Err(AnchorError::Setting(format!(
-            "the node is on chain {found}, but `audit.anchor.chain_id` is {wanted}"
-        )));
-    }
+    chain.check_id(terms.chain_id).await?;
     let head = chain.head().await?;
     let base: u128 = head.base_fee_per_gas.map_or(0, |fee| fee.to());
     let priority = chain.priority_fee(base).await?;
@@ -102,7 +97,7 @@ async fn creation(chain: &Chain, nonce: u64, terms: &Terms) -> Result<TxEip1559,
         return Err(AnchorError::Gas { needed, ceiling: terms.max_gas });
     }
     Ok(TxEip1559 {
-        chain_id: found,
+        chain_id: terms.chain_id,
         nonce,
         gas_limit: (needed + needed / 5).min(terms.max_gas),
         max_fee_per_gas: ceiling.min(base.saturating_mul(2).saturating_add(priority)),

@@ -54,15 +54,10 @@ impl EvmAnchor {
         if self.is_checked {
             return Ok(());
         }
-        let (found, wanted) = (self.chain.chain_id().await?, self.config.chain_id);
-        if found != wanted {
-            let text =
-                format!("the node is on chain {found}, but `audit.anchor.chain_id` is {wanted}");
-            return Err(AnchorError::Setting(text));
-        }
+        self.chain.check_id(self.config.chain_id).await?;
         // Fails if there is no contract, since a transaction would cost gas and do nothing.
         self.chain.tip(self.chain.head().await?.number.to()).await?;
-        journal.bind(found, self.config.contract, self.owner())?;
+        journal.bind(self.config.chain_id, self.config.contract, self.owner())?;
         self.is_checked = true;
         Ok(())
     }

@@ -289,13 +289,11 @@ impl Journal {
     /// [`JournalError::Sqlite`].
     pub fn waiting(&self, points: bool) -> Result<JournalStats, JournalError> {
         let anchored = self.reached(points, true)?;
-        let wanted = match points {
-            true => self.newest_point()?.map_or(0, |(point, _)| point.size),
-            false => self.updates_wanted()?,
-        };
-        let oldest = match points {
-            true => "SELECT min(added_ms) FROM points WHERE size > ?1",
-            false => "SELECT min(added_ms) FROM updates WHERE number >= ?1",
+        let (wanted, oldest) = if points {
+            let size = self.newest_point()?.map_or(0, |(point, _)| point.size);
+            (size, "SELECT min(added_ms) FROM points WHERE size > ?1")
+        } else {
+            (self.updates_wanted()?, "SELECT min(added_ms) FROM updates WHERE number >= ?1")
         };
         let since: Option<i64> = self.one(oldest, [int(anchored)], |row| row.get(0))?.flatten();
         let marks = self.one("SELECT count(*) FROM marks WHERE final = 1", [], |row| row.get(0))?;

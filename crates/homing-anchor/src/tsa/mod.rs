@@ -45,8 +45,7 @@ pub struct TsaConfig {
 pub struct TsaAnchor {
     client: Client,
     url: Url,
-    authorities: Vec<Vec<u8>>,
-    interval: Duration,
+    config: TsaConfig,
 }
 
 /// Returns the checkpoint text for `point`, without extension lines (C2SP tlog-checkpoint).
@@ -67,12 +66,7 @@ impl TsaAnchor {
             ));
         }
         let url = http::address(&config.url)?;
-        Ok(Self {
-            client: http::client(&url)?,
-            url,
-            authorities: config.authorities,
-            interval: config.interval,
-        })
+        Ok(Self { client: http::client(&url)?, url, config })
     }
 
     async fn stamp(&self, origin: &str, point: &Point) -> Result<Vec<u8>, AnchorError> {
@@ -143,12 +137,12 @@ impl Anchor for TsaAnchor {
     }
 
     async fn round(&mut self, journal: &mut Journal, now_ms: u64) -> Result<Round, AnchorError> {
-        let mut round = Round { again: self.interval, ..Round::default() };
+        let mut round = Round { again: self.config.interval, ..Round::default() };
         let Some((point, _)) = journal.newest_point()? else { return Ok(round) };
         if journal.reached(true, true)? >= point.size {
             return Ok(round);
         }
-        let remaining = journal.until_due(self.interval, now_ms)?;
+        let remaining = journal.until_due(self.config.interval, now_ms)?;
         if !remaining.is_zero() {
             return Ok(Round { again: remaining, ..round });
         }
@@ -157,7 +151,7 @@ impl Anchor for TsaAnchor {
         round.sent = 1;
         let token = self.stamp(&origin, &point).await?;
         let evidence = Evidence::TimeStamp(TimeStamp { token: token.clone().into() });
-        confirm(&token, &origin, &point, &self.authorities)?;
+        confirm(&token, &origin, &point, &self.config.authorities)?;
         let mark = Mark {
             id: 0,
             subject: Subject::Point(point),
