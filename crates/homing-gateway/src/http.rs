@@ -10,7 +10,6 @@
 
 use std::convert::Infallible;
 
-use bytes::Bytes;
 use data_encoding::BASE64;
 use homing_api::{ApiError, Code};
 use http_body_util::{Either, Full};
@@ -35,8 +34,7 @@ pub(crate) async fn answer(
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
     let version = request.version();
-    let answered = guard::well_formed(request.headers());
-    let answered = match answered {
+    let answered = match guard::well_formed(request.headers()) {
         Ok(()) if request.method() == Method::CONNECT => connect(&gateway, request).await,
         Ok(()) => match request.uri().authority().cloned() {
             Some(authority) if !gateway.names.contain(authority.as_str()) => {
@@ -72,7 +70,7 @@ async fn connect(
             tunnel::carry_connect(near, far).await;
         }
     });
-    Ok(Response::new(empty()))
+    Ok(Response::new(Either::Right(Full::default())))
 }
 
 /// Proxies an absolute URL to a peer or another host.
@@ -199,8 +197,4 @@ fn header(text: &str) -> Result<HeaderValue, ApiError> {
 
 fn no_port() -> ApiError {
     ApiError::new(Code::Usage, "CONNECT requires a host and a port")
-}
-
-fn empty() -> Body {
-    Either::Right(Full::new(Bytes::new()))
 }

@@ -90,20 +90,15 @@ impl Cache {
         for query in Query::for_evidence(platform, evidence, &self.load()?)? {
             self.queries.write(&serde_json::to_vec(&query).expect("a query is plain data"))?;
         }
-        self.queries
-            .read()?
-            .iter()
-            .skip(QUERIES_MAX)
-            .try_for_each(|bytes| self.queries.remove(bytes))
+        for bytes in self.queries.read()?.iter().skip(QUERIES_MAX) {
+            self.queries.remove(bytes)?;
+        }
+        Ok(())
     }
 
     pub(super) fn queries(&self) -> Result<Vec<Query>, CacheError> {
-        Ok(self
-            .queries
-            .read()?
-            .iter()
-            .filter_map(|json| serde_json::from_slice(json).ok())
-            .collect())
+        let files = self.queries.read()?;
+        Ok(files.iter().filter_map(|json| serde_json::from_slice(json).ok()).collect())
     }
 }
 

@@ -8,6 +8,7 @@ use homing_base::Wall;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
+use super::invalid;
 use crate::limits::ITEM_BYTES_MAX;
 use crate::nvidia::Rim;
 use crate::x509::{ocsp, revocation};
@@ -75,10 +76,7 @@ pub struct Item {
 impl Item {
     pub(crate) fn parse(bytes: Vec<u8>) -> Result<Self, VerifyError> {
         if bytes.len() > ITEM_BYTES_MAX {
-            return Err(VerifyError::malformed(
-                "collateral",
-                format!("an item exceeds {ITEM_BYTES_MAX} bytes"),
-            ));
+            return Err(invalid(format!("an item exceeds {ITEM_BYTES_MAX} bytes")));
         }
         let (kind, subject, (valid_from, valid_until)) = summarize(&bytes)?;
         let id = HEXLOWER.encode(&Sha256::digest(&bytes));
@@ -137,8 +135,6 @@ fn summarize(bytes: &[u8]) -> Result<(Kind, String, (Wall, Wall)), VerifyError> 
     } else if let Some(response) = ocsp::Response::parse(bytes) {
         Ok((Kind::Ocsp, response.subject(), response.validity()))
     } else {
-        let expected =
-            "expected certificates, a CRL, an OCSP response, a RIM or collateral in JSON";
-        Err(VerifyError::malformed("collateral", expected))
+        Err(invalid("expected certificates, a CRL, an OCSP response, a RIM or collateral in JSON"))
     }
 }

@@ -47,10 +47,7 @@ impl Collateral {
             _ => der_blocks(contents)?,
         };
         if parts.len() > CACHE_ITEMS_MAX {
-            return Err(VerifyError::malformed(
-                "collateral",
-                format!("it has more than {CACHE_ITEMS_MAX} items"),
-            ));
+            return Err(invalid(format!("it has more than {CACHE_ITEMS_MAX} items")));
         }
         let collateral: Self = parts.into_iter().map(Item::parse).collect::<Result<_, _>>()?;
         collateral.items().try_for_each(Item::check_integrity)?;
@@ -136,19 +133,17 @@ fn der_blocks(contents: &[u8]) -> Result<Vec<Vec<u8>>, VerifyError> {
 }
 
 fn split_json(json: &str) -> Result<Vec<Vec<u8>>, VerifyError> {
-    let value: Value =
-        serde_json::from_str(json).map_err(|error| VerifyError::malformed("collateral", error))?;
+    let value: Value = serde_json::from_str(json).map_err(invalid)?;
     let encoded = match (value.get("schema"), &value["items"], value.get("rim")) {
         (Some(schema), Value::Array(items), _) if schema == SCHEMA => items.as_slice(),
-        (Some(_), ..) => {
-            return Err(VerifyError::malformed(
-                "collateral",
-                format!("expected the schema {SCHEMA}"),
-            ));
-        }
+        (Some(_), ..) => return Err(invalid(format!("expected the schema {SCHEMA}"))),
         (None, _, Some(rim)) => std::slice::from_ref(rim),
         (None, _, None) => return Ok(vec![value.to_string().into_bytes()]),
     };
     let decoded: Option<_> = encoded.iter().map(|item| reader::base64(item.as_str()?)).collect();
-    decoded.ok_or_else(|| VerifyError::malformed("collateral", "an item is not Base64"))
+    decoded.ok_or_else(|| invalid("an item is not Base64"))
+}
+
+fn invalid(reason: impl std::fmt::Display) -> VerifyError {
+    VerifyError::malformed("collateral", reason)
 }
