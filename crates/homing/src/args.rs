@@ -12,10 +12,10 @@ use homing_api::{ApiError, Code};
 
 use crate::commands::timeout::Scope;
 use crate::commands::{
-    a2a, attest, audit, card, completions, config, content, daemon, demo, dht, dns, doctor, expose,
-    fetch, find, forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference,
-    registry, relay, resolve, restart, run, send, service, start, status, streams, tools, topic,
-    trust, url, wait,
+    a2a, attest, audit, card, completions, config, content, daemon, dht, dns, expose, fetch, find,
+    forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference, registry,
+    relay, resolve, restart, run, send, service, start, status, streams, tools, topic, trust, url,
+    wait,
 };
 use crate::output::Format;
 
@@ -106,37 +106,56 @@ pub(crate) enum Color {
 pub(crate) enum Command {
     // START
     Up(start::StartArgs),
-    Down(daemon::StopArgs),
+    /// Stop this agent's daemon
+    #[command(after_help = help_text!("down"))]
+    Down,
     Restart(restart::RestartArgs),
     Info(info::InfoArgs),
     #[command(alias = "peers")]
     Status(status::StatusArgs),
-    Wait(wait::WaitArgs),
-    Doctor(doctor::DoctorArgs),
-    Demo(demo::DemoArgs),
-    Daemon(daemon::DaemonArgs),
+    #[command(subcommand)]
+    Wait(wait::Condition),
+    /// Diagnose common problems and suggest fixes
+    #[command(after_help = help_text!("doctor"))]
+    Doctor,
+    /// Demonstrate moving an agent, using only this machine
+    #[command(after_help = help_text!("demo"))]
+    Demo,
+    #[command(subcommand)]
+    Daemon(daemon::DaemonCommand),
     Service(service::ServiceArgs),
     // IDENTITY
-    Key(key::KeyArgs),
-    Name(name::NameArgs),
+    #[command(subcommand)]
+    Key(key::KeyCommand),
+    #[command(subcommand)]
+    Name(name::NameCommand),
     // DISCOVERY
     Find(find::FindArgs),
     #[command(alias = "lookup")]
     Resolve(resolve::ResolveArgs),
     Publish(reference::PublishArgs),
-    Ref(reference::RefArgs),
-    Dht(dht::DhtArgs),
-    Gossip(gossip::GossipArgs),
-    Card(card::CardArgs),
-    Record(record::RecordArgs),
+    #[command(subcommand)]
+    Ref(reference::RefCommand),
+    #[command(subcommand)]
+    Dht(dht::DhtCommand),
+    #[command(subcommand)]
+    Gossip(gossip::GossipCommand),
+    #[command(subcommand)]
+    Card(card::CardCommand),
+    #[command(subcommand)]
+    Record(record::RecordCommand),
     Fetch(fetch::FetchArgs),
-    Content(content::ContentArgs),
+    #[command(subcommand)]
+    Content(content::ContentCommand),
     // TRUST
     Handshake(trust::HandshakeArgs),
-    Pending(trust::PendingArgs),
+    /// List requests awaiting your approval
+    #[command(after_help = help_text!("pending"))]
+    Pending,
     Approve(trust::ApproveArgs),
     Reject(trust::RejectArgs),
-    Trust(trust::TrustArgs),
+    #[command(subcommand)]
+    Trust(trust::TrustCommand),
     Fleet(crate::commands::fleet::FleetArgs),
     #[command(hide = true)]
     Untrust(trust::RevokeArgs),
@@ -148,30 +167,40 @@ pub(crate) enum Command {
     Outbox(send::OutboxArgs),
     #[command(alias = "inbox")]
     Recv(recv::RecvArgs),
-    Topic(topic::TopicArgs),
+    #[command(subcommand)]
+    Topic(topic::TopicCommand),
     Expose(expose::ExposeArgs),
     Forward(forward::ForwardArgs),
     Run(run::RunArgs),
     Url(url::UrlArgs),
     // AGENTS
-    Mcp(mcp::McpArgs),
-    #[command(name = "a2a")]
-    A2a(a2a::A2aArgs),
+    #[command(subcommand)]
+    Mcp(mcp::McpCommand),
+    #[command(subcommand, name = "a2a")]
+    A2a(a2a::A2aCommand),
     // PROOF
     Attest(attest::AttestArgs),
-    Audit(audit::AuditArgs),
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
     Verify(audit::VerifyArgs),
     // NETWORK
     Netcheck(tools::NetcheckArgs),
-    Relay(relay::RelayArgs),
-    Registry(registry::RegistryArgs),
-    Dns(dns::DnsArgs),
+    #[command(subcommand)]
+    Relay(relay::RelayCommand),
+    #[command(subcommand)]
+    Registry(registry::RegistryCommand),
+    #[command(subcommand)]
+    Dns(dns::DnsCommand),
     Events(tools::EventsArgs),
-    Metrics(tools::MetricsArgs),
-    Lab(lab::LabArgs),
+    /// Print the daemon's metrics in Prometheus text format
+    #[command(after_help = help_text!("metrics"))]
+    Metrics,
+    #[command(subcommand)]
+    Lab(lab::LabCommand),
     // TOOLS
     Console(crate::commands::console::ConsoleArgs),
-    Config(config::ConfigArgs),
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
     Api(tools::ApiArgs),
     Schema(tools::SchemaArgs),
     Completions(completions::CompletionsArgs),
@@ -215,8 +244,8 @@ impl Command {
             self,
             Completions(_)
                 | Config(_)
-                | Demo(_)
-                | Doctor(_)
+                | Demo
+                | Doctor
                 | Key(_)
                 | Lab(_)
                 | Record(_)

@@ -41,6 +41,11 @@ impl Format {
     pub(crate) fn is_json(self) -> bool {
         matches!(self, Format::Json | Format::Jsonl)
     }
+
+    /// Returns whether the output is for people.
+    pub(crate) fn is_text(self) -> bool {
+        matches!(self, Format::Auto | Format::Table)
+    }
 }
 
 /// The output format and colour setting.
@@ -70,7 +75,10 @@ impl Output {
         text: impl FnOnce() -> String,
     ) {
         match self.format {
-            Format::Json => print(&format!("{}\n", pretty(value))),
+            Format::Json => {
+                let text = serde_json::to_string_pretty(value).expect("our types serialise");
+                print(&format!("{text}\n"));
+            }
             Format::Jsonl => self.line(value),
             Format::Name => print(&names().iter().map(|n| format!("{n}\n")).collect::<String>()),
             Format::Auto | Format::Table => show(&text()),
@@ -116,10 +124,6 @@ impl Output {
 pub(crate) fn escape(text: &str) -> String {
     let Some(mark) = MARK.get() else { return printable::escape(text) };
     text.split(mark).map(printable::escape).collect::<Vec<_>>().join(mark)
-}
-
-fn pretty<T: Serialize>(value: &T) -> String {
-    serde_json::to_string_pretty(value).expect("our types serialise")
 }
 
 /// Returns the width of stdout, or `None` for a pipe or file unless `COLUMNS` is set.

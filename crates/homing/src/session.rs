@@ -1,5 +1,6 @@
 //! State shared by all commands: the home directory, the API client and the output format.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -160,6 +161,18 @@ pub(crate) fn runtime(serves: bool) -> Result<Runtime, ApiError> {
     let runtime = if serves { crate::memory::releasing_runtime() } else { for_client() };
     runtime
         .map_err(|e| ApiError::new(Code::Internal, format!("cannot start the async runtime: {e}")))
+}
+
+/// Reads standard input up to its end or `bytes_max`.
+pub(crate) fn read_stdin(bytes_max: u64) -> Result<Vec<u8>, ApiError> {
+    let mut bytes = Vec::new();
+    std::io::stdin().take(bytes_max).read_to_end(&mut bytes).map_err(unreadable_stdin)?;
+    Ok(bytes)
+}
+
+/// Describes a failure to read or decode standard input.
+pub(crate) fn unreadable_stdin(error: impl std::fmt::Display) -> ApiError {
+    ApiError::new(Code::Usage, "cannot read standard input").why(error.to_string())
 }
 
 /// Describes a stream of events that ended before the command did.

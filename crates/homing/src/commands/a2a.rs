@@ -13,7 +13,7 @@ mod expose;
 mod reply;
 mod transcript;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
 use super::Outcome;
 use crate::session::Session;
@@ -22,15 +22,9 @@ use crate::session::Session;
 const SERVICE: &str = "a2a";
 
 /// Share an A2A agent with trusted peers, or call theirs
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("a2a"))]
-pub(crate) struct A2aArgs {
-    #[command(subcommand)]
-    command: A2aCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum A2aCommand {
+#[command(after_help = help_text!("a2a"))]
+pub(crate) enum A2aCommand {
     /// Expose an A2A agent and publish its card; persists across restarts
     #[command(after_help = help_text!("a2a-expose"))]
     Expose(expose::ExposeArgs),
@@ -39,8 +33,8 @@ enum A2aCommand {
     Call(call::CallArgs),
 }
 
-pub(crate) async fn run(session: &Session, args: A2aArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: A2aCommand) -> Outcome {
+    match command {
         A2aCommand::Expose(args) => expose::run(session, &args).await,
         A2aCommand::Call(args) => call::run(session, &args).await,
     }

@@ -16,7 +16,8 @@ use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_audit::{Reader, ReviewError, Source, export, review};
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::note::KeyType;
-use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof, UnverifiedEntry};
+use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof};
+use homing_node::anchoring::add_anchors;
 use homing_node::audit_error::{broken, io_code, read_error};
 
 use super::{OK, Outcome};
@@ -28,15 +29,9 @@ use view::{EntryView, VerifiedView};
 const FOLLOW: Duration = Duration::from_millis(200);
 
 /// Inspect, verify and prove this agent's signed audit log
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("audit"))]
-pub(crate) struct AuditArgs {
-    #[command(subcommand)]
-    command: AuditCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum AuditCommand {
+#[command(after_help = help_text!("audit"))]
+pub(crate) enum AuditCommand {
     /// List entries, oldest first
     #[command(after_help = help_text!("audit-log"))]
     Log(LogArgs),
@@ -84,7 +79,7 @@ enum AuditCommand {
 }
 
 #[derive(Debug, Args)]
-struct LogArgs {
+pub(crate) struct LogArgs {
     /// Show only entries about this subject (see `homing audit history`)
     #[arg(long, value_name = "SUBJECT", value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
@@ -114,8 +109,8 @@ pub(crate) struct VerifyArgs {
     attestation: super::attest::bundle::BundleArgs,
 }
 
-pub(crate) async fn run(session: &Session, args: AuditArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: AuditCommand) -> Outcome {
+    match command {
         AuditCommand::Log(args) => {
             let subjects = match &args.subject {
                 Some(subject) => subjects::of(session, subject).await?,
@@ -140,12 +135,8 @@ fn reader(session: &Session) -> Result<Reader, ApiError> {
 async fn history(session: &Session, subject: &str) -> Outcome {
     let wanted = subjects::of(session, subject).await?;
     let mut found = Vec::new();
-    scan(
-        &mut reader(session)?,
-        &mut 0,
-        |view| subjects::holds(&wanted, &view.subject),
-        |view| found.push(view),
-    )?;
+    let matches = |view: &EntryView| subjects::holds(&wanted, &view.subject);
+    scan(&mut reader(session)?, &mut 0, matches, |view| found.push(view))?;
     if found.is_empty() {
         let why =
             "peer and reference names need a running daemon; node IDs and IPNS names always work";
@@ -153,8 +144,7 @@ async fn history(session: &Session, subject: &str) -> Outcome {
             .why(why)
             .hint(format!("{HOMING} audit log --json shows every subject in full")));
     }
-    view::list(session, found);
-    Ok(OK)
+    view::list(session, found)
 }
 
 async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome {
@@ -169,8 +159,7 @@ async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome 
     let mut found = Vec::new();
     if !args.follow {
         scan(&mut reader, &mut next, wanted, |view| found.push(view))?;
-        view::list(session, found);
-        return Ok(OK);
+        return view::list(session, found);
     }
     loop {
         scan(&mut reader, &mut next, wanted, |view| print_entry(session, &view))?;
@@ -236,7 +225,8 @@ fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcom
 fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
     let mut reader = reader(session)?;
     let mut bundle = reader.prove(id).map_err(|error| read_error(&error))?;
-    anchor::add(session, &mut reader, id, &mut bundle)?;
+    let added = add_anchors(session.home.dir(), &mut reader, id, &mut bundle);
+    added.map_err(|error| anchor::failed(&error))?;
     let json = serde_json::to_string_pretty(&bundle).expect("our types serialise") + "\n";
     match to {
         None if session.out.format == Format::Jsonl => session.out.line(&bundle),
@@ -292,11 +282,4 @@ fn cosignature(bundle: &ProofBundle, key: &NoteKey) -> Result<Cosignature, ApiEr
         ApiError::new(Code::NotFound, format!("the proof has no cosignature by {}", key.name))
             .hint("ask the log's owner to add the witness to audit.witnesses and send a new proof")
     })
-}
-
-/// Parses an entry and verifies its signature.
-fn checked(
-    bytes: &[u8],
-) -> Result<homing_core::audit::SignedEntry, homing_core::audit::EntryError> {
-    UnverifiedEntry::parse(bytes)?.verify()
 }

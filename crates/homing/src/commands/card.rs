@@ -15,7 +15,7 @@ use homing_registry::cards::guard::AllowedNetwork;
 use homing_registry::cards::target::{Target, TargetError};
 use homing_registry::cards::{Fetcher, FetcherConfig};
 
-pub(super) use claims::{warn_about_unserved, warn_if_advertised};
+pub(super) use claims::{local_fetcher, warn_about_unserved, warn_if_advertised};
 pub(crate) use view::of_trusted_peer;
 
 pub(super) use files::{hex, read, read_text, read_up_to, save, write_error};
@@ -25,15 +25,9 @@ use super::Outcome;
 use crate::session::Session;
 
 /// Create, publish and inspect A2A agent cards
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("card"))]
-pub(crate) struct CardArgs {
-    #[command(subcommand)]
-    command: CardCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum CardCommand {
+#[command(after_help = help_text!("card"))]
+pub(crate) enum CardCommand {
     /// Create a card template for this agent
     #[command(after_help = help_text!("card-init"))]
     Init(InitArgs),
@@ -63,7 +57,7 @@ enum CardCommand {
 }
 
 #[derive(Debug, Args)]
-struct InitArgs {
+pub(crate) struct InitArgs {
     /// The file to create
     #[arg(default_value = "agent-card.json")]
     file: PathBuf,
@@ -82,7 +76,7 @@ struct InitArgs {
 }
 
 #[derive(Debug, Args)]
-struct ShowArgs {
+pub(crate) struct ShowArgs {
     /// A peer's name, address or node ID; a file (with a slash or .json); or a URL
     what: String,
     /// Print only the card's JSON
@@ -93,7 +87,7 @@ struct ShowArgs {
 }
 
 #[derive(Debug, Args)]
-struct PublishArgs {
+pub(crate) struct PublishArgs {
     /// The card to publish, or - for standard input
     #[arg(required_unless_present = "withdraw")]
     file: Option<PathBuf>,
@@ -109,7 +103,7 @@ struct PublishArgs {
 }
 
 #[derive(Debug, Args)]
-struct FetchArgs {
+pub(crate) struct FetchArgs {
     /// Allow fetching from this private network; may be repeated
     #[arg(long, value_name = "NETWORK", value_parser = AllowedNetwork::from_str)]
     allow_private: Vec<AllowedNetwork>,
@@ -118,8 +112,8 @@ struct FetchArgs {
     allow_http: bool,
 }
 
-pub(crate) async fn run(session: &Session, args: CardArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: CardCommand) -> Outcome {
+    match command {
         CardCommand::Init(args) => write::init(session, &args).await,
         CardCommand::Lint { file } => write::lint_file(session, &file),
         CardCommand::Show(args) => view::show(session, &args).await,

@@ -1,7 +1,7 @@
 //! `homing config`: shows and changes settings. It needs no daemon; changes apply at the next
 //! start.
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::agent::{ConfigView, Origin as ApiOrigin};
 use homing_api::{ApiError, Code, HOMING};
 use homing_node::config::keys::{KEYS, Key};
@@ -19,15 +19,9 @@ use crate::render::Table;
 use crate::session::{Session, api_error};
 
 /// Show or change settings
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("config"))]
-pub(crate) struct ConfigArgs {
-    #[command(subcommand)]
-    command: ConfigCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum ConfigCommand {
+#[command(after_help = help_text!("config"))]
+pub(crate) enum ConfigCommand {
     /// Show settings and where each value comes from
     #[command(after_help = help_text!("config-list"))]
     List,
@@ -94,8 +88,8 @@ struct FileFacts {
     changed: Option<bool>,
 }
 
-pub(crate) async fn run(session: &Session, args: ConfigArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: ConfigCommand) -> Outcome {
+    match command {
         ConfigCommand::List => list(session),
         ConfigCommand::Get { key } => one(session, &key),
         ConfigCommand::Set { key, value, .. } => set(session, &key, value.as_deref()),

@@ -33,8 +33,7 @@ pub(crate) async fn run(session: &Session, args: ConsoleArgs) -> Outcome {
     let client = session.client()?;
     if args.stop {
         let done: Done = client.post(op::CONSOLE_STOP, &()).await?;
-        session.out.result(&done, Vec::new, || "all browsers are signed out\n".to_owned());
-        return Ok(OK);
+        return session.finish(&done, Vec::new, || "all browsers are signed out\n".to_owned());
     }
     let request = OpenConsole { peer: args.peer, read_only: args.read_only };
     let link: ConsoleLink = client.post(op::CONSOLE, &request).await?;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::{ApiError, Code};
 use homing_base::ContentId;
 
@@ -11,15 +11,9 @@ use crate::render::{Table, words};
 use crate::session::Session;
 
 /// Store files by hash and serve them to trusted peers
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("content"))]
-pub(crate) struct ContentArgs {
-    #[command(subcommand)]
-    command: ContentCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum ContentCommand {
+#[command(after_help = help_text!("content"))]
+pub(crate) enum ContentCommand {
     /// Store a copy of a file so that trusted peers can fetch it by CID
     #[command(after_help = help_text!("content-add"))]
     Add {
@@ -38,8 +32,8 @@ enum ContentCommand {
     },
 }
 
-pub(crate) async fn run(session: &Session, args: ContentArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: ContentCommand) -> Outcome {
+    match command {
         ContentCommand::Add { file } => add(session, &file).await,
         ContentCommand::List => list(session).await,
         ContentCommand::Rm { cids } => remove(session, &cids).await,

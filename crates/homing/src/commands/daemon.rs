@@ -3,7 +3,7 @@
 use std::io::{Read, Seek, SeekFrom};
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::{ApiError, Code, HOMING};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -20,21 +20,15 @@ use crate::session::Session;
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Manage this agent's daemon
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("daemon"))]
-pub(crate) struct DaemonArgs {
-    #[command(subcommand)]
-    command: DaemonCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum DaemonCommand {
+#[command(after_help = help_text!("daemon"))]
+pub(crate) enum DaemonCommand {
     /// Start the daemon and save its flags; same as `homing up`
     #[command(after_help = help_text!("daemon-start"))]
     Start(StartArgs),
     /// Stop the daemon; same as `homing down`
     #[command(after_help = help_text!("daemon-stop"))]
-    Stop(StopArgs),
+    Stop,
     /// Show whether the daemon is running
     #[command(after_help = help_text!("daemon-status"))]
     Status {
@@ -57,37 +51,26 @@ enum DaemonCommand {
     },
 }
 
-/// Stop this agent's daemon
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("down"))]
-pub(crate) struct StopArgs {}
-
-impl DaemonArgs {
+impl DaemonCommand {
     /// Returns whether this process becomes the daemon.
     pub(crate) fn serves(&self) -> bool {
-        matches!(self.command, DaemonCommand::Run(_))
+        matches!(self, DaemonCommand::Run(_))
     }
 }
 
-pub(crate) async fn run(session: &Session, args: DaemonArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: DaemonCommand) -> Outcome {
+    match command {
         DaemonCommand::Start(args) => start::up(session, &args).await,
-        DaemonCommand::Stop(args) => stop(session, &args).await,
+        DaemonCommand::Stop => stop(session).await,
         DaemonCommand::Status { check } => status(session, check).await,
         DaemonCommand::Run(args) => daemon_run::run(session, &args).await,
         DaemonCommand::Logs { follow, lines } => logs(session, follow, lines).await,
     }
 }
 
-pub(crate) async fn stop(session: &Session, _: &StopArgs) -> Outcome {
+pub(crate) async fn stop(session: &Session) -> Outcome {
     let changed = lifecycle::cancel_restart(session).await? | shut_down(session).await?;
-    let state = DaemonState {
-        schema: "homing.daemon/v1",
-        running: false,
-        changed: Some(changed),
-        pid: None,
-        info: None,
-    };
+    let state = DaemonState::new(None, Some(changed));
     let text =
         if changed { "✓ daemon stopped\n" } else { "unchanged: the daemon is not running\n" };
     session.finish(&state, Vec::new, || text.to_owned())
@@ -156,13 +139,7 @@ async fn status(session: &Session, check: bool) -> Outcome {
         None if session.home.holder().is_some() => "starting or stopping\n".to_owned(),
         None => format!("not running; to start it: {HOMING} up\n"),
     };
-    let state = DaemonState {
-        schema: "homing.daemon/v1",
-        running: info.is_some(),
-        changed: None,
-        pid: info.as_ref().map(|i| i.pid),
-        info,
-    };
+    let state = DaemonState::new(info, None);
     let names = || state.info.iter().map(|info| info.node_id.to_string()).collect();
     session.finish(&state, names, || text)
 }

@@ -71,7 +71,8 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
         binding,
         key: BASE64.encode(Zeroizing::new(key.to_secret_seed()).as_slice()),
     };
-    write(to, &delegation)?;
+    let json = Zeroizing::new(serde_json::to_string_pretty(&delegation).expect("plain values"));
+    write_new(to, json.as_bytes(), 0o600)?;
     let (file, reference) = (to.display().to_string(), name.to_owned());
     let schema = "homing.delegation_written/v1";
     let written = DelegationResult { schema, reference, ipns: known.ipns, file };
@@ -175,11 +176,10 @@ fn read(file: &Path) -> Result<Delegation, ApiError> {
     }
 }
 
-fn write(to: &Path, delegation: &Delegation) -> Result<(), ApiError> {
-    let text = Zeroizing::new(serde_json::to_string_pretty(delegation).expect("plain values"));
-    let mut options = std::fs::OpenOptions::new();
-    let file = options.write(true).create_new(true).mode(0o600).open(to);
-    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|e| {
+/// Creates a file that must not exist yet, with `mode` less the umask.
+pub(super) fn write_new(to: &Path, bytes: &[u8], mode: u32) -> Result<(), ApiError> {
+    let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(to);
+    file.and_then(|mut file| file.write_all(bytes)).map_err(|e| {
         ApiError::new(Code::Usage, format!("{} cannot be written", to.display()))
             .why(e.to_string())
             .hint("choose a new file in a writable directory")

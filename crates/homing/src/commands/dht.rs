@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::dht::{
     DhtConvergence, DhtIntervals, DhtLookup, DhtPeer, DhtPeerState, DhtPeers, DhtStats,
 };
@@ -17,15 +17,9 @@ use crate::session::Session;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Inspect or query the distributed hash table
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("dht"))]
-pub(crate) struct DhtArgs {
-    #[command(subcommand)]
-    command: DhtCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum DhtCommand {
+#[command(after_help = help_text!("dht"))]
+pub(crate) enum DhtCommand {
     /// List the routing table, closest node IDs first
     #[command(after_help = help_text!("dht-peers"))]
     Peers,
@@ -40,8 +34,8 @@ enum DhtCommand {
     Stats,
 }
 
-pub(crate) async fn run(session: &Session, args: DhtArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: DhtCommand) -> Outcome {
+    match command {
         DhtCommand::Peers => peers(session).await,
         DhtCommand::Lookup { key } => lookup(session, &key).await,
         DhtCommand::Stats => stats(session).await,

@@ -18,22 +18,16 @@ const ZONES: [&str; 2] = ["agent.internal", "d.f.ip6.arpa"];
 const PORT: u16 = 53;
 
 /// Resolve agent names through DNS
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("dns"))]
-pub(crate) struct DnsArgs {
-    #[command(subcommand)]
-    command: DnsCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum DnsCommand {
+#[command(after_help = help_text!("dns"))]
+pub(crate) enum DnsCommand {
     /// Print the resolver configuration for agent names
     #[command(after_help = help_text!("dns-setup"))]
     Setup(SetupArgs),
 }
 
 #[derive(Debug, Args)]
-struct SetupArgs {
+pub(crate) struct SetupArgs {
     /// Print the configuration without applying it
     #[arg(long, required = true)]
     print: bool,
@@ -71,8 +65,8 @@ struct File {
     text: String,
 }
 
-pub(crate) async fn run(session: &Session, args: DnsArgs) -> Outcome {
-    let DnsCommand::Setup(SetupArgs { resolver, .. }) = args.command;
+pub(crate) async fn run(session: &Session, command: DnsCommand) -> Outcome {
+    let DnsCommand::Setup(SetupArgs { resolver, .. }) = command;
     let setup = setup(resolver, listen(session).await?);
     let bare = || setup.files.iter().map(|f| f.text.trim_end().to_owned()).collect();
     session.finish(&setup, bare, || text(&setup))

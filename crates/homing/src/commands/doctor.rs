@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use clap::Args;
 use homing_api::Code;
 use homing_api::network::{Check, Doctor, Outcome as Verdict};
 use homing_api::{ApiError, HOMING, Schema};
@@ -19,12 +18,7 @@ use crate::session::{Session, api_error};
 
 const RESTORE: &str = "restore it from a backup; peers can restore trust, but not messages";
 
-/// Diagnose common problems and suggest fixes
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("doctor"))]
-pub(crate) struct DoctorArgs {}
-
-pub(crate) async fn run(session: &Session, _: &DoctorArgs) -> Outcome {
+pub(crate) async fn run(session: &Session) -> Outcome {
     let key_file = session.identity_file().await.unwrap_or_else(|_| session.home.identity());
     let home = &session.home;
     let mut checks = vec![

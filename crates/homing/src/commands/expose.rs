@@ -13,6 +13,7 @@ use super::attest::require::RequireArgs;
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome, card};
 use crate::output;
+use crate::pipes::address::bracketed;
 use crate::render::{Table, words, yes_no};
 use crate::session::{Session, daemon_stopped};
 
@@ -163,7 +164,7 @@ async fn show(session: &Session, exposed: &Exposed) {
     session.out.result(exposed, names, || {
         format!("{mark} {} exposes {} to trusted peers\n", service.name, service.target)
     });
-    if matches!(session.out.format, output::Format::Auto | output::Format::Table)
+    if session.out.format.is_text()
         && let Ok(client) = session.client()
         && let Ok(info) = client.info().await
     {
@@ -186,11 +187,6 @@ fn usage(me: &str, service: &ServiceView) -> String {
         text += &format!("              (by default http://127.0.0.1:7420/@{me}/{name}/)\n");
     }
     text
-}
-
-/// Puts an address in brackets, as `homing forward` expects.
-fn bracketed(peer: &str) -> String {
-    if peer.contains(':') { format!("[{peer}]") } else { peer.to_owned() }
 }
 
 /// Returns whether the target is the usual port or socket of another protocol.

@@ -1,6 +1,6 @@
 //! The `homing gossip` commands.
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::gossip::GossipStats;
 
 use super::Outcome;
@@ -8,27 +8,16 @@ use crate::render::{fields, traffic, words};
 use crate::session::Session;
 
 /// Inspect the gossip protocol that spreads agent records
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("gossip"))]
-pub(crate) struct GossipArgs {
-    #[command(subcommand)]
-    command: GossipCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum GossipCommand {
+#[command(after_help = help_text!("gossip"))]
+pub(crate) enum GossipCommand {
     /// Show gossip peers, record counts and traffic
     #[command(after_help = help_text!("gossip"))]
     Stats,
 }
 
-pub(crate) async fn run(session: &Session, args: GossipArgs) -> Outcome {
-    match args.command {
-        GossipCommand::Stats => stats(session).await,
-    }
-}
-
-async fn stats(session: &Session) -> Outcome {
+pub(crate) async fn run(session: &Session, command: GossipCommand) -> Outcome {
+    let GossipCommand::Stats = command;
     let stats = session.client()?.gossip_stats().await?;
     session.finish(&stats, || vec![stats.entries.to_string()], || stats_text(&stats))
 }

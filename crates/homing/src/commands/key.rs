@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Address, IdentityKey, NodeId, PublicKey};
 use homing_node::identity_file::{self, IdentityFileError};
@@ -15,15 +15,9 @@ use crate::render::fields;
 use crate::session::{Session, api_error};
 
 /// Create, import or inspect this agent's key
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("key"))]
-pub(crate) struct KeyArgs {
-    #[command(subcommand)]
-    command: KeyCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum KeyCommand {
+#[command(after_help = help_text!("key"))]
+pub(crate) enum KeyCommand {
     /// Create an identity unless one exists
     #[command(after_help = help_text!("key-init"))]
     Init,
@@ -74,8 +68,8 @@ impl KeyFacts {
     }
 }
 
-pub(crate) async fn run(session: &Session, args: KeyArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: KeyCommand) -> Outcome {
+    match command {
         KeyCommand::Init => create(session, &session.identity_file().await?, None),
         KeyCommand::Import { file } => {
             let file = if file == Path::new("-") { "/dev/stdin".into() } else { file };

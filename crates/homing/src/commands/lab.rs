@@ -15,21 +15,15 @@ mod roster;
 mod runner;
 mod simulate;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
 use super::Outcome;
 use crate::session::Session;
 
 /// Simulate fleets under churn to choose a strategy and settings
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("lab"))]
-pub(crate) struct LabArgs {
-    #[command(subcommand)]
-    command: LabCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum LabCommand {
+#[command(after_help = help_text!("lab"))]
+pub(crate) enum LabCommand {
     Simulate(Box<simulate::SimulateArgs>),
     Compare(Box<compare::CompareArgs>),
     Plan(plan::PlanArgs),
@@ -37,8 +31,8 @@ enum LabCommand {
     Record(record::RecordArgs),
 }
 
-pub(crate) async fn run(session: &Session, args: LabArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: LabCommand) -> Outcome {
+    match command {
         LabCommand::Simulate(args) => simulate::run(session, &args).await,
         LabCommand::Compare(args) => compare::run(session, &args).await,
         LabCommand::Plan(args) => plan::run(session, &args).await,

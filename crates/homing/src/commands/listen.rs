@@ -153,7 +153,7 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
     let mut announced = false;
     loop {
         let error = tokio::select! {
-            error = server.serve_until_disconnect(&mut announced) => error,
+            ended = server.serve(&mut announced) => ended.err().unwrap_or_else(daemon_stopped),
             Some(ended) = served.recv() => return ended.map(|()| OK),
         };
         if !(args.resume && announced) {
@@ -164,13 +164,6 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
 }
 
 impl Server {
-    async fn serve_until_disconnect(self: &Arc<Self>, announced: &mut bool) -> ApiError {
-        match self.serve(announced).await {
-            Ok(()) => daemon_stopped(),
-            Err(error) => error,
-        }
-    }
-
     async fn serve(self: &Arc<Self>, announced: &mut bool) -> Result<(), ApiError> {
         let request = ListenRequest { service: self.service.clone(), protocol: self.protocol() };
         let mut events = self.client.listen(&request).await?;

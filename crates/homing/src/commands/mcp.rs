@@ -28,7 +28,7 @@ mod tools;
 
 use std::str::FromStr;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_node::mcp::wire;
@@ -40,15 +40,9 @@ use crate::session::Session;
 pub(crate) const SERVICE: &str = "mcp";
 
 /// Share MCP servers with trusted peers, or use theirs
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("mcp"))]
-pub(crate) struct McpArgs {
-    #[command(subcommand)]
-    command: McpCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum McpCommand {
+#[command(after_help = help_text!("mcp"))]
+pub(crate) enum McpCommand {
     /// Expose an MCP server to trusted peers; persists across restarts
     #[command(after_help = help_text!("mcp-expose"))]
     Expose(expose::ExposeArgs),
@@ -63,8 +57,8 @@ enum McpCommand {
     Serve(serve::ServeArgs),
 }
 
-pub(crate) async fn run(session: &Session, args: McpArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: McpCommand) -> Outcome {
+    match command {
         McpCommand::Expose(args) => expose::run(session, &args).await,
         McpCommand::Connect(args) => connect::run(session, &args).await,
         McpCommand::Install(args) => install::run(session, &args).await,
@@ -84,10 +78,7 @@ impl FromStr for Target {
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
         let (peer, service) = text.split_once('/').unwrap_or((text, SERVICE));
-        let service = service.parse::<Service>().map_err(|e| {
-            ApiError::new(Code::Usage, format!("{service:?} is not a valid service name"))
-                .why(e.to_string())
-        })?;
+        let service = tools::service(service)?;
         if peer.is_empty() {
             return Err(ApiError::new(
                 Code::Usage,

@@ -1,6 +1,6 @@
 //! `homing name`: lists peer names and manages aliases.
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::peers::{AliasKind, AliasRequest, Aliases};
 use homing_base::Name;
 
@@ -9,15 +9,9 @@ use crate::render::Table;
 use crate::session::Session;
 
 /// List peer names and manage local aliases
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("name"))]
-pub(crate) struct NameArgs {
-    #[command(subcommand)]
-    command: NameCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum NameCommand {
+#[command(after_help = help_text!("name"))]
+pub(crate) enum NameCommand {
     /// List aliases, pinned names and the names of trusted peers
     #[command(after_help = help_text!("name-list"))]
     List,
@@ -35,8 +29,8 @@ enum NameCommand {
     },
 }
 
-pub(crate) async fn run(session: &Session, args: NameArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: NameCommand) -> Outcome {
+    match command {
         NameCommand::List => {
             let aliases = session.client()?.aliases().await?;
             let names = || aliases.names.iter().map(|n| n.name.to_string()).collect();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::peers::{Path, PathKind, PeerSummary, Pong};
-use homing_api::{ApiError, Client, Code, HOMING};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::time::parse_duration;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -35,7 +35,7 @@ pub(crate) struct PingArgs {
 }
 
 /// The result of one ping.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Attempt {
     seq: u32,
     rtt_ms: Option<f64>,
@@ -72,7 +72,6 @@ struct Report {
 
 struct Run<'a> {
     session: &'a Session,
-    client: &'a Client,
     started: Instant,
     peer: Option<PeerSummary>,
     attempts: Vec<Attempt>,
@@ -83,12 +82,9 @@ struct Run<'a> {
 }
 
 pub(crate) async fn run(session: &Session, args: &PingArgs) -> Outcome {
-    let client = session.client()?;
-    let started = Instant::now();
     let mut run = Run {
         session,
-        client,
-        started,
+        started: Instant::now(),
         peer: None,
         attempts: Vec::new(),
         direct_after: None,
@@ -122,7 +118,7 @@ impl Run<'_> {
     }
 
     async fn once(&mut self, seq: u32, args: &PingArgs) -> Result<(), ApiError> {
-        match self.client.ping(&args.peer, self.session.answer_timeout()).await {
+        match self.session.client()?.ping(&args.peer, self.session.answer_timeout()).await {
             Ok(pong) => self.on_pong(seq, pong),
             Err(error) if error.code == Code::ScopeDenied => {
                 return Err(error.hint(format!(
@@ -144,7 +140,7 @@ impl Run<'_> {
     }
 
     fn on_pong(&mut self, seq: u32, pong: Pong) {
-        if self.prints_text() {
+        if self.session.out.format.is_text() {
             if self.peer.is_none() {
                 let peer = &pong.peer;
                 output::show(&format!("PING {} ({})\n", peer.label(), peer.address.fmt_short()));
@@ -168,17 +164,10 @@ impl Run<'_> {
     }
 
     fn on_failure(&mut self, seq: u32, error: ApiError) {
-        if self.prints_text() {
+        if self.session.out.format.is_text() {
             output::show(&format!("seq={seq} no answer: {error}\n"));
         }
-        self.record(Attempt {
-            seq,
-            rtt_ms: None,
-            path: None,
-            remote: None,
-            reason: None,
-            error: Some(error.code),
-        });
+        self.record(Attempt { seq, error: Some(error.code), ..Attempt::default() });
         self.last_error = Some(error);
     }
 
@@ -188,10 +177,6 @@ impl Run<'_> {
             self.session.out.line(&Line { schema, attempt: &attempt });
         }
         self.attempts.push(attempt);
-    }
-
-    fn prints_text(&self) -> bool {
-        matches!(self.session.out.format, output::Format::Auto | output::Format::Table)
     }
 
     fn finish(self, args: &PingArgs) -> Outcome {

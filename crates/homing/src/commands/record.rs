@@ -29,15 +29,9 @@ use crate::render::{fields, listed};
 use crate::session::Session;
 
 /// Create, inspect and withdraw signed records without a daemon
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("record"))]
-pub(crate) struct RecordArgs {
-    #[command(subcommand)]
-    command: RecordCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum RecordCommand {
+#[command(after_help = help_text!("record"))]
+pub(crate) enum RecordCommand {
     /// Sign a record
     #[command(after_help = help_text!("record-new"))]
     New(NewArgs),
@@ -74,14 +68,14 @@ enum RecordCommand {
 }
 
 #[derive(Debug, Args)]
-struct SignArgs {
+pub(crate) struct SignArgs {
     /// Output file [default: standard output]
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
-struct NewArgs {
+pub(crate) struct NewArgs {
     #[command(flatten)]
     sign: SignArgs,
     /// The name to claim
@@ -136,8 +130,8 @@ struct CardView {
     sha256: String,
 }
 
-pub(crate) async fn run(session: &Session, args: RecordArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: RecordCommand) -> Outcome {
+    match command {
         RecordCommand::New(args) => new(session, args).await,
         RecordCommand::Show { file } => show(session, &file),
         RecordCommand::Withdraw { sign, after } => withdraw(session, &sign, Seq(after)).await,

@@ -45,10 +45,7 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
     }
     let count = args.count.map_or(usize::MAX, |count| count as usize);
     for message in unread.iter().take(count) {
-        show(session, message);
-        if !args.peek && shows_bodies(session) {
-            acknowledge(session, &message.rest).await?;
-        }
+        deliver(session, message, args.peek).await?;
     }
     Ok(OK)
 }
@@ -80,10 +77,7 @@ pub(crate) async fn follow(
             serde_json::from_str(&event.data).map_err(|e| {
                 ApiError::new(Code::Internal, format!("the daemon sent an invalid message: {e}"))
             })?;
-        show(session, &message);
-        if !peek && shows_bodies(session) {
-            acknowledge(session, &message.rest).await?;
-        }
+        deliver(session, &message, peek).await?;
         seen += 1;
     }
     Ok(OK)
@@ -94,9 +88,18 @@ fn shows_bodies(session: &Session) -> bool {
     session.out.format != Format::Name
 }
 
-async fn acknowledge(session: &Session, message: &InboxMessage) -> Result<(), ApiError> {
-    let read = MessageRef { from: message.from.node_id, id: message.id };
-    session.client()?.acknowledge(vec![read]).await.map(|_| ())
+/// Prints a message, and marks it as read if its body was shown and `peek` is not set.
+async fn deliver(
+    session: &Session,
+    message: &WithExactJson<InboxMessage>,
+    peek: bool,
+) -> Result<(), ApiError> {
+    show(session, message);
+    if !peek && shows_bodies(session) {
+        let read = MessageRef { from: message.rest.from.node_id, id: message.rest.id };
+        session.client()?.acknowledge(vec![read]).await?;
+    }
+    Ok(())
 }
 
 /// Prints a message, indenting any continuation lines.

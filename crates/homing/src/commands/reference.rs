@@ -7,8 +7,9 @@ use clap::{Args, Subcommand};
 use homing_api::references::{PublishReference, Reference, ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code, HOMING};
 
+use super::Outcome;
 use super::content::absolute_path;
-use super::{OK, Outcome};
+use super::delegation::write_new;
 use crate::options::whole_seconds;
 use crate::render::{Table, fields, listed, words};
 use crate::session::Session;
@@ -40,15 +41,9 @@ pub(crate) struct PublishArgs {
 }
 
 /// Manage references
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("ref"))]
-pub(crate) struct RefArgs {
-    #[command(subcommand)]
-    command: RefCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum RefCommand {
+#[command(after_help = help_text!("ref"))]
+pub(crate) enum RefCommand {
     /// List this agent's references and those it keeps for others
     #[command(after_help = help_text!("ref-list"))]
     List,
@@ -126,19 +121,15 @@ pub(crate) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
         keepers: args.keepers,
     };
     let reference = session.client()?.publish_reference(&request).await?;
-    show(session, &reference);
-    Ok(OK)
+    show(session, &reference)
 }
 
-pub(crate) async fn run(session: &Session, args: RefArgs) -> Outcome {
+pub(crate) async fn run(session: &Session, command: RefCommand) -> Outcome {
     let client = session.client()?;
-    match args.command {
+    match command {
         RefCommand::List => list(session).await,
         RefCommand::History { name } => history(session, &name).await,
-        RefCommand::Renew { name } => {
-            show(session, &client.renew_reference(&name).await?);
-            Ok(OK)
-        }
+        RefCommand::Renew { name } => show(session, &client.renew_reference(&name).await?),
         RefCommand::Withdraw { name } => {
             let reference = client.withdraw_reference(&name).await?;
             let text =
@@ -191,7 +182,7 @@ fn resolved(found: &ReferenceResolution) -> String {
     ])
 }
 
-fn show(session: &Session, reference: &Reference) {
+fn show(session: &Session, reference: &Reference) -> Outcome {
     let keeper = |k: &homing_api::references::Keeper| match k.holds_until {
         Some(until) => format!("{} ({})", k.peer.label(), words::left(until)),
         None if !k.trusted => {
@@ -212,7 +203,7 @@ fn show(session: &Session, reference: &Reference) {
             ("kept by", if keepers.is_empty() { away.to_owned() } else { keepers.join(", ") }),
         ])
     };
-    session.out.result(reference, || vec![reference.ipns.clone().unwrap_or_default()], text);
+    session.finish(reference, || vec![reference.ipns.clone().unwrap_or_default()], text)
 }
 
 async fn list(session: &Session) -> Outcome {
@@ -258,21 +249,11 @@ async fn export(session: &Session, reference: &str, to: Option<PathBuf>) -> Outc
     if let Some(path) = &to {
         let bytes = data_encoding::BASE64.decode(record.record.as_bytes());
         let bytes = bytes.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
-        write_new(path, &bytes)?;
+        write_new(path, &bytes, 0o666)?;
     }
     let text = || match &to {
         Some(path) => format!("{}\n", path.display()),
         None => fields(&[("IPNS name", record.ipns.clone()), ("record", record.record.clone())]),
     };
     session.finish(&record, || vec![record.record.clone()], text)
-}
-
-fn write_new(path: &std::path::Path, bytes: &[u8]) -> Result<(), ApiError> {
-    use std::io::Write;
-    let file = std::fs::OpenOptions::new().write(true).create_new(true).open(path);
-    file.and_then(|mut file| file.write_all(bytes)).map_err(|e| {
-        ApiError::new(Code::Usage, format!("{} cannot be written", path.display()))
-            .why(e.to_string())
-            .hint("choose a new file in a writable directory")
-    })
 }

@@ -19,22 +19,16 @@ use crate::render::fields;
 use crate::session::Session;
 
 /// Run an HTTP registry where clients can find agents without a daemon
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("registry"))]
-pub(crate) struct RegistryArgs {
-    #[command(subcommand)]
-    command: RegistryCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum RegistryCommand {
+#[command(after_help = help_text!("registry"))]
+pub(crate) enum RegistryCommand {
     /// Run a registry in the foreground and print its URL
     #[command(after_help = help_text!("registry-serve"))]
     Serve(ServeArgs),
 }
 
 #[derive(Debug, Args)]
-pub(super) struct ServeArgs {
+pub(crate) struct ServeArgs {
     /// TCP address for HTTP [default: 127.0.0.1:7400]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
@@ -75,8 +69,8 @@ struct Ready {
     home: String,
 }
 
-pub(crate) async fn run(session: &Session, args: RegistryArgs) -> Outcome {
-    let RegistryCommand::Serve(args) = args.command;
+pub(crate) async fn run(session: &Session, command: RegistryCommand) -> Outcome {
+    let RegistryCommand::Serve(args) = command;
     role::serve(session, "registry", settings(&args), print).await
 }
 

@@ -21,22 +21,16 @@ use crate::render::{fields, words};
 use crate::session::Session;
 
 /// Run a relay for agents that cannot connect directly
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("relay"))]
-pub(crate) struct RelayArgs {
-    #[command(subcommand)]
-    command: RelayCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum RelayCommand {
+#[command(after_help = help_text!("relay"))]
+pub(crate) enum RelayCommand {
     /// Run a relay in the foreground and print its --relay URL
     #[command(after_help = help_text!("relay-serve"))]
     Serve(ServeArgs),
 }
 
 #[derive(Debug, Args)]
-pub(super) struct ServeArgs {
+pub(crate) struct ServeArgs {
     /// TCP address for HTTPS [default: port 3340 on all addresses]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
@@ -87,8 +81,8 @@ struct Ready {
     fleets: Vec<FleetId>,
 }
 
-pub(crate) async fn run(session: &Session, args: RelayArgs) -> Outcome {
-    let RelayCommand::Serve(args) = args.command;
+pub(crate) async fn run(session: &Session, command: RelayCommand) -> Outcome {
+    let RelayCommand::Serve(args) = command;
     role::serve(session, "relay", settings(&args), print).await
 }
 

@@ -1,6 +1,5 @@
 //! `homing send` and `homing outbox`: send messages and track their delivery.
 
-use std::io::Read;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -15,7 +14,7 @@ use super::progress::{Progress, cancelled};
 use super::{OK, Outcome};
 use crate::output;
 use crate::render::{Table, words};
-use crate::session::Session;
+use crate::session::{Session, read_stdin};
 
 /// The maximum body size; larger data must be sent as a file.
 const BODY_BYTES_MAX: usize = 32 * 1_024;
@@ -139,11 +138,8 @@ async fn wait_for_delivery(
 /// Fails if the peer rejected our attestation. A receipt omits that cause, so this opens a stream.
 async fn check_evidence(session: &Session, message: &OutboxMessage) -> Result<(), ApiError> {
     let (peer, id) = (message.to.node_id.to_string(), message.id);
-    match session
-        .client()?
-        .connect(&peer, homing_base::Service::MESSAGE, session.answer_timeout())
-        .await
-    {
+    let service = homing_base::Service::MESSAGE;
+    match session.client()?.connect(&peer, service, session.answer_timeout()).await {
         Err(error) if error.code == Code::AttestationRejected => {
             Err(error.hint(format!("delivery continues; to stop it: {HOMING} outbox cancel {id}")))
         }
@@ -179,8 +175,7 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
     let client = session.client()?;
     if let Some(OutboxCommand::Cancel { id }) = &args.command {
         let done = client.cancel_message(*id).await?;
-        session.out.result(&done, || vec![id.to_string()], || format!("{id} cancelled\n"));
-        return Ok(OK);
+        return session.finish(&done, || vec![id.to_string()], || format!("{id} cancelled\n"));
     }
     let list = client.outbox().await?;
     let names = || list.messages.iter().map(|m| m.id.to_string()).collect();
@@ -223,10 +218,8 @@ fn body(text: &str) -> Result<String, ApiError> {
     if text != "-" {
         return Ok(text.to_owned());
     }
-    let mut input = Vec::new();
     // UTF-16 takes up to twice the space, so input truncated here still exceeds the limit.
-    let read = std::io::stdin().take(2 * BODY_BYTES_MAX as u64 + 4).read_to_end(&mut input);
-    read.map_err(|e| ApiError::new(Code::Usage, "cannot read standard input").why(e.to_string()))?;
+    let input = read_stdin(2 * BODY_BYTES_MAX as u64 + 4)?;
     String::from_utf8(input)
         .or_else(|e| crate::json::decode("standard input", e.as_bytes()))
         .map_err(|e| e.hint(format!("send binary data as a file: {HOMING} send PEER --file FILE")))

@@ -24,7 +24,7 @@ use self::systemctl::{Scope, Unit};
 use self::target::{Role, Selection, Target};
 use super::{OK, Outcome};
 use crate::output;
-use crate::render::fields;
+use crate::render::{fields, yes_no};
 use crate::session::Session;
 
 /// Keep this agent running across crashes and reboots with systemd
@@ -137,11 +137,8 @@ impl Report {
     }
 
     fn print(&self, session: &Session, heading: &str) {
-        session.out.result(
-            self,
-            || vec![self.unit.clone()],
-            || format!("{heading}{}", self.text()),
-        );
+        let text = || format!("{heading}{}", self.text());
+        session.out.result(self, || vec![self.unit.clone()], text);
     }
 
     fn text(&self) -> String {
@@ -153,7 +150,7 @@ impl Report {
             ("unit", self.unit.clone()),
             ("file", file.display().to_string()),
             ("home", self.home.clone()),
-            ("enabled", if self.enabled { "yes" } else { "no" }.to_owned()),
+            ("enabled", yes_no(self.enabled).to_owned()),
             ("state", format!("{}{pid}", self.state)),
         ];
         rows.extend(self.status.clone().map(|status| ("status", status)));

@@ -94,6 +94,14 @@ pub(crate) struct DaemonState {
     pub(crate) info: Option<Info>,
 }
 
+impl DaemonState {
+    /// Describes a running daemon, or a stopped one if there is no `info`.
+    pub(crate) fn new(info: Option<Info>, changed: Option<bool>) -> Self {
+        let pid = info.as_ref().map(|info| info.pid);
+        Self { schema: "homing.daemon/v1", running: info.is_some(), changed, pid, info }
+    }
+}
+
 /// The result of a start, including the fleet joined with `--join`.
 #[derive(Serialize)]
 struct Started<'a> {
@@ -106,18 +114,13 @@ struct Started<'a> {
 impl StartArgs {
     /// Converts the flags to configuration keys, joining lists with commas.
     pub(crate) fn settings(&self) -> Settings {
-        let mut settings = Vec::new();
-        let mut put = |key, value| settings.push((key, value));
-        if let Some(name) = &self.hostname {
-            put("name", name.to_string());
-        }
-        if let Some(listen) = &self.listen {
-            put("listen", listen.to_string());
-        }
+        let mut settings = Settings::new();
+        settings.extend(self.hostname.as_ref().map(|name| ("name", name.to_string())));
+        settings.extend(self.listen.map(|listen| ("listen", listen.to_string())));
         let relays: Vec<_> = self.relay.iter().map(ToString::to_string).collect();
         for (key, list) in [("relays", &relays), ("peers", &self.peer)] {
             if !list.is_empty() {
-                put(key, list.join(","));
+                settings.push((key, list.join(",")));
             }
         }
         if self.tun {
@@ -183,15 +186,12 @@ impl StartArgs {
             push("--listen", listen.to_string());
         }
         self.set.iter().for_each(|(key, value)| push("--set", format!("{key}={value}")));
-        if self.tun {
-            flags.push("--tun".into());
-        }
-        if self.join.ephemeral {
-            flags.push("--ephemeral".into());
-        }
-        if self.takeover {
-            flags.push("--takeover".into());
-        }
+        let switches = [
+            ("--tun", self.tun),
+            ("--ephemeral", self.join.ephemeral),
+            ("--takeover", self.takeover),
+        ];
+        flags.extend(switches.into_iter().filter(|(_, on)| *on).map(|(flag, _)| flag.to_owned()));
         flags.extend(self.owner.to_flags());
         flags
     }
@@ -234,7 +234,6 @@ pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome
 /// Prints the state of the running daemon, the fleet that it has joined and any warnings.
 async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outcome {
     let info = wait_until_online(session).await?;
-    let pid = Some(info.pid);
     let head = match changed {
         true => format!("{} daemon running (pid {})\n", session.out.good("✓"), info.pid),
         false => format!("unchanged: daemon running (pid {})\n", info.pid),
@@ -242,13 +241,7 @@ async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outco
     let joined =
         fleet.as_ref().map(|fleet| join_flags::summary(session, fleet)).unwrap_or_default();
     let text = format!("{head}{}{joined}", info::block(&info));
-    let state = DaemonState {
-        schema: "homing.daemon/v1",
-        running: true,
-        changed: Some(changed),
-        pid,
-        info: Some(info),
-    };
+    let state = DaemonState::new(Some(info), Some(changed));
     let names = || state.info.iter().map(|i| i.node_id.to_string()).collect();
     session.out.result(&Started { state: &state, fleet: fleet.as_ref() }, names, || text);
     config::warn_about_saved_flags(session)?;

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
-use crate::output::{self, Format};
+use crate::output;
 use crate::render::{Table, fields, identity, listed, words};
 use crate::session::Session;
 
@@ -43,8 +43,7 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
     }
     let status = overview(session, args).await?;
     show(session, args, &status);
-    let is_overview =
-        args.peer.is_none() && matches!(session.out.format, Format::Auto | Format::Table);
+    let is_overview = args.peer.is_none() && session.out.format.is_text();
     if is_overview
         && session.client()?.export_fleets().await.is_ok_and(|all| !all.updates.is_empty())
     {
@@ -203,8 +202,4 @@ fn one(peer: &WithPresence<PeerStatus>, verdict: Option<String>) -> String {
     pairs.extend(peer.why.clone().map(|why| ("why", why + &code.unwrap_or_default())));
     pairs.extend(peer.hint.as_ref().map(|hint| ("try", hint.clone())));
     fields(&pairs)
-}
-
-pub(crate) async fn of(session: &Session, peer: &str) -> Result<Option<PeerStatus>, ApiError> {
-    Ok(session.client()?.status(Some(peer)).await?.peers.into_iter().next())
 }

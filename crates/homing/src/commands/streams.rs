@@ -18,7 +18,7 @@ use super::{OK, Outcome};
 use crate::output;
 use crate::pipes::address::PeerService;
 use crate::pipes::carry::carry;
-use crate::pipes::dial::{Dialer, Preamble, expect_bytes, is_transient};
+use crate::pipes::dial::{Dialer, Preamble, expect_bytes, is_outage, is_transient};
 use crate::pipes::end::End;
 use crate::pipes::stdio::{HANGUP_GRACE, Stdio, proxy_hangup};
 use crate::pipes::{ByteCounts, resume};
@@ -92,7 +92,7 @@ async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcom
         };
         let permanent = match unserved {
             Some(since) => since.elapsed() >= UNSERVED_MAX,
-            None => !is_retryable(&error),
+            None => !is_outage(&error),
         };
         let late = session.timeout.is_some_and(|t| started.elapsed() >= t);
         if !args.retry || permanent || late || !stdio.can_reconnect(interrupted) {
@@ -123,14 +123,6 @@ async fn open(
     let timeout = session.answer_timeout();
     let stream = client.connect_socket(&args.peer, args.service.as_str(), timeout).await?;
     expect_bytes(stream.protocol).map(|()| stream)
-}
-
-fn is_retryable(error: &ApiError) -> bool {
-    use Code::{NoRoute, PeerOffline, RelayUnavailable, StreamBroken, TargetDown, Timeout};
-    matches!(
-        error.code,
-        NoRoute | PeerOffline | RelayUnavailable | StreamBroken | TargetDown | Timeout
-    )
 }
 
 fn possible_loss() -> ApiError {

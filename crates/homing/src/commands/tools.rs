@@ -34,11 +34,6 @@ pub(crate) struct EventsArgs {
     count: Option<u32>,
 }
 
-/// Print the daemon's metrics in Prometheus text format
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("metrics"))]
-pub(crate) struct MetricsArgs {}
-
 /// Send a raw request to the daemon's local API
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("api"))]
@@ -147,11 +142,8 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
 pub(crate) async fn metrics(session: &Session) -> Outcome {
     let text = session.client()?.metrics().await?;
     if session.out.format.is_json() {
-        session.out.result(
-            &json!({"schema": "homing.metrics/v1", "text": text}),
-            Vec::new,
-            String::new,
-        );
+        let metrics = json!({"schema": "homing.metrics/v1", "text": text});
+        session.out.result(&metrics, Vec::new, String::new);
     } else {
         output::print(&text);
     }

@@ -1,6 +1,6 @@
 //! `homing topic`: events between trusted peers.
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_base::Topic;
 
 use super::{Outcome, recv};
@@ -8,15 +8,9 @@ use crate::render::{Table, words, yes_no};
 use crate::session::Session;
 
 /// Publish events or subscribe to them
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("topic"))]
-pub(crate) struct TopicArgs {
-    #[command(subcommand)]
-    command: TopicCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum TopicCommand {
+#[command(after_help = help_text!("topic"))]
+pub(crate) enum TopicCommand {
     /// Publish an event to all subscribed trusted peers
     #[command(after_help = help_text!("topic-pub"))]
     Pub {
@@ -51,8 +45,8 @@ enum TopicCommand {
     },
 }
 
-pub(crate) async fn run(session: &Session, args: TopicArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: TopicCommand) -> Outcome {
+    match command {
         TopicCommand::Pub { topic, text } => publish(session, topic, text).await,
         TopicCommand::Sub { topic, from, keep, count } => {
             let client = session.client()?;

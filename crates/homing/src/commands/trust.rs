@@ -46,11 +46,6 @@ pub(crate) struct HandshakeArgs {
     wait: bool,
 }
 
-/// List requests awaiting your approval
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("pending"))]
-pub(crate) struct PendingArgs {}
-
 /// Approve a request, or change what a trusted peer may use
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("approve"))]
@@ -77,15 +72,9 @@ pub(crate) struct RejectArgs {
 }
 
 /// List, inspect or revoke trust
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("trust"))]
-pub(crate) struct TrustArgs {
-    #[command(subcommand)]
-    command: TrustCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum TrustCommand {
+#[command(after_help = help_text!("trust"))]
+pub(crate) enum TrustCommand {
     /// List the trust state of every peer; -o name lists only trusted peers
     #[command(after_help = help_text!("trust-list"))]
     List,
@@ -110,8 +99,8 @@ pub(crate) struct RevokeArgs {
     yes: bool,
 }
 
-pub(crate) async fn run(session: &Session, args: TrustArgs) -> Outcome {
-    match args.command {
+pub(crate) async fn run(session: &Session, command: TrustCommand) -> Outcome {
+    match command {
         TrustCommand::List => list(session).await,
         TrustCommand::Show { peer } => show(session, &peer).await,
         TrustCommand::Revoke(args) => revoke(session, &args).await,
@@ -164,11 +153,8 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
 
 /// Returns whether the peer lets us use all of `services`.
 fn grants(entry: &TrustEntry, services: &[Service]) -> bool {
-    entry
-        .trust
-        .allowed_by_peer
-        .as_ref()
-        .is_none_or(|allowed| services.iter().all(|s| allowed.contains(s)))
+    let allowed = entry.trust.allowed_by_peer.as_ref();
+    allowed.is_none_or(|allowed| services.iter().all(|s| allowed.contains(s)))
 }
 
 /// Waits until trust is mutual and covers `services`, or the peer declines.

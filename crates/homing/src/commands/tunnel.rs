@@ -7,10 +7,13 @@ use std::time::Duration;
 use homing_api::client::RawStream;
 use homing_api::streams::{Protocol, StreamState};
 use homing_api::{ApiError, Client, Code, HOMING};
+use homing_base::Service;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, Response};
+
+use crate::session::Session;
 
 /// The maximum size of a buffered body.
 pub(crate) const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
@@ -27,6 +30,11 @@ pub(crate) struct Tunnel {
 }
 
 impl Tunnel {
+    pub(crate) fn new(session: &Session, peer: &str, service: &Service) -> Result<Self, ApiError> {
+        let (client, timeout) = (session.client()?.clone(), session.answer_timeout());
+        Ok(Self { client, peer: peer.to_owned(), service: service.to_string(), timeout })
+    }
+
     /// Opens a stream to the service.
     pub(crate) async fn open(&self) -> Result<RawStream, ApiError> {
         let stream = self.client.connect(&self.peer, &self.service, self.timeout).await?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use homing_api::peers::{PathKind, PeerStatus};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
@@ -11,7 +11,7 @@ use homing_base::fleet::MemberName;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{Outcome, launch, start, status, trust};
+use super::{Outcome, launch, start, trust};
 use crate::render::words;
 use crate::session::Session;
 
@@ -20,15 +20,9 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Wait for a connection, an approval or a direct path
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true, after_help = help_text!("wait"))]
-pub(crate) struct WaitArgs {
-    #[command(subcommand)]
-    what: Condition,
-}
-
 #[derive(Debug, Subcommand)]
-enum Condition {
+#[command(after_help = help_text!("wait"))]
+pub(crate) enum Condition {
     /// Wait until this agent is reachable, or a trusted peer is connected
     #[command(after_help = help_text!("wait-online"))]
     Online {
@@ -57,10 +51,10 @@ struct WaitResult {
     elapsed_ms: u128,
 }
 
-pub(crate) async fn run(session: &Session, args: &WaitArgs) -> Outcome {
+pub(crate) async fn run(session: &Session, command: &Condition) -> Outcome {
     let started = Instant::now();
     launch::running(session).await?;
-    match &args.what {
+    match command {
         Condition::Trusted { peer: Some(peer) } => {
             trust::wait_for_approval(session, peer, &[]).await?
         }
@@ -109,9 +103,9 @@ async fn path_status(
     wanted: &[PathKind],
 ) -> Result<Option<PeerStatus>, ApiError> {
     let is_member = homing_node::spelling::peer(peer).parse::<MemberName>().is_ok();
-    let status = match status::of(session, peer).await {
+    let status = match session.client()?.status(Some(peer)).await {
         Err(error) if is_member && error.code == Code::NotFound => None,
-        status => status?,
+        status => status?.peers.into_iter().next(),
     };
     if status.as_ref().is_some_and(|s| s.trust.is_by_fleet() && !wanted.contains(&s.path.kind)) {
         // Every policy allows this service.
@@ -124,21 +118,17 @@ async fn path(session: &Session, peer: &str, wanted: &[PathKind]) -> Result<(), 
     let deadline = Instant::now() + session.timeout.unwrap_or(TIMEOUT_DEFAULT);
     loop {
         let status = path_status(session, peer, wanted).await?;
-        if status
-            .as_ref()
-            .is_some_and(|s| wanted.contains(&s.path.kind) && !has_ended(s.trust.state))
-        {
+        let is_reached =
+            |s: &PeerStatus| wanted.contains(&s.path.kind) && !has_ended(s.trust.state);
+        if status.as_ref().is_some_and(is_reached) {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            let why = status.as_ref().map_or_else(
-                || "the peer is unknown".to_owned(),
-                |s| {
-                    s.why
-                        .clone()
-                        .unwrap_or_else(|| format!("its path is: {}", words::path(&s.path)))
-                },
-            );
+            let why = match &status {
+                None => "the peer is unknown".to_owned(),
+                Some(PeerStatus { why: Some(why), .. }) => why.clone(),
+                Some(status) => format!("its path is: {}", words::path(&status.path)),
+            };
             // Waiting longer does not help if trust is missing.
             let needs_trust = |s: &PeerStatus| {
                 has_ended(s.trust.state)

@@ -75,12 +75,14 @@ fn unbracketed(host: &str) -> Result<&str, String> {
     }
 }
 
+/// Puts an IPv6 address in brackets, so that a port or service can follow it.
+pub(crate) fn bracketed(host: &str) -> String {
+    if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
+}
+
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
-        }
+        write!(f, "{}:{}", bracketed(&self.host), self.port)
     }
 }
 
@@ -238,10 +240,7 @@ impl FromStr for PeerService {
 
 impl fmt::Display for PeerService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.peer.contains(':') {
-            true => write!(f, "[{}]:{}", self.peer, self.service),
-            false => write!(f, "{}:{}", self.peer, self.service),
-        }
+        write!(f, "{}:{}", bracketed(&self.peer), self.service)
     }
 }
 

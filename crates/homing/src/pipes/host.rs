@@ -12,7 +12,7 @@ use homing_api::{ApiError, Client, Code};
 use homing_base::{Mono, NodeId};
 use homing_core::session::frame::read_open;
 use homing_core::session::{Frame, OPEN_BYTES, PREAMBLE, Reason, Session, SessionId, limits};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -49,7 +49,7 @@ pub(crate) struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.sessions.table().remove(&self.key);
+        self.sessions.0.lock().remove(&self.key);
     }
 }
 
@@ -77,7 +77,7 @@ impl Sessions {
                 .hint("the peer must add --resume to its connect or forward command")
         })?;
         let key = (incoming.peer.node_id, open.session);
-        let known = self.table().get(&key).cloned();
+        let known = self.0.lock().get(&key).cloned();
         if let Some(known) = known {
             return match known.send(Arrival { open, stream }).await {
                 Ok(()) => Ok(None),
@@ -100,7 +100,7 @@ impl Sessions {
     }
 
     fn enter(&self, key: Key, sender: mpsc::Sender<Arrival>) -> Option<Registration> {
-        let mut table = self.table();
+        let mut table = self.0.lock();
         let of_peer = table.keys().filter(|(peer, _)| *peer == key.0).count();
         let full = table.len() >= SESSIONS_MAX || of_peer >= SESSIONS_PER_PEER_MAX;
         if full || table.contains_key(&key) {
@@ -108,10 +108,6 @@ impl Sessions {
         }
         table.insert(key, sender);
         Some(Registration { key, sessions: self.clone() })
-    }
-
-    fn table(&self) -> MutexGuard<'_, BTreeMap<Key, mpsc::Sender<Arrival>>> {
-        self.0.lock()
     }
 }
 

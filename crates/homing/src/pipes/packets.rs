@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use homing_api::client::RawStream;
 use homing_api::{ApiError, Code};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
@@ -44,7 +44,7 @@ struct Queue {
 
 impl Queue {
     fn push(&self, packet: &[u8]) {
-        let mut packets = self.packets();
+        let mut packets = self.packets.lock();
         if packets.len() >= QUEUE_MAX {
             packets.pop_front();
         }
@@ -55,23 +55,15 @@ impl Queue {
     async fn next(&self) -> Vec<u8> {
         loop {
             let filled = self.filled.notified();
-            if let Some(packet) = self.packets().pop_front() {
+            if let Some(packet) = self.packets.lock().pop_front() {
                 return packet;
             }
             filled.await;
         }
     }
-
-    fn packets(&self) -> MutexGuard<'_, VecDeque<Vec<u8>>> {
-        self.packets.lock()
-    }
 }
 
 type Flows = Arc<Mutex<BTreeMap<SocketAddr, Arc<Queue>>>>;
-
-fn lock(flows: &Flows) -> MutexGuard<'_, BTreeMap<SocketAddr, Arc<Queue>>> {
-    flows.lock()
-}
 
 /// Forwards datagrams from `socket` forever, with one stream per client address.
 pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, timeout: Duration) -> ! {
@@ -81,7 +73,7 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, timeout: Duratio
     loop {
         // Errors here are ICMP reports about earlier datagrams.
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
-        let mut table = lock(&flows);
+        let mut table = flows.lock();
         if let Some(queue) = table.get(&from) {
             queue.push(&buffer[..length]);
         } else if table.len() < FLOWS_MAX {
@@ -97,7 +89,7 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, timeout: Duratio
                     }
                     Err(error) => output::inform(&format!("datagrams from {from}: {error}")),
                 }
-                lock(&flows).remove(&from);
+                flows.lock().remove(&from);
             });
         }
     }
@@ -197,6 +189,6 @@ mod tests {
             queue.push(&(n as u32).to_be_bytes());
         }
         assert_eq!(queue.next().await, 2_u32.to_be_bytes());
-        assert_eq!(queue.packets().len(), QUEUE_MAX - 1);
+        assert_eq!(queue.packets.lock().len(), QUEUE_MAX - 1);
     }
 }

@@ -3,7 +3,6 @@
 //! The card determines the protocol. A running task is polled until it settles or `--timeout`
 //! expires. A failed task is printed too, with exit code 1.
 
-use std::io::Read;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
@@ -24,7 +23,7 @@ use super::transcript::Transcript;
 use crate::commands::tunnel::{BODY_BYTES_MAX, Tunnel, media_type};
 use crate::commands::{OK, Outcome, card};
 use crate::output;
-use crate::session::Session;
+use crate::session::{Session, read_stdin};
 
 /// The default timeout; long, because models can take minutes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -36,7 +35,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(15);
 const TEXT_BYTES_MAX: u64 = 1_024 * 1_024;
 
 #[derive(Debug, Args)]
-pub(super) struct CallArgs {
+pub(crate) struct CallArgs {
     /// The peer's name, address or node ID
     peer: String,
     /// The message to send, or - to read it from standard input
@@ -91,12 +90,7 @@ struct Call<'s> {
 }
 
 pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
-    let tunnel = Tunnel {
-        client: session.client()?.clone(),
-        peer: args.peer.clone(),
-        service: args.service.to_string(),
-        timeout: session.answer_timeout(),
-    };
+    let tunnel = Tunnel::new(session, &args.peer, &args.service)?;
     let question = args.text.as_deref().map(text).transpose()?.map(|text| Question {
         id: message_id(),
         text,
@@ -347,9 +341,7 @@ fn text(given: &str) -> Result<String, ApiError> {
     if given != "-" {
         return Ok(given.to_owned());
     }
-    let mut bytes = Vec::new();
-    let read = std::io::stdin().take(TEXT_BYTES_MAX + 1).read_to_end(&mut bytes);
-    read.map_err(|e| ApiError::new(Code::Usage, "cannot read standard input").why(e.to_string()))?;
+    let bytes = read_stdin(TEXT_BYTES_MAX + 1)?;
     if bytes.len() as u64 > TEXT_BYTES_MAX {
         return Err(ApiError::new(Code::LimitReached, "the message is larger than 1 MiB"));
     }

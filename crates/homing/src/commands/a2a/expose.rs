@@ -9,20 +9,17 @@ use homing_api::exposures::{ExposeRequest, Exposed, Mode, Target};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_registry::cards::lint::lint;
-use homing_registry::cards::{Card, Fetcher, FetcherConfig, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
+use homing_registry::cards::{Card, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use serde::Serialize;
 use url::Url;
 
-use crate::commands::card::{hex, warn_about_local_urls, warn_about_unserved};
+use crate::commands::card::{hex, local_fetcher, warn_about_local_urls, warn_about_unserved};
 use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
 
-/// The URL comes from the user, so private addresses are allowed.
-const ANYWHERE: [&str; 2] = ["0.0.0.0/0", "::/0"];
-
 #[derive(Debug, Args)]
-pub(super) struct ExposeArgs {
+pub(crate) struct ExposeArgs {
     /// The agent's origin, or the well-known URL of its card
     #[arg(value_name = "URL")]
     url: Url,
@@ -126,9 +123,7 @@ fn is_card_url(url: &Url) -> bool {
 }
 
 async fn fetch(url: &Url) -> Result<Card, ApiError> {
-    let allow_private = ANYWHERE.iter().map(|n| n.parse().expect("a network")).collect();
-    let fetcher =
-        Fetcher::new(FetcherConfig { allow_private, allow_http: true, ..FetcherConfig::default() });
+    let fetcher = local_fetcher();
     let at = |path| url.join(path).expect("a valid path").to_string();
     let card_url = if is_card_url(url) { url.to_string() } else { at(WELL_KNOWN_PATH) };
     let missing = |why: String| {

@@ -49,23 +49,17 @@ impl Reply {
     }
 
     fn of(mut value: Value) -> Option<Self> {
-        let named = [
-            ("task", Kind::Task),
-            ("message", Kind::Message),
-            ("statusUpdate", Kind::StatusUpdate),
-            ("artifactUpdate", Kind::ArtifactUpdate),
+        // The key in A2A 1.0, and the value of `kind` in 0.3.
+        let kinds = [
+            ("task", "task", Kind::Task),
+            ("message", "message", Kind::Message),
+            ("statusUpdate", "status-update", Kind::StatusUpdate),
+            ("artifactUpdate", "artifact-update", Kind::ArtifactUpdate),
         ];
-        let old = match value["kind"].as_str() {
-            Some("task") => Some(Kind::Task),
-            Some("message") => Some(Kind::Message),
-            Some("status-update") => Some(Kind::StatusUpdate),
-            Some("artifact-update") => Some(Kind::ArtifactUpdate),
-            _ => None,
-        };
-        if let Some(kind) = old {
+        if let Some(&(.., kind)) = kinds.iter().find(|(_, old, _)| value["kind"] == *old) {
             return Some(Self { kind, body: value });
         }
-        for (key, kind) in named {
+        for (key, _, kind) in kinds {
             if let Some(body) = value.get_mut(key).filter(|b| b.is_object()) {
                 return Some(Self { kind, body: body.take() });
             }

@@ -273,11 +273,8 @@ fn measured(platform: Platform, claims: &Claims) -> attestation::Claims {
 fn warnings(claims: &Claims) -> Vec<String> {
     let debug = claims.debug.then(|| "the workload runs in debug mode".to_owned());
     let advisories = claims.advisories.iter().map(|text| format!("advisory: {text}"));
-    debug
-        .into_iter()
-        .chain(advisories)
-        .chain(claims.skipped.iter().map(ToString::to_string))
-        .collect()
+    let skipped = claims.skipped.iter().map(ToString::to_string);
+    debug.into_iter().chain(advisories).chain(skipped).collect()
 }
 
 fn is_zero(bytes: &[u8]) -> bool {

@@ -8,7 +8,7 @@ use homing_api::exposures::ExposeRequest;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
-use homing_base::attestation::{Requirement, RequirementError};
+use homing_base::attestation::Requirement;
 use homing_base::time::parse_duration;
 
 use crate::commands::Outcome;
@@ -53,11 +53,8 @@ impl RequireArgs {
         if items.is_empty() || items == [NO_REQUIREMENT] {
             return Ok(None);
         }
-        items
-            .join(",")
-            .parse()
-            .map(Some)
-            .map_err(|e: RequirementError| ApiError::new(Code::Usage, e.to_string()))
+        let requirement = items.join(",").parse::<Requirement>();
+        requirement.map(Some).map_err(|e| ApiError::new(Code::Usage, e.to_string()))
     }
 
     /// Returns the `require` field of an approval.

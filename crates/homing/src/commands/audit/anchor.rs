@@ -1,12 +1,11 @@
 //! `homing audit anchor`, and the anchor checks of `homing verify`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use homing_anchor::{AnchorError, Evidence, Journal, JournalStats, Point, VerifiedAnchor};
 use homing_api::{ApiError, Code, HOMING, Stamp};
-use homing_audit::Reader;
 use homing_base::time::parse_duration;
 use homing_base::{Wall, with_causes};
 use homing_core::audit::bundle::{Anchor, Verified};
@@ -29,7 +28,7 @@ const POLL_MIN: Duration = Duration::from_millis(200);
 const POLL_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
-pub(super) enum AnchorCommand {
+pub(crate) enum AnchorCommand {
     /// Show how much of the log is anchored and how much is pending
     #[command(after_help = help_text!("audit-anchor-status"))]
     Status,
@@ -259,16 +258,6 @@ impl StatusView {
     }
 }
 
-/// Adds the anchors of entry `id` to its proof.
-pub(super) fn add(
-    session: &Session,
-    reader: &mut Reader,
-    id: u64,
-    bundle: &mut ProofBundle,
-) -> Result<(), ApiError> {
-    anchoring::add_anchors(session.home.dir(), reader, id, bundle).map_err(|e| failed(&e))
-}
-
 /// A verified anchor.
 #[derive(Debug, Serialize)]
 pub(super) struct AnchorView {
@@ -294,7 +283,8 @@ pub(super) async fn check(
     verified: &Verified,
 ) -> Result<Vec<AnchorView>, ApiError> {
     let authorities = match &args.tsa_ca {
-        Some(file) => trusted(file)?,
+        Some(file) => anchoring::read_authorities(file)
+            .map_err(|e| ApiError::new(Code::Usage, with_causes(&e)))?,
         None => Vec::new(),
     };
     let (mut unused_chain, mut unused_authority) = (args.chain_option(), args.authority_option());
@@ -323,11 +313,6 @@ pub(super) async fn check(
             .hint("ask the log's owner to run `homing audit anchor now` and send a new proof"));
     }
     Ok(views)
-}
-
-fn trusted(file: &Path) -> Result<Vec<Vec<u8>>, ApiError> {
-    anchoring::read_authorities(file)
-        .map_err(|error| ApiError::new(Code::Usage, with_causes(&error)))
 }
 
 fn confirm(
@@ -412,10 +397,8 @@ async fn query_chain(
             other => failed(&other.into()),
         })?;
     let depth = block_status.depth;
-    Ok(match block_status.is_final {
-        true => format!("on its chain, final, {depth} blocks deep"),
-        false => format!("on its chain, not final yet, {depth} blocks deep"),
-    })
+    let state = if block_status.is_final { "final" } else { "not final yet" };
+    Ok(format!("on its chain, {state}, {depth} blocks deep"))
 }
 
 #[cfg(not(feature = "evm"))]

@@ -12,7 +12,7 @@ use crate::commands::Outcome;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
-pub(super) struct ConsistencyArgs {
+pub(crate) struct ConsistencyArgs {
     /// The earlier checkpoint: a file or, when creating a proof, just its size
     old: String,
     /// Check this proof instead of creating one (- for standard input)

@@ -7,12 +7,14 @@ use homing_api::Stamp;
 use homing_audit::{ExportSummary, ReviewSummary};
 use homing_base::{NodeId, Wall};
 use homing_core::audit::bundle::Verified;
-use homing_core::audit::{Cosignature, EntryError, Fact, Hash, NoteKey, ProofBundle};
+use homing_core::audit::{
+    Cosignature, EntryError, Fact, Hash, NoteKey, ProofBundle, UnverifiedEntry,
+};
 use serde::Serialize;
 use serde_json::json;
 
 use super::anchor::AnchorView;
-use crate::commands::Outcome;
+use crate::commands::{OK, Outcome};
 use crate::render::{Table, fields, listed, words};
 use crate::session::Session;
 
@@ -30,7 +32,7 @@ pub(super) struct EntryView {
 
 impl EntryView {
     pub(super) fn read(index: u64, bytes: &[u8]) -> Result<Self, EntryError> {
-        Ok(Self::of(index, &super::checked(bytes)?))
+        Ok(Self::of(index, &UnverifiedEntry::parse(bytes)?.verify()?))
     }
 
     fn of(index: u64, entry: &homing_core::audit::SignedEntry) -> Self {
@@ -88,14 +90,16 @@ struct ListView {
 }
 
 /// Prints entries: a table, one object, or one object per line.
-pub(super) fn list(session: &Session, entries: Vec<EntryView>) {
+pub(super) fn list(session: &Session, entries: Vec<EntryView>) -> Outcome {
     if session.out.format == crate::output::Format::Jsonl {
-        entries.iter().for_each(|entry| session.out.line(entry));
-        return;
+        for entry in &entries {
+            session.out.line(entry);
+        }
+        return Ok(OK);
     }
     let list = ListView { schema: "homing.audit_log/v1", entries };
     let names = || list.entries.iter().map(|e| e.index.to_string()).collect();
-    session.out.result(&list, names, || table(&list.entries));
+    session.finish(&list, names, || table(&list.entries))
 }
 
 fn table(entries: &[EntryView]) -> String {

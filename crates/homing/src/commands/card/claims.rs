@@ -175,10 +175,13 @@ async fn compare(card: &Card, url: &str, service: &ServiceView) {
 
 /// Fetches the card of a program that the user has exposed, and which may thus be at any address.
 async fn card_at(origin: &str) -> Option<Card> {
-    let allow_private = ["0.0.0.0/0", "::/0"].iter().flat_map(|all| all.parse()).collect();
-    let fetcher =
-        Fetcher::new(FetcherConfig { allow_private, allow_http: true, ..FetcherConfig::default() });
-    let url = format!("{origin}{WELL_KNOWN_PATH}");
+    let (fetcher, url) = (local_fetcher(), format!("{origin}{WELL_KNOWN_PATH}"));
     let fetched = tokio::time::timeout(PROBE_TIMEOUT, fetcher.get(&url)).await.ok()?.ok()?;
     Card::parse(&fetched.bytes).ok()
+}
+
+/// Returns a fetcher for a program that the user named, which may be on a private network.
+pub(crate) fn local_fetcher() -> Fetcher {
+    let allow_private = ["0.0.0.0/0", "::/0"].iter().flat_map(|all| all.parse()).collect();
+    Fetcher::new(FetcherConfig { allow_private, allow_http: true, ..FetcherConfig::default() })
 }

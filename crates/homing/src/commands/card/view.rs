@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use homing_api::peers::Resolution;
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Code};
 use homing_base::{PublicKey, Service};
 use homing_registry::cards::signature::{self, Keys, Signer, Verdict};
 use homing_registry::cards::wire::{self, Validators};
@@ -192,14 +192,13 @@ async fn fetch_for_record(
     peer: &str,
     fetcher: &Fetcher,
 ) -> Result<FetchedCard, ApiError> {
-    let client = session.client()?;
     let Some(named) = record.card.clone() else {
         return Err(ApiError::new(Code::NotFound, format!("{peer} has no card"))
             .why("its record does not refer to one"));
     };
     let is_path = named.url.is_empty() || named.url.starts_with('/');
     let bytes = if is_path {
-        through_tunnel(session, client, peer, record, &named.url).await?
+        through_tunnel(session, peer, record, &named.url).await?
     } else {
         let got = fetcher.get(&named.url).await.map_err(|e| fetch_error(&named.url, &e))?;
         got.bytes.to_vec()
@@ -222,11 +221,11 @@ async fn fetch_for_record(
 
 async fn through_tunnel(
     session: &Session,
-    client: &Client,
     peer: &str,
     record: &Resolution,
     path: &str,
 ) -> Result<Vec<u8>, ApiError> {
+    let client = session.client()?;
     if client.info().await?.node_id == record.peer.node_id {
         return Ok(client.card().await?.text.into_bytes());
     }

@@ -159,7 +159,7 @@ fn lint_text(name: &str, found: &Lint) -> String {
 pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     let Some(file) = &args.file else {
         let done = session.client()?.publish_card(&PublishCardRequest::default()).await?;
-        return Ok(report(session, &done, "✓ card withdrawn\n"));
+        return report(session, &done, "✓ card withdrawn\n");
     };
     let bytes =
         if args.unsigned && args.url.is_some() { read_text(file)? } else { read_card(file)? };
@@ -198,7 +198,7 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     let signed = if args.unsigned { "unsigned" } else { "signed by this agent" };
     let url = args.url.as_deref().unwrap_or("available to trusted peers");
     let text = format!("✓ published, {signed}: {url}\n");
-    Ok(report(session, &done, &text))
+    report(session, &done, &text)
 }
 
 /// Loads the key of the daemon that will publish the card.
@@ -212,8 +212,7 @@ async fn daemon_key(session: &Session) -> Result<IdentityKey, ApiError> {
     Ok(key)
 }
 
-fn report(session: &Session, done: &Done, text: &str) -> u8 {
+fn report(session: &Session, done: &Done, text: &str) -> Outcome {
     let text = if done.changed { text } else { "unchanged: the record is already up to date\n" };
-    session.out.result(done, || vec![done.changed.to_string()], || text.to_owned());
-    OK
+    session.finish(done, || vec![done.changed.to_string()], || text.to_owned())
 }

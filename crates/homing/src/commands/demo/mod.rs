@@ -7,18 +7,12 @@
 mod sandbox;
 mod steps;
 
-use clap::Args;
 use serde::Serialize;
 
 use super::progress::cancelled;
 use super::{OK, Outcome};
-use crate::output::{self, Format};
+use crate::output;
 use crate::session::Session;
-
-/// Demonstrate moving an agent, using only this machine
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("demo"))]
-pub(crate) struct DemoArgs {}
 
 /// The `homing.demo/v1` result.
 #[derive(Debug, Serialize)]
@@ -32,9 +26,9 @@ struct Report {
     elapsed_ms: f64,
 }
 
-pub(crate) async fn run(session: &Session, _: &DemoArgs) -> Outcome {
+pub(crate) async fn run(session: &Session) -> Outcome {
     let sandbox = sandbox::Sandbox::open()?;
-    let for_programs = !matches!(session.out.format, Format::Auto | Format::Table);
+    let for_programs = !session.out.format.is_text();
     let printer = Printer { to_stderr: for_programs };
     let report = tokio::select! {
         report = steps::run(&sandbox, &printer) => report,

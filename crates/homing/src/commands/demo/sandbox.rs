@@ -111,11 +111,8 @@ pub(super) fn free_udp_pair() -> Result<u16, ApiError> {
 
 fn start_failure(name: &str, home: &Path) -> ApiError {
     let log = std::fs::read_to_string(home.join("run.log")).unwrap_or_default();
-    let error = ApiError::new(Code::Internal, format!("{name} did not start"));
-    match log.lines().last() {
-        Some(last) => error.why(last),
-        None => error,
-    }
+    let why = log.lines().last().map(str::to_owned);
+    ApiError { why, ..ApiError::new(Code::Internal, format!("{name} did not start")) }
 }
 
 pub(super) fn internal_error(what: &str, error: &dyn std::fmt::Display) -> ApiError {

@@ -22,7 +22,10 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
     let a = start_agent(sandbox, to, "host-1", "my-agent", "127.0.0.2:0", &relay).await?;
     start_agent(sandbox, to, "host-2", "agent-b", "127.0.0.1:0", &relay).await?;
     establish_trust(sandbox, to, &a).await?;
-    let first = until_pong(&sandbox.client("host-2"), "my-agent", STEP_TIMEOUT).await?;
+    let client = sandbox.client("host-2");
+    let first =
+        until("my-agent answers", async || Ok(client.ping("my-agent", PING_TIMEOUT).await.ok()))
+            .await?;
     to.inform("\nagent-b reaches it by name:");
     report_ping(to, &first);
 
@@ -72,10 +75,8 @@ async fn start_agent(
     sandbox.start(host, &[&["daemon", "run"], flags.as_slice()].concat()).await?;
     let client = sandbox.client(host);
     let what = format!("{name} is reachable");
-    let info = until(&what, STEP_TIMEOUT, async || {
-        client.info().await.map(|info| info.online.then_some(info))
-    })
-    .await?;
+    let info =
+        until(&what, async || client.info().await.map(|info| info.online.then_some(info))).await?;
     let took = words::millis(began.elapsed().as_secs_f64() * 1_000.0);
     let ip = listen.split(':').next().unwrap_or(listen);
     to.inform(&format!("$ homing daemon start --hostname {name}        (on {ip}, {took})"));
@@ -93,7 +94,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
         services: None,
         lifetime_s: None,
     };
-    until("my-agent finds agent-b", STEP_TIMEOUT, async || match asker.handshake(&request).await {
+    until("my-agent finds agent-b", async || match asker.handshake(&request).await {
         Ok(change) => Ok(Some(change)),
         // The relay may not have agent-b's record yet.
         Err(error) if error.code == Code::NotFound => Ok(None),
@@ -101,7 +102,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     })
     .await?;
     to.inform("$ homing handshake agent-b");
-    until("agent-b sees the request", STEP_TIMEOUT, async || {
+    until("agent-b sees the request", async || {
         let pending = owner.pending().await?;
         Ok(pending.requests.iter().any(|r| r.peer.node_id == a.node_id).then_some(()))
     })
@@ -109,7 +110,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     let peer = a.node_id.to_string();
     owner.approve(&ApproveRequest { peer: peer.clone(), services: None, lifetime_s: None }).await?;
     to.inform(&format!("$ homing approve {peer}"));
-    until("trust is mutual on both sides", STEP_TIMEOUT, async || {
+    until("trust is mutual on both sides", async || {
         let state = asker.trust_show("agent-b").await?.entry.trust.state;
         Ok((state == TrustState::Mutual).then_some(()))
     })
@@ -156,20 +157,12 @@ async fn answered_by_new(watcher: &Client, sandbox: &Sandbox) -> Result<(Pong, I
     }
 }
 
-async fn until_pong(client: &Client, peer: &str, limit: Duration) -> Result<Pong, ApiError> {
-    until(&format!("{peer} answers"), limit, async || {
-        Ok(client.ping(peer, PING_TIMEOUT).await.ok())
-    })
-    .await
-}
-
 /// Polls until `look` returns a value or the time limit passes.
 async fn until<T>(
     what: &str,
-    limit: Duration,
     look: impl AsyncFn() -> Result<Option<T>, ApiError>,
 ) -> Result<T, ApiError> {
-    let deadline = Instant::now() + limit;
+    let deadline = Instant::now() + STEP_TIMEOUT;
     loop {
         if let Some(found) = look().await? {
             return Ok(found);

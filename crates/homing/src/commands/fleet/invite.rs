@@ -13,13 +13,10 @@ use super::Context;
 use super::args::InviteArgs;
 use crate::commands::{OK, Outcome, config};
 use crate::output;
-use crate::session::api_error;
 
 pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     let relays = match context.daemon {
-        None if args.relay.is_empty() => {
-            config::layers(context.session)?.resolve().map_err(api_error)?.relays
-        }
+        None if args.relay.is_empty() => config::resolved(context.session, &Vec::new())?.relays,
         _ => args.relay,
     };
     let counter = match &args.counter {

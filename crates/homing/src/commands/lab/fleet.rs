@@ -152,14 +152,11 @@ impl FleetFlags {
                 "homing lab simulate --events FILE --strategy STRATEGY, once per strategy",
             ),
         ];
-        match given.into_iter().find(|(_, given, _)| *given) {
-            Some((flag, _, hint)) => {
-                let message =
-                    format!("{flag} cannot be used with compare, which varies this setting");
-                Err(ApiError::new(Code::Usage, message).hint(hint))
-            }
-            None => Ok(()),
-        }
+        let Some((flag, _, hint)) = given.into_iter().find(|(_, given, _)| *given) else {
+            return Ok(());
+        };
+        let message = format!("{flag} cannot be used with compare, which varies this setting");
+        Err(ApiError::new(Code::Usage, message).hint(hint))
     }
 
     fn sessions(&self, fleet: &mut Fleet) {

@@ -19,7 +19,7 @@ use crate::session::Session;
 use crate::signals;
 
 #[derive(Debug, Args)]
-pub(super) struct ConnectArgs {
+pub(crate) struct ConnectArgs {
     /// The peer's name, address or node ID, and optionally its service [default: mcp]
     #[arg(value_name = "PEER[/SERVER]")]
     target: Target,
@@ -46,12 +46,7 @@ fn parse_path(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
-    let tunnel = Tunnel {
-        client: session.client()?.clone(),
-        peer: args.target.peer.clone(),
-        service: args.target.service.to_string(),
-        timeout: session.answer_timeout(),
-    };
+    let tunnel = Tunnel::new(session, &args.target.peer, &args.target.service)?;
     let mut terminate = signals::terminate()?;
     let client = LocalClient::start();
     let remote = Arc::new(Remote::new(tunnel, client.clone(), args.retry, session.timeout));

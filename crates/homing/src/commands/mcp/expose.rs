@@ -17,7 +17,7 @@ use crate::output;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
-pub(super) struct ExposeArgs {
+pub(crate) struct ExposeArgs {
     /// The service name that peers use
     #[arg(long, value_name = "SERVICE", default_value = super::SERVICE)]
     name: Service,

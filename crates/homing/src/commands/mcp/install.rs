@@ -27,7 +27,7 @@ const FILE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 const PRIVATE: u32 = 0o600;
 
 #[derive(Debug, Args)]
-pub(super) struct InstallArgs {
+pub(crate) struct InstallArgs {
     /// The peer's name, address or node ID, and optionally its service [default: mcp]
     #[arg(value_name = "PEER[/SERVER]")]
     target: Target,
@@ -65,23 +65,24 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
     let name = args.name.clone().unwrap_or_else(|| label(&args.target));
     let entry = args.client.entry(&program()?, &arguments(session, args));
     let file = args.file.clone().or_else(|| args.client.file());
+    let mut done = Installed {
+        schema: "homing.mcp_install/v1",
+        name,
+        file: file.as_ref().map(|file| file.display().to_string()),
+        entry,
+        written: args.write,
+        changed: false,
+        backup: None,
+    };
     if !args.write {
-        return Ok(show(session, args.client, name, file, entry));
+        return show(session, args.client, &done);
     }
     let file = file.ok_or_else(|| {
         ApiError::new(Code::NotFound, "cannot determine your home directory")
             .hint("pass the configuration file with --file")
     })?;
-    let (changed, backup) = merge(&file, args.client, &name, &entry)?;
-    let done = Installed {
-        schema: "homing.mcp_install/v1",
-        name,
-        file: Some(file.display().to_string()),
-        entry,
-        written: true,
-        changed,
-        backup: backup.map(|b| b.display().to_string()),
-    };
+    let (changed, backup) = merge(&file, args.client, &done.name, &done.entry)?;
+    (done.changed, done.backup) = (changed, backup.map(|b| b.display().to_string()));
     session.finish(&done, || vec![done.name.clone()], || text(session, &done))
 }
 
@@ -99,28 +100,12 @@ fn text(session: &Session, done: &Installed) -> String {
     )
 }
 
-fn show(
-    session: &Session,
-    client: Program,
-    name: String,
-    file: Option<PathBuf>,
-    entry: Value,
-) -> u8 {
-    let snippet = client.edit("", &name, &entry).expect("an empty file can be edited");
-    let path = file.map(|f| f.display().to_string());
-    let shown = Installed {
-        schema: "homing.mcp_install/v1",
-        name,
-        file: path,
-        entry,
-        written: false,
-        changed: false,
-        backup: None,
-    };
-    session.out.result(&shown, || vec![shown.name.clone()], || snippet.clone());
+fn show(session: &Session, client: Program, shown: &Installed) -> Outcome {
+    let snippet = client.edit("", &shown.name, &shown.entry).expect("an empty file can be edited");
+    session.out.result(shown, || vec![shown.name.clone()], || snippet);
     let file = shown.file.as_deref().unwrap_or("the client's configuration");
     session.out.advise(&format!("add this to {file}, or run again with --write"));
-    OK
+    Ok(OK)
 }
 
 /// Derives a server name from the characters that all clients accept.

@@ -12,6 +12,7 @@ use super::limits::{RETRY_DELAY, RETRY_DELAY_MAX};
 use super::local::LocalClient;
 use crate::commands::tunnel::Tunnel;
 use crate::output;
+use crate::pipes::dial::is_outage;
 
 /// The peer's service, and the client on whose behalf it is used.
 #[derive(Debug)]
@@ -57,14 +58,10 @@ impl Remote {
 
     /// Returns whether `--retry` was given and covers this error.
     pub(super) fn retries(&self, error: &ApiError) -> bool {
-        let transient = match error.code {
-            Code::PeerOffline | Code::NoRoute | Code::RelayUnavailable => true,
-            Code::StreamBroken | Code::TargetDown | Code::Timeout => true,
-            // A daemon that was running earlier is probably restarting.
-            Code::DaemonNotRunning => self.has_connected.load(Ordering::Relaxed),
-            _ => false,
-        };
-        self.retry && transient
+        // A daemon that was running earlier is probably restarting.
+        let is_restarting =
+            error.code == Code::DaemonNotRunning && self.has_connected.load(Ordering::Relaxed);
+        self.retry && (is_outage(error) || is_restarting)
     }
 }
 

@@ -25,7 +25,7 @@ use crate::commands::{OK, Outcome};
 use crate::session::Session;
 
 #[derive(Debug, Args)]
-pub(super) struct ServeArgs {
+pub(crate) struct ServeArgs {
     /// Offer only read-only tools, so that a model cannot change trust or expose services
     #[arg(long)]
     read_only: bool,

@@ -315,7 +315,7 @@ async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
     client.expose(&request).await
 }
 
-fn service(text: &str) -> Result<Service, ApiError> {
+pub(super) fn service(text: &str) -> Result<Service, ApiError> {
     text.parse().map_err(|e: homing_base::name::LabelError| {
         ApiError::new(Code::Usage, format!("{text:?} is not a valid service name"))
             .why(e.to_string())
