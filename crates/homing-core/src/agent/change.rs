@@ -54,7 +54,7 @@ pub(crate) enum Change {
     LinkPromoted { link: LinkId, peer: NodeId },
     /// An authenticated link closed.
     LinkDown { link: LinkId, peer: NodeId, was_stable: bool, was_last: bool },
-    /// The main door or the preferred link of a peer may have changed.
+    /// The main door, preferred link or membership of a peer may have changed.
     PeerChanged(NodeId),
     /// A link carried a message that its protocol could not read.
     GarbageReceived(LinkId),
@@ -96,7 +96,7 @@ pub(crate) enum Change {
     RecordAccepted { record: Box<Record>, from: Option<LinkId> },
     /// Another part's batch has persisted a peer's record.
     RecordSaved(NodeId),
-    /// A record with memberships passed through gossip.
+    /// A record, which may have memberships, passed through gossip.
     MembershipsSeen(Box<Record>),
     /// Gossip brought a record that answers a running lookup.
     FoundInGossip(LookupKey),
@@ -151,6 +151,16 @@ pub(crate) enum Change {
 }
 
 impl Change {
+    /// Returns whether the parts must tick after this change. The exceptions are frequent, and cause
+    /// another change when they matter.
+    pub(crate) fn needs_tick(&self, me: NodeId) -> bool {
+        match self {
+            Self::RecordFound { record, .. } => record.node_id() == me,
+            Self::MembershipsSeen(_) | Self::Dial(Goal::Dht(_), _) => false,
+            _ => true,
+        }
+    }
+
     /// Offers a verified record that did not arrive on a link of its own.
     pub(crate) fn record_found(record: Record) -> Self {
         Self::RecordFound { record: Box::new(record), from: None }

@@ -121,13 +121,15 @@ impl Agent {
     }
 
     /// Shows each queued change to every part. The consequences of a change are applied before the
-    /// change that was queued after it. Any change makes the parts' ticks due.
+    /// change that was queued after it.
     fn apply_changes(&mut self) {
         let mut stack = Vec::new();
         for _ in 0..CHANGES_MAX {
             stack.extend(self.effects.changes.drain(..).rev());
             let Some(change) = stack.pop() else { return };
-            self.wake_now();
+            if change.needs_tick(self.state.me) {
+                self.wake_now();
+            }
             if let Change::Redeliver { link, peer, message } = &change {
                 self.deliver(*link, *peer, message);
             }

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 
-use homing_base::fleet::Membership;
 use homing_base::{Address, Mono, NodeId, Record};
 use tracing::debug;
 
@@ -240,10 +239,8 @@ impl Context<'_, GossipState> {
         }
     }
 
-    /// Most records concern no fleet here, and a change for each would make every part tick.
     fn share_memberships(&mut self, record: &Record) {
-        let follows_fleets = self.settings.public || self.fleets.has_joined();
-        if follows_fleets && !Membership::encoded_in(record).is_empty() {
+        if self.settings.public || self.fleets.has_joined() {
             self.emit(Change::MembershipsSeen(Box::new(record.clone())));
         }
     }

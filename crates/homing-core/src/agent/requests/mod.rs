@@ -118,12 +118,10 @@ impl Part for Context<'_, Requests> {
                 self.locate(*request, Command::clone(command), *ends)
             }
             Change::LookupEnded { key, lookup } => self.on_lookup_ended(key, lookup.as_deref()),
-            // The command has already been answered if the lookup could not start.
-            Change::AnswerWithRecord { request, peer }
-                if self.requests.pending.contains_key(request) =>
-            {
-                self.reply_with_record(*request, *peer, None);
+            Change::AnswerWithRecord { request, peer } => {
+                self.reply_with_record(*request, *peer, None)
             }
+            // A command that timed out has already been answered.
             Change::DhtDone { purpose: Purpose::Lookup { request, key }, outcome, report }
                 if self.requests.pending.contains_key(request) =>
             {

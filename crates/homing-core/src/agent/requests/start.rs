@@ -159,11 +159,13 @@ impl Context<'_, Requests> {
         if peer == self.me || lookup.is_some() || self.connections.links.is_connected(peer) {
             return self.reply_with_record(request, peer, lookup.filter(|_| peer != self.me));
         }
-        self.wait(request, Stage::Record { peer }, ends);
         self.emit(Change::LookUp(LookupKey::NodeId(peer)));
-        // A known record is served at once, and refreshed in the background.
         if self.directory.known.valid(self.now, peer).is_some() {
+            // A known record is served at once, and refreshed in the background.
+            self.own().pending.remove(&request);
             self.emit(Change::AnswerWithRecord { request, peer });
+        } else {
+            self.wait(request, Stage::Record { peer }, ends);
         }
     }
 

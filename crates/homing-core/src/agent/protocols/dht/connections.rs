@@ -131,9 +131,12 @@ impl Context<'_, DhtState> {
 
     fn send_on(&mut self, id: LinkId, message: Message, expects: bool) {
         let now = self.now;
-        if let Some(brief) = self.own().brief_links.get_mut(&id) {
+        let DhtState { brief_links, brief_deadline, .. } = self.own();
+        if let Some(brief) = brief_links.get_mut(&id) {
             brief.sent = now.mono;
             brief.pending_since = brief.pending_since.or(expects.then_some(now.mono));
+            let silent = brief.pending_since.map(|at| at.after(DHT_LINK_SILENCE));
+            *brief_deadline = brief_deadline.take().into_iter().chain(silent).min();
         }
         self.send(id, message);
     }
@@ -270,23 +273,19 @@ impl Context<'_, DhtState> {
         }
     }
 
-    fn brief_links(&self) -> impl Iterator<Item = (&Link, &BriefLink)> {
-        let all = self.dht.brief_links.iter();
-        all.filter_map(|(id, brief)| Some((self.connections.links.link(*id)?, brief)))
-    }
-
-    /// Returns the time at which the next brief link expires.
-    pub(super) fn brief_deadline(&self) -> Option<Mono> {
-        self.brief_links().map(|(link, brief)| brief.deadline(link)).min()
-    }
-
     /// Closes the brief links that have expired, and the least recently used ones beyond the limits.
     pub(super) fn close_brief_links(&mut self) {
         let (mut unneeded, mut outbound, mut inbound) = (Vec::new(), Vec::new(), Vec::new());
-        for (link, brief) in self.brief_links() {
-            if brief.deadline(link) <= self.now.mono {
+        let mut next: Option<Mono> = None;
+        for (id, brief) in &self.dht.brief_links {
+            let Some(link) = self.connections.links.link(*id) else { continue };
+            let deadline = brief.deadline(link);
+            if deadline <= self.now.mono {
                 unneeded.push(link.id);
-            } else if brief.pending_since.is_none() {
+                continue;
+            }
+            next = next.into_iter().chain([deadline]).min();
+            if brief.pending_since.is_none() {
                 let idle = if link.dial.is_some() { &mut outbound } else { &mut inbound };
                 idle.push((brief.used(link), link.id));
             }
@@ -297,6 +296,7 @@ impl Context<'_, DhtState> {
                 unneeded.extend(idle[..surplus].iter().map(|(_, id)| *id));
             }
         }
+        self.own().brief_deadline = next;
         for link in unneeded {
             self.emit(Change::CloseLink(link, ByeReason::Idle));
         }

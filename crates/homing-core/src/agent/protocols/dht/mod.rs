@@ -66,6 +66,8 @@ pub(crate) struct DhtState {
     node: Option<Box<DhtNode>>,
     /// The links that only the DHT uses. Peers can open them even if it is disabled here.
     brief_links: BTreeMap<LinkId, BriefLink>,
+    /// No brief link expires before this.
+    brief_deadline: Option<Mono>,
 }
 
 /// This agent as a node of the DHT.
@@ -106,7 +108,7 @@ impl DhtState {
             put_at: None,
             put_last: None,
         });
-        Self { node: node.map(Box::new), brief_links: BTreeMap::new() }
+        Self { node: node.map(Box::new), brief_links: BTreeMap::new(), brief_deadline: None }
     }
 }
 
@@ -218,7 +220,7 @@ impl Part for Context<'_, DhtState> {
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        node(self).and_then(DhtNode::deadline).into_iter().chain(self.brief_deadline()).min()
+        node(self).and_then(DhtNode::deadline).into_iter().chain(self.dht.brief_deadline).min()
     }
 }
 

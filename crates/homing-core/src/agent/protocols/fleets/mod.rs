@@ -71,7 +71,10 @@ impl Part for Context<'_, FleetState> {
                 self.own().machine.handle_record(now, record, Interest::Needed)
             }
             Change::MembershipsSeen(record) => {
-                self.own().machine.handle_record(now, record, Interest::Incidental)
+                self.own().machine.handle_record(now, record, Interest::Incidental);
+                if self.fleets.machine.has_output() {
+                    self.emit(Change::PeerChanged(record.node_id()));
+                }
             }
             Change::PeerMoved(record) => {
                 self.own().up.remove(&record.node_id());
