@@ -138,7 +138,7 @@ fn services(visit: &Visit, agent: &FullAgentDetails) -> Markup {
         };
         tr { td { span.tag { (service) } } td { (ui::command(&target)) } }
     } };
-    let from = format!("How to reach it from {}", visit.label());
+    let from = format!("How to reach it from {}, if allowed", visit.label());
     ui::table("Services", &["Service", &from], rows, empty("Its record lists no services.", ""))
 }
 
@@ -164,7 +164,8 @@ fn access(visit: &Visit, agent: &FullAgentDetails) -> Markup {
             a href={ "/audit?subject=" (id) } { "Audit history" }
             @if trust.state == TrustState::Pending { a href="/trust" { "Review its request" } }
         }
-        @if !agent.fleets.is_empty() && trust.allowed.as_ref().is_some_and(Vec::is_empty) {
+        @let is_open = matches!(trust.state, TrustState::None | TrustState::Requested | TrustState::Pending);
+        @if trust.is_by_fleet() || (is_open && !agent.fleets.is_empty()) {
             p { "The " a href="/trust" { "fleet's policy" } " decides what it may use." }
         } @else if trust.state == TrustState::Mutual {
             (ui::facts(&[

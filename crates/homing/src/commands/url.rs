@@ -75,10 +75,16 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
     session.finish(&urls, || vec![urls.url.clone()], text)
 }
 
-/// Asks the peer which services this agent may use. Returns `None` if it cannot be reached.
+/// Asks the peer which services this agent may use. Returns `None` if it cannot be reached,
+/// and says so if trust is the reason.
 async fn services(session: &Session, args: &UrlArgs) -> Option<(Vec<Service>, Protocol)> {
     let stream = session.client().ok()?.connect(&args.peer, Service::CARD, service_list::TIMEOUT);
-    service_list::fetch_with_protocol(stream.await.ok()?.io, &args.service).await
+    let stream = stream.await.inspect_err(|error| {
+        if matches!(error.code, Code::PeerNotTrusted | Code::TrustExpired) {
+            output::inform(&format!("note: {}", error.message));
+        }
+    });
+    service_list::fetch_with_protocol(stream.ok()?.io, &args.service).await
 }
 
 /// Returns the running daemon's gateway.

@@ -62,6 +62,8 @@ fn hints_lead_from_no_trust_to_wider_access() {
     b.json(&["trust", "revoke", "planner", "--yes"]);
     assert_eq!(b.run(&["trust", "list", "-o", "name"]).stdout, "");
     a.until_error(&["wait", "trusted", "worker"], "peer_not_trusted");
+    assert_eq!(allowed(&a, "worker"), json!([]), "its own grant alone allows nothing");
+    assert!(a.run(&["url", "worker", "web"]).stderr.contains("note: "));
     a.follow_hint(&a.failure(PING));
     pending_request(&b);
 }

@@ -68,6 +68,9 @@ impl Node {
         });
         let Some(decision) = decide.await?.filter(|_| policy.is_none()) else { return Ok(verdict) };
         let reason = match (&decision.basis, decision.relation) {
+            (Basis::Grant(scope), Relation::Member) => {
+                format!("an unanswered handshake limits the policy to: {scope}")
+            }
             (Basis::Grant(scope), _) => {
                 format!("a handshake between the two replaces the policy, and allows: {scope}")
             }

@@ -43,7 +43,8 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
     let is_consent =
         |s: &&SignedStatement| matches!(s.kind, StatementKind::Request | StatementKind::Grant);
     let services = |statement: &Option<SignedStatement>| -> Option<Vec<Service>> {
-        match statement.as_ref().filter(is_consent) {
+        // One side's consent alone allows nothing.
+        match statement.as_ref().filter(|_| trust.relation == Relation::Pairwise) {
             Some(statement) => statement.services.clone(),
             None => Some(Vec::new()),
         }

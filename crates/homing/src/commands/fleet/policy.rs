@@ -126,11 +126,13 @@ fn summary(policy: &Policy) -> String {
 }
 
 async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
-    // Only the daemon knows whether a handshake has replaced the policy for this agent.
-    let verdict = match context.daemon {
-        Some(client) if context.has_own_keys => client.test_fleet_policy(request).await?,
-        _ => context.admin.test_policy(request).await?,
-    };
+    let mut verdict = context.admin.test_policy(request).await?;
+    let is_denied_by_policy = !verdict.allowed;
+    let daemon = context.daemon.filter(|_| context.has_own_keys);
+    if let Some(client) = daemon {
+        // Only the daemon knows whether a handshake has replaced the policy for this agent.
+        verdict = client.test_fleet_policy(request).await?;
+    }
     let TestPolicy { from, to, service, .. } = request;
     let (word, verb) = if verdict.allowed { ("allowed", "may") } else { ("denied", "may not") };
     let (fleet, reason) = (&verdict.fleet, &verdict.reason);
@@ -141,6 +143,16 @@ async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
     if verdict.allowed {
         return Ok(OK);
     }
-    context.advise(&format!("  try: {HOMING} fleet policy edit {fleet}"));
+    let mut can_sign = true;
+    if let Some(client) = daemon {
+        can_sign = client.fleets().await?.fleets.iter().any(|f| f.name == *fleet && f.can_sign);
+    }
+    if is_denied_by_policy && can_sign {
+        context.advise(&format!("  try: {HOMING} fleet policy edit {fleet}"));
+    } else if is_denied_by_policy {
+        context.advise(&format!(
+            "  try: on the machine with the fleet key: homing fleet policy edit {fleet}"
+        ));
+    }
     Ok(Code::PolicyDenied.exit())
 }
