@@ -1,7 +1,7 @@
 //! Implements `dht.decide`: the network owner's agent picks the DHT mode from its measurements.
 //!
 //! Once a minute, the size and session estimates are passed to [`Advisor`], and any recommendation
-//! is published. Other nodes pick it up in [`super::dht_setting`].
+//! is published. Other nodes pick it up in [`super::setting`].
 
 use std::time::Duration;
 
