@@ -75,6 +75,18 @@ pub enum FleetError {
         /// The invitation's key.
         invitation: PublicKey,
     },
+    /// The invitation was closed before this identity joined.
+    #[error("invitation {} is closed to new members", short_key(invitation))]
+    Closed {
+        /// The invitation's key.
+        invitation: PublicKey,
+    },
+    /// The fleet has forgotten its older removals, and with them everything that they barred.
+    #[error("the fleet no longer accepts invitations and confirmations from before {before}")]
+    Outdated {
+        /// The fleet's horizon.
+        before: Wall,
+    },
     /// The member was removed.
     #[error("the member was removed at {at}")]
     Removed {
@@ -94,9 +106,7 @@ pub enum FleetError {
     #[error("the member has left the fleet")]
     Left,
     /// The ledger has reached its size limit.
-    #[error(
-        "the fleet has too many invitations and removals; replace and revoke its oldest invitations to make room"
-    )]
+    #[error("the fleet's ledger is full")]
     Full,
 }
 
@@ -116,6 +126,8 @@ impl FleetError {
             Self::Expired { .. } => "expired",
             Self::InvitationExpired { .. } => "invitation_expired",
             Self::Revoked { .. } => "revoked",
+            Self::Closed { .. } => "closed",
+            Self::Outdated { .. } => "outdated",
             Self::Removed { .. } => "removed",
             Self::Uncounted => "uncounted",
             Self::UsedUp { .. } => "used_up",

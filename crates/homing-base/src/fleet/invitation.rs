@@ -5,7 +5,7 @@ use std::str::FromStr;
 use minicbor::{Decode, Encode};
 
 use super::error::{FleetError, within};
-use super::limits::{LIFETIME_DEFAULT_MS, LIFETIME_MIN_MS, MEMBER_TAGS_MAX, USES_MAX};
+use super::limits::{LIFETIME_DEFAULT_MS, LIFETIME_MIN_MS, MEMBER_TAGS_MAX, NEVER, USES_MAX};
 use crate::limits::SERVICES_MAX;
 use crate::name::{LabelError, text_form};
 use crate::{Name, PublicKey, Service, Wall};
@@ -18,7 +18,7 @@ pub struct Invitation {
     /// The key whose secret is in the token; it also identifies the invitation.
     #[n(1)]
     pub key: PublicKey,
-    /// The time at which the invitation and all its memberships end.
+    /// The time at which the invitation and all its unconfirmed memberships end.
     #[n(2)]
     pub expires: Wall,
     /// The longest time between two renewals of a membership.
@@ -42,6 +42,26 @@ pub struct Invitation {
     /// A limit on the number of identities that may join.
     #[n(9)]
     pub limit: Option<UseLimit>,
+    /// Whether its members get confirmed, so that they stay after it has expired.
+    #[n(10)]
+    pub lasting: Option<bool>,
+    #[n(11)]
+    pub(super) reissue: Option<Reissue>,
+}
+
+/// Marks an extension or a confirmation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Reissue {
+    /// When the copy was signed.
+    #[n(1)]
+    pub at: Wall,
+    /// The delegate that signed the original. Its dismissal also ends the copy.
+    #[n(2)]
+    pub delegate: Option<PublicKey>,
+    /// Whether this is a confirmation, which only the identity named as its counter can use.
+    #[n(3)]
+    pub personal: Option<bool>,
 }
 
 /// A limit on an invitation's uses and the agent that enforces it.
@@ -70,7 +90,44 @@ impl Invitation {
             names: None,
             ephemeral: None,
             limit: None,
+            lasting: None,
+            reissue: None,
         }
+    }
+
+    /// Returns whether its members stay until they are removed, once they are confirmed.
+    #[must_use]
+    pub fn is_lasting(&self) -> bool {
+        self.lasting == Some(true)
+    }
+
+    /// Returns the expiry, or `None` for a confirmation that never expires.
+    #[must_use]
+    pub fn ends(&self) -> Option<Wall> {
+        (self.expires < NEVER).then_some(self.expires)
+    }
+
+    /// Returns the member's key if this is a confirmation.
+    #[must_use]
+    pub fn confirmed(&self) -> Option<PublicKey> {
+        self.limit.filter(|_| self.is_personal()).map(|limit| limit.counter)
+    }
+
+    /// Returns the use limit, unless this is a confirmation.
+    #[must_use]
+    pub fn use_limit(&self) -> Option<UseLimit> {
+        self.limit.filter(|_| !self.is_personal())
+    }
+
+    fn is_personal(&self) -> bool {
+        self.reissue.is_some_and(|reissue| reissue.personal == Some(true))
+    }
+
+    /// Returns whether the two differ only in what an extension may change.
+    pub(super) fn has_limits_of(&self, other: &Self) -> bool {
+        let Self { expires, lasting, reissue, .. } = *other;
+        self.is_personal() == other.is_personal()
+            && Self { expires, lasting, reissue, ..self.clone() } == *other
     }
 
     pub(super) fn check(&self) -> Result<(), FleetError> {
@@ -86,6 +143,9 @@ impl Invitation {
         }
         if self.limit.is_some_and(|limit| !(1..=USES_MAX).contains(&limit.count)) {
             return Err(FleetError::Invalid(format!("the use limit must be 1 to {USES_MAX}")));
+        }
+        if self.is_personal() && self.limit.is_none() {
+            return Err(FleetError::Invalid("the confirmation names no member".into()));
         }
         Ok(())
     }
@@ -105,6 +165,12 @@ impl NamePattern {
             Some(prefix) => name.as_str().starts_with(prefix),
             None => name.as_str() == self.0,
         }
+    }
+
+    /// Ranks the patterns that cover one name: the name itself, then the longest prefix.
+    #[must_use]
+    pub fn closeness(&self) -> usize {
+        if self.0.ends_with('*') { self.0.len() } else { usize::MAX }
     }
 }
 

@@ -1,16 +1,22 @@
-//! A fleet's valid notices, and the checks that depend on them.
+//! A fleet's valid notices.
 //!
 //! Ledgers are merged as sets, so any node can pass notices on without being trusted.
 
+mod compaction;
+mod copies;
+mod standing;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::invitation::Reissue;
 use super::limits::{LEDGER_BYTES_MAX, NOTICES_MAX};
+use super::snapshot::Subject;
 use super::{
-    Body, FleetError, FleetId, Invitation, Membership, NamePattern, Notice, NoticeId, Party,
-    Policy, Reason, Verdict,
+    Body, FleetError, FleetId, Invitation, Notice, NoticeId, Party, Policy, Reason, Verdict,
 };
 use crate::limits::CLOCK_SKEW_MAX;
 use crate::{IdentityKey, Name, NodeId, PublicKey, Service, Wall};
+pub use compaction::{Losses, Usage};
 
 /// The valid notices of one fleet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,9 +31,17 @@ pub struct Ledger {
     delegates: BTreeMap<PublicKey, Name>,
     retired: BTreeSet<PublicKey>,
     kept: BTreeSet<NoticeId>,
-    revoked: BTreeSet<PublicKey>,
-    removed: BTreeMap<NodeId, Wall>,
+    confirmers: BTreeMap<PublicKey, Vec<Name>>,
+    /// The removals, readmissions and revocations that are not in a snapshot.
+    marks: BTreeMap<Subject, Wall>,
+    invitations: BTreeMap<PublicKey, Notice>,
     reservations: Vec<Notice>,
+    closures: BTreeMap<PublicKey, Vec<Notice>>,
+    snapshots: Vec<Notice>,
+    /// The date of the latest snapshot.
+    compacted: Wall,
+    horizon: Wall,
+    listed_from: Wall,
     policy: Option<Notice>,
 }
 
@@ -45,9 +59,15 @@ impl Ledger {
             delegates: BTreeMap::new(),
             retired: BTreeSet::new(),
             kept: BTreeSet::new(),
-            revoked: BTreeSet::new(),
-            removed: BTreeMap::new(),
+            confirmers: BTreeMap::new(),
+            marks: BTreeMap::new(),
+            invitations: BTreeMap::new(),
             reservations: Vec::new(),
+            closures: BTreeMap::new(),
+            snapshots: Vec::new(),
+            compacted: Wall::default(),
+            horizon: Wall::default(),
+            listed_from: Wall::default(),
             policy: None,
         }
     }
@@ -71,7 +91,7 @@ impl Ledger {
     /// # Errors
     /// Fails if no notice is valid.
     pub fn restore(notices: Vec<Notice>) -> Result<Self, FleetError> {
-        Self::from_notices(notices.iter().map(Notice::issued).max().unwrap_or_default(), notices)
+        Self::from_notices(notices.iter().map(Notice::signed).max().unwrap_or_default(), notices)
     }
 
     /// Adds the valid notices, in any order, and returns those that are new.
@@ -106,19 +126,34 @@ impl Ledger {
             return Ok(false);
         }
         self.check_authority(&notice)?;
-        check_date(now, notice.issued())?;
+        check_date(now, notice.signed())?;
+        if notice.invitation().is_some_and(|invitation| invitation.confirmed().is_some()) {
+            return Err(FleetError::Invalid("a confirmation does not belong in the ledger".into()));
+        }
+        if self.is_replaced(&notice) {
+            return Ok(false);
+        }
+        if notice.snapshot().is_some() {
+            return self.insert_snapshot(notice).map(|()| true);
+        }
         let is_policy = matches!(notice.body(), Body::Policy { .. });
         if is_policy && self.policy.as_ref().is_some_and(|held| held.order() > notice.order()) {
             return Ok(false);
         }
-        if self.exceeds_eighths(4) && self.obsolete(now)(&notice) {
+        // A signer of version 0.1 makes no snapshots, and relies on this to make room.
+        let is_dead =
+            |notice: &Notice| notice.invitation().is_some_and(|i| compaction::is_dead(now, i));
+        if self.exceeds_eighths(4) && is_dead(&notice) {
             return Ok(false);
         }
         // The last eighth is reserved, so that the fleet's key can always dismiss and revoke.
-        let is_routine = matches!(notice.body(), Body::Invitation(_) | Body::Removal { .. });
+        let is_routine = matches!(
+            notice.body(),
+            Body::Invitation(_) | Body::Removal { .. } | Body::Exclusion { .. }
+        );
         let eighths = if notice.signer() == self.root && !is_routine { 8 } else { 7 };
         if self.exceeds_eighths(eighths) {
-            self.rebuild(self.obsolete(now));
+            self.rebuild(is_dead);
         }
         if self.exceeds_eighths(eighths) {
             return Err(FleetError::Full);
@@ -132,23 +167,8 @@ impl Ledger {
     }
 
     fn exceeds_eighths(&self, eighths: usize) -> bool {
-        self.notices.len() >= NOTICES_MAX / 8 * eighths
+        self.notices.len() - self.snapshots.len() >= NOTICES_MAX / 8 * eighths
             || self.bytes >= LEDGER_BYTES_MAX / 8 * eighths
-    }
-
-    /// Returns a predicate for expired invitations and removals older than every usable invitation.
-    fn obsolete(&self, now: Wall) -> impl Fn(&Notice) -> bool + use<> {
-        let usable = self.invitations().filter(|(_, invitation)| self.is_usable(now, invitation));
-        let oldest = usable.map(|(notice, _)| notice.issued()).min().unwrap_or_default();
-        move |notice| match notice.body() {
-            Body::Invitation(invitation) => invitation.expires <= now,
-            Body::Removal { .. } => notice.issued() < oldest,
-            _ => false,
-        }
-    }
-
-    fn is_usable(&self, now: Wall, invitation: &Invitation) -> bool {
-        invitation.expires > now && !self.is_revoked(&invitation.key)
     }
 
     /// Drops the selected notices and those whose signer has lost its authority.
@@ -170,8 +190,21 @@ impl Ledger {
             Body::Rotation { generation, .. } => {
                 signer == self.root && *generation == self.generation + 1
             }
+            Body::Invitation(Invitation {
+                reissue: Some(Reissue { delegate: Some(key), .. }),
+                ..
+            }) if self.retired.contains(key) => {
+                return Err(FleetError::Unauthorized { signer: *key });
+            }
             _ if signer == self.root || self.kept.contains(&notice.id()) => true,
-            _ => !notice.changes_authority() && self.delegates.contains_key(&signer),
+            Body::Invitation(copy) if copy.confirmed().is_some() => {
+                self.delegate_may_confirm(&signer, copy)
+            }
+            _ => {
+                !notice.changes_authority()
+                    && self.delegates.contains_key(&signer)
+                    && !self.confirmers.contains_key(&signer)
+            }
         };
         if allowed { Ok(()) } else { Err(FleetError::Unauthorized { signer }) }
     }
@@ -192,14 +225,19 @@ impl Ledger {
             Body::Delegation { key, name } if !self.retired.contains(key) => {
                 self.delegates.insert(*key, name.clone());
             }
-            Body::Revocation { invitation } => {
-                self.revoked.insert(*invitation);
+            Body::Confirmer { key, name, tags } if !self.retired.contains(key) => {
+                self.delegates.insert(*key, name.clone());
+                self.confirmers.insert(*key, tags.clone());
             }
-            Body::Removal { members } => {
-                for member in members {
-                    let at = self.removed.entry(*member).or_default();
-                    *at = notice.issued().max(*at);
-                }
+            Body::Retention { keep } => self.kept.extend(keep),
+            Body::Closure(closure) => {
+                insert_sorted(self.closures.entry(closure.invitation).or_default(), &notice);
+            }
+            Body::Snapshot(snapshot) => {
+                self.compacted = self.compacted.max(notice.issued());
+                self.horizon = self.horizon.max(snapshot.horizon);
+                self.listed_from = self.listed_from.max(snapshot.listed_from);
+                insert_sorted(&mut self.snapshots, &notice);
             }
             Body::Policy { .. } => {
                 if let Some(old) = self.policy.replace(notice.clone()) {
@@ -207,56 +245,27 @@ impl Ledger {
                     self.bytes -= old.bytes().len();
                 }
             }
-            Body::Invitation(Invitation { names: Some(_), .. }) => {
-                self.reservations.push(notice.clone())
+            Body::Invitation(invitation) => {
+                if invitation.names.is_some() {
+                    insert_sorted(&mut self.reservations, &notice);
+                }
+                let rank = |notice: &Notice| {
+                    (notice.invitation().map(|i| (i.is_lasting(), i.expires)), notice.id())
+                };
+                if self.invitation(&invitation.key).is_none_or(|held| rank(held) < rank(&notice)) {
+                    self.invitations.insert(invitation.key, notice.clone());
+                }
             }
-            Body::Invitation(_) | Body::Delegation { .. } => {}
+            _ => {}
         }
-        self.bytes += notice.bytes().len();
+        for subject in notice.marks() {
+            let at = self.marks.entry(subject).or_default();
+            *at = notice.issued().max(*at);
+        }
+        if notice.snapshot().is_none() {
+            self.bytes += notice.bytes().len();
+        }
         self.notices.insert(notice.id(), notice);
-    }
-
-    /// Checks that a membership is valid now.
-    ///
-    /// # Errors
-    /// Returns the reason; [`FleetError::Uncounted`] means that every other check has passed.
-    pub fn check(&self, now: Wall, membership: &Membership) -> Result<(), FleetError> {
-        let (notice, invitation) = (membership.notice(), membership.invitation());
-        self.check_authority(notice)?;
-        let removal = |id| self.removed.get(&id).copied().filter(|at| *at >= notice.issued());
-        if let Some(at) = removal(membership.node_id()) {
-            return Err(FleetError::Removed { at });
-        }
-        let counter_removed = invitation.limit.and_then(|limit| removal(limit.counter.node_id()));
-        if self.is_revoked(&invitation.key) || counter_removed.is_some() {
-            return Err(FleetError::Revoked { invitation: invitation.key });
-        }
-        if invitation.expires <= now {
-            return Err(FleetError::InvitationExpired { at: invitation.expires });
-        }
-        if membership.until <= now {
-            return Err(FleetError::Expired { at: membership.until });
-        }
-        check_date(now, membership.from.max(notice.issued()))?;
-        if membership.awaits_counter() { Err(FleetError::Uncounted) } else { Ok(()) }
-    }
-
-    /// Checks that no invitation for other tags reserves the member's name.
-    ///
-    /// # Errors
-    /// Returns [`FleetError::NameReserved`]; the membership is still valid, but without its name.
-    pub fn check_name(&self, now: Wall, membership: &Membership) -> Result<(), FleetError> {
-        let own = membership.invitation();
-        let Some(name) = membership.name.as_ref().filter(|_| own.names.is_none()) else {
-            return Ok(());
-        };
-        let covers = |pattern: &NamePattern| pattern.matches(name);
-        let reserved = self.reservations.iter().filter_map(Notice::invitation).any(|other| {
-            other.names.as_ref().is_some_and(covers)
-                && self.is_usable(now, other)
-                && !membership.has_tags(&other.tags)
-        });
-        if reserved { Err(FleetError::NameReserved { name: name.clone() }) } else { Ok(()) }
     }
 
     /// Applies the current policy; without one, everything is denied.
@@ -332,7 +341,9 @@ impl Ledger {
 
     /// Lists the notices that determine who may sign.
     pub fn authority(&self) -> impl Iterator<Item = &Notice> {
-        self.notices().filter(|notice| notice.changes_authority())
+        self.notices().filter(|notice| {
+            notice.changes_authority() && !matches!(notice.body(), Body::Retention { .. })
+        })
     }
 
     /// Returns the current policy and its version.
@@ -342,15 +353,17 @@ impl Ledger {
         Some((*version, policy))
     }
 
-    /// Lists the invitations, oldest first, including expired and revoked ones.
-    pub fn invitations(&self) -> impl Iterator<Item = (&Notice, &Invitation)> {
-        self.notices().filter_map(|notice| Some((notice, notice.invitation()?)))
+    /// Returns the latest version of an invitation, unless the ledger has forgotten it.
+    #[must_use]
+    pub fn invitation(&self, key: &PublicKey) -> Option<&Notice> {
+        self.invitations.get(key)
     }
 
-    /// Returns whether the invitation with this key was revoked.
-    #[must_use]
-    pub fn is_revoked(&self, invitation: &PublicKey) -> bool {
-        self.revoked.contains(invitation)
+    /// Lists the latest version of each invitation, oldest first, including expired and revoked ones.
+    pub fn invitations(&self) -> impl Iterator<Item = (&Notice, &Invitation)> {
+        let mut notices: Vec<_> = self.invitations.values().collect();
+        notices.sort_by_key(|notice| notice.order());
+        notices.into_iter().filter_map(|notice| Some((notice, notice.invitation()?)))
     }
 
     /// Lists the current delegates.
@@ -358,10 +371,28 @@ impl Ledger {
         self.delegates.iter()
     }
 
-    /// Lists the removed identities with the time of their latest removal.
-    pub fn removals(&self) -> impl Iterator<Item = (NodeId, Wall)> {
-        self.removed.iter().map(|(member, at)| (*member, *at))
+    /// Returns the tags that a delegate may confirm, if confirming is all that it can do.
+    #[must_use]
+    pub fn confirmer_tags(&self, key: &PublicKey) -> Option<&[Name]> {
+        self.confirmers.get(key).map(Vec::as_slice)
     }
+
+    /// Lists the removed identities with the time of their latest removal, except for those that
+    /// only a snapshot remembers.
+    pub fn removals(&self) -> impl Iterator<Item = (NodeId, Wall)> {
+        let listed = self.notices.values().flat_map(|notice| match notice.body() {
+            Body::Removal { members } | Body::Exclusion { members } => &members[..],
+            _ => &[],
+        });
+        let members: BTreeSet<NodeId> = listed.copied().collect();
+        members.into_iter().filter_map(|member| Some((member, self.removal(member)?)))
+    }
+}
+
+/// Keeps a list in the same order at every node.
+fn insert_sorted(notices: &mut Vec<Notice>, notice: &Notice) {
+    let at = notices.partition_point(|other| other.order() < notice.order());
+    notices.insert(at, notice.clone());
 }
 
 fn check_date(now: Wall, issued: Wall) -> Result<(), FleetError> {

@@ -2,16 +2,30 @@
 
 use std::time::Duration;
 
+use crate::Wall;
+
+const DAY_S: u64 = 86_400;
+
 /// Maximum size of a notice; a rotation may list every other notice.
 pub const NOTICE_BYTES_MAX: usize = 40 * 1_024;
 /// Maximum size of an invitation, which every membership repeats.
 pub const INVITATION_BYTES_MAX: usize = 1_024;
 /// Maximum size of a membership.
 pub const MEMBERSHIP_BYTES_MAX: usize = 2_400;
-/// Maximum number of notices in a ledger.
+/// Maximum number of notices in a ledger, besides its snapshots.
 pub const NOTICES_MAX: usize = 2_048;
-/// Maximum total size of a ledger's notices.
+/// Maximum total size of a ledger's notices, besides its snapshots.
 pub const LEDGER_BYTES_MAX: usize = 1_024 * 1_024;
+/// Maximum number of snapshots in a ledger.
+pub const SNAPSHOTS_MAX: usize = 160;
+/// Maximum number of removals and revocations in one snapshot.
+pub const SNAPSHOT_ENTRIES_MAX: usize = 2_500;
+/// Number of plain invitations that a compacted ledger still lists.
+pub const INVITATIONS_LISTED: usize = 512;
+/// Maximum number of members in one closure.
+pub const CLOSURE_MEMBERS_MAX: usize = 4_000;
+/// Maximum number of confirmations in one retention.
+pub const RETENTION_IDS_MAX: usize = 1_000;
 /// Maximum number of members in one removal.
 pub const REMOVAL_MEMBERS_MAX: usize = 256;
 /// Maximum number of tags in an invitation.
@@ -32,7 +46,20 @@ pub const LIFETIME_DEFAULT_MS: u64 = 24 * 3_600 * 1_000;
 pub const LIFETIME_MIN_MS: u64 = 2_000;
 /// Lifetime of an ephemeral membership that needs no counter.
 pub const EPHEMERAL_LIFETIME: Duration = Duration::from_secs(300);
+/// The expiry of a confirmation: the year 9000, which every date library can represent.
+pub const NEVER: Wall = Wall(221_845_392_000_000);
+/// Age at which a confirmation is signed again, so that a horizon need not void it.
+pub const CONFIRMATION_REFRESH: Duration = Duration::from_secs(180 * DAY_S);
+/// How long an ephemeral member must run before it is confirmed.
+pub const EPHEMERAL_PROBATION: Duration = Duration::from_secs(120);
+/// Lifetime of an ephemeral member's confirmation. Such members are not listed once they stop.
+pub const EPHEMERAL_CONFIRMATION: Duration = Duration::from_secs(90 * DAY_S);
+/// Age at which an ephemeral member's confirmation is signed again.
+pub const EPHEMERAL_REFRESH: Duration = Duration::from_secs(7 * DAY_S);
 
 const _: () = assert!(NOTICES_MAX * 17 + 512 < NOTICE_BYTES_MAX);
+const _: () = assert!(SNAPSHOT_ENTRIES_MAX * 16 + 512 < NOTICE_BYTES_MAX);
+const _: () = assert!(CLOSURE_MEMBERS_MAX * 9 + 512 < NOTICE_BYTES_MAX);
+const _: () = assert!(RETENTION_IDS_MAX * 34 + 512 < NOTICE_BYTES_MAX);
 const _: () = assert!(NOTICE_BYTES_MAX + 1_024 < crate::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(2 * INVITATION_BYTES_MAX + 256 < MEMBERSHIP_BYTES_MAX);

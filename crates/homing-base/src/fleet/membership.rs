@@ -5,7 +5,8 @@
 //! certificate = COSE_Sign1 by the invitation key or its counter { 1 invitation | 2 terms | 3 counted? }
 //! ```
 //! The countersignature stops a token holder from enrolling somebody else's identity. The sealed
-//! secret lets the member renew on any host that has its identity key.
+//! secret lets the member renew on any host that has its identity key. A confirmed member signs its
+//! own certificates, and has zeros in place of the secret.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +79,7 @@ impl Terms {
     #[must_use]
     pub fn renewed(self, now: Wall, invitation: &Invitation) -> Self {
         let mut lifetime = Duration::from_millis(invitation.lifetime_ms);
-        if self.is_ephemeral() && invitation.limit.is_none() {
+        if self.is_ephemeral() && invitation.use_limit().is_none() {
             lifetime = lifetime.min(EPHEMERAL_LIFETIME);
         }
         let until = now.after(lifetime).min(invitation.expires);
@@ -195,7 +196,7 @@ impl Membership {
         secret: &IdentityKey,
         terms: Terms,
     ) -> Result<Self, FleetError> {
-        let terms = terms.renewed(now, invitation_in(invitation)?);
+        let terms = terms.renewed(now, invitation.as_invitation()?);
         Self::parse(&Self::sign_unchecked(identity, invitation, secret, terms))
     }
 
@@ -222,9 +223,13 @@ impl Membership {
         let (Certificate { invitation, terms, counted }, by_issuer) =
             Certificate::open(&certificate)?;
         let notice = Notice::parse(&invitation)?;
-        let invitation = invitation_in(&notice)?;
+        let invitation = notice.as_invitation()?;
         terms.check(invitation)?;
         let counter = invitation.limit.filter(|_| counted == Some(true)).map(|limit| limit.counter);
+        if invitation.confirmed().is_some_and(|member| member != terms.member || counter.is_none())
+        {
+            return Err(FleetError::Widened { what: "identity" });
+        }
         by_issuer.verify(&counter.unwrap_or(invitation.key))?;
         by_member.verify(&terms.member)?;
         let (node_id, counted) = (terms.member.node_id(), counter.is_some());
@@ -238,13 +243,40 @@ impl Membership {
         })))
     }
 
-    /// Signs the next period with the sealed invitation secret.
+    /// Signs the next period.
     ///
     /// # Errors
     /// Fails if the invitation has expired or `identity` is not the member's.
     pub fn renew(&self, now: Wall, identity: &IdentityKey) -> Result<Self, FleetError> {
-        let secret = IdentityKey::from_seed(mask(identity, self.invitation().key, self.0.sealed));
-        Self::issue(now, identity, self.notice(), &secret, self.0.terms.clone())
+        self.reissue(now, identity, self.notice(), self.0.terms.clone())
+    }
+
+    /// Signs the next period under this invitation, an extension of it or a confirmation.
+    ///
+    /// # Errors
+    /// Fails if `notice` has expired, is for another invitation or member, or forbids the terms.
+    pub fn reissue(
+        &self,
+        now: Wall,
+        identity: &IdentityKey,
+        notice: &Notice,
+        terms: Terms,
+    ) -> Result<Self, FleetError> {
+        let invitation = notice.as_invitation()?;
+        if invitation.confirmed().is_none() {
+            let secret = mask(identity, self.invitation().key, self.0.sealed);
+            return Self::issue(now, identity, notice, &IdentityKey::from_seed(secret), terms);
+        }
+        let (invitation, terms) = (notice.bytes().to_vec(), terms.renewed(now, invitation));
+        let certificate =
+            Certificate { invitation, terms, counted: Some(true) }.signed_by(identity);
+        Self::parse(&Acceptance { certificate, sealed: [0; 32] }.signed_by(identity))
+    }
+
+    /// Returns whether a signer has confirmed the member, which then no longer needs its invitation.
+    #[must_use]
+    pub fn is_confirmed(&self) -> bool {
+        self.invitation().confirmed().is_some()
     }
 
     /// Returns whether the invitation's counter still has to sign these terms.
@@ -361,10 +393,6 @@ impl std::ops::Deref for Membership {
     fn deref(&self) -> &Terms {
         &self.0.terms
     }
-}
-
-fn invitation_in(notice: &Notice) -> Result<&Invitation, FleetError> {
-    notice.invitation().ok_or_else(|| FleetError::Invalid("the notice is not an invitation".into()))
 }
 
 /// Seals or opens an invitation's secret. Each pad is only ever used for that one secret.

@@ -3,9 +3,11 @@
 //! ```text
 //! fleet key or delegate ──signs──► Notice (invitation, policy, removal, …) ──► Ledger
 //! invitation key, in a Token ──signs──► Terms ──countersigned by the member──► Membership
+//! fleet key or delegate ──signs──► confirmation ──lets the member sign its own──► Membership
 //! ```
 //! Parsing verifies signatures. Only [`Ledger::check`] decides whether a membership is valid.
 
+mod closure;
 mod error;
 mod invitation;
 mod ledger;
@@ -14,6 +16,7 @@ mod membership;
 mod notice;
 mod policy;
 mod signed;
+mod snapshot;
 mod token;
 mod verdict;
 
@@ -25,12 +28,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::key::{KeyParseError, PublicKey};
 use crate::name::{LabelError, Name};
+pub use closure::Closure;
 pub use error::FleetError;
 pub use invitation::{Invitation, NamePattern, UseLimit};
-pub use ledger::Ledger;
+pub use ledger::{Ledger, Losses, Usage};
 pub use membership::{Membership, Terms};
 pub use notice::{Body, Notice, NoticeId};
 pub use policy::{Action, Party, Policy, Rule, Selector};
+pub use snapshot::Snapshot;
 pub use token::Token;
 pub use verdict::{Reason, Verdict};
 

@@ -2,19 +2,24 @@
 //!
 //! ```text
 //! COSE_Sign1, external AAD "homing fleet notice v1", payload = map {
-//!   1 fleet | 2 fleet name | 3 signer? (absent: the fleet's first key) | 4 issued ms | 5 body }
+//!   1 fleet | 2 fleet name | 3 signer? (absent: the fleet's first key) | 4 issued ms | 5 body
+//!   | 6 newer body? }
 //! ```
+//! Version 0.1 knows only the first seven kinds of body, and would not pass on others. So field 6
+//! holds a newer kind, and field 5 the nearest old one.
 
 use std::sync::Arc;
 
+use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 
 use super::error::{FleetError, within};
-use super::limits::{INVITATION_BYTES_MAX, NOTICE_BYTES_MAX, REMOVAL_MEMBERS_MAX};
+use super::limits::{INVITATION_BYTES_MAX, MEMBER_TAGS_MAX, NOTICE_BYTES_MAX, REMOVAL_MEMBERS_MAX};
 use super::signed::Payload;
-use super::{FleetId, Invitation, Policy};
-use crate::{IdentityKey, Name, NodeId, PublicKey, Wall};
+use super::snapshot::{Mark, Snapshot, Subject};
+use super::{Closure, FleetId, Invitation, Policy};
+use crate::{IdentityKey, Name, NodeId, PublicKey, Wall, cbor};
 
 /// The first 16 bytes of the SHA-256 of a signed notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -29,7 +34,7 @@ impl NoticeId {
     }
 }
 
-/// The content of a notice. Delegates cannot sign the first three kinds.
+/// The content of a notice. Only the fleet key can sign the kinds that change who may sign.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 pub enum Body {
@@ -93,6 +98,62 @@ pub enum Body {
     /// Lets the holders of a token join.
     #[n(7)]
     Invitation(#[n(0)] Invitation),
+    /// Bars identities from all invitations, including future ones.
+    #[n(8)]
+    Exclusion {
+        /// The identities.
+        #[n(0)]
+        members: Vec<NodeId>,
+    },
+    /// Cancels the earlier removals and exclusions of identities.
+    #[n(9)]
+    Readmission {
+        /// The identities.
+        #[n(0)]
+        members: Vec<NodeId>,
+    },
+    /// Closes an invitation to new members.
+    #[n(10)]
+    Closure(#[n(0)] Closure),
+    /// Replaces removals, readmissions and revocations with a compact list.
+    #[n(11)]
+    Snapshot(#[n(0)] Snapshot),
+    /// Keeps confirmations valid after their signer has been replaced or dismissed.
+    #[n(12)]
+    Retention {
+        /// The confirmations.
+        #[n(0)]
+        keep: Vec<NoticeId>,
+    },
+    /// Lets another key confirm members, and nothing else.
+    #[n(13)]
+    Confirmer {
+        /// The delegate's key.
+        #[n(0)]
+        key: PublicKey,
+        /// A name for display.
+        #[n(1)]
+        name: Name,
+        /// The tags that those members may have.
+        #[n(2)]
+        tags: Vec<Name>,
+    },
+}
+
+impl Body {
+    /// Returns what version 0.1 reads instead, or `None` if it knows this kind.
+    fn older_form(&self, fleet: FleetId) -> Option<Self> {
+        Some(match self {
+            Self::Exclusion { members } => Self::Removal { members: members.clone() },
+            Self::Readmission { .. } | Self::Closure(_) | Self::Snapshot(_) => {
+                Self::Removal { members: Vec::new() }
+            }
+            // The fleet's first key is no delegate, so dismissing it has no other effect.
+            Self::Retention { keep } => Self::Dismissal { key: fleet.0, keep: keep.clone() },
+            Self::Confirmer { key, name, .. } => Self::Delegation { key: *key, name: name.clone() },
+            _ => return None,
+        })
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, Encode, Decode)]
@@ -108,6 +169,24 @@ struct Content {
     issued: Wall,
     #[n(5)]
     body: Body,
+    #[n(6)]
+    newer: Option<ByteVec>,
+}
+
+impl Content {
+    /// Moves field 6 into the body. A kind that this version does not know leaves the older form.
+    fn read_newer(&mut self) -> Result<(), FleetError> {
+        let newer = self.newer.take().and_then(|bytes| cbor::decode(&bytes, NOTICE_BYTES_MAX).ok());
+        let expected = newer.as_ref().unwrap_or(&self.body).older_form(self.fleet);
+        // Old and new readers must never be told different things.
+        if expected.as_ref() != newer.as_ref().map(|_| &self.body) {
+            return Err(FleetError::Invalid("the notice's two forms do not agree".into()));
+        }
+        if let Some(newer) = newer {
+            self.body = newer;
+        }
+        Ok(())
+    }
 }
 
 impl Payload for Content {
@@ -136,7 +215,11 @@ impl Notice {
         body: Body,
     ) -> Result<Self, FleetError> {
         let signer = Some(key.public()).filter(|signer| *signer != fleet.0);
-        Self::parse(&Content { fleet, name, signer, issued, body }.signed_by(key))
+        let (body, newer) = match body.older_form(fleet) {
+            Some(older) => (older, Some(cbor::encode(&body).into())),
+            None => (body, None),
+        };
+        Self::parse(&Content { fleet, name, signer, issued, body, newer }.signed_by(key))
     }
 
     /// Parses a notice and verifies its signature.
@@ -144,9 +227,17 @@ impl Notice {
     /// # Errors
     /// Fails if it is malformed, exceeds a limit or has an invalid signature.
     pub fn parse(bytes: &[u8]) -> Result<Self, FleetError> {
-        let (content, proof) = Content::open(bytes)?;
+        let (mut content, proof) = Content::open(bytes)?;
+        content.read_newer()?;
         match &content.body {
-            Body::Removal { members } => within("members", members.len(), REMOVAL_MEMBERS_MAX)?,
+            Body::Removal { members }
+            | Body::Exclusion { members }
+            | Body::Readmission { members } => {
+                within("members", members.len(), REMOVAL_MEMBERS_MAX)?;
+            }
+            Body::Closure(closure) => closure.check()?,
+            Body::Snapshot(snapshot) => snapshot.check(content.issued)?,
+            Body::Confirmer { tags, .. } => within("tags", tags.len(), 4 * MEMBER_TAGS_MAX)?,
             Body::Policy { policy, .. } => policy.check_limits()?,
             Body::Invitation(invitation) => {
                 invitation.check()?;
@@ -195,6 +286,13 @@ impl Notice {
         self.content.issued
     }
 
+    /// Returns the real signing time. An extension or confirmation is issued with its original's.
+    #[must_use]
+    pub fn signed(&self) -> Wall {
+        let reissue = self.invitation().and_then(|invitation| invitation.reissue);
+        reissue.map_or(self.issued(), |reissue| reissue.at.max(self.issued()))
+    }
+
     /// Returns the content.
     #[must_use]
     pub fn body(&self) -> &Body {
@@ -207,11 +305,36 @@ impl Notice {
         if let Body::Invitation(invitation) = self.body() { Some(invitation) } else { None }
     }
 
+    pub(super) fn as_invitation(&self) -> Result<&Invitation, FleetError> {
+        self.invitation()
+            .ok_or_else(|| FleetError::Invalid("the notice is not an invitation".into()))
+    }
+
+    pub(super) fn snapshot(&self) -> Option<&Snapshot> {
+        if let Body::Snapshot(snapshot) = self.body() { Some(snapshot) } else { None }
+    }
+
+    /// Lists whom the notice removes or readmits, or what it revokes.
+    pub(super) fn marks(&self) -> impl Iterator<Item = Subject> {
+        let (members, key, mark) = match self.body() {
+            Body::Removal { members } => (&members[..], None, Mark::Removed),
+            Body::Exclusion { members } => (&members[..], None, Mark::Excluded),
+            Body::Readmission { members } => (&members[..], None, Mark::Readmitted),
+            Body::Revocation { invitation } => (&[][..], Some(&invitation.0), Mark::Revoked),
+            _ => (&[][..], None, Mark::Revoked),
+        };
+        members.iter().map(|member| &member.0).chain(key).map(move |id| Subject::new(id, mark))
+    }
+
     /// Returns whether the notice changes who may sign.
     pub(super) fn changes_authority(&self) -> bool {
         matches!(
             self.body(),
-            Body::Rotation { .. } | Body::Dismissal { .. } | Body::Delegation { .. }
+            Body::Rotation { .. }
+                | Body::Dismissal { .. }
+                | Body::Delegation { .. }
+                | Body::Confirmer { .. }
+                | Body::Retention { .. }
         )
     }
 
@@ -219,12 +342,16 @@ impl Notice {
     pub(super) fn order(&self) -> (u8, u64, NoticeId) {
         let rank = match self.body() {
             Body::Rotation { generation, .. } => return (0, (*generation).into(), self.id),
-            Body::Dismissal { .. } => 1,
-            Body::Delegation { .. } => 2,
-            Body::Revocation { .. } => 3,
-            Body::Invitation(_) => 4,
-            Body::Removal { .. } => 5,
-            Body::Policy { .. } => 6,
+            Body::Dismissal { .. } | Body::Retention { .. } => 1,
+            Body::Delegation { .. } | Body::Confirmer { .. } => 2,
+            Body::Snapshot(_) => 3,
+            Body::Revocation { .. } => 4,
+            Body::Invitation(_) => 5,
+            Body::Removal { .. }
+            | Body::Exclusion { .. }
+            | Body::Readmission { .. }
+            | Body::Closure(_) => 6,
+            Body::Policy { .. } => 7,
         };
         (rank, self.issued().0, self.id)
     }

@@ -49,8 +49,7 @@ impl Token {
     /// # Errors
     /// Fails if the ledger has no such invitation.
     pub fn new(ledger: &Ledger, secret: IdentityKey) -> Result<Self, FleetError> {
-        let found = ledger.invitations().find(|(_, invitation)| invitation.key == secret.public());
-        let (notice, _) = found.ok_or_else(damaged)?;
+        let notice = ledger.invitation(&secret.public()).ok_or_else(damaged)?;
         let policy = ledger.notices().filter(|notice| {
             matches!(notice.body(), Body::Policy { .. })
                 && notice.bytes().len() <= TOKEN_POLICY_BYTES_MAX
