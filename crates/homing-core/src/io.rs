@@ -40,7 +40,7 @@ pub use discovery::{
     Convergence, DhtContactView, DhtKey, DhtLookup, DhtRole, DhtSettings, DhtView,
 };
 pub use fleets::{
-    FleetCause, FleetChange, FleetCommand, FleetEvent, FleetFailure, FleetView, FleetWrite,
+    Ending, FleetCause, FleetChange, FleetCommand, FleetEvent, FleetFailure, FleetView, FleetWrite,
     Presence, Roster, RosterEntry,
 };
 pub use gossip::{GossipSettings, GossipStats, GossipView};

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::{FleetId, Ledger};
+use homing_base::fleet::{FleetId, Ledger, Membership};
 use homing_base::record::CardRef;
-use homing_base::{InstanceId, MessageId, Name, NodeId, Now, Record, Reference, Service};
+use homing_base::{
+    InstanceId, MessageId, Name, NodeId, Now, PublicKey, Record, Reference, Service,
+};
 
 use super::access::{Access, Relation};
 use super::protocols::{dht, gossip};
@@ -241,6 +243,23 @@ impl Agent {
     #[must_use]
     pub fn memberships(&self, now: Now, peer: NodeId) -> Vec<RosterEntry> {
         self.state.fleets.machine.memberships(now, peer)
+    }
+
+    /// Returns whether a known identity is a member, or needs only to connect to be one again.
+    #[must_use]
+    pub fn can_return(&self, now: Now, fleet: FleetId, peer: NodeId) -> bool {
+        self.state.fleets.machine.can_return(now, fleet, peer)
+    }
+
+    /// Returns a fleet's ledger and the members that the holder of `signer` should confirm, if any.
+    #[must_use]
+    pub fn unconfirmed(
+        &self,
+        now: Now,
+        fleet: &Name,
+        signer: &PublicKey,
+    ) -> Option<(Ledger, Vec<Membership>)> {
+        self.state.fleets.machine.unconfirmed(now, fleet, signer)
     }
 
     /// Returns unread messages, oldest first, including files not yet fetched.

@@ -1,6 +1,7 @@
 //! Read-only questions about fleets: who is a member, who holds a name, and who may use what.
 
-use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Verdict};
+use homing_base::fleet::limits::NEVER;
+use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice, Verdict};
 use homing_base::{Name, NodeId, Now, Service, Wall};
 
 use super::directory::{Directory, Member};
@@ -152,6 +153,15 @@ impl Fleets {
         entries.filter(|entry| !(self.public && is_long_offline(now, entry))).collect()
     }
 
+    /// Returns whether a known identity is a member, or needs only to connect to be one again.
+    #[must_use]
+    pub fn can_return(&self, now: Now, id: FleetId, node: NodeId) -> bool {
+        self.fleets.get(&id).is_some_and(|fleet| {
+            let member = fleet.directory.member(node).filter(|member| !member.left);
+            member.is_some_and(|member| fleet.directory.can_return(now.wall, member))
+        })
+    }
+
     pub(super) fn entry(&self, now: Now, directory: &Directory, member: &Member) -> RosterEntry {
         let Member { membership, mut presence, .. } = member.clone();
         if membership.node_id() == self.me {
@@ -162,6 +172,7 @@ impl Fleets {
         RosterEntry {
             holds_name: directory.holds_name(now.wall, &membership),
             membership,
+            confirmation: member.confirmation().map(Notice::id),
             record: None,
             presence,
         }
@@ -212,6 +223,12 @@ impl Fleets {
                 uses: counted
                     .map(|(_, invitation)| (invitation.key, self.uses_of(id, invitation.key)))
                     .collect(),
+                ends: own.map(|own| ledger.expiry(own)).filter(|ends| *ends < NEVER),
+                endings: if fleet.administered {
+                    fleet.directory.endings(now.wall)
+                } else {
+                    Vec::new()
+                },
             }
         };
         self.involved().map(view).collect()

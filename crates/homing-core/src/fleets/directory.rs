@@ -1,13 +1,14 @@
 //! One fleet's ledger and known members, and the rule that gives each name one holder.
 //!
-//! A name belongs to one set of tags: the set that it is named after (`db-1` for `db`), or else the
+//! The invitation with the closest pattern reserves a name. Among the members that are left,
+//! it belongs to one set of tags: the set that it is named after (`db-1` for `db`), or else the
 //! set that claimed it first. Among members with those tags, the last to join holds it. The order of
 //! claims is observed locally, because a token holder can put any past date in its membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use homing_base::fleet::{FleetError, Ledger, Membership, Party, Verdict};
+use homing_base::fleet::{FleetError, Ledger, Membership, NamePattern, Notice, Party, Verdict};
 use homing_base::{Mono, Name, NodeId, Service, Wall};
 
 use crate::io::Presence;
@@ -21,6 +22,8 @@ pub(super) struct Member {
     pub seniority: i64,
     pub left: bool,
     pub presence: Presence,
+    /// A confirmation that it has not used yet.
+    pub pending: Option<Notice>,
     pub used: Mono,
 }
 
@@ -65,17 +68,27 @@ impl Directory {
         self.member(id).filter(|member| self.check(now, member).is_ok())
     }
 
-    pub(super) fn insert(&mut self, member: Member) {
-        let id = member.membership.node_id();
-        self.remove(id);
-        self.claims.extend(member.membership.name.clone().map(|name| (name, id)));
-        self.members.insert(id, member);
+    /// Returns whether the member is valid, or needs only to connect to be valid again.
+    pub(super) fn can_return(&self, now: Wall, member: &Member) -> bool {
+        self.ledger.can_return(now, &member.membership)
+            || self.usable_pending(now, member).is_some()
     }
 
-    pub(super) fn remove(&mut self, id: NodeId) {
-        if let Some(name) = self.members.remove(&id).and_then(|old| old.membership.name.clone()) {
+    /// Adds a member and returns its previous entry.
+    pub(super) fn insert(&mut self, member: Member) -> Option<Member> {
+        let id = member.membership.node_id();
+        let previous = self.remove(id);
+        self.claims.extend(member.membership.name.clone().map(|name| (name, id)));
+        self.members.insert(id, member);
+        previous
+    }
+
+    pub(super) fn remove(&mut self, id: NodeId) -> Option<Member> {
+        let member = self.members.remove(&id)?;
+        if let Some(name) = member.membership.name.clone() {
             self.claims.remove(&(name, id));
         }
+        Some(member)
     }
 
     pub(super) fn claimants(&self, name: &Name) -> impl Iterator<Item = &Member> + Clone + use<'_> {
@@ -96,6 +109,12 @@ impl Directory {
             self.check(now, member).is_ok()
                 && self.ledger.check_name(now, &member.membership).is_ok()
         });
+        // The ledger may no longer list the invitation that reserves the name.
+        let closeness = |member: &Member| {
+            member.membership.invitation().names.as_ref().map(NamePattern::closeness)
+        };
+        let closest = eligible.clone().map(closeness).max()?;
+        let eligible = eligible.filter(|member| closeness(member) == closest);
         let first = eligible.clone().min_by_key(|member| {
             let named_after_tag =
                 member.membership.tags.iter().any(|tag| is_named_after(name, tag));
@@ -112,6 +131,14 @@ impl Directory {
 
     pub(super) fn holds_name(&self, now: Wall, claim: &Membership) -> bool {
         self.holder_for(now, claim) == Some(claim.node_id())
+    }
+
+    /// Returns whether a member that is away is the latest to claim a name which nobody holds.
+    pub(super) fn is_listed_by_name(&self, now: Wall, claim: &Membership) -> bool {
+        claim.name.as_ref().filter(|name| self.holder(now, name).is_none()).is_some_and(|name| {
+            let away = self.claimants(name).filter(|m| !m.left && self.can_return(now, m));
+            away.max_by_key(|m| m.membership.since).is_some_and(|m| m.membership == *claim)
+        })
     }
 
     /// Finds a member, falling back to a former member so that the failure can be explained.

@@ -15,6 +15,10 @@ pub const MEMBERS_CACHED_MAX: usize = 256;
 pub const MEMBERS_MAX: usize = 65_536;
 /// Members in one answer.
 pub const PAGE_MEMBERS_MAX: usize = 16;
+/// Unconfirmed members that are offered to a signer, or confirmed, at one time.
+pub const UNCONFIRMED_MAX: usize = 512;
+/// How long a membership that has ended is kept, so that errors and warnings can name it.
+pub const ENDED_KEPT: Duration = Duration::from_secs(30 * 86_400);
 /// Total size of the notices in one message.
 pub const BATCH_BYTES_MAX: usize = 48 * 1_024;
 /// Bytes of notices that one peer can request per [`ROUND`].
@@ -49,7 +53,7 @@ pub const RING_CANDIDATES_MAX: usize = 12;
 pub const MAIL_LINKS_MAX: usize = 64;
 
 const _: () =
-    assert!(PAGE_MEMBERS_MAX * (MEMBERSHIP_BYTES_MAX + RECORD_BYTES_MAX + 512) < MESSAGE_BYTES_MAX);
+    assert!(PAGE_MEMBERS_MAX * (MEMBERSHIP_BYTES_MAX + RECORD_BYTES_MAX + 540) < MESSAGE_BYTES_MAX);
 const _: () = assert!(
     2 * FLEETS_MAX * MEMBERSHIP_BYTES_MAX + (CARRIED_MAX + FLEETS_MAX) * 128 < MESSAGE_BYTES_MAX
 );

@@ -6,8 +6,8 @@ use homing_base::fleet::{FleetError, FleetId, Membership};
 use homing_base::{NodeId, Now, Record};
 
 use super::Fleets;
-use super::directory::Member;
-use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX};
+use super::directory::{Directory, Member};
+use super::limits::{ENDED_KEPT, MEMBERS_CACHED_MAX, MEMBERS_MAX};
 use crate::io::FleetChange;
 
 /// Whether a membership is important enough to evict another.
@@ -124,27 +124,38 @@ impl Fleets {
         let directory = &mut self.fleet_mut(id).directory;
         let old = directory.member(node);
         let is_renewal = old.is_some_and(|old| {
-            old.membership.notice() == membership.notice()
+            old.membership.invitation().key == membership.invitation().key
                 && old.membership.since == membership.since
         });
+        let is_newly_confirmed =
+            membership.is_confirmed() && old.is_some_and(|old| !old.membership.is_confirmed());
         let presence = old.map(|old| old.presence.clone()).unwrap_or_default();
         let seniority = directory.seniority(&membership);
         let previous_holder = directory.holder_for(now.wall, &membership);
-        directory.insert(Member {
+        let previous = directory.insert(Member {
             membership: membership.clone(),
             seniority,
             left: false,
             presence,
+            pending: None,
             used: now.mono,
         });
         let is_valid = directory.valid(now.wall, node).is_some();
         let is_contested = previous_holder.is_some_and(|holder| holder != node);
         self.write_member(id, node);
+        if let Some(previous) = previous {
+            self.carry_over(now, &previous);
+        }
+        self.report_unconfirmed(now, &membership);
         if is_valid && !is_renewal {
             // A counter that has lost its store rebuilds its count from the memberships it signed.
             self.count_use(&membership);
             let (name, invitation) = (membership.name.clone(), membership.invitation().key);
             self.notify(id, FleetChange::Admitted { member: node, name, invitation });
+        }
+        // Every member would otherwise log every other member's confirmation.
+        if is_valid && is_newly_confirmed && (node == self.me || self.fleets[&id].administered) {
+            self.notify(id, FleetChange::Confirmed { member: node });
         }
         if let Some(name) = membership.name.as_ref().filter(|_| is_contested && !is_renewal) {
             self.announce_holder(now, id, name);
@@ -179,13 +190,14 @@ impl Fleets {
         node != self.me && !self.pinned.contains(&node) && !self.peers.contains_key(&node)
     }
 
-    /// Evicts a sixteenth of a directory: invalid memberships, then the least recently used.
+    /// Evicts a sixteenth of a directory: ended memberships, absent members, then the least recently used.
     fn evict(&mut self, now: Now, id: FleetId) {
         let directory = &self.fleets[&id].directory;
         let candidates = directory.iter().filter(|member| self.is_evictable(member));
         let mut ranked: Vec<_> = candidates
             .map(|member| {
                 (
+                    directory.can_return(now.wall, member),
                     directory.check(now.wall, member).is_ok(),
                     member.used,
                     member.membership.node_id(),
@@ -197,20 +209,22 @@ impl Fleets {
         ranked.into_iter().for_each(|(.., node)| self.discard(id, node));
     }
 
-    /// Drops memberships that have ended. Renewable ones stay, so that their owners can recover them.
+    /// Drops memberships that have ended. A member that can return stays, however long it is away.
     pub(super) fn sweep(&mut self, now: Now) {
-        let has_ended = |membership: &Membership| {
-            let end = if membership.is_ephemeral() {
-                membership.until
-            } else {
-                membership.invitation().expires
-            };
-            end <= now.wall
+        let has_ended = |directory: &Directory, member: &Member| {
+            let until = member.membership.until;
+            if member.membership.is_ephemeral() {
+                return until <= now.wall;
+            }
+            until.after(ENDED_KEPT) <= now.wall
+                && (member.left || !directory.can_return(now.wall, member))
         };
-        let all = self.fleets.values().flat_map(|fleet| fleet.directory.iter());
-        let ended = all.filter(|member| has_ended(&member.membership) && self.is_evictable(member));
-        let ended: Vec<_> =
-            ended.map(|member| (member.membership.fleet(), member.membership.node_id())).collect();
+        let mut ended = Vec::new();
+        for (id, fleet) in &self.fleets {
+            let members = fleet.directory.iter();
+            let gone = members.filter(|m| has_ended(&fleet.directory, m) && self.is_evictable(m));
+            ended.extend(gone.map(|member| (*id, member.membership.node_id())));
+        }
         ended.into_iter().for_each(|(id, node)| self.discard(id, node));
     }
 
@@ -221,7 +235,8 @@ impl Fleets {
         {
             fleet.watched.remove(name);
         }
-        fleet.directory.remove(node);
-        self.write_member(id, node);
+        if let Some(member) = fleet.directory.remove(node) {
+            self.delete_rows(&member);
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `sync` | hellos, and the replication of ledgers |
 //! | `own` | joining, renewing, leaving, and counting an invitation's uses |
+//! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `queries` | lookups and the roster |
 //! | `access` | read-only questions, such as who may use what |
@@ -12,6 +13,7 @@
 //! Links and streams are not handled here; `agent::fleets` applies the verdicts to them.
 
 mod access;
+mod confirmations;
 mod directory;
 pub mod limits;
 mod members;
@@ -92,10 +94,14 @@ struct Peer {
     hello_answered: bool,
     /// The fleets that it follows, with the digests of its ledgers.
     follows: BTreeMap<FleetId, NoticeId>,
+    /// The fleets for which it may be able to confirm members.
+    administers: BTreeSet<FleetId>,
+    /// The [`wire::REVISION`] in its hello.
+    revision: u8,
     /// Its memberships that await a notice authorising their signer.
     unverified: Vec<Membership>,
     watches: VecDeque<(FleetId, Name)>,
-    /// Bytes of notices that it has requested in this round.
+    /// Bytes of notices and memberships that it has requested in this round.
     synced_bytes: usize,
 }
 
@@ -195,6 +201,8 @@ impl Fleets {
             }
             Exchange::UsedUp => self.on_decision(now, from, id, None),
             Exchange::Leave => self.on_leave(from, id),
+            Exchange::Unconfirmed(memberships) => self.on_unconfirmed(now, from, id, &memberships),
+            Exchange::Confirm(notices) => self.on_confirmations(now, from, &notices),
         }
     }
 
@@ -217,7 +225,7 @@ impl Fleets {
     pub fn next_wakeup(&self, now: Now) -> Option<Mono> {
         let own = self.involved().flat_map(|(_, fleet)| {
             let renewal =
-                self.renewal(now, fleet).map(|(_, at)| now.mono.after(at.since(now.wall)));
+                self.renewal(now, fleet).map(|due| now.mono.after(due.at.since(now.wall)));
             renewal.into_iter().chain(fleet.application.as_ref().and_then(|open| open.retry))
         });
         let round = (!self.fleets.is_empty()).then_some(self.next_round);

@@ -1,5 +1,7 @@
 //! This agent's own part in fleets: joining, renewing, leaving, publishing and counting uses.
 
+use std::time::Duration;
+
 use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice, Terms, Token};
 use homing_base::{Name, NodeId, Now, PublicKey, Wall};
 
@@ -9,8 +11,17 @@ use super::wire::Exchange;
 use super::{Application, Fleet, Fleets, failure};
 use crate::io::{Failure, FleetCause, FleetChange};
 
+/// The next renewal of this agent's membership.
+pub(super) struct Renewal<'a> {
+    own: &'a Membership,
+    /// Its invitation or confirmation, or an extension that it has yet to use.
+    notice: &'a Notice,
+    pub at: Wall,
+}
+
 impl Fleets {
-    /// Joins a fleet and returns whether anything changed.
+    /// Joins a fleet and returns whether anything changed. A token is ignored if it is older than
+    /// that of a membership which can still be used.
     ///
     /// # Errors
     /// Fails if the invitation is known to be unusable for this agent or name.
@@ -26,7 +37,19 @@ impl Fleets {
         let (id, invalid) = (ledger.id(), |error| failure(ledger.name(), FleetCause::Own(error)));
         let old = self.fleets.get(&id).and_then(|fleet| fleet.directory.member(self.me));
         let old = old.map(|member| member.membership.clone());
-        let mut terms = Terms::new(now.wall, self.key.public(), token.invitation());
+        let usable = old.as_ref().filter(|old| ledger.can_return(now.wall, old));
+        let is_same = |old: &&Membership| old.invitation().key == token.invitation().key;
+        // A boot script passes the same token for years, and it must not undo a later join.
+        if usable
+            .is_some_and(|old| !is_same(&old) && token.notice().issued() < old.notice().issued())
+        {
+            return Ok(false);
+        }
+        let confirmed = usable.filter(is_same).filter(|old| old.is_confirmed());
+        let latest = ledger.invitation(&token.invitation().key);
+        let notice = confirmed.map(Membership::notice).or(latest).unwrap_or(token.notice());
+        let invitation = notice.invitation().unwrap_or(token.invitation());
+        let mut terms = Terms::new(now.wall, self.key.public(), invitation);
         terms.name = name.or_else(|| old.as_ref()?.name.clone());
         terms.ephemeral = terms.ephemeral.filter(|forced| *forced).or(ephemeral.then_some(true));
         // A replaced member must not take its name back just by restarting.
@@ -34,10 +57,13 @@ impl Fleets {
             old.as_ref().filter(|old| old.name == terms.name && old.has_tags(&terms.tags));
         terms.since = same_claim.map_or(terms.since, |old| old.since);
         let unchanged = same_claim
-            .is_some_and(|old| old.notice() == token.notice() && old.ephemeral == terms.ephemeral);
-        let start = Wall(now.wall.0 + u64::from(old.is_some_and(|old| old.from == now.wall)));
-        let membership = Membership::issue(start, &self.key, token.notice(), token.secret(), terms)
-            .map_err(invalid)?;
+            .is_some_and(|old| old.notice() == notice && old.ephemeral == terms.ephemeral);
+        let start = old.as_ref().map_or(now.wall, |old| start_after(now.wall, old));
+        let membership = match confirmed {
+            Some(old) => old.reissue(start, &self.key, notice, terms),
+            None => Membership::issue(start, &self.key, notice, token.secret(), terms),
+        };
+        let membership = membership.map_err(invalid)?;
         match ledger.check(now.wall, &membership) {
             Ok(()) | Err(FleetError::Uncounted) => {
                 ledger.check_name(now.wall, &membership).map_err(invalid)?
@@ -143,6 +169,21 @@ impl Fleets {
         self.broadcast_hello();
     }
 
+    /// Signs the membership again under a confirmation, and so forgets the invitation's secret.
+    pub(super) fn adopt_confirmation(&mut self, now: Now, notice: &Notice) {
+        let Some(own) = self.latest(&self.fleets[&notice.fleet()]) else { return };
+        if notice.invitation().is_some_and(|confirmed| confirmed.key == own.invitation().key) {
+            self.reissue(now, &own.clone(), notice);
+        }
+    }
+
+    fn reissue(&mut self, now: Now, own: &Membership, notice: &Notice) {
+        match own.reissue(start_after(now.wall, own), &self.key, notice, Terms::clone(own)) {
+            Ok(renewed) => self.adopt(now, renewed),
+            Err(error) => tracing::debug!(%error, "cannot renew the membership"),
+        }
+    }
+
     /// Returns the open application, or else the membership.
     fn latest<'a>(&self, fleet: &'a Fleet) -> Option<&'a Membership> {
         let open = fleet.application.as_ref().filter(|application| application.retry.is_some());
@@ -150,30 +191,39 @@ impl Fleets {
         open.map(|application| &application.membership).or(own)
     }
 
-    /// Returns the membership to renew and the time for it, unless a renewal would not help.
-    pub(super) fn renewal<'a>(&self, now: Now, fleet: &'a Fleet) -> Option<(&'a Membership, Wall)> {
-        let own = self.latest(fleet)?;
+    /// Returns what to renew and when, unless a renewal would not help.
+    pub(super) fn renewal<'a>(&self, now: Now, fleet: &'a Fleet) -> Option<Renewal<'a>> {
+        let (own, ledger) = (self.latest(fleet)?, &fleet.directory.ledger);
+        let stands = |notice: &Notice| ledger.check_standing(self.me, notice).is_ok();
+        let extension = ledger.latest_invitation(own).filter(|notice| {
+            let expires = notice.invitation().map(|latest| latest.expires).unwrap_or_default();
+            expires > start_after(now.wall, own)
+                && (expires > own.invitation().expires || !stands(own.notice()))
+                && stands(notice)
+        });
+        let notice = extension.unwrap_or(own.notice());
         let refused = fleet.application.as_ref().filter(|application| application.retry.is_none());
-        if refused.is_some_and(|refused| refused.membership.notice() == own.notice()) {
+        if refused.is_some_and(|refused| refused.membership.notice() == notice) {
             return None;
         }
-        match fleet.directory.ledger.check(now.wall, own) {
-            Ok(()) | Err(FleetError::Expired { .. } | FleetError::Uncounted) => {
-                let halfway = own.from.after(own.until.since(own.from) / 2);
-                (own.until < own.invitation().expires).then_some((own, halfway))
+        let at = match ledger.check(now.wall, own) {
+            _ if extension.is_some() => now.wall,
+            Ok(()) | Err(FleetError::Expired { .. } | FleetError::Uncounted)
+                if own.until < own.invitation().expires =>
+            {
+                own.from.after(own.until.since(own.from) / 2)
             }
             // The membership was signed while this host's clock was ahead.
-            Err(FleetError::FromTheFuture { .. }) if own.notice().issued() <= now.wall => {
-                Some((own, now.wall))
-            }
-            Err(_) => None,
-        }
+            Err(FleetError::FromTheFuture { .. }) if own.notice().signed() <= now.wall => now.wall,
+            _ => return None,
+        };
+        Some(Renewal { own, notice, at })
     }
 
     pub(super) fn renew(&mut self, now: Now, id: FleetId) {
-        let due = self.renewal(now, &self.fleets[&id]).filter(|(_, at)| *at <= now.wall);
-        if let Some(Ok(renewed)) = due.map(|(own, _)| own.renew(now.wall, &self.key)) {
-            self.adopt(now, renewed);
+        let due = self.renewal(now, &self.fleets[&id]).filter(|renewal| renewal.at <= now.wall);
+        if let Some((own, notice)) = due.map(|due| (due.own.clone(), due.notice.clone())) {
+            self.reissue(now, &own, &notice);
         }
     }
 
@@ -195,6 +245,8 @@ impl Fleets {
             directory.ledger.check(now.wall, &open.membership),
             Err(FleetError::Removed { .. }
                 | FleetError::Revoked { .. }
+                | FleetError::Closed { .. }
+                | FleetError::Outdated { .. }
                 | FleetError::InvitationExpired { .. })
         );
         open.retry = (!is_hopeless).then(|| now.mono.after(APPLICATION_RETRY));
@@ -213,7 +265,12 @@ impl Fleets {
     pub(super) fn on_application(&mut self, now: Now, from: NodeId, id: FleetId, bytes: &[u8]) {
         let Ok(application) = Membership::parse(bytes) else { return };
         let fleet = &self.fleets[&id];
+        // A host that was removed or revoked loses every role.
+        let is_barred = fleet.directory.member(self.me).is_some_and(|own| {
+            fleet.directory.ledger.check_standing(self.me, own.membership.notice()).is_err()
+        });
         let is_proper = fleet.involves(self.me)
+            && !is_barred
             && application.node_id() == from
             && counter_of(&application) == Some(self.me)
             && fleet.directory.ledger.check(now.wall, &application) == Err(FleetError::Uncounted);
@@ -231,11 +288,14 @@ impl Fleets {
     pub(super) fn count_use(&mut self, membership: &Membership) -> bool {
         let (id, node, invitation) =
             (membership.fleet(), membership.node_id(), membership.invitation());
-        let is_counter =
-            counter_of(membership) == Some(self.me) && self.fleets[&id].involves(self.me);
-        let has_room =
-            invitation.limit.is_some_and(|limit| self.uses_of(id, invitation.key) < limit.count);
-        if is_counter && has_room && self.uses.insert((id, invitation.key, node)) {
+        let fleet = &self.fleets[&id];
+        // A confirmation does not repeat the use limit.
+        let listed =
+            || fleet.directory.ledger.invitation(&invitation.key)?.invitation()?.use_limit();
+        let has_room = invitation.use_limit().or_else(listed).is_some_and(|limit| {
+            limit.counter == self.key.public() && self.uses_of(id, invitation.key) < limit.count
+        });
+        if has_room && fleet.involves(self.me) && self.uses.insert((id, invitation.key, node)) {
             self.write(id, Row::Use(invitation.key, node), Some(&[1]));
         }
         self.uses.contains(&(id, invitation.key, node))
@@ -266,5 +326,11 @@ impl Fleets {
 }
 
 fn counter_of(membership: &Membership) -> Option<NodeId> {
-    membership.invitation().limit.map(|limit| limit.counter.node_id())
+    membership.invitation().use_limit().map(|limit| limit.counter.node_id())
+}
+
+/// Returns the start of the next period. It must be later than the last one's to replace it, unless
+/// that was signed while the clock was far ahead.
+fn start_after(now: Wall, last: &Membership) -> Wall {
+    if last.from.since(now) < Duration::from_secs(1) { now.max(Wall(last.from.0 + 1)) } else { now }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::{FleetId, Membership, Selector};
+use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice, Selector};
 use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
 
 use super::directory::{Directory, Member};
@@ -74,7 +74,7 @@ impl Fleets {
         let after = after.unwrap_or(NodeId([0; 32]));
         let mut page =
             Page { after, entries: BTreeMap::new(), left: Vec::new(), next: None, sources: 0 };
-        self.extend_page(now, self.me, id, &mut page, self.listings_after(now, id, after));
+        self.extend_page(now, self.me, id, &mut page, self.listings_after(now, id, after, true));
         let open = self.sources(now, id).into_iter().collect();
         let query = Query { deadline: now.mono.after(ROSTER_TIMEOUT), open, page: Some(page) };
         self.start(now, request, query, &Exchange::List(request.0, after));
@@ -123,15 +123,26 @@ impl Fleets {
         let RosterEntry { membership, holds_name, presence, .. } =
             self.entry(now, directory, member);
         let (node, membership) = (membership.node_id(), membership.bytes().to_vec().into());
-        Listing { member: node, membership, record: None, holds_name, left: member.left, presence }
+        let (left, pending) =
+            (member.left, directory.usable_pending(now.wall, member).map(Notice::id));
+        Listing { member: node, membership, record: None, holds_name, left, presence, pending }
     }
 
-    fn listings_after(&self, now: Now, id: FleetId, after: NodeId) -> Vec<Listing> {
+    /// Lists the valid members and, with `absent`, those that can return.
+    fn listings_after(&self, now: Now, id: FleetId, after: NodeId, absent: bool) -> Vec<Listing> {
         let directory = &self.fleets[&id].directory;
-        let valid = directory
-            .after(after)
-            .filter(|member| directory.ledger.check(now.wall, &member.membership).is_ok());
-        valid.take(PAGE_MEMBERS_MAX).map(|member| self.listing(now, directory, member)).collect()
+        let listed = directory.after(after).filter_map(|member| {
+            if directory.ledger.check(now.wall, &member.membership).is_ok() {
+                return Some(self.listing(now, directory, member));
+            }
+            let can_return =
+                !member.membership.is_ephemeral() && directory.can_return(now.wall, member);
+            (absent && can_return).then(|| Listing {
+                holds_name: directory.is_listed_by_name(now.wall, &member.membership),
+                ..self.listing(now, directory, member)
+            })
+        });
+        listed.take(PAGE_MEMBERS_MAX).collect()
     }
 
     pub(super) fn on_list(
@@ -142,7 +153,9 @@ impl Fleets {
         query: u64,
         after: NodeId,
     ) {
-        self.send(from, id, Exchange::Members(query, self.listings_after(now, id, after)));
+        // Version 0.1 would take a page of absent members for the end of the list.
+        let listings = self.listings_after(now, id, after, self.knows_confirmations(from));
+        self.send(from, id, Exchange::Members(query, listings));
     }
 
     pub(super) fn on_find(
@@ -253,6 +266,7 @@ impl Fleets {
         self.finish_queries(now);
     }
 
+    /// Returns a listing's membership, which is correctly signed but may not be valid.
     fn verify(
         &mut self,
         now: Now,
@@ -264,8 +278,8 @@ impl Fleets {
         if membership.fleet() != id || membership.node_id() != listing.member {
             return None;
         }
-        self.learn(now, &membership, interest).ok()?;
-        self.ledger(id)?.check(now.wall, &membership).is_ok().then_some(membership)
+        let _ = self.learn(now, &membership, interest);
+        Some(membership)
     }
 
     fn accept_found(
@@ -276,6 +290,7 @@ impl Fleets {
         listing: &Listing,
     ) -> Option<Membership> {
         let membership = self.verify(now, id, listing, Interest::Needed)?;
+        self.ledger(id)?.check(now.wall, &membership).ok()?;
         self.outputs.extend(record_in(now, listing).map(Box::new).map(FleetsOutput::Record));
         let (is_seed, me) = (self.is_seed(from), self.me);
         let directory = &mut self.fleet_mut(id).directory;
@@ -314,12 +329,18 @@ impl Fleets {
                 continue;
             };
             last = last.max(Some(listing.member));
+            if !is_listed(now, &self.fleets[&id].directory.ledger, &membership, &listing) {
+                continue;
+            }
             if listing.left {
                 page.left.push(membership.clone());
             }
-            let (record, Listing { holds_name, presence, .. }) =
+            let (record, Listing { holds_name, presence, pending, .. }) =
                 (record_in(now, &listing), listing);
-            page.add(RosterEntry { membership, holds_name, record, presence }, self.is_seed(from));
+            let confirmation =
+                pending.or(membership.is_confirmed().then(|| membership.notice().id()));
+            let entry = RosterEntry { membership, confirmation, holds_name, record, presence };
+            page.add(entry, self.is_seed(from));
         }
         page.next = page.next.into_iter().chain(last.filter(|_| is_full)).min();
     }
@@ -332,6 +353,9 @@ impl Page {
         };
         new.presence.software = new.presence.software.map(printable);
         if let Some(old) = self.entries.remove(&new.membership.node_id()) {
+            if old.membership.from > new.membership.from || new.confirmation.is_none() {
+                new.confirmation = old.confirmation.or(new.confirmation);
+            }
             new.membership = std::cmp::max_by_key(old.membership, new.membership, |m| m.from);
             new.holds_name &= from_seed || old.holds_name;
             new.record = new.record.into_iter().chain(old.record).max_by(Record::precedence);
@@ -351,6 +375,19 @@ impl Page {
                 && !is_long_offline(now, entry)
         });
         Roster { entries: listed.collect(), next, sources }
+    }
+}
+
+/// Returns whether a listed member is valid or can return. A pending confirmation is not checked,
+/// because a list grants nothing.
+fn is_listed(now: Now, ledger: &Ledger, membership: &Membership, listing: &Listing) -> bool {
+    match ledger.check(now.wall, membership) {
+        Ok(()) => true,
+        Err(FleetError::Expired { .. } | FleetError::InvitationExpired { .. }) => {
+            !membership.is_ephemeral()
+                && (listing.pending.is_some() || ledger.can_return(now.wall, membership))
+        }
+        Err(_) => false,
     }
 }
 

@@ -17,6 +17,7 @@ pub(super) enum Row {
     Own,
     Application,
     Member(NodeId),
+    Confirmation(NodeId),
     Use(PublicKey, NodeId),
     Administered,
     Left,
@@ -32,6 +33,7 @@ impl Row {
             Row::Own => (b'o', Vec::new()),
             Row::Application => (b'a', Vec::new()),
             Row::Member(id) => (b'm', id.0.to_vec()),
+            Row::Confirmation(id) => (b'p', id.0.to_vec()),
             Row::Use(invitation, id) => (b'u', [invitation.0, id.0].concat()),
             Row::Administered => (b'd', Vec::new()),
             Row::Left => (b'x', Vec::new()),
@@ -46,6 +48,7 @@ impl Row {
             (b'o', _) => Row::Own,
             (b'a', _) => Row::Application,
             (b'm', id) => Row::Member(NodeId(id.try_into().ok()?)),
+            (b'p', id) => Row::Confirmation(NodeId(id.try_into().ok()?)),
             (b'u', both) => Row::Use(PublicKey(*both.first_chunk()?), NodeId(*both.last_chunk()?)),
             (b'd', _) => Row::Administered,
             (b'x', _) => Row::Left,
@@ -58,7 +61,7 @@ impl Row {
 fn parse_member(value: &[u8]) -> Option<Member> {
     let (bytes, seniority, left, presence): StoredMember = minicbor::decode(value).ok()?;
     let membership = Membership::parse(&bytes).ok()?;
-    Some(Member { membership, seniority, left, presence, used: Default::default() })
+    Some(Member { membership, seniority, left, presence, pending: None, used: Default::default() })
 }
 
 /// Returns this agent's stored memberships and applications, which may need renewing.
@@ -100,6 +103,12 @@ impl Fleets {
                     fleet.application =
                         membership.map(|membership| Application::new(now, membership));
                 }
+                // These rows sort after those of the members.
+                (Row::Confirmation(node), Some(fleet)) => {
+                    if let Some(member) = fleet.directory.member_mut(node) {
+                        member.pending = Notice::parse(value).ok();
+                    }
+                }
                 (Row::Administered, Some(fleet)) => fleet.administered = true,
                 _ => {}
             }
@@ -132,7 +141,16 @@ impl Fleets {
             self.write(id, row, None);
         }
         for member in fleet.directory.iter() {
-            self.write_member(id, member.membership.node_id());
+            self.delete_rows(member);
+        }
+    }
+
+    /// Deletes the rows of a member that is no longer in a directory.
+    pub(super) fn delete_rows(&mut self, member: &Member) {
+        let (id, node) = (member.membership.fleet(), member.membership.node_id());
+        self.write_member(id, node);
+        if member.pending.is_some() {
+            self.write(id, Row::Confirmation(node), None);
         }
     }
 }

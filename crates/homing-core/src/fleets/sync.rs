@@ -12,7 +12,7 @@ use minicbor::bytes::ByteVec;
 
 use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, SYNC_BYTES_MAX};
 use super::rows::Row;
-use super::wire::{Exchange, FleetHello, FleetMessage, Summary};
+use super::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
 use super::{Fleets, FleetsOutput, Interest, Peer, PeerInfo};
 use crate::io::FleetChange;
 
@@ -95,6 +95,7 @@ impl Fleets {
                     fleet: *id,
                     name: ledger.name().clone(),
                     digest: ledger.digest(),
+                    administers: fleet.administered.then_some(true),
                 });
             }
             own.extend(fleet.directory.member(self.me));
@@ -108,7 +109,8 @@ impl Fleets {
         let shown =
             own.into_iter().chain(lost).take(2 * FLEETS_MAX).filter(|_| kind != HelloKind::Refresh);
         let memberships = shown.map(|member| member.membership.bytes().to_vec().into()).collect();
-        let hello = FleetHello { fleets, memberships, reply: kind == HelloKind::Open };
+        let (reply, revision) = (kind == HelloKind::Open, Some(REVISION));
+        let hello = FleetHello { fleets, memberships, reply, revision };
         self.outputs.push_back(FleetsOutput::Send(node, FleetMessage::FleetHello(hello)));
     }
 
@@ -117,6 +119,9 @@ impl Fleets {
         peer.hello_received = true;
         let is_first = !std::mem::replace(&mut peer.hello_answered, true);
         peer.follows = hello.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
+        peer.revision = hello.revision.unwrap_or(0);
+        let administered = hello.fleets.iter().filter(|summary| summary.administers == Some(true));
+        peer.administers = administered.map(|summary| summary.fleet).collect();
         let allowance = if peer.info.seed { CARRIED_MAX } else { FLEETS_MAX };
         for summary in hello.fleets.iter().take(allowance) {
             self.carry(summary.fleet, &summary.name);
@@ -135,6 +140,7 @@ impl Fleets {
             if is_first {
                 self.correct_claim(now, from, id);
             }
+            self.offer_confirmations(now, from, id);
             if let Some(application) = self.fleets.get_mut(&id).and_then(|f| f.application.as_mut())
             {
                 application.retry = application.retry.and(Some(now.mono));
@@ -266,13 +272,15 @@ impl Fleets {
         let dropped: Vec<_> =
             before.notices().map(Notice::id).filter(|id| !directory.ledger.contains(*id)).collect();
         let mut changes: Vec<_> = added.iter().flat_map(changes_in).collect();
-        // Members that lose their invitation are not named in any notice.
-        changes.extend(directory.iter().filter_map(|member| {
-            let error = directory.ledger.check(now.wall, &member.membership).err()?;
-            let lost = !matches!(error, FleetError::Removed { .. })
-                && before.check(now.wall, &member.membership).is_ok();
-            lost.then(|| FleetChange::Removed { member: member.membership.node_id() })
-        }));
+        // Members that lose their invitation, or that only a snapshot removes, are not named.
+        let named: BTreeSet<NodeId> = changes.iter().filter_map(removed_member).collect();
+        let lost = directory.iter().map(|member| &member.membership).filter(|membership| {
+            !named.contains(&membership.node_id())
+                && !directory.ledger.can_return(now.wall, membership)
+                && before.can_return(now.wall, membership)
+        });
+        changes
+            .extend(lost.map(|membership| FleetChange::Removed { member: membership.node_id() }));
         dropped.into_iter().for_each(|notice| self.write(id, Row::Notice(notice), None));
         added
             .iter()
@@ -293,16 +301,30 @@ impl Fleets {
     }
 }
 
+fn removed_member(change: &FleetChange) -> Option<NodeId> {
+    if let FleetChange::Removed { member } = change { Some(*member) } else { None }
+}
+
 fn changes_in(notice: &Notice) -> Vec<FleetChange> {
     match notice.body() {
         Body::Rotation { key, .. } => vec![FleetChange::Rotated { key: *key }],
         Body::Dismissal { key, .. } => vec![FleetChange::Dismissed { key: *key }],
-        Body::Delegation { key, .. } => vec![FleetChange::Delegated { key: *key }],
+        Body::Delegation { key, .. } | Body::Confirmer { key, .. } => {
+            vec![FleetChange::Delegated { key: *key }]
+        }
         Body::Revocation { invitation } => vec![FleetChange::Revoked { invitation: *invitation }],
-        Body::Removal { members } => {
+        Body::Removal { members } | Body::Exclusion { members } => {
             members.iter().map(|&member| FleetChange::Removed { member }).collect()
         }
         Body::Policy { version, .. } => vec![FleetChange::Policy { version: *version }],
+        Body::Readmission { members } => {
+            members.iter().map(|&member| FleetChange::Readmitted { member }).collect()
+        }
+        Body::Closure(closure) => vec![FleetChange::Closed { invitation: closure.invitation }],
+        Body::Snapshot(_) => vec![FleetChange::Compacted],
+        Body::Invitation(invitation) if notice.signed() > notice.issued() => {
+            vec![FleetChange::Extended { invitation: invitation.key }]
+        }
         Body::Invitation(invitation) => vec![FleetChange::Invited { invitation: invitation.key }],
         _ => Vec::new(),
     }

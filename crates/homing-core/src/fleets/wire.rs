@@ -11,6 +11,9 @@ use super::limits::{CARRIED_MAX, FLEETS_MAX, PAGE_MEMBERS_MAX};
 use crate::io::Presence;
 use crate::message::LookupKey;
 
+/// The revision of this protocol. Revision 1 added confirmations, and absent members in lists.
+pub const REVISION: u8 = 1;
+
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum FleetMessage {
@@ -35,6 +38,9 @@ pub struct FleetHello {
     /// Whether the sender asks for a hello in return.
     #[n(3)]
     pub reply: bool,
+    /// The sender's [`REVISION`]; absent means 0.
+    #[n(4)]
+    pub revision: Option<u8>,
 }
 
 /// The state of the sender's ledger.
@@ -50,6 +56,9 @@ pub struct Summary {
     /// The digest of its ledger.
     #[n(3)]
     pub digest: NoticeId,
+    /// Whether the sender administers the fleet, and so asks for its unconfirmed members.
+    #[n(4)]
+    pub administers: Option<bool>,
 }
 
 /// A message about one fleet.
@@ -99,6 +108,12 @@ pub enum Exchange {
     /// Announces that the sender has left the fleet.
     #[n(10)]
     Leave,
+    /// Gives an administrator memberships that need a confirmation.
+    #[n(11)]
+    Unconfirmed(#[n(0)] Vec<ByteVec>),
+    /// Delivers confirmations to their members, or to a node that holds them for the members.
+    #[n(12)]
+    Confirm(#[n(0)] Vec<ByteVec>),
 }
 
 /// One member in an answer.
@@ -123,6 +138,9 @@ pub struct Listing {
     /// The sender's observations.
     #[n(6)]
     pub presence: Presence,
+    /// The ID of a confirmation that the sender holds for the member.
+    #[n(7)]
+    pub pending: Option<NoticeId>,
 }
 
 impl FleetMessage {
@@ -143,6 +161,9 @@ impl FleetMessage {
                 fleets.len() <= CARRIED_MAX + FLEETS_MAX && memberships.len() <= 2 * FLEETS_MAX
             }
             Self::About(_, Exchange::Members(_, listings)) => listings.len() <= PAGE_MEMBERS_MAX,
+            Self::About(_, Exchange::Unconfirmed(page) | Exchange::Confirm(page)) => {
+                page.len() <= PAGE_MEMBERS_MAX
+            }
             Self::About(..) => true,
         };
         if within { Ok(message) } else { Err(CborError::OutOfBounds) }

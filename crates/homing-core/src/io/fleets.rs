@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use homing_base::fleet::{
-    FleetError, FleetId, Ledger, Membership, Notice, Reason, Token, short_key,
+    FleetError, FleetId, Ledger, Membership, Notice, NoticeId, Reason, Token, short_key,
 };
 use homing_base::{Name, NodeId, PublicKey, Record, Service, Wall};
 use minicbor::{Decode, Encode};
@@ -23,6 +23,8 @@ pub enum FleetCommand {
     Leave(FleetId),
     /// Spreads one fleet's notices, and from then on keeps track of all its members.
     Publish(Vec<Notice>),
+    /// Passes confirmations on to their members.
+    Confirm(Vec<Notice>),
     /// Fetches one page of a fleet's members.
     Roster {
         /// The fleet to list.
@@ -48,8 +50,10 @@ pub struct Roster {
 /// A member of a fleet.
 #[derive(Clone, Debug)]
 pub struct RosterEntry {
-    /// Its valid membership.
+    /// Its membership. In a roster, that of a member which is away may need renewing.
     pub membership: Membership,
+    /// The ID of its latest confirmation, which it may not have received yet.
+    pub confirmation: Option<NoticeId>,
     /// Whether the name in the membership resolves to this member.
     pub holds_name: bool,
     /// Its newest known record.
@@ -95,6 +99,25 @@ pub struct FleetView {
     pub synced: usize,
     /// The uses of each invitation that this agent counts.
     pub uses: Vec<(PublicKey, u32)>,
+    /// When this agent's membership can no longer be renewed; `None` if that never happens.
+    pub ends: Option<Wall>,
+    /// On an administering agent, the members that end, or have recently ended, with an invitation.
+    pub endings: Vec<Ending>,
+}
+
+/// The known members that do not outlast an invitation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ending {
+    /// The invitation's key.
+    pub invitation: PublicKey,
+    /// When the invitation was issued.
+    pub issued: Wall,
+    /// When the first of these members ends.
+    pub at: Wall,
+    /// The number of members.
+    pub members: usize,
+    /// Whether they would stay if they were confirmed.
+    pub lasting: bool,
 }
 
 /// A command failed because of a fleet.
@@ -182,6 +205,28 @@ pub enum FleetChange {
         /// The invitation's key.
         invitation: PublicKey,
     },
+    /// A member has received its first confirmation.
+    Confirmed {
+        /// The member.
+        member: NodeId,
+    },
+    /// A removal was cancelled.
+    Readmitted {
+        /// The identity that may return.
+        member: NodeId,
+    },
+    /// An invitation was extended.
+    Extended {
+        /// The invitation's key.
+        invitation: PublicKey,
+    },
+    /// An invitation was closed to new members.
+    Closed {
+        /// The invitation's key.
+        invitation: PublicKey,
+    },
+    /// A snapshot has replaced part of the ledger.
+    Compacted,
     /// A new policy applies.
     Policy {
         /// Its version.
@@ -214,6 +259,11 @@ impl FleetChange {
             Self::Left { .. } => "left",
             Self::Revoked { .. } => "revoked",
             Self::Invited { .. } => "invited",
+            Self::Confirmed { .. } => "confirmed",
+            Self::Readmitted { .. } => "readmitted",
+            Self::Extended { .. } => "extended",
+            Self::Closed { .. } => "closed",
+            Self::Compacted => "compacted",
             Self::Policy { .. } => "policy",
             Self::Delegated { .. } => "delegated",
             Self::Dismissed { .. } => "dismissed",
@@ -225,13 +275,19 @@ impl FleetChange {
     #[must_use]
     pub fn subject(&self) -> String {
         match self {
-            Self::Admitted { member, .. } | Self::Removed { member } | Self::Left { member } => {
-                member.to_string()
-            }
-            Self::Revoked { invitation } | Self::Invited { invitation } => invitation.to_string(),
+            Self::Admitted { member, .. }
+            | Self::Removed { member }
+            | Self::Left { member }
+            | Self::Confirmed { member }
+            | Self::Readmitted { member } => member.to_string(),
+            Self::Revoked { invitation }
+            | Self::Invited { invitation }
+            | Self::Extended { invitation }
+            | Self::Closed { invitation } => invitation.to_string(),
             Self::Delegated { key } | Self::Dismissed { key } | Self::Rotated { key } => {
                 key.to_string()
             }
+            Self::Compacted => "ledger".to_owned(),
             Self::Policy { .. } => "policy".to_owned(),
         }
     }
@@ -253,6 +309,15 @@ impl fmt::Display for FleetChange {
             Self::Invited { invitation } => {
                 write!(f, "invitation {} issued", short_key(invitation))
             }
+            Self::Confirmed { member } => write!(f, "{} confirmed", member.fmt_short()),
+            Self::Readmitted { member } => write!(f, "{} readmitted", member.fmt_short()),
+            Self::Extended { invitation } => {
+                write!(f, "invitation {} extended", short_key(invitation))
+            }
+            Self::Closed { invitation } => {
+                write!(f, "invitation {} closed", short_key(invitation))
+            }
+            Self::Compacted => f.write_str("ledger compacted"),
             Self::Policy { version } => write!(f, "policy version {version} applied"),
             Self::Delegated { key } => write!(f, "delegate {} added", short_key(key)),
             Self::Dismissed { key } => write!(f, "delegate {} dismissed", short_key(key)),

@@ -211,7 +211,8 @@ fn fleet_messages_match_their_vectors() {
 
     let (fleet, digest, member) = (FleetId(key().public()), NoticeId([7; 16]), key().node_id());
     let opaque = || vec![0xd2].into();
-    let fleets = vec![Summary { fleet, name: "research".parse().unwrap(), digest }];
+    let fleets =
+        vec![Summary { fleet, name: "research".parse().unwrap(), digest, administers: None }];
     let listing = Listing {
         member,
         membership: opaque(),
@@ -219,6 +220,7 @@ fn fleet_messages_match_their_vectors() {
         holds_name: true,
         left: false,
         presence: Default::default(),
+        pending: None,
     };
     let about = |exchange| FleetMessage::About(fleet, exchange);
     let valid = [
@@ -228,6 +230,7 @@ fn fleet_messages_match_their_vectors() {
                 fleets,
                 memberships: vec![opaque()],
                 reply: true,
+                revision: None,
             }),
         ),
         ("have", about(Exchange::Have { ids: vec![digest], reply: true })),
@@ -240,6 +243,8 @@ fn fleet_messages_match_their_vectors() {
         ("certificate", about(Exchange::Certificate(opaque()))),
         ("used_up", about(Exchange::UsedUp)),
         ("leave", about(Exchange::Leave)),
+        ("unconfirmed", about(Exchange::Unconfirmed(vec![opaque()]))),
+        ("confirm", about(Exchange::Confirm(vec![opaque()]))),
     ]
     .map(|(name, message)| {
         let bytes = message.encode();

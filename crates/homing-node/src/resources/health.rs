@@ -106,6 +106,9 @@ items! {
     "fleet_unreachable" Warning after 30, Some("relay_unreachable"),
         "no member or relay of the fleet is connected",
         "connect with any member's ticket: " HOMING " up --peer TICKET";
+    "fleet_confirmation_failed" Warning after 5, None,
+        "this agent cannot confirm new members of its fleet",
+        "check that the fleet's key directory is readable and writable: " HOMING " fleet show";
     "fleet_relay_unused" Warning after 0, None,
         "this agent joined a fleet while running and does not use its relay yet", "" HOMING " restart";
     "dht_slow" Warning after 30, None,

@@ -114,9 +114,18 @@ impl Fleet {
         let (fleet, digest) = (self.ledger.id(), self.ledger.digest());
         let mut accepted = false;
         for target in [self.node(victim), self.relay_of(victim)] {
-            let fleets = vec![Summary { fleet, name: self.ledger.name().clone(), digest }];
-            let hello =
-                FleetHello { fleets, memberships: vec![membership.to_vec().into()], reply: false };
+            let fleets = vec![Summary {
+                fleet,
+                name: self.ledger.name().clone(),
+                digest,
+                administers: None,
+            }];
+            let hello = FleetHello {
+                fleets,
+                memberships: vec![membership.to_vec().into()],
+                reply: false,
+                revision: None,
+            };
             let notices = notices.iter().map(|notice| notice.bytes().to_vec().into()).collect();
             self.network.connect(from, target);
             self.network.inject(from, target, FleetMessage::FleetHello(hello));

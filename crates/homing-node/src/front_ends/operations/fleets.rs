@@ -247,7 +247,7 @@ impl Node {
     }
 
     pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {
-        let RosterEntry { membership, record, presence, holds_name } = entry;
+        let RosterEntry { membership, record, presence, holds_name, .. } = entry;
         let relays =
             record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
         let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);

@@ -220,6 +220,15 @@ fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> E
         C::Revoked { invitation } => {
             ("fleet_invitation_revoked", None, json!({"invitation": invitation}))
         }
+        C::Confirmed { member } => ("fleet_member_confirmed", Some(who(member)), json!({})),
+        C::Readmitted { member } => ("fleet_member_readmitted", Some(who(member)), json!({})),
+        C::Extended { invitation } => {
+            ("fleet_invitation_extended", None, json!({"invitation": invitation}))
+        }
+        C::Closed { invitation } => {
+            ("fleet_invitation_closed", None, json!({"invitation": invitation}))
+        }
+        C::Compacted => ("fleet_ledger_compacted", None, json!({})),
         C::Policy { version } => ("fleet_policy_changed", None, json!({"version": version})),
         C::Delegated { key } | C::Dismissed { key } | C::Rotated { key } => {
             ("fleet_keys_changed", None, json!({"key": key, "change": event.change.label()}))

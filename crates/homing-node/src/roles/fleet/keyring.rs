@@ -4,6 +4,7 @@
 //! NAME/key.json        the fleet key or a delegate key, in the format of identity.json
 //! NAME/key.next.json   the new key during a rotation
 //! NAME/ledger          every known notice, so that signing works offline
+//! NAME/confirmations   the confirmations that this home has signed
 //! NAME/policy.toml     the policy as it was written, with its comments
 //! NAME/first-token     the creator's invitation, until its daemon has joined
 //! ```

@@ -9,6 +9,7 @@
 #![allow(clippy::missing_errors_doc, reason = "`Admin` documents the errors of its methods once")]
 
 mod admin;
+mod confirmations;
 mod connection;
 mod invitations;
 mod keyring;

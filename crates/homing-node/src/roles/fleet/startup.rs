@@ -212,6 +212,7 @@ impl Startup {
             warn!(%error, "cannot publish the stored fleet changes");
         }
         agent.spawn(monitor.clone().run());
+        agent.spawn(super::confirmations::run(monitor.dialer.clone(), Keyring::of(home)));
         Ok(join)
     }
 }

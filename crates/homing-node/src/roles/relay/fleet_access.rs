@@ -29,11 +29,10 @@ impl FleetAccess {
         });
         let verdict = self.agent.query(move |agent| {
             // An agent that moved with only its key has no proof until it has connected.
-            let known = agent.memberships(now, client);
-            match known.iter().any(|entry| fleets.contains(&entry.membership.fleet())) {
-                true => Some(Ok(())),
-                false => pass.map(|pass| verify(agent, now, pass)),
+            if fleets.iter().any(|fleet| agent.can_return(now, *fleet, client)) {
+                return Some(Ok(()));
             }
+            pass.map(|pass| verify(agent, now, pass))
         });
         let cause = match verdict.await.ok().flatten() {
             // Without the relay, a new member cannot reach the agent that counts invitation uses.
@@ -52,5 +51,9 @@ fn verify(agent: &Agent, now: Now, pass: FleetPass) -> Result<(), FleetError> {
     let mut ledger = agent.fleet_ledger(membership.fleet()).cloned().unwrap_or_else(empty);
     notices.push(membership.notice().clone());
     ledger.merge(now.wall, notices);
+    // A member that was away learns of an extension only through the relay.
+    if ledger.can_return(now.wall, &membership) {
+        return Ok(());
+    }
     ledger.check(now.wall, &membership)
 }

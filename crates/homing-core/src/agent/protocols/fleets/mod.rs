@@ -159,6 +159,7 @@ impl Context<'_, FleetState> {
             }
             FleetCommand::Leave(fleet) => active.map(|()| machine.leave(fleet)),
             FleetCommand::Publish(notices) => active.and_then(|()| machine.publish(now, notices)),
+            FleetCommand::Confirm(notices) => active.map(|()| machine.confirm(now, notices)),
             FleetCommand::Roster { fleet, after } => match machine.list(now, request, fleet, after)
             {
                 Ok(()) => return self.pump(),

@@ -1,0 +1,100 @@
+//! Confirms members with the signing keys in this home.
+//!
+//! The key is read for each pass, so moving it offline takes effect at once.
+
+use std::collections::BTreeMap;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::time::Duration;
+
+use data_encoding::BASE64URL_NOPAD;
+use homing_api::ApiError;
+use homing_base::Name;
+use homing_base::fleet::{Invitation, Ledger, Notice, NoticeId};
+use homing_core::Command;
+use homing_core::io::FleetCommand;
+
+use super::keyring::Keyring;
+use crate::handles::agent::blocking;
+use crate::handles::dialer::Dialer;
+use crate::handles::problem::fleet as problem;
+use crate::resources::identity_file;
+
+/// Lists this key's confirmations, one per line, so that a rotation can retain them offline.
+const FILE: &str = "confirmations";
+/// The interval between passes; short, because an administrator may be online only briefly.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The interval at which a home without a key looks for one.
+const KEYLESS_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Runs until the agent stops.
+pub(super) async fn run(dialer: Dialer, keyring: Keyring) {
+    loop {
+        let names = dialer.fleet_names.read().clone();
+        let (mut interval, mut problems) = (KEYLESS_INTERVAL, Vec::new());
+        for name in names.into_iter().filter(|name| keyring.key_file(name).exists()) {
+            interval = INTERVAL;
+            if let Err(error) = confirm(&dialer, &keyring, name.clone()).await {
+                problems.push(format!("{name}: {error}"));
+            }
+        }
+        dialer.health.set_all("fleet_confirmation_failed", problems.into_iter());
+        tokio::time::sleep(interval).await;
+    }
+}
+
+async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), ApiError> {
+    let key = identity_file::load(&keyring.key_file(&name)).map_err(|e| ApiError::from(&e))?;
+    let (now, signer) = (dialer.agent.now(), key.public());
+    let due = dialer.agent.query(move |agent| agent.unconfirmed(now, &name, &signer)).await?;
+    let Some((ledger, members)) = due else { return Ok(()) };
+    let keyring = keyring.clone();
+    let sign = move || {
+        let signed =
+            members.iter().filter_map(|member| ledger.confirm(now.wall, &key, member).ok());
+        let notices: Vec<_> = signed.collect();
+        keyring.record_confirmations(ledger.name(), &notices).map(|()| notices)
+    };
+    let notices = blocking(sign).await??;
+    dialer
+        .agent
+        .command("the fleet", Command::Fleet(FleetCommand::Confirm(notices)))
+        .await
+        .map(drop)
+}
+
+impl Keyring {
+    /// Appends confirmations, except those of ephemeral members, which are too many to retain.
+    fn record_confirmations(&self, fleet: &Name, notices: &[Notice]) -> Result<(), ApiError> {
+        let permanent =
+            notices.iter().filter(|n| n.invitation().is_some_and(|i| i.ends().is_none()));
+        // Each entry starts a line, so that one torn by a crash does not damage the next.
+        let text = permanent
+            .fold(String::new(), |text, n| text + "\n" + &BASE64URL_NOPAD.encode(n.bytes()));
+        let path = self.file(fleet, FILE);
+        let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path);
+        file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_data()))
+            .map_err(|error| problem::of_file(&path, &error))
+    }
+
+    /// Lists the confirmations that were signed with this keyring and may still be in use.
+    pub fn confirmations(&self, ledger: &Ledger) -> Result<Vec<NoticeId>, ApiError> {
+        let path = self.file(ledger.name(), FILE);
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            text => text.map_err(|error| problem::of_file(&path, &error))?,
+        };
+        let parse = |line: &str| Notice::parse(&BASE64URL_NOPAD.decode(line.as_bytes()).ok()?).ok();
+        let mut by_member = BTreeMap::<_, Vec<NoticeId>>::new();
+        for notice in text.lines().filter_map(parse) {
+            let member =
+                notice.invitation().and_then(Invitation::confirmed).map(|key| key.node_id());
+            if let Some(member) = member.filter(|id| ledger.check_standing(*id, &notice).is_ok()) {
+                by_member.entry(member).or_default().push(notice.id());
+            }
+        }
+        // A member that is away has not received its latest confirmation.
+        Ok(by_member.into_values().flat_map(|ids| ids.into_iter().rev().take(2)).collect())
+    }
+}
