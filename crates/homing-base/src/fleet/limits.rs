@@ -57,7 +57,7 @@ pub const EPHEMERAL_CONFIRMATION: Duration = Duration::from_secs(90 * DAY_S);
 /// Age at which an ephemeral member's confirmation is signed again.
 pub const EPHEMERAL_REFRESH: Duration = Duration::from_secs(7 * DAY_S);
 
-const _: () = assert!(NOTICES_MAX * 17 + 512 < NOTICE_BYTES_MAX);
+const _: () = assert!((NOTICES_MAX + SNAPSHOTS_MAX) * 17 + 512 < NOTICE_BYTES_MAX);
 const _: () = assert!(SNAPSHOT_ENTRIES_MAX * 16 + 512 < NOTICE_BYTES_MAX);
 const _: () = assert!(CLOSURE_MEMBERS_MAX * 9 + 512 < NOTICE_BYTES_MAX);
 const _: () = assert!(RETENTION_IDS_MAX * 34 + 512 < NOTICE_BYTES_MAX);

@@ -7,6 +7,7 @@ mod arbitrary;
 mod attestation;
 mod cbor;
 mod fleet;
+mod fleet_ledger;
 mod foreign_cose;
 mod foreign_ipns;
 mod identity;

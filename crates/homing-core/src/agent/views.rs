@@ -259,6 +259,7 @@ impl Agent {
         fleet: &Name,
         signer: &PublicKey,
     ) -> Option<(Ledger, Vec<Membership>)> {
+        self.state.check_active().ok()?;
         self.state.fleets.machine.unconfirmed(now, fleet, signer)
     }
 

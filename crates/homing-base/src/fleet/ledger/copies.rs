@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Ledger;
+use super::{Ledger, check_date};
 use crate::fleet::closure::Closure;
 use crate::fleet::invitation::Reissue;
 use crate::fleet::limits::{
@@ -54,7 +54,10 @@ impl Ledger {
             }),
         };
         let has_stopped = membership.is_ephemeral() && membership.until <= now;
-        is_due && !has_stopped && self.can_return(now, membership)
+        is_due
+            && !has_stopped
+            && check_date(now, notice.signed().max(self.horizon)).is_ok()
+            && self.can_return(now, membership)
     }
 
     /// Returns the end of the window in which an unconfirmed member can be confirmed.

@@ -4,6 +4,7 @@ mod access;
 mod lifecycle;
 mod link_changes;
 mod names;
+mod years;
 
 use homing_base::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};
 use homing_base::{IdentityKey, NodeId, Wall};
