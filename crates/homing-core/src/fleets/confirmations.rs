@@ -231,6 +231,13 @@ impl Directory {
             }
             let latest = self.ledger.latest_invitation(membership);
             let lasting = latest.and_then(Notice::invitation).unwrap_or(used).is_lasting();
+            // Most ephemeral members stop before their confirmation is due.
+            if lasting
+                && membership.is_ephemeral()
+                && !self.ledger.needs_confirmation(now, membership)
+            {
+                continue;
+            }
             let at = match latest {
                 Some(notice) if !member.ignores(notice) => self.ledger.expiry(membership),
                 _ => used.expires,

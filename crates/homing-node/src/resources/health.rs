@@ -96,7 +96,22 @@ items! {
         "get a new token, then: " HOMING " fleet join TOKEN; or forget the fleet: " HOMING " fleet leave";
     "fleet_invitation_expiring" Warning after 0, None,
         "the invitation that renews this agent's fleet membership expires soon",
-        "get a new token, then: " HOMING " fleet join TOKEN";
+        "a new token also helps: " HOMING " fleet join TOKEN";
+    "fleet_unconfirmed" Warning after 0, None,
+        "this agent's fleet membership is waiting for a confirmation",
+        "on the machine with the fleet key, run the daemon before then: homing up";
+    "fleet_members_ending" Warning after 0, None,
+        "fleet members will drop out when their invitation expires",
+        "see the members: " HOMING " fleet members";
+    "fleet_members_unconfirmed" Warning after 10, None,
+        "unconfirmed fleet members will drop out when their join window ends",
+        "keep this daemon running, and upgrade members and relays that have an older version: " HOMING " fleet members";
+    "fleet_members_ended" Warning after 0, None,
+        "fleet members have dropped out because their invitation expired",
+        "if they should stay out: " HOMING " fleet revoke INVITATION";
+    "fleet_ledger_filling" Warning after 0, None,
+        "a fleet's ledger is nearly full",
+        "on the machine with the fleet key: homing fleet compact; if that frees too little, add --forget-before 365d";
     "fleet_admission_pending" Warning after 10, None,
         "this agent is waiting to be admitted to a fleet",
         "start the agent that counts the invitation's uses";

@@ -1,23 +1,27 @@
 //! The `--join` and `--ephemeral` flags of the commands that start an agent.
 //!
 //! The token is never saved with the other flags or passed on a command line. A starting daemon
-//! takes it from a private file, and a running one through the local API.
+//! takes it from a private file, and a running one through the local API. If it came from a file,
+//! the daemon watches that file.
 
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use clap::Args;
 use homing_api::fleets::{Fleet, JoinFleet, Membership};
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{Notice, Token};
-use homing_node::fleet::{startup, update};
+use homing_node::fleet::{startup, token_files, update};
 
 use crate::output;
 use crate::session::Session;
 
+const IGNORED: &str = "note: the token was ignored, because this agent has joined with a newer one";
+
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct JoinFlags {
-    /// Join a fleet: a token from `homing fleet invite`, a file that contains it, or - for standard
-    /// input [default: $HOMING_JOIN]
+    /// Join a fleet: a token from `homing fleet invite`, a file that contains it and is then
+    /// watched, or - for standard input [default: $HOMING_JOIN or $HOMING_JOIN_FILE]
     #[arg(long, value_name = "TOKEN", alias = "join-file")]
     join: Option<String>,
     /// Drop this agent from the fleet's member lists soon after it stops
@@ -45,17 +49,47 @@ impl JoinFlags {
         Ok(self.token.get_or_init(|| token.map(Box::new)).as_deref())
     }
 
-    /// Returns the token, unless it is one from the environment that a start would pass over.
+    /// Reads the token for a start. A member starts even if its token file is gone or damaged.
+    pub(super) fn load(&self, session: &Session) -> Result<(), ApiError> {
+        match self.token() {
+            Err(error)
+                if self.file().is_some_and(|f| token_files::has_served(&session.home, &f)) =>
+            {
+                output::inform(&format!("warning: {error}; the agent keeps its membership"));
+                let _ = self.token.set(None);
+                Ok(())
+            }
+            token => token.map(drop),
+        }
+    }
+
+    fn file(&self) -> Option<PathBuf> {
+        match &self.join {
+            Some(source) => startup::token_file(source).map(PathBuf::from),
+            None => startup::environment_file(),
+        }
+    }
+
+    /// Makes the daemon watch the file that the token came from.
+    fn watch(&self, session: &Session, token: &Token) -> Result<(), ApiError> {
+        self.file().map_or(Ok(()), |file| token_files::remember(&session.home, token, &file))
+    }
+
+    /// Returns the token, unless a start would pass over it or judge it by the stored membership.
     pub(super) fn required_token(&self, session: &Session) -> Result<Option<&Token>, ApiError> {
-        let is_required =
-            |token: &&Token| self.join.is_some() || !startup::is_settled(&session.home, token);
+        self.load(session)?;
+        let is_required = |token: &&Token| match self.join {
+            Some(_) => !startup::is_spent(&session.home, token),
+            None => !startup::is_settled(&session.home, token),
+        };
         Ok(self.token()?.filter(is_required))
     }
 
     /// Hands the flag's token to the daemon that is about to start.
     pub(super) fn stage(&self, session: &Session) -> Result<(), ApiError> {
-        let token = self.token()?.filter(|_| self.join.is_some());
-        token.map_or(Ok(()), |token| startup::stage(&session.home, token))
+        let Some(token) = self.token()? else { return Ok(()) };
+        self.watch(session, token)?;
+        if self.join.is_some() { startup::stage(&session.home, token) } else { Ok(()) }
     }
 
     /// If there is a token, waits for the result of the join. A daemon that `is_new`, because this
@@ -67,15 +101,28 @@ impl JoinFlags {
     ) -> Result<Option<Fleet>, ApiError> {
         let Some(token) = self.token()? else { return Ok(None) };
         startup::unstage(&session.home);
+        if session.home.dir().exists() {
+            self.watch(session, token)?;
+        }
         let first = if is_new { first_join(session, token).await? } else { None };
         let fleet = match first {
             Some(fleet) => fleet,
-            None if self.join.is_none() && is_obsolete(session, token).await? => return Ok(None),
+            None if self.join.is_none() && startup::has_left(&session.home, token) => {
+                return Ok(None);
+            }
+            None if self.join.is_none() && is_obsolete(session, token).await? => {
+                output::inform(IGNORED);
+                return Ok(None);
+            }
             None => {
                 let request = JoinFleet { token: token.to_string(), ephemeral: self.ephemeral };
                 session.client()?.join_fleet(&request).await?
             }
         };
+        let own = fleet.membership.as_ref().and_then(|own| own.invitation.as_ref());
+        if own.is_some_and(|own| *own != token.invitation().key.to_string()) {
+            output::inform(IGNORED);
+        }
         if !fleet.connected && !fleet.can_sign {
             output::inform(&format!(
                 "warning: no relay or member of fleet {} has answered yet; the agent keeps trying",
@@ -96,15 +143,18 @@ async fn first_join(session: &Session, token: &Token) -> Result<Option<Fleet>, A
     }
 }
 
-/// Returns whether the agent has left the fleet of `token`, or has since joined with a newer one.
+/// Returns whether the agent has joined the fleet of `token` with a newer one.
 async fn is_obsolete(session: &Session, token: &Token) -> Result<bool, ApiError> {
-    if startup::has_left(&session.home, token) {
+    if startup::is_superseded(&session.home, token) {
         return Ok(true);
     }
     let (client, id) = (session.client()?, token.ledger().id().to_string());
     let fleets = client.fleets().await?.fleets;
     let fleet = fleets.into_iter().find(|fleet| fleet.id == id && fleet.state == "member");
     let Some(own) = fleet.and_then(|fleet| fleet.membership?.invitation) else { return Ok(false) };
+    if own == token.invitation().key.to_string() {
+        return Ok(false);
+    }
     for text in client.export_fleets().await?.updates {
         let is_own =
             |notice: &Notice| notice.invitation().is_some_and(|i| i.key.to_string() == own);

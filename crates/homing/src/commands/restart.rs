@@ -14,7 +14,7 @@ use homing_http::{VARIABLES, Variables};
 use homing_node::config::keys::{KEYS, Key};
 use homing_node::config::variables::ROLLBACK;
 use homing_node::config::{ConfigError, outbound};
-use homing_node::fleet::startup::{self, JOIN_VARIABLE};
+use homing_node::fleet::startup::{self, JOIN_FILE_VARIABLE, JOIN_VARIABLE};
 use homing_node::home::{Home, HomeError};
 
 use super::last_start::{self, LastStart, REDACTED};
@@ -146,7 +146,8 @@ async fn replace(session: &Session, args: &mut StartArgs, old: &OldDaemon) -> Re
     let previous = previous.unwrap_or_default();
     let value = |name| previous.value(name).unwrap_or_default().to_owned();
     variables.extend(VARIABLES.map(|name| (name.to_owned(), value(name))));
-    variables.extend([(ROLLBACK.into(), "1".into()), (JOIN_VARIABLE.into(), String::new())]);
+    variables.push((ROLLBACK.into(), "1".into()));
+    variables.extend([JOIN_VARIABLE, JOIN_FILE_VARIABLE].map(|name| (name.into(), String::new())));
     let args = StartArgs { owner: args.owner, ..StartArgs::default() };
     Err(match launch::spawn(session, &args, &variables).await {
         Ok(()) => with_outcome(error, ROLLED_BACK),

@@ -169,7 +169,7 @@ impl StartArgs {
         if self.reset {
             SavedFlags::reset(&session.home).map_err(api_error)?;
         }
-        self.join.token()?;
+        self.join.load(session)?;
         config::resolved(session, &self.settings())?;
         expect_key(session)
     }

@@ -6,7 +6,7 @@ use homing_api::fleets::{Membership, StreamArrival};
 use homing_api::{ApiError, Code};
 use homing_http::Stream;
 use homing_node::child::{Group, Program};
-use homing_node::fleet::startup::JOIN_VARIABLE;
+use homing_node::fleet::startup::{JOIN_FILE_VARIABLE, JOIN_VARIABLE};
 use tokio::process::Command;
 
 use super::socket::Socket;
@@ -33,7 +33,8 @@ impl End {
             Command::new("/bin/sh")
                 .args(["-c", command])
                 .envs(environment)
-                .env_remove(JOIN_VARIABLE),
+                .env_remove(JOIN_VARIABLE)
+                .env_remove(JOIN_FILE_VARIABLE),
         )
         .map(|program| End::Program(Box::new(program)))
         .map_err(|e| ApiError::new(Code::Internal, format!("cannot start {command}: {e}")))

@@ -20,7 +20,7 @@ use homing_core::{Answer, Command};
 use crate::composers::node::Node;
 use crate::handles::agent::{expect_answer, peer_ref};
 use crate::handles::problem::fleet as problem;
-use crate::resources::config::{Value, peer_hint};
+use crate::resources::config::Value;
 use crate::resources::events::state_of;
 use crate::resources::transport::paths;
 use crate::roles::fleet::monitor::Monitor;
@@ -131,12 +131,7 @@ impl Node {
         let mut settings = self.shared.settings.iter();
         let ephemeral = request.ephemeral
             || settings.any(|s| s.key == "ephemeral" && s.value == Some(Value::Bool(true)));
-        let join = startup::join(&self.shared.agent, self.home(), &token, ephemeral).await?;
-        for hint in join.route.peers.iter().filter_map(|ticket| peer_hint(ticket).ok()) {
-            // This fails for the agent's own ticket.
-            let _ = self.shared.agent.raw_command(Command::AddPeer(hint)).await?;
-        }
-        Ok(join)
+        startup::join(&self.shared.agent, self.home(), &token, ephemeral).await
     }
 
     /// Leaves a fleet and closes the streams that depend on it.
@@ -199,7 +194,8 @@ impl Node {
     }
 
     pub(crate) fn fleet_monitor(&self) -> Monitor {
-        Monitor { dialer: self.shared.dialer.clone(), home: self.home().clone() }
+        let (dialer, events) = (self.shared.dialer.clone(), self.shared.events.clone());
+        Monitor { dialer, home: self.home().clone(), events }
     }
 
     pub(super) async fn fleet(&self, wanted: Option<&str>) -> Result<FleetView, ApiError> {

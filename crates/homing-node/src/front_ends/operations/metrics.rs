@@ -29,6 +29,7 @@ impl Node {
         self.dht_metrics(&mut text).await?;
         self.gossip_metrics(&mut text).await?;
         self.reference_metrics(&mut text).await?;
+        self.fleet_metrics(&mut text).await?;
         self.content_metrics(&mut text);
         self.stream_metrics(&mut text);
         self.relay_metrics(&mut text);

@@ -12,6 +12,7 @@ mod dht;
 mod directory;
 #[cfg(feature = "registry")]
 mod find;
+mod fleet_metrics;
 mod fleets;
 mod gossip;
 mod lab;

@@ -66,6 +66,12 @@ impl Events {
         self.publish("dht_role", None, message, json!({"role": role}));
     }
 
+    /// Reports that something in a fleet is about to end, or no longer is.
+    pub(crate) fn fleet_warning(&self, is_raised: bool, message: String, detail: Value) {
+        let kind = if is_raised { "fleet_warning" } else { "fleet_warning_cleared" };
+        self.publish(kind, None, message, detail);
+    }
+
     /// Reports that a link's path changed.
     pub(crate) fn path(&self, peer: &PeerView, path: &PathView) {
         let path = crate::resources::transport::paths::of_view(path);

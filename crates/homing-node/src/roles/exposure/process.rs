@@ -21,7 +21,7 @@ use super::limits::{
 use crate::primitives::child::Program;
 use crate::primitives::shares::{Share, Shares};
 use crate::primitives::task;
-use crate::roles::fleet::startup::JOIN_VARIABLE;
+use crate::roles::fleet::startup::{JOIN_FILE_VARIABLE, JOIN_VARIABLE};
 
 static PROCESSES: Semaphore = Semaphore::const_new(PROCESSES_MAX);
 static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
@@ -89,7 +89,10 @@ impl CommandLine {
         for name in crate::resources::systemd::VARIABLES {
             command.env_remove(name);
         }
-        command.envs(Membership::environment(caller.membership)).env_remove(JOIN_VARIABLE);
+        command
+            .envs(Membership::environment(caller.membership))
+            .env_remove(JOIN_VARIABLE)
+            .env_remove(JOIN_FILE_VARIABLE);
         if let Some(cwd) = &self.cwd {
             command.current_dir(cwd);
         }

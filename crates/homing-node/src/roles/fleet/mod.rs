@@ -20,8 +20,10 @@ mod policy;
 pub mod policy_file;
 pub(crate) mod routes;
 pub mod startup;
+pub mod token_files;
 pub mod update;
 pub(crate) mod view;
+mod warnings;
 
 pub(crate) use admin::select;
 pub use admin::{Admin, expect_fleet};

@@ -1,34 +1,42 @@
 //! Keeps health items, relay credentials and the core's list of busy peers up to date.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::ApiError;
+use homing_api::{ApiError, Stamp};
 use homing_base::Wall;
 use homing_base::fleet::{FleetError, Membership};
 use homing_core::Command;
 use homing_core::io::{FleetCommand, FleetView};
+use serde_json::json;
+use tracing::{info, warn};
 
+use super::warnings::{self, Reminders, Warning};
 use super::{routes, view};
 use crate::handles::dialer::Dialer;
+use crate::handles::problem::fleet::is_untimely;
+use crate::resources::events::Events;
+use crate::resources::health;
 use crate::resources::home::Home;
 use crate::roles::relay::fleet_pass;
 
 /// The interval between updates; well below the time after which the core closes an idle link.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// The warning period before an invitation expires, capped at a quarter of its lifetime.
-const WARNING_MAX: Duration = Duration::from_secs(14 * 86_400);
 
 /// The background task of a node's fleets.
 #[derive(Clone)]
 pub(crate) struct Monitor {
     pub(crate) dialer: Dialer,
     pub(crate) home: Home,
+    pub(crate) events: Arc<Events>,
 }
 
 impl Monitor {
     /// Runs until the agent stops.
     pub(crate) async fn run(self) {
+        let mut reminders = Reminders::default();
         while let Ok(fleets) = self.refresh().await {
+            self.announce(&fleets, &mut reminders);
             if !fleets.is_empty() {
                 let busy = Command::Fleet(FleetCommand::InUse(self.dialer.streams.peers()));
                 let _ = self.dialer.agent.raw_command(busy).await;
@@ -51,30 +59,55 @@ impl Monitor {
         Ok(fleets)
     }
 
+    fn warnings(&self, fleets: &[FleetView], now: Wall) -> Vec<Warning> {
+        let of_fleet = |fleet: &FleetView| {
+            let blames_clock = matches!(&fleet.validity, Some(Err(error)) if is_untimely(error))
+                && self.dialer.health.holds("clock_skew");
+            let mut all = warnings::of(now, fleet);
+            all.retain(|warning| !(blames_clock && warning.code == warnings::MEMBERSHIP_ENDED));
+            all
+        };
+        fleets.iter().flat_map(of_fleet).collect()
+    }
+
+    /// Writes the warnings that `status` shows to the log and the event stream.
+    fn announce(&self, fleets: &[FleetView], reminders: &mut Reminders) {
+        let (now, visible) = (self.dialer.agent.now().wall, self.dialer.health.visible());
+        let item = |warning: &Warning| visible.iter().find(|item| item.code == warning.code);
+        let mut current = self.warnings(fleets, now);
+        current.retain(|warning| item(warning).is_some());
+        let detail = |w: &Warning| {
+            json!({"code": w.code, "fleet": w.fleet, "invitation": w.invitation,
+                "ends": w.ends.map(Stamp), "members": w.members})
+        };
+        let announcements = reminders.update(now, current);
+        for warning in &announcements.cleared {
+            let message =
+                format!("fleet {}: the warning {} has cleared", warning.fleet, warning.code);
+            info!("{message}");
+            self.events.fleet_warning(false, message, detail(warning));
+        }
+        for warning in &announcements.raised {
+            let title = item(warning).map_or("", |item| item.title.as_str());
+            let message = format!("{title}: {}; {}", warning.text, health::advice(warning.code));
+            warn!("{message}");
+            self.events.fleet_warning(true, message, detail(warning));
+        }
+    }
+
     fn update_health(&self, fleets: &[FleetView], now: Wall) {
         let report = |code, problem: &dyn Fn(&FleetView) -> Option<String>| {
             let describe = |f: &FleetView| Some(format!("{}: {}", f.ledger.name(), problem(f)?));
             self.dialer.health.set_all(code, fleets.iter().filter_map(describe));
         };
-        report("fleet_membership_ended", &|fleet| match fleet.validity.as_ref()? {
-            Ok(()) | Err(FleetError::Uncounted | FleetError::Left) => None,
-            Err(error)
-                if crate::handles::problem::fleet::is_untimely(error)
-                    && self.dialer.health.holds("clock_skew") =>
-            {
-                None
-            }
-            Err(error) => Some(error.to_string()),
-        });
+        let current = self.warnings(fleets, now);
+        for code in warnings::CODES {
+            let causes = current.iter().filter(|warning| warning.code == code);
+            self.dialer.health.set_all(code, causes.map(|warning| warning.text.clone()));
+        }
         report("fleet_admission_pending", &|fleet| match fleet.validity.as_ref()? {
             Err(error @ FleetError::Uncounted) => Some(error.to_string()),
             _ => None,
-        });
-        report("fleet_invitation_expiring", &|fleet| {
-            let membership = valid_membership(fleet)?;
-            let expires = membership.invitation().expires;
-            let warning = (expires.since(membership.notice().issued()) / 4).min(WARNING_MAX);
-            (expires.since(now) < warning).then(|| format!("the membership ends at {expires}"))
         });
         report("fleet_name_taken", &|fleet| {
             let name = valid_membership(fleet)?.name.as_ref()?;

@@ -27,6 +27,17 @@ pub(crate) struct Route {
     name: Option<Name>,
     pub(crate) relays: Vec<RelayRef>,
     pub(crate) peers: Vec<String>,
+    /// Which token this is; earlier versions did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    source: Option<Source>,
+}
+
+/// Identifies a token without its secret.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Source {
+    invitation: String,
+    /// When the invitation was issued, and when it was last extended; later tokens sort higher.
+    dates_ms: (u64, u64),
 }
 
 impl Route {
@@ -35,7 +46,22 @@ impl Route {
             name: token.invitation().names.as_ref().and_then(|n| n.to_string().parse().ok()),
             relays: token.relays.clone(),
             peers: token.peers.iter().map(ToString::to_string).collect(),
+            source: Some(Source {
+                invitation: token.invitation().key.to_string(),
+                dates_ms: dates_ms(token),
+            }),
         }
+    }
+
+    /// Returns whether the route is known to come from a token that was issued after `token`.
+    pub(super) fn is_newer_than(&self, token: &Token) -> bool {
+        self.source.as_ref().is_some_and(|source| source.dates_ms > dates_ms(token))
+    }
+
+    /// Returns whether the route may come from the invitation of `token`.
+    pub(super) fn may_share_invitation(&self, token: &Token) -> bool {
+        let invitation = token.invitation().key.to_string();
+        self.source.as_ref().is_none_or(|source| source.invitation == invitation)
     }
 
     /// Adds the route after the user's own settings.
@@ -60,6 +86,21 @@ pub(super) fn read(home: &Home) -> BTreeMap<String, Route> {
         tracing::warn!(path = %path.display(), "ignoring an unreadable file");
     }
     routes.unwrap_or_default()
+}
+
+fn dates_ms(token: &Token) -> (u64, u64) {
+    (token.notice().issued().0, token.notice().signed().0)
+}
+
+/// Returns the stored route to the fleet of `token`.
+pub(super) fn stored(home: &Home, token: &Token) -> Option<Route> {
+    read(home).remove(&token.ledger().id().to_string())
+}
+
+/// Returns whether `token` may be newer than the one that the agent last joined its fleet with.
+pub(super) fn is_news(home: &Home, token: &Token) -> bool {
+    let source = stored(home, token).and_then(|route| route.source);
+    source.is_none_or(|source| source.dates_ms < dates_ms(token))
 }
 
 /// Stores or deletes the route of a fleet.

@@ -3,32 +3,39 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{FleetId, Notice, Token};
 use homing_base::{IdentityKey, Now, PublicKey, RelayRef};
-use homing_core::Command;
 use homing_core::fleets::Fleets;
 use homing_core::io::{FleetCommand, FleetView};
+use homing_core::{Answer, Command};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::keyring::{FIRST_TOKEN, Keyring};
 use super::monitor::Monitor;
 use super::routes::{self, Route};
+use super::token_files::{self, Watcher};
 use crate::handles::agent::{AgentHandle, Reply};
 use crate::handles::problem;
 use crate::primitives::text_file;
-use crate::resources::config::{Config, Layers};
+use crate::resources::config::{Config, Layers, peer_hint};
 use crate::resources::home::Home;
 use crate::roles::relay::fleet_pass;
 
 /// The variable that holds a token or the path of a token file.
 pub const JOIN_VARIABLE: &str = "HOMING_JOIN";
+/// The variable that holds the path of a token file; [`JOIN_VARIABLE`] takes precedence.
+pub const JOIN_FILE_VARIABLE: &str = "HOMING_JOIN_FILE";
 const STAGED_FILE: &str = "join-token";
 const TOKEN_FILE_BYTES_MAX: u64 = 256 * 1_024;
 /// What the error of a join is about.
 const SUBJECT: &str = "the invitation";
+/// How long a host that has only its key waits for the fleet to return its membership.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Parses a token. Errors never repeat it.
 ///
@@ -48,16 +55,11 @@ pub fn parse_token(text: &str) -> Result<Token, ApiError> {
 /// # Errors
 /// `usage` if there is no such file or the token is invalid.
 pub fn read_token(source: &str) -> Result<Token, ApiError> {
-    if source.contains(Token::PREFIX) {
-        return parse_token(source);
-    }
-    let path = match source.trim() {
-        "-" => "/dev/stdin",
-        path => path.strip_prefix('@').or(path.strip_prefix("file:")).unwrap_or(path),
-    };
-    if !Path::new(path).exists() {
+    let Some(path) = token_file(source) else { return parse_token(source) };
+    if !path.exists() {
         // A long value may be a token that lost its beginning.
-        let shown = if path.len() < 200 { format!("{path:?}") } else { "the value".to_owned() };
+        let shown =
+            if path.as_os_str().len() < 200 { format!("{path:?}") } else { "the value".to_owned() };
         return Err(ApiError::new(
             Code::Usage,
             format!("{shown} is neither an invitation token nor a readable file"),
@@ -65,20 +67,53 @@ pub fn read_token(source: &str) -> Result<Token, ApiError> {
         .why(format!("a token begins with {}", Token::PREFIX))
         .hint("on the machine with the fleet key: homing fleet invite"));
     }
-    parse_token(&read_secret(Path::new(path))?)
+    let text = read_secret(path)?;
+    if text.trim().is_empty() {
+        return Err(ApiError::new(
+            Code::Usage,
+            format!("the token file {} is empty", path.display()),
+        )
+        .hint("create a token on the machine with the fleet key: homing fleet invite"));
+    }
+    parse_token(&text)
 }
 
-/// Reads the token from `HOMING_JOIN` or else the systemd credential `join`; empty means none.
+/// Returns the file that a `source` of [`read_token`] names, unless it is the token itself.
+#[must_use]
+pub fn token_file(source: &str) -> Option<&Path> {
+    let path = match source.trim() {
+        "-" => "/dev/stdin",
+        path => path.strip_prefix('@').or(path.strip_prefix("file:")).unwrap_or(path),
+    };
+    (!source.contains(Token::PREFIX)).then(|| Path::new(path))
+}
+
+/// Returns the name and value of the first variable that gives a token.
+fn variable() -> Option<(&'static str, String)> {
+    let value = |name| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+    [JOIN_VARIABLE, JOIN_FILE_VARIABLE].into_iter().find_map(|name| Some((name, value(name)?)))
+}
+
+/// Returns the file that [`environment_token`] reads, if any.
+#[must_use]
+pub fn environment_file() -> Option<PathBuf> {
+    match variable() {
+        Some((_, value)) => token_file(&value).map(Path::to_owned),
+        None => crate::resources::systemd::credential("join"),
+    }
+}
+
+/// Reads the token from `HOMING_JOIN`, `HOMING_JOIN_FILE` or else the systemd credential `join`;
+/// an empty variable or credential means none.
 ///
 /// # Errors
 /// As [`read_token`], with the source in the message.
 pub fn environment_token() -> Result<Option<Token>, ApiError> {
     let from = |source: &str, e: ApiError| ApiError { message: format!("{source}: {e}"), ..e };
-    if let Some(value) = std::env::var(JOIN_VARIABLE).ok().filter(|v| !v.trim().is_empty()) {
-        return read_token(&value).map(Some).map_err(|e| from(JOIN_VARIABLE, e));
+    if let Some((name, value)) = variable() {
+        return read_token(&value).map(Some).map_err(|e| from(name, e));
     }
-    let path = crate::resources::systemd::credential("join");
-    match path.map(|path| read_secret(&path)).transpose()? {
+    match environment_file().map(|path| read_secret(&path)).transpose()? {
         Some(text) if !text.trim().is_empty() => {
             parse_token(&text).map(Some).map_err(|e| from("the `join` credential", e))
         }
@@ -86,7 +121,7 @@ pub fn environment_token() -> Result<Option<Token>, ApiError> {
     }
 }
 
-fn read_secret(path: &Path) -> Result<Zeroizing<String>, ApiError> {
+pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, ApiError> {
     text_file::read(path, TOKEN_FILE_BYTES_MAX).map(Zeroizing::new).map_err(|e| ApiError::from(&e))
 }
 
@@ -95,9 +130,13 @@ fn read_secret(path: &Path) -> Result<Zeroizing<String>, ApiError> {
 /// # Errors
 /// Fails if the home cannot be written.
 pub fn stage(home: &Home, token: &Token) -> Result<(), ApiError> {
+    write_for_daemon(home, STAGED_FILE, &Zeroizing::new(token.to_string()))
+}
+
+pub(super) fn write_for_daemon(home: &Home, file: &str, text: &str) -> Result<(), ApiError> {
     home.ensure().map_err(|e| ApiError::from(&e))?;
-    let path = home.dir().join(STAGED_FILE);
-    super::keyring::write(&path, &Zeroizing::new(token.to_string()))?;
+    let path = home.dir().join(file);
+    super::keyring::write(&path, text)?;
     // Root may be starting a service that runs as the home's owner.
     if let Ok(dir) = home.dir().metadata() {
         let _ = lchown(&path, Some(dir.uid()), None);
@@ -124,9 +163,26 @@ pub fn is_outdated(token: &Token, held: &Notice) -> bool {
     token.notice().issued() < held.issued()
 }
 
+/// Returns whether the agent has joined the fleet of `token` with one that was issued later.
+#[must_use]
+pub fn is_superseded(home: &Home, token: &Token) -> bool {
+    routes::stored(home, token).is_some_and(|route| route.is_newer_than(token))
+}
+
+/// Returns whether only the agent's stored membership can tell if `token` is acceptable: it is
+/// superseded, or it has expired since the agent joined with it.
+#[must_use]
+pub fn is_spent(home: &Home, token: &Token) -> bool {
+    let has_expired = token.invitation().expires <= crate::primitives::clock::wall();
+    routes::stored(home, token).is_some_and(|route| {
+        route.is_newer_than(token) || (has_expired && route.may_share_invitation(token))
+    })
+}
+
 /// Records that the agent has left a fleet, and forgets how to reach it.
 pub(crate) fn mark_left(home: &Home, fleet: FleetId) -> Result<(), ApiError> {
     super::keyring::write(&left_marker(home, fleet), "")?;
+    token_files::forget(home, fleet)?;
     routes::save(home, fleet, None)
 }
 
@@ -140,6 +196,12 @@ pub(crate) struct Startup {
     ephemeral: bool,
     /// Whether the agent was in the token's fleet before this start.
     is_member: bool,
+    /// Whether the agent has joined with a later token.
+    is_superseded: bool,
+    /// Whether the identity is older than this start, so that the fleet may know it.
+    has_identity: bool,
+    /// The token file that the environment names.
+    environment_file: Option<PathBuf>,
 }
 
 impl Startup {
@@ -152,17 +214,31 @@ impl Startup {
         config: &mut Config,
     ) -> Result<Self, ApiError> {
         let staged = home.dir().join(STAGED_FILE);
+        let environment_file = environment.then(environment_file).flatten();
         let token = if staged.exists() {
             read_secret(&staged).and_then(|text| parse_token(&text)).map(Some)
         } else if environment {
-            environment_token().map(|token| token.filter(|t| !has_left(home, t)))
+            match environment_token() {
+                Err(error) if environment_file.iter().any(|f| token_files::has_served(home, f)) => {
+                    warn!(%error, "starting without the token file");
+                    Ok(None)
+                }
+                token => token.map(|token| token.filter(|t| !has_left(home, t))),
+            }
         } else {
             Ok(None)
         };
         unstage(home);
         let token = token?;
         apply_routes(home, token.as_ref(), config);
-        Ok(Self { token, ephemeral: layers.ephemeral(), is_member: false })
+        Ok(Self {
+            ephemeral: layers.ephemeral(),
+            is_member: false,
+            is_superseded: token.as_ref().is_some_and(|token| is_superseded(home, token)),
+            has_identity: home.identity().exists(),
+            environment_file,
+            token,
+        })
     }
 
     /// Returns a proof of membership for each of the token's relays. Waiting for a relay to request
@@ -173,7 +249,7 @@ impl Startup {
         key: &IdentityKey,
         config: &Config,
     ) -> Option<BTreeMap<RelayRef, String>> {
-        let token = self.token.as_ref()?;
+        let token = self.token.as_ref().filter(|_| !self.is_superseded)?;
         let fleet = rehearse(now, token, key, config, self.ephemeral).ok()?;
         let pass = fleet_pass::encode(&fleet.ledger, &fleet.membership?);
         Some(token.relays.iter().map(|relay| (relay.clone(), pass.clone())).collect())
@@ -185,8 +261,11 @@ impl Startup {
         let fleet = stored.iter().find(|fleet| fleet.ledger.id() == token.ledger().id());
         let held = fleet.and_then(|fleet| fleet.membership.as_ref());
         self.is_member = held.is_some();
-        let is_current = held.is_none_or(|held| !is_outdated(token, held.notice()));
-        is_current.then(|| command(token, self.ephemeral))
+        if self.is_member && self.is_superseded {
+            info!("ignoring the invitation token, because this agent has joined with a newer one");
+            return None;
+        }
+        Some(command(token, self.ephemeral))
     }
 
     /// Awaits the `reply` to [`Startup::join_command`], and publishes what was signed while the
@@ -199,21 +278,49 @@ impl Startup {
         let (agent, home, mut join) = (&monitor.dialer.agent, &monitor.home, None);
         if let (Some(token), Some(reply)) = (&self.token, reply) {
             let answer = agent.receive(reply).await?;
-            let answer = answer.map_err(|f| problem::of_failure(SUBJECT, &f, agent.now().wall));
-            match answer.and_then(|_| Join::record(home, token)) {
+            let made = match answer {
+                Ok(answer) => Join::record(agent, home, token, &answer).await,
+                Err(_) if self.recovers(agent, token).await? => {
+                    self::join(agent, home, token, self.ephemeral).await
+                }
+                Err(failure) => Err(problem::of_failure(SUBJECT, &failure, agent.now().wall)),
+            };
+            match made {
                 Ok(made) => join = Some(made),
                 // A token that has expired or was revoked must not keep a member from starting.
                 Err(error) if self.is_member => warn!(%error, "ignoring the invitation token"),
                 Err(error) => return Err(error),
             }
         }
-        let fleet = self.token.map(|token| token.ledger().id());
+        let fleet = self.token.as_ref().map(|token| token.ledger().id());
         if let Err(error) = publish_keyring(agent, home, fleet).await {
             warn!(%error, "cannot publish the stored fleet changes");
         }
         agent.spawn(monitor.clone().run());
         agent.spawn(super::confirmations::run(monitor.dialer.clone(), Keyring::of(home)));
+        let (environment, ephemeral) = (self.environment_file, self.ephemeral);
+        let watcher = Watcher { agent: agent.clone(), home: home.clone(), environment, ephemeral };
+        agent.spawn(watcher.run());
         Ok(join)
+    }
+
+    /// Waits for the fleet to return the membership of a host that has only its key and a token
+    /// whose join window has ended. Returns whether it did.
+    async fn recovers(&self, agent: &AgentHandle, token: &Token) -> Result<bool, ApiError> {
+        let invitation = token.invitation();
+        let is_late = invitation.is_lasting() && invitation.expires <= agent.now().wall;
+        if self.is_member || !self.has_identity || !is_late {
+            return Ok(false);
+        }
+        let deadline = agent.now().mono.after(RECOVERY_TIMEOUT);
+        while agent.now().mono < deadline {
+            let fleet = view(agent, token.ledger().id()).await?;
+            if fleet.is_some_and(|fleet| matches!(fleet.validity, Some(Ok(())))) {
+                return Ok(true);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(false)
     }
 }
 
@@ -233,7 +340,7 @@ pub(crate) fn rehearse(
 
 /// Adds the relays, peers and name from `token` and from earlier tokens to `config`.
 pub(crate) fn apply_routes(home: &Home, token: Option<&Token>, config: &mut Config) {
-    let given = token.map(Route::of);
+    let given = token.filter(|token| !is_superseded(home, token)).map(Route::of);
     let stored = routes::read(home).into_values().filter(|route| Some(route) != given.as_ref());
     given.clone().into_iter().chain(stored).for_each(|route| route.apply(config));
 }
@@ -242,7 +349,7 @@ pub(crate) fn apply_routes(home: &Home, token: Option<&Token>, config: &mut Conf
 /// already joined or left its fleet.
 #[must_use]
 pub fn is_settled(home: &Home, token: &Token) -> bool {
-    has_left(home, token) || routes::read(home).contains_key(&token.ledger().id().to_string())
+    has_left(home, token) || routes::stored(home, token).is_some()
 }
 
 /// A join that the agent has made, and that its fleet may not have confirmed yet.
@@ -254,9 +361,22 @@ pub(crate) struct Join {
 }
 
 impl Join {
-    /// Remembers how to reach the fleet of `token`.
-    fn record(home: &Home, token: &Token) -> Result<Self, ApiError> {
-        let (fleet, route) = (token.ledger().id(), Route::of(token));
+    /// Remembers how to reach the fleet of `token`, unless the core has ignored the token.
+    async fn record(
+        agent: &AgentHandle,
+        home: &Home,
+        token: &Token,
+        answer: &Answer,
+    ) -> Result<Self, ApiError> {
+        let fleet = token.ledger().id();
+        let held = view(agent, fleet).await?.and_then(|fleet| fleet.membership);
+        let is_applied = matches!(answer, Answer::Done { changed: true })
+            || held.is_some_and(|held| held.invitation().key == token.invitation().key);
+        // An extension makes a later token for the same invitation.
+        let stays = |old: &Route| {
+            !is_applied || (old.is_newer_than(token) && old.may_share_invitation(token))
+        };
+        let route = routes::stored(home, token).filter(stays).unwrap_or_else(|| Route::of(token));
         let _ = std::fs::remove_file(left_marker(home, fleet));
         routes::save(home, fleet, Some(route.clone()))?;
         Ok(Self { fleet, invitation: token.invitation().key, route })
@@ -275,8 +395,24 @@ pub(crate) async fn join(
     token: &Token,
     ephemeral: bool,
 ) -> Result<Join, ApiError> {
-    agent.command(SUBJECT, command(token, ephemeral)).await?;
-    Join::record(home, token)
+    let mut offered = token.clone();
+    if is_superseded(home, token) {
+        // The core contacts a token's relays even if it ignores the token.
+        offered.relays.clear();
+    }
+    let answer = agent.command(SUBJECT, command(&offered, ephemeral)).await?;
+    let join = Join::record(agent, home, token, &answer).await?;
+    for hint in join.route.peers.iter().filter_map(|ticket| peer_hint(ticket).ok()) {
+        // This fails for the agent's own ticket.
+        let _ = agent.raw_command(Command::AddPeer(hint)).await?;
+    }
+    Ok(join)
+}
+
+/// Returns the agent's view of one fleet.
+pub(super) async fn view(agent: &AgentHandle, id: FleetId) -> Result<Option<FleetView>, ApiError> {
+    let now = agent.now();
+    agent.query(move |agent| agent.fleets(now).into_iter().find(|f| f.ledger.id() == id)).await
 }
 
 /// Publishes the stored ledgers, and joins fleets that were created offline, except `joined`.
