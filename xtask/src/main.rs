@@ -22,6 +22,7 @@ mod tally;
 mod test;
 mod texts;
 mod tidy;
+mod years;
 
 use std::process::ExitCode;
 
@@ -35,6 +36,7 @@ usage: cargo xtask <command>
     --checks         Also run the checks of `ci`, as .ci/run does
   ci                 Check formatting, lints, documentation, tidy and licences
   compat COMMIT...   Run daemons and relays of a release together with today's
+  years              Run twenty daemons of a fleet through 400 days on a moved clock
   static             Build only the static binary and print its path
   sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
   generate           Regenerate the OpenAPI documents and the SDKs' models
@@ -67,6 +69,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
         ("test", [flag]) if flag == "--quick" => test::all(&root, test::Extent::Quick),
         ("test", [flag]) if flag == "--checks" => test::all(&root, test::Extent::WithChecks),
         ("compat", [_, ..]) => compat::all(&root, rest),
+        ("years", []) => years::all(&root),
         ("ci", []) => ci::all(&root),
         ("static", []) => {
             println!("{}", static_binary::build(&root)?.display());

@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use homing_testing::{skip, until};
+use homing_testing::{ReservedPort, skip, until};
 use serde_json::Value;
 
 use crate::flow::fleet::{self, echoes, expose_echo, invite, open, ping, text, until_refused};
@@ -190,6 +190,123 @@ fn fleet(builds: &Builds, first: &Path, url: &str) {
     }
     assert!(echoes(&kept));
     fleet::until_members(&admin, 3);
+}
+
+/// The hosts of the fleet that is upgraded: the relay, the administrator and two members.
+const HOSTS: [&str; 4] = ["relay", "admin", "one", "two"];
+
+#[test]
+fn an_old_fleet_is_upgraded_from_the_relay_down() {
+    upgrade([0, 1, 2, 3], ["--window", "60d"]);
+}
+
+#[test]
+fn an_old_fleet_is_upgraded_from_the_members_up() {
+    upgrade([3, 2, 1, 0], ["--expires", "never"]);
+}
+
+#[test]
+fn an_old_fleet_is_upgraded_from_the_administrator_on() {
+    upgrade([1, 2, 0, 3], ["--window", "60d"]);
+}
+
+/// Returns the builds if the old one has fleets.
+fn builds_with_fleets() -> Option<Builds> {
+    let builds = Builds::find()?;
+    if Home::of(&builds.old).run(&["fleet", "--help"]).code != 0 {
+        skip("a mixed fleet", "the old release has no fleets");
+        return None;
+    }
+    Some(builds)
+}
+
+/// Upgrades [`HOSTS`] in the given order, then lets the members outlive their invitation.
+fn upgrade(order: [usize; 4], extension: [&str; 2]) {
+    let Some(builds) = builds_with_fleets() else { return };
+    let port = ReservedPort::any();
+    let serve = |home: &mut Home| {
+        let place = ["--listen", &port.address().to_string(), "--hostname", "127.0.0.1"];
+        home.spawn(&[&["relay", "serve", "--quic-port", "0"], &place[..]].concat());
+        text(&home.until_ok(&["info"])["serving_relay"]["relay"])
+    };
+    let mut hosts = HOSTS.map(|_| Home::of(&builds.old));
+    let url = serve(&mut hosts[0]);
+    let start = |home: &mut Home, name: &str, token: &[&str]| {
+        let flags = ["--hostname", name, "--listen", "127.0.0.1:0"];
+        let route = if name == "admin" { &["--relay", url.as_str()][..] } else { token };
+        home.start(&[&flags[..], route].concat());
+    };
+    start(&mut hosts[1], "admin", &[]);
+    hosts[1].json(&["fleet", "create", "research"]);
+    let token = invite(&hosts[1], &["--tag", "worker"]);
+    for (home, name) in hosts.iter_mut().zip(HOSTS).skip(2) {
+        start(home, name, &["--join", &token]);
+    }
+    hosts[1..].iter().for_each(|home| expose_echo(home, &["echo"]));
+    call_all_pairs(&hosts, true);
+
+    for index in order {
+        println!("{} is upgraded", HOSTS[index]);
+        let home = &mut hosts[index];
+        home.kill();
+        home.binary = builds.new.clone();
+        if index == 0 {
+            serve(home);
+        } else {
+            start(home, HOSTS[index], &[]);
+        }
+        call_all_pairs(&hosts, true);
+        call_all_pairs(&hosts, false);
+    }
+
+    let id = text(&fleet::until_state(&hosts[2], "member")["membership"]["invitation"]);
+    hosts[1].json(&[&["fleet", "extend", &id], &extension[..]].concat());
+    for member in &hosts[2..] {
+        until("the membership has no end", || {
+            let metrics = member.run(&["metrics"]).stdout;
+            metrics.contains("\nhoming_fleet_member{fleet=\"research\"} 1")
+                && !metrics.contains("\nhoming_fleet_membership_end")
+        });
+    }
+    call_all_pairs(&hosts, false);
+}
+
+/// Calls between all agents of [`HOSTS`]. A call may be repeated only after a restart.
+fn call_all_pairs(hosts: &[Home], follows_restart: bool) {
+    for (from, own) in hosts.iter().zip(HOSTS).skip(1) {
+        for name in HOSTS.into_iter().skip(1).filter(|name| *name != own) {
+            let call = || open(from, &format!("{name}.research"), "echo");
+            if follows_restart {
+                until(&format!("{own} calls {name}"), call);
+            } else {
+                assert_eq!(call().err(), None, "{own} calls {name}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_old_member_accepts_confirmed_members_until_they_are_removed_or_revoked() {
+    let Some(builds) = builds_with_fleets() else { return };
+    let (_relay, url) = relay_in(Home::new());
+    let admin = started(Home::new(), "admin", &["--relay", &url]);
+    admin.json(&["fleet", "create", "research"]);
+    let old = started(Home::of(&builds.old), "old", &["--join", &invite(&admin, &[])]);
+    expose_echo(&old, &["echo"]);
+    for verb in ["remove", "revoke"] {
+        let token = invite(&admin, &[]);
+        let member = started(Home::new(), verb, &["--join", &token]);
+        let id = member.node_id();
+        fleet::until_confirmed(&member);
+        expose_echo(&member, &["echo"]);
+        until("the old member is called", || open(&member, "old.research", "echo"));
+        until("the old member calls", || open(&old, &format!("{verb}.research"), "echo"));
+
+        admin.json(&["fleet", verb, if verb == "remove" { &id } else { &token }, "--yes"]);
+        old.until_json(&["fleet", "members"], |list| !list.to_string().contains(&id));
+        until_refused(&old, &id, "echo", "not_a_member");
+        assert!(open(&member, &old.node_id(), "echo").is_err());
+    }
 }
 
 fn started(mut home: Home, name: &str, flags: &[&str]) -> Home {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 #![allow(dead_code, reason = "the benchmark uses only a part")]
 
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -39,6 +40,8 @@ pub(crate) struct Home {
     pub(crate) binary: PathBuf,
     /// The soft limit on open files for this home's commands, if it is not the test's own.
     pub(crate) open_files: Option<u64>,
+    /// Additional variables for this home's commands.
+    pub(crate) variables: Vec<(&'static str, OsString)>,
 }
 
 impl Home {
@@ -49,7 +52,7 @@ impl Home {
     /// Creates a home for another build of the program.
     pub(crate) fn of(binary: &Path) -> Self {
         let dir = tempfile::Builder::new().prefix("hc-").tempdir().unwrap();
-        Self { dir, child: None, binary: binary.into(), open_files: None }
+        Self { dir, child: None, binary: binary.into(), open_files: None, variables: Vec::new() }
     }
 
     pub(crate) fn path(&self, file: &str) -> PathBuf {
@@ -75,6 +78,7 @@ impl Home {
             }
         }
         command.args(args).env("HOMING_HOME", self.dir.path()).env("NO_COLOR", "1");
+        command.envs(self.variables.iter().cloned());
         command.env_remove("COLUMNS").stdin(Stdio::null());
         command
     }

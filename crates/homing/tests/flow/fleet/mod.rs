@@ -1,11 +1,15 @@
 //! Tests fleets with real daemons. This file has the shared setup.
 
 mod attestation;
+mod clock;
 mod keys;
 mod members;
 mod names;
 mod scale;
+mod token_files;
 mod tokens;
+mod warnings;
+mod years;
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -74,6 +78,17 @@ pub(super) fn until_members(home: &Home, count: usize) -> Value {
 #[track_caller]
 fn until_health(home: &Home, text: &str) {
     home.until_json(&["status"], |status| status["health"].to_string().contains(text));
+}
+
+#[track_caller]
+fn until_no_warning(home: &Home) {
+    home.until_json(&["status"], |status| !status["health"].to_string().contains("\"fleet_"));
+}
+
+#[track_caller]
+pub(super) fn until_confirmed(home: &Home) {
+    let confirmed = "homing_fleet_confirmed{fleet=\"research\"} 1";
+    until("the member is confirmed", || home.run(&["metrics"]).stdout.contains(confirmed));
 }
 
 pub(super) fn ping(from: &Home, to: &str) {

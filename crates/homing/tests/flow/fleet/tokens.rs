@@ -56,17 +56,24 @@ fn of_two_tokens_the_one_issued_later_is_newer_even_if_it_expires_first() {
     let mut admin = Home::new();
     admin.json(&["fleet", "create", "research"]);
     admin.start(&[&["--hostname", "laptop"], &LOOPBACK[..]].concat());
-    let old = invite(&admin, &["--tag", "old"]);
+    let old = invite(&admin, &["--tag", "old", "--relay", "https://127.0.0.1:9/"]);
     let (worker, new) = (Home::new(), invite(&admin, &["--tag", "new", "--expires", "1d"]));
     worker.json(&[&["up", "--join", &new], &LOOPBACK[..]].concat());
     let tags = || worker.json(&["fleet", "list"])["fleets"][0]["membership"]["tags"].clone();
-    for verb in ["up", "restart"] {
-        let done = worker.command(&[verb]).env("HOMING_JOIN", &old).output().unwrap();
-        assert!(done.status.success(), "{done:?}");
-        assert_eq!(tags(), json!(["new"]));
+    let routes = || std::fs::read_to_string(worker.path("fleet-routes.json")).unwrap();
+    let before = routes();
+    let commands: [&[&str]; 5] = [
+        &["up"],
+        &["restart"],
+        &["up", "--join", &old],
+        &["restart", "--join", &old],
+        &["fleet", "join", &old],
+    ];
+    for args in commands {
+        let done = finished(worker.command(args).env("HOMING_JOIN", &old).output().unwrap());
+        assert!(done.code == 0 && done.stderr.contains("the token was ignored"), "{done:?}");
+        assert_eq!((tags(), &routes()), (json!(["new"]), &before));
     }
-    worker.json(&["restart", "--join", &old]);
-    assert_eq!(tags(), json!(["old"]));
 }
 
 #[test]
