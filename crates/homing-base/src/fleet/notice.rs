@@ -148,7 +148,7 @@ impl Body {
             Self::Readmission { .. } | Self::Closure(_) | Self::Snapshot(_) => {
                 Self::Removal { members: Vec::new() }
             }
-            // The fleet's first key is no delegate, so dismissing it has no other effect.
+            // The fleet's first key is never a delegate, so dismissing it has no other effect.
             Self::Retention { keep } => Self::Dismissal { key: fleet.0, keep: keep.clone() },
             Self::Confirmer { key, name, .. } => Self::Delegation { key: *key, name: name.clone() },
             _ => return None,

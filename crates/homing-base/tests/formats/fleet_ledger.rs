@@ -180,7 +180,9 @@ proptest! {
 
     /// Two signers remove, readmit, revoke and compact, and only sometimes hear of each other.
     #[test]
-    fn compaction_changes_no_verdict_and_ledgers_agree(steps in prop::collection::vec((0..2_usize, 0..6_u8, 0..4_u8), 1..40)) {
+    fn compaction_changes_no_verdict_and_ledgers_agree(
+        steps in prop::collection::vec((0..2_usize, 0..6_u8, 0..4_u8), 1..40),
+    ) {
         let (mut signers, mut plain) = ([ledger(), ledger()], ledger());
         let everything = |ledger: &Ledger| ledger.notices().cloned().collect::<Vec<_>>();
         for (time, (who, action, n)) in (1..).zip(steps) {
