@@ -21,6 +21,20 @@ func (c *Client) Invite(ctx context.Context, request InviteRequest) (Invited, er
 	return post[Invited](ctx, c, "/v1/fleets/invite", request)
 }
 
+// ExtendInvitation makes an invitation or its join window last longer.
+func (c *Client) ExtendInvitation(
+	ctx context.Context, request ExtendInvitation,
+) (ExtendedInvitation, error) {
+	return post[ExtendedInvitation](ctx, c, "/v1/fleets/extend", request)
+}
+
+// CloseInvitation closes an invitation to new members and keeps the existing ones.
+func (c *Client) CloseInvitation(
+	ctx context.Context, request CloseInvitation,
+) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/close", request)
+}
+
 // JoinFleet joins a fleet with a token from [Client.Invite].
 func (c *Client) JoinFleet(ctx context.Context, request JoinFleet) (Fleet, error) {
 	return post[Fleet](ctx, c, "/v1/fleets/join", request)
@@ -53,11 +67,21 @@ func (c *Client) RemoveMember(ctx context.Context, request RemoveMember) (FleetC
 	return post[FleetChange](ctx, c, "/v1/fleets/remove", request)
 }
 
+// ReadmitMember lets a removed member return.
+func (c *Client) ReadmitMember(ctx context.Context, request ReadmitMember) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/readmit", request)
+}
+
 // RevokeInvitation revokes an invitation and removes everyone who used it.
 func (c *Client) RevokeInvitation(
 	ctx context.Context, request RevokeInvitation,
 ) (FleetChange, error) {
 	return post[FleetChange](ctx, c, "/v1/fleets/revoke", request)
+}
+
+// CompactFleet folds a fleet's removals and revocations into snapshots.
+func (c *Client) CompactFleet(ctx context.Context, request CompactFleet) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/compact", request)
 }
 
 // ExportFleets returns everything that this agent's fleets have signed.
@@ -66,8 +90,19 @@ func (c *Client) ExportFleets(ctx context.Context) (FleetLedgers, error) {
 }
 
 // ApplyFleetUpdate publishes changes that were signed elsewhere.
+// It fails with [ErrWouldUndo] if [Client.CheckFleetUpdate] finds anything.
 func (c *Client) ApplyFleetUpdate(ctx context.Context, update string) (FleetChange, error) {
 	return post[FleetChange](ctx, c, "/v1/fleets/apply", ApplyUpdate{Update: update})
+}
+
+// CheckFleetUpdate lists the removals, policy and members that an update would undo.
+func (c *Client) CheckFleetUpdate(ctx context.Context, update string) (FleetLosses, error) {
+	return post[FleetLosses](ctx, c, "/v1/fleets/check", CheckUpdate{Update: update})
+}
+
+// ForceFleetUpdate is [Client.ApplyFleetUpdate], but accepts what the update undoes.
+func (c *Client) ForceFleetUpdate(ctx context.Context, update string) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/apply", ApplyUpdate{Update: update, Force: true})
 }
 
 // FleetPolicy returns a fleet's access policy.

@@ -5,6 +5,7 @@
 
 mod calls;
 mod content;
+mod fleets;
 mod rows;
 mod upgrade;
 

@@ -212,7 +212,7 @@ pub struct InviteRequest {
     pub fleet: Option<String>,
     /// The tags that new members get.
     pub tags: Vec<String>,
-    /// How long agents can join and renew their membership; defaults to 30 days.
+    /// Ends the invitation and its memberships after this time; by default members stay.
     pub lifetime_s: Option<u64>,
     /// How many agents can join; `null` means any number.
     pub uses: Option<u32>,

@@ -26,6 +26,7 @@ pub mod events;
 pub mod exact_json;
 pub mod exposures;
 pub mod find;
+pub mod fleet_admin;
 pub mod fleets;
 pub mod gossip;
 pub mod handover;

@@ -259,26 +259,43 @@ operations! {
     FLEET_LEAVE = POST "/v1/fleets/leave" LeaveFleet -> Done
         fn leave_fleet(request) { node.leave_fleet(&request).await }
     /// List the known members of a fleet
-    FLEET_MEMBERS = GET "/v1/fleets/members" ?[fleet] -> FleetMembers
-        fn fleet_members(fleet: Option<&str>) { node.fleet_members(fleet.as_deref()).await }
+    FLEET_MEMBERS = GET "/v1/fleets/members" ?[fleet] -> FullFleetMembers
+        fn fleet_members as full_fleet_members(fleet: Option<&str>) { node.full_fleet_members(fleet.as_deref()).await }
     /// List a fleet's keys, invitations and removals
-    FLEET_DETAILS = GET "/v1/fleets/details" ?[fleet] -> FleetDetails
-        fn fleet_details(fleet: Option<&str>) { node.fleet_admin().details(fleet.as_deref()).await }
+    FLEET_DETAILS = GET "/v1/fleets/details" ?[fleet] -> FullFleetDetails
+        fn fleet_details as full_fleet_details(fleet: Option<&str>) {
+            node.fleet_admin().full_details(fleet.as_deref()).await
+        }
     /// Create an invitation token
-    FLEET_INVITE = POST "/v1/fleets/invite" InviteRequest -> Invited
-        fn invite(request) { node.fleet_admin().invite(&request).await }
+    FLEET_INVITE = POST "/v1/fleets/invite" InviteRequest -> FullInvited
+        fn invite as full_invite(request) { node.fleet_admin().full_invite(&request).await }
+    /// Extend an invitation or its join window
+    FLEET_EXTEND = POST "/v1/fleets/extend" ExtendInvitation -> ExtendedInvitation
+        fn extend_invitation(request) { node.fleet_admin().extend(&request).await }
+    /// Close an invitation to new members and keep the existing ones
+    FLEET_CLOSE = POST "/v1/fleets/close" CloseInvitation -> FleetChange
+        fn close_invitation(request) { node.fleet_admin().close(&request).await }
     /// Remove a member and close its streams
     FLEET_REMOVE = POST "/v1/fleets/remove" RemoveMember -> FleetChange
         fn remove_member(request) { node.fleet_admin().remove(&request).await }
+    /// Let a removed member return
+    FLEET_READMIT = POST "/v1/fleets/readmit" ReadmitMember -> FleetChange
+        fn readmit_member(request) { node.fleet_admin().readmit(&request).await }
     /// Revoke an invitation and remove everyone who used it
     FLEET_REVOKE = POST "/v1/fleets/revoke" RevokeInvitation -> FleetChange
         fn revoke_invitation(request) { node.fleet_admin().revoke(&request).await }
+    /// Fold a fleet's removals and revocations into snapshots
+    FLEET_COMPACT = POST "/v1/fleets/compact" CompactFleet -> FleetChange
+        fn compact_fleet(request) { node.fleet_admin().compact(&request).await }
     /// Export everything that this agent's fleets have signed
     FLEET_EXPORT = GET "/v1/fleets/export" -> FleetLedgers
         fn export_fleets() { node.export_fleets().await }
     /// Publish fleet changes that were signed elsewhere
     FLEET_APPLY = POST "/v1/fleets/apply" ApplyUpdate -> FleetChange
-        fn apply_fleet_update(request) { node.apply_fleet_update(&request).await }
+        fn apply_fleet_update as full_apply_fleet_update(request) { node.full_apply_fleet_update(&request).await }
+    /// List what publishing such changes would undo
+    FLEET_CHECK = POST "/v1/fleets/check" CheckUpdate -> FleetLosses
+        fn check_fleet_update(request) { node.check_fleet_update(&request).await }
     /// Get a fleet's access policy
     FLEET_POLICY = GET "/v1/fleets/policy" ?[fleet] -> FleetPolicy
         fn fleet_policy(fleet: Option<&str>) { node.fleet_admin().policy(fleet.as_deref()).await }
@@ -353,6 +370,9 @@ pub mod types {
     /// An approval may have a condition, but is published under the plain name.
     pub use crate::attestation::ConditionalApproval as ApproveRequest;
     pub use crate::client::EventStream;
+    pub use crate::fleet_admin::{
+        FullApplyUpdate as ApplyUpdate, FullInviteRequest as InviteRequest, *,
+    };
     pub use crate::{
         agent::*, attestation::*, audit::*, cards::*, console::*, content::*, dht::*, directory::*,
         error::*, events::*, exposures::*, find::*, fleets::*, gossip::*, lab::*, messages::*,

@@ -293,6 +293,12 @@ impl Notice {
         reissue.map_or(self.issued(), |reissue| reissue.at.max(self.issued()))
     }
 
+    /// Returns the key that signed the original of an invitation. A copy names only a delegate.
+    #[must_use]
+    pub fn inviter(&self) -> Option<PublicKey> {
+        self.invitation()?.reissue.map_or(Some(self.signer()), |reissue| reissue.delegate)
+    }
+
     /// Returns the content.
     #[must_use]
     pub fn body(&self) -> &Body {

@@ -9,12 +9,14 @@ mod invite;
 mod join;
 pub(super) mod members;
 mod overview;
+mod periods;
 mod policy;
+mod removals;
 
 use std::path::Path;
 
 use homing_api::{ApiError, Client};
-use homing_node::fleet::{Admin, Daemon, Keyring, expect_fleet};
+use homing_node::fleet::{Admin, Daemon, Keyring, expect_fleet, startup};
 use homing_node::text_file;
 
 pub(crate) use args::FleetArgs;
@@ -46,6 +48,10 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     match args.command {
         FleetCommand::Create(args) => changes::create(context, args).await,
         FleetCommand::Invite(args) => invite::run(context, *args).await,
+        FleetCommand::Extend { invitation, period } => {
+            periods::extend(context, invitation, &period).await
+        }
+        FleetCommand::Close { invitation } => periods::close(context, invitation).await,
         FleetCommand::Join { token, ephemeral } => join::run(context, token, ephemeral).await,
         FleetCommand::Leave(_) => join::leave(context).await,
         FleetCommand::List => overview::list(context).await,
@@ -54,12 +60,20 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
             members::run(session, context.fleet.as_deref(), &tag, watch).await
         }
         FleetCommand::Policy(command) => policy::run(context, command).await,
-        FleetCommand::Remove { agents, .. } => changes::remove(context, agents).await,
-        FleetCommand::Revoke { invitation, .. } => changes::revoke(context, invitation).await,
-        FleetCommand::Delegate { name, to } => changes::delegate(context, &name, to).await,
-        FleetCommand::Rotate(_) => changes::rotate(context).await,
+        FleetCommand::Remove { agents, ask } => removals::remove(context, agents, ask.yes).await,
+        FleetCommand::Readmit { agent } => removals::readmit(context, agent).await,
+        FleetCommand::Revoke { invitation, ask } => {
+            removals::revoke(context, invitation, ask.yes).await
+        }
+        FleetCommand::Delegate(args) => changes::delegate(context, args).await,
+        FleetCommand::Rotate { ask, .. } => removals::rotate(context, ask.yes).await,
+        FleetCommand::Compact { forget_before, ask, .. } => {
+            removals::compact(context, forget_before, ask.yes).await
+        }
         FleetCommand::Export(_) => changes::export(context).await,
-        FleetCommand::Import { file } => changes::import(context, &file).await,
+        FleetCommand::Import { file, sign_again, ask } => {
+            changes::import(context, &file, sign_again, ask.yes).await
+        }
     }
 }
 
@@ -77,6 +91,15 @@ impl Context<'_> {
     fn advise(&self, text: &str) {
         self.session.out.advise(text);
     }
+}
+
+/// Replaces the name of a token file, or `-`, with the token.
+fn invitation_argument(text: String) -> String {
+    if text != "-" && !Path::new(&text).is_file() {
+        return text;
+    }
+    // If the file holds no token, the argument may be a delegate of the same name.
+    startup::read_token(&text).map_or(text, |token| token.to_string())
 }
 
 /// Reads a text file, or standard input for `-`.

@@ -35,6 +35,7 @@ pub(crate) mod ping;
 mod preflight;
 mod process;
 mod progress;
+mod prompt;
 pub(crate) mod record;
 pub(crate) mod recv;
 pub(crate) mod reference;

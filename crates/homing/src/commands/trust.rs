@@ -1,6 +1,5 @@
 //! `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke`.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -306,26 +305,11 @@ pub(crate) async fn reject(session: &Session, args: &RejectArgs) -> Outcome {
 
 pub(crate) async fn revoke(session: &Session, args: &RevokeArgs) -> Outcome {
     if !args.yes {
-        confirm(&format!("revoke trust in {} and close its streams?", args.peer))?;
+        super::prompt::confirm(&format!("revoke trust in {} and close its streams?", args.peer))?;
     }
     let change = session.client()?.revoke(&args.peer).await?;
     print_change(session, &change, |c| format!("{} is no longer trusted", c.peer.label()));
     Ok(OK)
-}
-
-/// Asks for confirmation, and fails if there is no terminal.
-fn confirm(question: &str) -> Result<(), ApiError> {
-    if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
-        return Err(ApiError::new(Code::Usage, "--yes is required in non-interactive use")
-            .why("standard input or standard error is not a terminal"));
-    }
-    output::inform(&format!("{question} [y/N]"));
-    let mut answer = String::new();
-    let _ = std::io::stdin().read_line(&mut answer);
-    match answer.trim() {
-        "y" | "Y" | "yes" => Ok(()),
-        _ => Err(ApiError::new(Code::Interrupted, "nothing was changed")),
-    }
 }
 
 fn print_change(session: &Session, change: &TrustChange, text: impl Fn(&TrustChange) -> String) {

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::agent::{Done, Info};
+use homing_api::fleet_admin::{
+    CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMember, FullFleetMembers,
+};
 use homing_api::fleets::{
     ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember, FleetMembers, JoinFleet,
     LeaveFleet, PolicyVerdict, TestPolicy,
@@ -13,12 +16,12 @@ use homing_api::peers::Path;
 use homing_api::{ApiError, Schema, Stamp, words};
 use homing_base::fleet::{FleetError, FleetId};
 use homing_base::{Address, NodeId};
+use homing_core::Command;
 use homing_core::access::{Basis, Relation};
 use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry, TrustState};
-use homing_core::{Answer, Command};
 
 use crate::composers::node::Node;
-use crate::handles::agent::{expect_answer, peer_ref};
+use crate::handles::agent::peer_ref;
 use crate::handles::problem::fleet as problem;
 use crate::resources::config::Value;
 use crate::resources::events::state_of;
@@ -26,7 +29,7 @@ use crate::resources::transport::paths;
 use crate::roles::fleet::monitor::Monitor;
 use crate::roles::fleet::startup::Join;
 use crate::roles::fleet::{
-    Admin, Daemon, Keyring, implement_daemon, select, startup, update, view,
+    Admin, Daemon, Keyring, implement_daemon, losses, roster, select, startup, update, view,
 };
 
 /// How long to wait for another node to confirm a join or a change.
@@ -34,8 +37,6 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the agent that counts an invitation's uses.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The most members listed, which keeps a response below the API's size limit.
-const MEMBERS_MAX: usize = 16_384;
 
 implement_daemon!(Node);
 
@@ -152,17 +153,36 @@ impl Node {
     /// # Errors
     /// `not_found` if this agent is not in that fleet.
     pub async fn fleet_members(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
-        let fleet = self.fleet(fleet).await?;
-        let roster = self.roster(&fleet).await?;
+        self.full_fleet_members(fleet).await.map(Into::into)
+    }
+
+    /// Works like [`Node::fleet_members`], and adds their confirmations.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet.
+    pub async fn full_fleet_members(
+        &self,
+        fleet: Option<&str>,
+    ) -> Result<FullFleetMembers, ApiError> {
+        let FleetView { ledger, .. } = self.fleet(fleet).await?;
+        let (roster, complete) = roster::all(&self.shared.agent, ledger.id()).await?;
         let mut paths = BTreeMap::new();
         for peer in self.views().await? {
             let best = paths::best(&peer, &self.shared.transport);
             paths.extend(best.link.map(|_| (peer.node_id, best.path)));
         }
-        let describe = |e: &RosterEntry| self.member(e, paths.remove(&e.membership.node_id()));
-        let mut members: Vec<_> = roster.iter().map(describe).collect();
+        let describe = |entry: &RosterEntry| {
+            let member = self.member(entry, paths.remove(&entry.membership.node_id()));
+            view::member(&ledger, entry, member)
+        };
+        let mut members: Vec<FullFleetMember> = roster.iter().map(describe).collect();
         members.sort_by(|a, b| a.membership.name.cmp(&b.membership.name));
-        Ok(FleetMembers { schema: Schema::new(), fleet: fleet.ledger.name().clone(), members })
+        Ok(FullFleetMembers {
+            schema: Schema::new(),
+            fleet: ledger.name().clone(),
+            members,
+            complete,
+        })
     }
 
     /// Exports everything that this agent's fleets have signed.
@@ -182,9 +202,34 @@ impl Node {
     /// Publishes signed changes, and waits briefly for another node to confirm them.
     ///
     /// # Errors
-    /// `usage` or `signature_invalid` for a damaged update.
+    /// `usage` or `signature_invalid` for a damaged update, `limit_reached` if the ledger has no
+    /// room for it, or `would_undo` if [`Node::check_fleet_update`] finds anything.
     pub async fn apply_fleet_update(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
+        let request = FullApplyUpdate { update: request.update.clone(), force: false };
+        self.full_apply_fleet_update(&request).await
+    }
+
+    /// Lists the removals, policy and members that publishing an update would undo.
+    ///
+    /// # Errors
+    /// As [`Node::apply_fleet_update`], except for `would_undo`.
+    pub async fn check_fleet_update(&self, request: &CheckUpdate) -> Result<FleetLosses, ApiError> {
+        losses::of_update(&self.shared.agent, &update::ledger(&request.update)?).await
+    }
+
+    /// Works like [`Node::apply_fleet_update`], but can be forced to undo something.
+    ///
+    /// # Errors
+    /// As [`Node::apply_fleet_update`].
+    pub async fn full_apply_fleet_update(
+        &self,
+        request: &FullApplyUpdate,
+    ) -> Result<FleetChange, ApiError> {
         let ledger = update::ledger(&request.update)?;
+        let losses = losses::of_update(&self.shared.agent, &ledger).await?;
+        if !request.force && !losses.descriptions.is_empty() {
+            return Err(problem::would_undo(ledger.name(), &losses, false));
+        }
         let publish = Command::Fleet(FleetCommand::Publish(ledger.notices().cloned().collect()));
         let changed = self.done(ledger.name().as_str(), publish).await?.changed;
         let is_settled = |fleet: &FleetView| fleet.synced > 0 || fleet.peers == 0;
@@ -220,16 +265,7 @@ impl Node {
     }
 
     pub(super) async fn roster(&self, fleet: &FleetView) -> Result<Vec<RosterEntry>, ApiError> {
-        let (mut entries, mut after) = (Vec::new(), None);
-        for _ in 0..MEMBERS_MAX {
-            let page = self.roster_page(fleet.ledger.id(), after).await?;
-            entries.extend(page.entries);
-            if page.next <= after || entries.len() >= MEMBERS_MAX {
-                break;
-            }
-            after = page.next;
-        }
-        Ok(entries)
+        Ok(roster::all(&self.shared.agent, fleet.ledger.id()).await?.0)
     }
 
     pub(super) async fn roster_page(
@@ -237,9 +273,7 @@ impl Node {
         fleet: FleetId,
         after: Option<NodeId>,
     ) -> Result<Roster, ApiError> {
-        let command = Command::Fleet(FleetCommand::Roster { fleet, after });
-        expect_answer!(Answer::Roster(page) = self.command("the fleet", command).await?);
-        Ok(*page)
+        roster::page(&self.shared.agent, fleet, after).await
     }
 
     pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use homing_api::fleet_admin::FleetLosses;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
 use homing_base::fleet::{FleetError, MemberName};
@@ -44,14 +45,21 @@ pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
         E::InvitationExpired { .. }
         | E::Revoked { .. }
         | E::UsedUp { .. }
+        | E::Closed { .. }
+        | E::Outdated { .. }
         | E::Unauthorized { .. } => (
             Code::InvitationInvalid,
             format!("the invitation to fleet {fleet} is no longer valid"),
             new_token,
         ),
-        E::Removed { .. } => {
-            (Code::NotAMember, format!("this agent was removed from fleet {fleet}"), new_token)
-        }
+        E::Removed { .. } => (
+            Code::NotAMember,
+            format!("this agent was removed from fleet {fleet}"),
+            format!(
+                "on the machine with the fleet key: homing fleet readmit NODE_ID --fleet {fleet}; \
+                 for this agent's node ID: {HOMING} info"
+            ),
+        ),
         E::NameNotAllowed { .. } | E::NameReserved { .. } => (
             Code::NameTaken,
             format!("this agent cannot use its name in fleet {fleet}"),
@@ -88,13 +96,49 @@ pub(crate) fn of_signing(fleet: &Name, error: &FleetError) -> ApiError {
     let problem = |code| ApiError::new(code, format!("cannot sign this change to fleet {fleet}"));
     match error {
         FleetError::Unauthorized { .. } => problem(Code::PermissionDenied)
-            .why("the local key was revoked or replaced, or it is a delegate key and the change needs the fleet key")
+            .why("the local key was revoked or replaced, or it is a delegate key that may not sign this")
             .hint(format!("use the current fleet key: {HOMING} fleet show {fleet}")),
         FleetError::Full => problem(Code::LimitReached)
             .why(error.to_string())
-            .hint("reuse invitations, and give them shorter lifetimes"),
+            .hint(format!(
+                "on the machine with the fleet key: homing fleet compact {fleet}; if it stays full, \
+                 revoke unused invitations, or add --forget-before 365d"
+            )),
+        FleetError::Revoked { .. } => problem(Code::InvitationInvalid)
+            .why(error.to_string())
+            .hint(format!("create a new one: {HOMING} fleet invite {fleet}")),
         _ => problem(Code::Usage).why(error.to_string()).hint("homing fleet --help"),
     }
+}
+
+/// Refuses an update. `can_repair` says whether confirming it would sign the losses again.
+pub(crate) fn would_undo(fleet: &Name, losses: &FleetLosses, can_repair: bool) -> ApiError {
+    let what = losses.descriptions.join("; ");
+    let hint = if can_repair {
+        "repeat with --yes to import it and sign these again with the key in this home".to_owned()
+    } else {
+        format!(
+            "to keep them, run here: {HOMING} fleet export {fleet} > FILE; where the update was \
+             signed: homing fleet import FILE --sign-again, and export again. To keep confirmed \
+             members, import here with --keys DIR --yes. To accept the loss: --yes (in the API: \
+             force)"
+        )
+    };
+    ApiError::new(Code::WouldUndo, format!("this update to fleet {fleet} would undo {what}"))
+        .why("it ends a key or old confirmations, and its signer did not know of these")
+        .hint(hint)
+}
+
+/// Refuses a change that needs the whole list of members.
+pub(crate) fn members_unknown(fleet: &Name, is_running: bool) -> ApiError {
+    let (code, hint) = if is_running {
+        (Code::NoRoute, format!("wait until a relay or member is connected: {HOMING} status"))
+    } else {
+        (Code::DaemonNotRunning, format!("{HOMING} up"))
+    };
+    ApiError::new(code, format!("the members of fleet {fleet} are not all known here"))
+        .why("closing an invitation lists the members that stay, so any others would drop out")
+        .hint(hint)
 }
 
 pub(crate) fn unknown(fleet: Option<&str>) -> ApiError {

@@ -1,13 +1,13 @@
-//! Creates fleets, removes members and publishes signed changes.
+//! Creates fleets, finds their ledgers and members, and publishes signed changes.
 
 use std::time::Duration;
 
+use homing_api::fleet_admin::{CheckUpdate, FullFleetMembers};
 use homing_api::fleets::{
-    ApplyUpdate, CreateFleet, Fleet, FleetChange, FleetList, FleetMember, JoinFleet, RemoveMember,
+    ApplyUpdate, CreateFleet, Fleet, FleetChange, FleetList, FleetMember, FleetMembers, JoinFleet,
 };
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
 use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
 use homing_base::{Name, NodeId};
 use homing_core::io::PeerRef;
@@ -22,7 +22,7 @@ use crate::primitives::clock;
 use crate::resources::config::keys::nearest;
 use crate::resources::identity_file;
 
-/// How long the creator of a fleet can renew its own membership.
+/// The join window of the creator's invitation.
 const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
 /// Labels that have another meaning under `agent.internal`.
 const RESERVED_NAMES: [&str; 2] = ["address", "id"];
@@ -86,6 +86,7 @@ impl<'a> Admin<'a> {
         let secret = identity_file::generate();
         let mut invitation =
             Invitation::new(secret.public(), clock::wall().after(CREATOR_LIFETIME));
+        invitation.lasting = Some(true);
         invitation.tags = vec!["admin".parse().expect("a valid tag")];
         self.keyring.sign(ledger, |_| Body::Invitation(invitation))?;
         let token =
@@ -104,45 +105,6 @@ impl<'a> Admin<'a> {
         }
         fleets.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(FleetList { schema: Schema::new(), fleets })
-    }
-
-    /// Removes a member. Without a daemon, the member must be specified by node ID.
-    pub async fn remove(&self, request: &RemoveMember) -> Result<FleetChange, ApiError> {
-        self.remove_all(request.fleet.as_deref(), std::slice::from_ref(&request.member)).await
-    }
-
-    /// Removes several members at once, or none if one of them is unknown.
-    pub async fn remove_all(
-        &self,
-        fleet: Option<&str>,
-        agents: &[String],
-    ) -> Result<FleetChange, ApiError> {
-        let mut ledger = self.ledger_for(fleet, agents).await?;
-        self.keyring.merge(&mut ledger)?;
-        let members = self.members(&ledger).await?;
-        let mut removed = Vec::new();
-        for agent in agents {
-            removed.push(match peer_ref(agent)? {
-                PeerRef::NodeId(id) => id,
-                _ => self.find(ledger.name(), &members, agent).await?.node_id,
-            });
-        }
-        // A removal covers only the invitations that were issued before it.
-        let newest = ledger.invitations().map(|(notice, _)| notice.issued()).max();
-        let is_new =
-            |id: &NodeId| !ledger.removals().any(|(who, at)| who == *id && Some(at) >= newest);
-        let new: Vec<_> = removed.iter().copied().filter(is_new).collect();
-        for chunk in new.chunks(REMOVAL_MEMBERS_MAX) {
-            self.keyring.sign(&mut ledger, |_| Body::Removal { members: chunk.to_vec() })?;
-        }
-        let first = members.into_iter().find(|member| removed.contains(&member.node_id));
-        let invitation = first.and_then(|member| member.membership.invitation);
-        Ok(FleetChange {
-            changed: !new.is_empty(),
-            removed,
-            invitation,
-            ..self.publish(&ledger).await?
-        })
     }
 
     /// Fails unless the keyring has a key for the fleet.
@@ -191,10 +153,25 @@ impl<'a> Admin<'a> {
 
     /// Lists the members. The list is empty unless a running daemon follows the fleet.
     pub(super) async fn members(&self, ledger: &Ledger) -> Result<Vec<FleetMember>, ApiError> {
-        let Some(daemon) = self.daemon else { return Ok(Vec::new()) };
-        match daemon.members(&ledger.id().to_string()).await {
-            Err(error) if error.code == Code::NotFound => Ok(Vec::new()),
-            listed => Ok(listed?.members),
+        Ok(FleetMembers::from(self.roster(ledger).await?).members)
+    }
+
+    /// Works like [`Admin::members`], and adds their confirmations.
+    pub(super) async fn roster(&self, ledger: &Ledger) -> Result<FullFleetMembers, ApiError> {
+        let fleet = ledger.name().clone();
+        let empty = FleetMembers { schema: Schema::new(), fleet, members: Vec::new() };
+        Ok(self.known_roster(ledger).await?.unwrap_or(empty.into()))
+    }
+
+    /// Lists the members if a running daemon follows the fleet.
+    pub(super) async fn known_roster(
+        &self,
+        ledger: &Ledger,
+    ) -> Result<Option<FullFleetMembers>, ApiError> {
+        let Some(daemon) = self.daemon else { return Ok(None) };
+        match daemon.roster(&ledger.id().to_string()).await {
+            Err(error) if error.code == Code::NotFound => Ok(None),
+            listed => listed.map(Some),
         }
     }
 
@@ -232,13 +209,9 @@ impl<'a> Admin<'a> {
             let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
             match self.daemon {
                 Some(_) => error
-                    .why(
-                        "it has not joined, was removed, or has been offline too long to be \
-                         listed; an offline member can return, so use its full node ID",
-                    )
+                    .why("it has not joined, its membership has ended, or its relay is unreachable")
                     .hint(format!(
-                        "{similar}{HOMING} fleet members {fleet}; for earlier members: {HOMING} \
-                         audit log --kind fleet --json"
+                        "{similar}{HOMING} fleet members {fleet}; a full node ID always works"
                     )),
                 None => error
                     .why("the daemon is not running, so names cannot be looked up")
@@ -255,11 +228,34 @@ impl<'a> Admin<'a> {
         Ok(found.map(|entry| entry.peer.node_id))
     }
 
+    /// Publishes the keyring's ledger. If that ended a key while it lacked the key's latest changes,
+    /// they are signed again, as if the daemon had been running then.
     pub(super) async fn publish(&self, ledger: &Ledger) -> Result<FleetChange, ApiError> {
+        let daemon = match (self.send(ledger, false).await, self.daemon) {
+            (Err(error), Some(daemon)) if error.code == Code::WouldUndo => daemon,
+            (sent, _) => return sent,
+        };
+        let losses =
+            daemon.check(&CheckUpdate { update: update::encode(ledger.notices()) }).await?;
+        let mut repaired = ledger.clone();
+        for text in daemon.ledgers().await?.updates {
+            let live = update::ledger(&text)?;
+            if live.id() == ledger.id() {
+                self.keyring.edit(&mut repaired, |s| s.repair(&live, &losses.confirmations))?;
+            }
+        }
+        self.send(&repaired, true).await
+    }
+
+    /// Hands a ledger to the daemon, which refuses to undo anything without `force`.
+    pub(super) async fn send(&self, ledger: &Ledger, force: bool) -> Result<FleetChange, ApiError> {
         let change = view::change(ledger);
-        match self.daemon {
-            Some(daemon) => daemon.apply(&ApplyUpdate { update: change.update }).await,
-            None => Ok(change),
+        let Some(daemon) = self.daemon else { return Ok(change) };
+        let request = ApplyUpdate { update: change.update };
+        // A daemon that never refuses does not know the field either.
+        match daemon.apply(&request).await {
+            Err(error) if force && error.code == Code::WouldUndo => daemon.force(&request).await,
+            applied => applied,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use homing_api::agent::Info;
+use homing_api::fleet_admin::{CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMembers};
 use homing_api::fleets::{ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetMembers, JoinFleet};
 use homing_api::peers::AliasEntry;
 use homing_api::{ApiError, Client};
@@ -22,6 +23,18 @@ pub trait Daemon: Sync {
     /// Lists its local names for peers.
     async fn names(&self) -> Result<Vec<AliasEntry>, ApiError> {
         Ok(Vec::new())
+    }
+    /// Lists the members of a fleet with their confirmations.
+    async fn roster(&self, fleet: &str) -> Result<FullFleetMembers, ApiError> {
+        self.members(fleet).await.map(Into::into)
+    }
+    /// Lists what publishing signed changes would undo.
+    async fn check(&self, _request: &CheckUpdate) -> Result<FleetLosses, ApiError> {
+        Ok(FleetLosses::default())
+    }
+    /// Publishes signed changes even if they undo something.
+    async fn force(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
+        self.apply(request).await
     }
 }
 
@@ -52,6 +65,19 @@ macro_rules! implement_daemon {
 
             async fn names(&self) -> Result<Vec<homing_api::peers::AliasEntry>, ApiError> {
                 Ok(self.aliases().await?.names)
+            }
+
+            async fn roster(&self, fleet: &str) -> Result<FullFleetMembers, ApiError> {
+                self.full_fleet_members(Some(fleet)).await
+            }
+
+            async fn check(&self, request: &CheckUpdate) -> Result<FleetLosses, ApiError> {
+                self.check_fleet_update(request).await
+            }
+
+            async fn force(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
+                let request = FullApplyUpdate { update: request.update.clone(), force: true };
+                self.full_apply_fleet_update(&request).await
             }
         }
     };

@@ -1,14 +1,19 @@
-//! Creates and revokes invitations.
+//! Creates, extends and closes invitations, and finds the one that a user names.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use homing_api::agent::Info;
-use homing_api::fleets::{FleetChange, InviteRequest, Invited, RevokeInvitation};
+use homing_api::fleet_admin::{
+    CloseInvitation, ExtendInvitation, ExtendedInvitation, FullFleetMember, FullFleetMembers,
+    FullInviteRequest, FullInvited,
+};
+use homing_api::fleets::{FleetChange, InviteRequest, Invited};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::limits::TOKEN_PEERS_MAX;
-use homing_base::fleet::{Body, Invitation, Ledger, Token, UseLimit};
+use homing_base::fleet::limits::{NEVER, TOKEN_PEERS_MAX};
+use homing_base::fleet::{Body, Invitation, Ledger, Notice, Token, UseLimit, short_key};
 use homing_base::limits::RELAYS_MAX;
-use homing_base::{Name, PublicKey, Ticket};
+use homing_base::{Name, NodeId, PublicKey, Ticket, Wall};
 
 use super::admin::{Admin, expect_fleet, is_prefix, only};
 use super::startup::parse_token;
@@ -18,20 +23,44 @@ use crate::primitives::clock;
 use crate::primitives::spelling;
 use crate::resources::identity_file;
 
-/// The lifetime of an invitation unless another is requested.
-const LIFETIME_DEFAULT_S: u64 = 30 * 86_400;
+/// The join window of an invitation unless another period is requested.
+const WINDOW_DEFAULT_S: u64 = 30 * 86_400;
 const LIFETIME_MAX_S: u64 = 3_650 * 86_400;
+
+/// The invitation or delegate that a user has named, with the state of its fleet.
+pub(super) struct Named {
+    pub(super) ledger: Ledger,
+    pub(super) roster: FullFleetMembers,
+    pub(super) key: PublicKey,
+    token: Option<Token>,
+}
+
+/// How long an invitation admits agents.
+struct Period {
+    expires: Wall,
+    /// The time until then, but at most [`LIFETIME_MAX_S`].
+    seconds: u64,
+    /// Whether its members stay afterwards.
+    lasting: bool,
+}
 
 impl Admin<'_> {
     /// Signs an invitation and returns its token, which is not stored anywhere.
     pub async fn invite(&self, request: &InviteRequest) -> Result<Invited, ApiError> {
+        Ok(self.full_invite(&request.clone().into()).await?.invited)
+    }
+
+    /// Works like [`Admin::invite`], with a choice of the join window.
+    pub async fn full_invite(&self, full: &FullInviteRequest) -> Result<FullInvited, ApiError> {
+        let request = &full.limits;
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
+        let period = Period::new(request.lifetime_s, full.window_s, full.never_expires)?;
         let agent = match self.daemon {
             Some(daemon) => Some(daemon.describe().await?),
             None => None,
         };
         let secret = identity_file::generate();
-        let invitation = invitation(request, secret.public(), agent.as_ref())?;
+        let invitation = invitation(request, &period, secret.public(), agent.as_ref())?;
         let (mut relays, mut tickets) = (request.relays.clone(), request.peers.clone());
         if let Some(agent) = agent.filter(|_| relays.is_empty()) {
             relays = agent.relays.into_iter().map(|link| link.relay).take(RELAYS_MAX).collect();
@@ -51,87 +80,168 @@ impl Admin<'_> {
         (token.relays, token.peers) = (relays, peers);
         let token = token.to_string();
         self.publish(&ledger).await?;
-        Ok(Invited { schema: Schema::new(), token, invitation: described })
+        let invited = Invited { schema: Schema::new(), token, invitation: described };
+        Ok(FullInvited { invited, lasting: period.lasting })
     }
 
-    /// Revokes an invitation or a delegate key, with every membership that depends on it.
-    pub async fn revoke(&self, request: &RevokeInvitation) -> Result<FleetChange, ApiError> {
-        let (mut ledger, target) = if request.invitation.contains(Token::PREFIX) {
-            let token = parse_token(&request.invitation)?;
-            expect_fleet(token.ledger(), request.fleet.as_deref())?;
-            let ledger = self.ledger(Some(&token.ledger().id().to_string())).await?;
-            (ledger, Target::Invitation(token.invitation().key))
-        } else {
-            let ledger = self.ledger(request.fleet.as_deref()).await?;
-            let target = Target::find(&ledger, &request.invitation.trim().to_ascii_lowercase())?;
-            (ledger, target)
-        };
-        let affected: Vec<String> = match target {
-            Target::Invitation(key) => vec![key.to_string()],
-            Target::Delegate(key) => (ledger.invitations())
-                .filter(|(notice, _)| notice.signer() == key)
-                .map(|(_, invitation)| invitation.key.to_string())
-                .collect(),
-        };
-        let mut members = self.members(&ledger).await?;
-        members
-            .retain(|m| m.membership.invitation.as_ref().is_some_and(|id| affected.contains(id)));
-        let changed = !matches!(target, Target::Invitation(key) if ledger.is_revoked(&key));
-        if changed {
-            self.keyring.sign(&mut ledger, |ledger| match target {
-                Target::Invitation(invitation) => Body::Revocation { invitation },
-                Target::Delegate(key) => ledger.dismissal(key),
-            })?;
+    /// Makes an invitation last longer, or its members stay. It never shortens one.
+    pub async fn extend(&self, request: &ExtendInvitation) -> Result<ExtendedInvitation, ApiError> {
+        let ExtendInvitation { lifetime_s, window_s, never_expires, .. } = *request;
+        if lifetime_s.or(window_s).is_none() && !never_expires {
+            return Err(ApiError::new(Code::Usage, "an extension needs a period")
+                .hint("set window_s, lifetime_s or never_expires"));
         }
-        let removed = members.iter().map(|member| member.node_id).collect();
-        Ok(FleetChange { changed, removed, ..self.publish(&ledger).await? })
+        let period = Period::new(lifetime_s, window_s, never_expires)?;
+        let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
+        let (notice, mut invitation) = named.invitation()?;
+        let mut ledger = named.ledger;
+        let changed =
+            period.expires > invitation.expires || (period.lasting && !invitation.is_lasting());
+        if changed {
+            let extended = self.keyring.edit(&mut ledger, |signer| {
+                signer.extend(&notice, period.expires, period.lasting)
+            })?;
+            invitation = extended.invitation().expect("a copy is an invitation").clone();
+        }
+        let refresh = |old: Token| {
+            // An unchanged invitation may be missing from the ledger.
+            let Ok(mut new) = Token::new(&ledger, old.secret().clone()) else { return old };
+            (new.relays, new.peers) = (old.relays, old.peers);
+            new
+        };
+        Ok(ExtendedInvitation {
+            schema: Schema::new(),
+            invitation: view::invitation(&ledger, &invitation),
+            lasting: invitation.is_lasting(),
+            token: named.token.map(|old| refresh(old).to_string()),
+            change: FleetChange { changed, ..self.publish(&ledger).await? },
+        })
+    }
+
+    /// Closes an invitation to new members for good. The members that it has stay.
+    pub async fn close(&self, request: &CloseInvitation) -> Result<FleetChange, ApiError> {
+        let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
+        let (notice, _) = named.invitation()?;
+        let Named { mut ledger, roster, key, .. } = named;
+        let changed = !ledger.is_closed(&key);
+        if changed && !roster.complete {
+            return Err(problem::members_unknown(ledger.name(), self.daemon.is_some()));
+        }
+        if changed {
+            let bodies = closure(&notice, &roster, &[]);
+            self.keyring.edit(&mut ledger, |signer| signer.sign_all(bodies))?;
+        }
+        Ok(FleetChange { changed, ..self.publish(&ledger).await? })
+    }
+
+    /// Finds an invitation by its token or a prefix of its ID, or a delegate by its name or key.
+    pub(super) async fn named(&self, fleet: Option<&str>, text: &str) -> Result<Named, ApiError> {
+        let token = text.contains(Token::PREFIX).then(|| parse_token(text)).transpose()?;
+        token.iter().try_for_each(|token| expect_fleet(token.ledger(), fleet))?;
+        let id = token.as_ref().map(|token| token.ledger().id().to_string());
+        let mut ledger = self.ledger(id.as_deref().or(fleet)).await?;
+        self.keyring.merge(&mut ledger)?;
+        let roster = self.roster(&ledger).await?;
+        let key = match &token {
+            Some(token) => token.invitation().key,
+            None => find(&ledger, &roster, &text.trim().to_ascii_lowercase())?,
+        };
+        Ok(Named { ledger, roster, key, token })
     }
 }
 
-/// A key that can be revoked.
-#[derive(Clone, Copy)]
-enum Target {
-    Invitation(PublicKey),
-    Delegate(PublicKey),
+impl Named {
+    /// Returns the latest version of the invitation, unless it was revoked or is not known.
+    fn invitation(&self) -> Result<(Notice, Invitation), ApiError> {
+        let (fleet, id) = (self.ledger.name(), short_key(&self.key));
+        if self.ledger.is_revoked(&self.key) {
+            return Err(ApiError::new(
+                Code::InvitationInvalid,
+                format!("invitation {id} was revoked"),
+            )
+            .hint(format!("create a new one: {HOMING} fleet invite {fleet}")));
+        }
+        let notice = self.ledger.invitation(&self.key).or(self.token.as_ref().map(Token::notice));
+        notice.and_then(|n| Some((n.clone(), n.invitation()?.clone()))).ok_or_else(|| {
+            ApiError::new(Code::NotFound, format!("fleet {fleet} does not list invitation {id}"))
+                .why("it was signed elsewhere, has been dropped by compaction, or is a delegate")
+                .hint("pass the invitation's token instead of its ID")
+        })
+    }
 }
 
-impl Target {
-    fn find(ledger: &Ledger, text: &str) -> Result<Self, ApiError> {
-        let matches = |key: &PublicKey| is_prefix(text, &key.to_string());
-        let invitations = ledger.invitations().map(|(_, i)| i.key).filter(matches);
-        let delegates = ledger.delegates().filter(|(k, name)| matches(k) || name.as_str() == text);
-        let all = invitations.map(Self::Invitation).chain(delegates.map(|d| Self::Delegate(*d.0)));
-        // A full ID may belong to an invitation that was signed elsewhere and is not known yet.
-        only(all).or_else(|| text.parse().ok().map(Self::Invitation)).ok_or_else(|| {
-            let fleet = ledger.name();
-            ApiError::new(
-                Code::NotFound,
-                format!("fleet {fleet} has no invitation or delegate {text:.64}"),
-            )
-            .hint(format!(
-                "{HOMING} fleet show {fleet}; to remove one member: {HOMING} fleet remove AGENT"
-            ))
-        })
+fn find(ledger: &Ledger, roster: &FullFleetMembers, text: &str) -> Result<PublicKey, ApiError> {
+    let used = roster.members.iter().filter_map(|m| m.membership.invitation.as_ref()?.parse().ok());
+    let keys = (ledger.invitations().map(|(_, invitation)| invitation.key))
+        .chain(used)
+        .chain(ledger.delegates().map(|(key, _)| *key));
+    let by_name = ledger.delegates().filter(|(_, name)| name.as_str() == text).map(|(key, _)| *key);
+    let all: BTreeSet<_> =
+        keys.filter(|key| is_prefix(text, &key.to_string())).chain(by_name).collect();
+    // A full ID may belong to an invitation that was signed elsewhere and is not known yet.
+    only(all.into_iter()).or_else(|| text.parse().ok()).ok_or_else(|| {
+        let fleet = ledger.name();
+        ApiError::new(
+            Code::NotFound,
+            format!("fleet {fleet} has no invitation or delegate {text:.64}"),
+        )
+        .hint(format!(
+            "{HOMING} fleet show {fleet}; to remove one member: {HOMING} fleet remove AGENT"
+        ))
+    })
+}
+
+/// Lists the members that joined with an invitation.
+pub(super) fn members_of<'r>(
+    roster: &'r FullFleetMembers,
+    invitation: &PublicKey,
+) -> impl Iterator<Item = &'r FullFleetMember> + use<'r> {
+    let id = Some(invitation.to_string());
+    roster.members.iter().filter(move |member| member.membership.invitation == id)
+}
+
+/// Prepares the notices that close an invitation and keep its members, except the `leaving` ones.
+pub(super) fn closure(notice: &Notice, roster: &FullFleetMembers, leaving: &[NodeId]) -> Vec<Body> {
+    let members = notice.invitation().into_iter().flat_map(|it| members_of(roster, &it.key));
+    // A member that holds its confirmation no longer uses the invitation.
+    let staying = members.filter(|m| m.confirmer.is_none() && !leaving.contains(&m.node_id));
+    Ledger::closure(notice, staying.map(|member| member.node_id))
+}
+
+impl Period {
+    fn new(lifetime_s: Option<u64>, window_s: Option<u64>, never: bool) -> Result<Self, ApiError> {
+        let (seconds, lasting) = match (lifetime_s, window_s, never) {
+            (None, window_s, false) => (window_s.unwrap_or(WINDOW_DEFAULT_S), true),
+            (Some(seconds), None, false) => (seconds, false),
+            (None, None, true) => {
+                return Ok(Self { expires: NEVER, seconds: LIFETIME_MAX_S, lasting: false });
+            }
+            _ => {
+                return Err(ApiError::new(Code::Usage, "an invitation has only one period")
+                    .hint("set only one of window_s, lifetime_s and never_expires"));
+            }
+        };
+        if !(1..=LIFETIME_MAX_S).contains(&seconds) {
+            return Err(ApiError::new(Code::Usage, "an invitation must last between 1s and 3650d")
+                .hint("for one without an end: --expires never (in the API: never_expires)"));
+        }
+        Ok(Self { expires: clock::wall().after(Duration::from_secs(seconds)), seconds, lasting })
     }
 }
 
 fn invitation(
     request: &InviteRequest,
+    period: &Period,
     key: PublicKey,
     agent: Option<&Info>,
 ) -> Result<Invitation, ApiError> {
-    let lifetime_s = request.lifetime_s.unwrap_or(LIFETIME_DEFAULT_S);
-    if !(1..=LIFETIME_MAX_S).contains(&lifetime_s) {
-        return Err(ApiError::new(Code::Usage, "an invitation must last between 1s and 3650d"));
-    }
     if request.counter.is_some() && request.uses.is_none() {
         return Err(ApiError::new(Code::Usage, "counter requires uses")
             .hint("set uses to the number of agents that may join, or omit counter"));
     }
-    let mut invitation = Invitation::new(key, clock::wall().after(Duration::from_secs(lifetime_s)));
-    invitation.tags = request.tags.iter().map(|text| tag(text)).collect::<Result<_, _>>()?;
-    invitation.tags.sort();
-    invitation.tags.dedup();
+    let mut invitation = Invitation::new(key, period.expires);
+    invitation.lasting = period.lasting.then_some(true);
+    invitation.tags = tags(&request.tags)?;
     invitation.uses = request.may_use.clone();
     invitation.offers = request.may_offer.clone();
     invitation.ephemeral = request.ephemeral.then_some(true);
@@ -148,12 +258,18 @@ fn invitation(
         })?;
         invitation.limit = Some(UseLimit { count, counter });
         // The counter also signs renewals, and members should outlive it.
-        invitation.lifetime_ms = invitation.lifetime_ms.max(lifetime_s * 1_000);
+        invitation.lifetime_ms = invitation.lifetime_ms.max(period.seconds * 1_000);
     }
     if let Some(seconds) = request.membership_lifetime_s {
         invitation.lifetime_ms = seconds.saturating_mul(1_000);
     }
     Ok(invitation)
+}
+
+/// Parses tags, and sorts them without repeats.
+pub(super) fn tags(texts: &[String]) -> Result<Vec<Name>, ApiError> {
+    let tags: BTreeSet<_> = texts.iter().map(|text| tag(text)).collect::<Result<_, _>>()?;
+    Ok(tags.into_iter().collect())
 }
 
 /// Parses a tag, with or without the `tag:` prefix that policies use.

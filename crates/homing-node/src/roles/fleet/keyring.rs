@@ -15,9 +15,10 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{Body, Ledger};
-use homing_base::{IdentityKey, Name};
+use homing_base::fleet::{Body, FleetError, Ledger};
+use homing_base::{IdentityKey, Name, PublicKey};
 
+use super::signer::Signer;
 use super::update;
 use crate::handles::problem::fleet as problem;
 use crate::primitives::clock;
@@ -83,9 +84,17 @@ impl Keyring {
 
     /// Returns whether there is a key that the fleet currently accepts.
     pub(crate) fn can_sign(&self, ledger: &Ledger) -> bool {
-        identity_file::load(&self.key_file(ledger.name())).is_ok_and(|key| {
-            key.public() == ledger.root() || ledger.delegates().any(|(k, _)| *k == key.public())
-        })
+        self.public_key(ledger)
+            .is_some_and(|key| key == ledger.root() || ledger.delegates().any(|(k, _)| *k == key))
+    }
+
+    /// Returns the public half of the key that is stored under the fleet's name.
+    pub(super) fn public_key(&self, ledger: &Ledger) -> Option<PublicKey> {
+        self.key(ledger.name()).ok().map(|key| key.public())
+    }
+
+    pub(super) fn key(&self, fleet: &Name) -> Result<IdentityKey, ApiError> {
+        identity_file::load(&self.key_file(fleet)).map_err(|e| ApiError::from(&e))
     }
 
     /// Stores a key with its ledger, atomically and without overwriting another key.
@@ -111,8 +120,17 @@ impl Keyring {
         ledger: &mut Ledger,
         body: impl FnOnce(&Ledger) -> Body,
     ) -> Result<(), ApiError> {
+        self.edit(ledger, |signer| signer.sign(body))
+    }
+
+    /// Changes the latest ledger under the lock, and stores the result unless the change fails.
+    pub(super) fn edit<T>(
+        &self,
+        ledger: &mut Ledger,
+        change: impl FnOnce(&mut Signer<'_>) -> Result<T, FleetError>,
+    ) -> Result<T, ApiError> {
         let _lock = self.lock(ledger)?;
-        self.sign_locked(ledger, body(ledger))
+        self.edit_locked(ledger, change)
     }
 
     /// Replaces the fleet key. The new key is saved before the notice that announces it.
@@ -121,7 +139,7 @@ impl Keyring {
         let key = identity_file::generate();
         let next = self.file(ledger.name(), NEXT_KEY);
         identity_file::create(&next, &key).map_err(|e| ApiError::from(&e))?;
-        self.sign_locked(ledger, ledger.rotation(key.public()))?;
+        self.edit_locked(ledger, |signer| signer.sign(|ledger| ledger.rotation(key.public())))?;
         self.finish_rotation(ledger)
     }
 
@@ -131,11 +149,15 @@ impl Keyring {
         self.save(ledger)
     }
 
-    fn sign_locked(&self, ledger: &mut Ledger, body: Body) -> Result<(), ApiError> {
+    fn edit_locked<T>(
+        &self,
+        ledger: &mut Ledger,
+        change: impl FnOnce(&mut Signer<'_>) -> Result<T, FleetError>,
+    ) -> Result<T, ApiError> {
         let name = ledger.name().clone();
-        let key = identity_file::load(&self.key_file(&name)).map_err(|e| ApiError::from(&e))?;
-        ledger.sign(clock::wall(), &key, body).map_err(|e| problem::of_signing(&name, &e))?;
-        self.save(ledger)
+        let result = change(&mut Signer { ledger, key: &self.key(&name)? });
+        let result = result.map_err(|e| problem::of_signing(&name, &e))?;
+        self.save(ledger).map(|()| result)
     }
 
     fn save(&self, ledger: &Ledger) -> Result<(), ApiError> {
@@ -152,12 +174,15 @@ impl Keyring {
         let dir = self.dir.join(name.as_str());
         let lock = File::open(&dir).and_then(|file| file.lock().map(|()| file));
         let lock = lock.map_err(|e| problem::of_file(&dir, &e))?;
-        match self.ledger(&name)? {
-            Some(stored) if stored.id() != ledger.id() => return Err(no_key()),
-            Some(stored) => drop(ledger.merge(clock::wall(), stored.notices().cloned().collect())),
-            None => {}
+        let stored = self.ledger(&name)?.unwrap_or_else(|| ledger.clone());
+        if stored.id() != ledger.id() {
+            return Err(no_key());
         }
+        ledger.merge(clock::wall(), stored.notices().cloned().collect());
         self.finish_rotation(ledger)?;
+        // What did not fit needs a compaction, and so the key that the rotation has left.
+        let merged = Signer { ledger, key: &self.key(&name)? }.merge(&stored);
+        merged.map_err(|e| problem::of_signing(&name, &e))?;
         Ok(lock)
     }
 
@@ -174,6 +199,12 @@ impl Keyring {
         };
         finished.map_err(|e| problem::of_file(&next, &e))
     }
+}
+
+/// Returns whether a key may do more than confirm members.
+pub(super) fn may_administer(ledger: &Ledger, key: PublicKey) -> bool {
+    let is_delegate = ledger.delegates().any(|(other, _)| *other == key);
+    key == ledger.root() || (is_delegate && ledger.confirmer_tags(&key).is_none())
 }
 
 /// Replaces a private file atomically.
@@ -208,7 +239,8 @@ mod tests {
             let next = IdentityKey::from_seed([2; 32]);
             identity_file::create(&keyring.file(ledger.name(), NEXT_KEY), &next).unwrap();
             if notice_saved {
-                keyring.sign_locked(&mut ledger.clone(), ledger.rotation(next.public())).unwrap();
+                let rotation = vec![ledger.rotation(next.public())];
+                keyring.edit_locked(&mut ledger.clone(), |s| s.sign_all(rotation)).unwrap();
             }
             keyring.sign(&mut ledger, next_policy).unwrap();
             assert_eq!(ledger.root() == next.public(), notice_saved);

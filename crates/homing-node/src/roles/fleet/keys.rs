@@ -1,27 +1,20 @@
-//! Delegates, rotates and imports signing keys, and summarises what they have signed.
+//! Delegates and rotates signing keys.
 
 use std::io::Write;
 use std::path::Path;
 
-use homing_api::fleets::{
-    FleetChange, FleetDelegate, FleetDetails, FleetRemoval, InvitationStatus,
-};
-use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
-use homing_base::fleet::{Body, Invitation};
-use homing_base::{Name, identity};
-use serde::{Deserialize, Serialize};
+use homing_api::fleets::FleetChange;
+use homing_api::{ApiError, Code, HOMING};
+use homing_base::fleet::{Body, Ledger};
+use homing_base::{Name, PublicKey, identity};
 
-use super::admin::{Admin, expect_fleet};
-use super::{update, view};
+use super::admin::Admin;
+use super::imports::DelegateFile;
+use super::invitations::tags;
+use super::removals::{Plan, Retired};
+use super::update;
 use crate::handles::problem::fleet as problem;
 use crate::resources::identity_file;
-
-/// The file that carries a delegate key to another machine.
-#[derive(Serialize, Deserialize)]
-struct DelegateFile {
-    key: serde_json::Value,
-    update: String,
-}
 
 impl Admin<'_> {
     /// Creates a delegate key at `path` that can invite and remove members and set the policy.
@@ -31,7 +24,30 @@ impl Admin<'_> {
         name: &Name,
         path: &Path,
     ) -> Result<FleetChange, ApiError> {
-        let mut ledger = self.ledger(fleet).await?;
+        let delegation = |key| Body::Delegation { key, name: name.clone() };
+        self.add_delegate(self.ledger(fleet).await?, name, path, delegation).await
+    }
+
+    /// Creates a delegate key at `path` that can only confirm members whose tags are all `allowed`.
+    pub async fn delegate_confirming(
+        &self,
+        fleet: Option<&str>,
+        name: &Name,
+        allowed: &[String],
+        path: &Path,
+    ) -> Result<FleetChange, ApiError> {
+        let tags = tags(allowed)?;
+        let delegation = |key| Body::Confirmer { key, name: name.clone(), tags };
+        self.add_delegate(self.ledger(fleet).await?, name, path, delegation).await
+    }
+
+    async fn add_delegate(
+        &self,
+        mut ledger: Ledger,
+        name: &Name,
+        path: &Path,
+        delegation: impl FnOnce(PublicKey) -> Body,
+    ) -> Result<FleetChange, ApiError> {
         if ledger.delegates().any(|(_, other)| other == name) {
             let message = format!("fleet {} already has a delegate {name}", ledger.name());
             return Err(ApiError::new(Code::AlreadyExists, message)
@@ -47,8 +63,7 @@ impl Admin<'_> {
         let dir = path.parent().unwrap_or(Path::new("."));
         let mut draft = tempfile::NamedTempFile::new_in(dir).map_err(failed)?;
         let key = identity_file::generate();
-        let delegation = Body::Delegation { key: key.public(), name: name.clone() };
-        self.keyring.sign(&mut ledger, |_| delegation)?;
+        self.keyring.sign(&mut ledger, |_| delegation(key.public()))?;
         let file = serde_json::json!(DelegateFile {
             key: identity::to_json(&key).parse().expect("a key file is JSON"),
             update: update::encode(ledger.notices()),
@@ -60,72 +75,25 @@ impl Admin<'_> {
 
     /// Replaces the fleet key. The fleet's ID and everything that is known here stay valid.
     pub async fn rotate(&self, fleet: Option<&str>) -> Result<FleetChange, ApiError> {
+        self.carry_out(&self.plan_rotation(fleet).await?).await
+    }
+
+    /// Works out what [`Admin::rotate`] does.
+    pub async fn plan_rotation(&self, fleet: Option<&str>) -> Result<Plan, ApiError> {
         let mut ledger = self.ledger(fleet).await?;
-        self.keyring.rotate(&mut ledger)?;
-        self.publish(&ledger).await
-    }
-
-    /// Imports an update or the contents of a delegate key file.
-    pub async fn import(&self, text: &str) -> Result<FleetChange, ApiError> {
-        self.import_for(None, text).await
-    }
-
-    /// Works like [`Admin::import`], but refuses a text that is not for `fleet`.
-    pub async fn import_for(
-        &self,
-        fleet: Option<&str>,
-        text: &str,
-    ) -> Result<FleetChange, ApiError> {
-        if let Ok(file) = serde_json::from_str::<DelegateFile>(text) {
-            let key = identity::from_json(&file.key.to_string()).map_err(|error| {
-                ApiError::new(Code::IdentityInvalid, "the delegate key is damaged")
-                    .why(error.to_string())
-                    .hint("copy the file again")
-            })?;
-            let ledger = update::ledger(&file.update)?;
-            expect_fleet(&ledger, fleet)?;
-            let stored = identity_file::load(&self.keyring.key_file(ledger.name()));
-            let changed = !stored.is_ok_and(|stored| stored.public() == key.public());
-            if changed {
-                self.keyring.add(&key, &ledger)?;
-            }
-            return Ok(FleetChange { changed, ..self.publish(&ledger).await? });
+        self.keyring.merge(&mut ledger)?;
+        let (roster, root) = (self.roster(&ledger).await?, ledger.root());
+        let mut plan = Plan::new(ledger, &roster);
+        plan.retires = Some(Retired::FleetKey);
+        plan.retained = self.keyring.confirmations(&plan.ledger)?;
+        plan.retain(&roster, root);
+        if !roster.complete {
+            plan.warnings.push(
+                "no daemon here has heard from the fleet, so this undoes any changes and \
+                 confirmations that a copy of the key has signed elsewhere"
+                    .to_owned(),
+            );
         }
-        let mut ledger = update::ledger(text)?;
-        expect_fleet(&ledger, fleet)?;
-        if self.keyring.ledgers()?.iter().any(|stored| stored.id() == ledger.id()) {
-            self.keyring.merge(&mut ledger)?;
-        } else if self.daemon.is_none() {
-            let error = ApiError::new(Code::DaemonNotRunning, "the daemon is not running");
-            return Err(error.hint(format!("{HOMING} up")));
-        }
-        self.publish(&ledger).await
-    }
-
-    /// Lists a fleet's keys, invitations and removals.
-    pub async fn details(&self, fleet: Option<&str>) -> Result<FleetDetails, ApiError> {
-        let ledger = self.ledger(fleet).await?;
-        let uses = match self.daemon {
-            Some(daemon) => daemon.ledgers().await?.uses,
-            None => std::collections::BTreeMap::new(),
-        };
-        let status = |invitation: &Invitation| InvitationStatus {
-            invitation: view::invitation(&ledger, invitation),
-            revoked: ledger.is_revoked(&invitation.key),
-            used: uses.get(&invitation.key.to_string()).copied(),
-        };
-        let delegates =
-            ledger.delegates().map(|(key, name)| FleetDelegate { key: *key, name: name.clone() });
-        let removals =
-            ledger.removals().map(|(node_id, at)| FleetRemoval { node_id, at: Stamp(at) });
-        Ok(FleetDetails {
-            schema: Schema::new(),
-            name: ledger.name().clone(),
-            id: ledger.id().to_string(),
-            key: ledger.root(),
-            delegates: delegates.collect(),
-            invitations: ledger.invitations().map(|(_, invitation)| status(invitation)).collect(),
-            removals: removals.collect(),
-        })
+        Ok(plan)
     }
 }

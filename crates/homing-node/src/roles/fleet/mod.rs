@@ -9,16 +9,23 @@
 #![allow(clippy::missing_errors_doc, reason = "`Admin` documents the errors of its methods once")]
 
 mod admin;
+mod compaction;
 mod confirmations;
 mod connection;
+mod details;
+mod imports;
 mod invitations;
 mod keyring;
 mod keys;
+pub(crate) mod losses;
 pub(crate) mod member_cache;
 pub(crate) mod monitor;
 mod policy;
 pub mod policy_file;
+mod removals;
+pub(crate) mod roster;
 pub(crate) mod routes;
+mod signer;
 pub mod startup;
 pub mod token_files;
 pub mod update;
@@ -29,4 +36,6 @@ pub(crate) use admin::select;
 pub use admin::{Admin, expect_fleet};
 pub use connection::Daemon;
 pub(crate) use connection::implement_daemon;
+pub use imports::Import;
 pub use keyring::Keyring;
+pub use removals::Plan;

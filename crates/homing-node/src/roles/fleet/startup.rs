@@ -423,6 +423,7 @@ async fn publish_keyring(
 ) -> Result<(), ApiError> {
     let keyring = Keyring::of(home);
     for ledger in keyring.ledgers()? {
+        let ledger = super::losses::reconcile(agent, &keyring, ledger).await?;
         let publish = FleetCommand::Publish(ledger.notices().cloned().collect());
         agent.command(ledger.name().as_str(), Command::Fleet(publish)).await?;
         let path = keyring.file(ledger.name(), FIRST_TOKEN);

@@ -1,13 +1,14 @@
 //! Converts the core's view of fleets to API types.
 
+use homing_api::fleet_admin::FullFleetMember;
 use homing_api::fleets as api;
 use homing_api::{Schema, Stamp};
 use homing_base::NodeId;
 use homing_base::fleet::{FleetError, Invitation, Ledger};
-use homing_core::io::FleetView;
+use homing_core::io::{FleetView, RosterEntry};
 
 use super::keyring::Keyring;
-use super::update;
+use super::{roster, update};
 use crate::handles::memberships::membership;
 
 /// Describes a fleet without this agent's membership.
@@ -47,6 +48,25 @@ pub(crate) fn fleet(view: &FleetView, keyring: &Keyring, members: usize) -> api:
 pub(super) fn lost_name(view: &FleetView) -> Option<NodeId> {
     let me = view.membership.as_ref()?.node_id();
     view.name_holder.filter(|holder| *holder != me)
+}
+
+/// Adds the state of its confirmation to the description of a member.
+pub(crate) fn member(
+    ledger: &Ledger,
+    entry: &RosterEntry,
+    member: api::FleetMember,
+) -> FullFleetMember {
+    let notice = entry.membership.notice();
+    let held = entry.membership.is_confirmed().then(|| notice.id());
+    let confirmation = entry.confirmation.or(held);
+    let latest = ledger.latest_invitation(&entry.membership).unwrap_or(notice);
+    FullFleetMember {
+        member,
+        confirmed: latest.invitation().filter(|it| it.is_lasting()).map(|_| confirmation.is_some()),
+        confirmation: held.or(confirmation).map(roster::encode_id),
+        confirmer: held.map(|_| notice.signer()),
+        inviter: notice.inviter(),
+    }
 }
 
 pub(super) fn invitation(ledger: &Ledger, invitation: &Invitation) -> api::Invitation {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use homing_base::{Name, RelayRef, Service};
 
 use crate::options::whole_seconds;
@@ -30,6 +30,21 @@ pub(super) enum FleetCommand {
     /// Print a token that lets agents join without approval
     #[command(after_help = help_text!("fleet-invite"))]
     Invite(Box<InviteArgs>),
+    /// Make an invitation last longer, without touching its members
+    #[command(after_help = help_text!("fleet-extend"))]
+    #[command(group(ArgGroup::new("period").args(["window", "expires"]).required(true)))]
+    Extend {
+        /// An invitation's ID, token or token file
+        invitation: String,
+        #[command(flatten)]
+        period: PeriodArgs,
+    },
+    /// Close an invitation to new members, and keep those it has
+    #[command(after_help = help_text!("fleet-close"))]
+    Close {
+        /// An invitation's ID, token or token file
+        invitation: String,
+    },
     /// Join a fleet, starting this agent if necessary
     #[command(after_help = help_text!("fleet-join"))]
     Join {
@@ -45,7 +60,7 @@ pub(super) enum FleetCommand {
     /// List this agent's fleets
     #[command(alias = "ls", after_help = help_text!("fleet-list"))]
     List,
-    /// Show a fleet's ID, invitations, delegates and removals
+    /// Show a fleet's ID, invitations, delegates, removals and size
     #[command(alias = "invitations", after_help = help_text!("fleet-show"))]
     Show(Selection),
     /// List members with their tags, location and version
@@ -70,7 +85,13 @@ pub(super) enum FleetCommand {
         #[arg(required = true, value_name = "AGENT")]
         agents: Vec<String>,
         #[command(flatten)]
-        _yes: YesFlag,
+        ask: YesFlag,
+    },
+    /// Let a removed member return
+    #[command(after_help = help_text!("fleet-readmit"))]
+    Readmit {
+        /// Its node ID, or a prefix of it
+        agent: String,
     },
     /// Revoke an invitation or a delegate, and remove everyone it admitted
     #[command(after_help = help_text!("fleet-revoke"))]
@@ -78,20 +99,30 @@ pub(super) enum FleetCommand {
         /// An invitation's ID, token or token file, or a delegate's name
         invitation: String,
         #[command(flatten)]
-        _yes: YesFlag,
+        ask: YesFlag,
     },
     /// Create a revocable key that can manage members and set the policy
     #[command(after_help = help_text!("fleet-delegate"))]
-    Delegate {
-        /// A name for the delegate
-        name: Name,
-        /// The file to create [default: NAME.key]
-        #[arg(long, value_name = "FILE")]
-        to: Option<PathBuf>,
-    },
+    Delegate(DelegateArgs),
     /// Replace the fleet key; members, invitations and delegates stay valid
     #[command(after_help = help_text!("fleet-rotate"))]
-    Rotate(Selection),
+    Rotate {
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        ask: YesFlag,
+    },
+    /// Shrink the fleet's signed history; signing does this when it needs the room
+    #[command(after_help = help_text!("fleet-compact"))]
+    Compact {
+        #[command(flatten)]
+        selection: Selection,
+        /// Forget removals older than this, which ends invitations and confirmations of that age
+        #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+        forget_before: Option<Duration>,
+        #[command(flatten)]
+        ask: YesFlag,
+    },
     /// Print the fleet's signed changes, for import on another machine
     #[command(after_help = help_text!("fleet-export"))]
     Export(Selection),
@@ -100,6 +131,11 @@ pub(super) enum FleetCommand {
     Import {
         /// The file, or - for standard input
         file: PathBuf,
+        /// Adopt the file's removals and policy even if a revoked or replaced key signed them
+        #[arg(long)]
+        sign_again: bool,
+        #[command(flatten)]
+        ask: YesFlag,
     },
 }
 
@@ -145,11 +181,63 @@ pub(super) struct Selection {
     selected: Option<String>,
 }
 
-// Scripts pass `--yes` by analogy with `trust revoke`.
 #[derive(Debug, Args)]
 pub(super) struct YesFlag {
-    #[arg(long = "yes", short = 'y', hide = true)]
-    _yes: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub(super) yes: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct PeriodArgs {
+    /// How long agents can join; they then stay until they are removed
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds, conflicts_with = "expires")]
+    window: Option<Duration>,
+    /// End the invitation and its memberships after this time, or never
+    #[arg(long, value_name = "DURATION", value_parser = expiry)]
+    expires: Option<Expiry>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Expiry {
+    After(Duration),
+    Never,
+}
+
+fn expiry(text: &str) -> Result<Expiry, String> {
+    if text.eq_ignore_ascii_case("never") {
+        return Ok(Expiry::Never);
+    }
+    whole_seconds(text).map(Expiry::After)
+}
+
+impl PeriodArgs {
+    pub(super) fn window_s(&self) -> Option<u64> {
+        self.window.map(|window| window.as_secs())
+    }
+
+    pub(super) fn lifetime_s(&self) -> Option<u64> {
+        if let Some(Expiry::After(time)) = self.expires { Some(time.as_secs()) } else { None }
+    }
+
+    pub(super) fn never_expires(&self) -> bool {
+        self.expires == Some(Expiry::Never)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct DelegateArgs {
+    /// A name for the delegate
+    pub(super) name: Name,
+    /// The file to create [default: NAME.key]
+    #[arg(long, value_name = "FILE")]
+    pub(super) to: Option<PathBuf>,
+    /// Let the key only confirm members, so that they stay after their join window
+    #[arg(long)]
+    pub(super) confirm_only: bool,
+    /// Let it confirm members with this tag; may be repeated [default: only those without tags]
+    #[arg(long, value_name = "TAG", value_delimiter = ',', requires = "confirm_only")]
+    pub(super) tag: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -171,9 +259,8 @@ pub(super) struct InviteArgs {
     /// Give new members this tag; may be repeated
     #[arg(long, value_name = "TAG", value_delimiter = ',')]
     pub(super) tag: Vec<String>,
-    /// How long the invitation and its memberships last [default: 30d]
-    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
-    pub(super) expires: Option<Duration>,
+    #[command(flatten)]
+    pub(super) period: PeriodArgs,
     /// Reserve this name, or a pattern such as 'db-*', and allow no other
     #[arg(long, value_name = "NAME")]
     pub(super) name: Option<String>,
@@ -192,7 +279,7 @@ pub(super) struct InviteArgs {
     /// Let members offer only these services, whatever the policy allows
     #[arg(long, value_name = "SERVICES", value_delimiter = ',')]
     pub(super) may_offer: Option<Vec<Service>>,
-    /// How long a membership lasts between renewals [default: 24h, or --expires with --uses]
+    /// How long a membership lasts between renewals [default: 24h; with --uses, as the invitation]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     pub(super) lifetime: Option<Duration>,
     /// A relay for new members; may be repeated [default: this agent's]
@@ -211,7 +298,8 @@ impl FleetCommand {
             Self::Leave(selection)
             | Self::Show(selection)
             | Self::Members { selection, .. }
-            | Self::Rotate(selection)
+            | Self::Rotate { selection, .. }
+            | Self::Compact { selection, .. }
             | Self::Export(selection)
             | Self::Policy(PolicyCommand::Show(selection) | PolicyCommand::Edit(selection)) => {
                 selection.selected.clone()

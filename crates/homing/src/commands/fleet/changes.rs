@@ -1,17 +1,16 @@
 //! Commands that create a fleet, or sign, export or import changes to it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use homing_api::fleets::{CreateFleet, FleetChange, RevokeInvitation};
+use homing_api::fleets::{CreateFleet, FleetChange};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{Body, Notice, short_key};
-use homing_base::{Name, PublicKey};
-use homing_node::fleet::{policy_file, startup, update};
+use homing_node::fleet::{Import, policy_file, update};
 use serde_json::json;
 
-use super::args::CreateArgs;
+use super::args::{CreateArgs, DelegateArgs};
 use super::{Context, read_input};
-use crate::commands::{OK, Outcome, join_flags};
+use crate::commands::{OK, Outcome, join_flags, prompt};
+use crate::output;
 use crate::render::{fields, words};
 
 pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
@@ -43,74 +42,20 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     Ok(OK)
 }
 
-pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>) -> Outcome {
-    let change = context.admin.remove_all(context.fleet.as_deref(), &agents).await?;
-    report(context, &change, &format!("removed {}", agents.join(", ")));
-    let ledger =
-        context.admin.ledger(context.fleet.as_deref().or(Some(change.fleet.as_str()))).await?;
-    for (_, invitation) in ledger.invitations() {
-        if invitation.limit.is_some_and(|limit| change.removed.contains(&limit.counter.node_id())) {
-            let id = short_key(&invitation.key);
-            context.advise(&format!(
-                "warning: a removed member counted the uses of invitation {id}, so everyone who \
-                 joined with that invitation is removed too"
-            ));
-        }
-    }
-    context.advise("note: any trust from a pairwise handshake stays in force");
-    if let Some(invitation) = &change.invitation {
-        context.advise(&format!(
-            "note: its token can still admit new keys. To revoke the token and remove everyone who \
-             used it: {HOMING} fleet revoke {invitation:.10} --fleet {}",
-            change.fleet
-        ));
-    }
-    Ok(OK)
-}
-
-pub(super) async fn revoke(context: &Context<'_>, mut invitation: String) -> Outcome {
-    if invitation == "-" || Path::new(&invitation).is_file() {
-        // If the file holds no token, the argument may be a delegate of the same name.
-        invitation = startup::read_token(&invitation).map_or(invitation, |token| token.to_string());
-    }
-    let request = RevokeInvitation { fleet: context.fleet.clone(), invitation };
-    let change = context.admin.revoke(&request).await?;
-    let members = words::count(change.removed.len(), "known member");
-    report(context, &change, &format!("revoked, which removes {members}"));
-    let ledger =
-        context.admin.ledger(context.fleet.as_deref().or(Some(change.fleet.as_str()))).await?;
-    let policy = ledger.notices().find(|notice| matches!(notice.body(), Body::Policy { .. }));
-    let is_dismissed = |signer: PublicKey| {
-        ledger
-            .notices()
-            .any(|notice| matches!(notice.body(), Body::Dismissal { key, .. } if *key == signer))
+pub(super) async fn delegate(context: &Context<'_>, args: DelegateArgs) -> Outcome {
+    let (name, fleet) = (&args.name, context.fleet.as_deref());
+    let path = args.to.unwrap_or_else(|| format!("{name}.key").into());
+    let change = if args.confirm_only {
+        context.admin.delegate_confirming(fleet, name, &args.tag, &path).await?
+    } else {
+        context.admin.delegate(fleet, name, &path).await?
     };
-    if policy.map(Notice::signer).is_some_and(is_dismissed) {
-        context.advise(&format!(
-            "warning: a revoked delegate signed the current policy, which stays in force; review \
-             it: {HOMING} fleet policy show"
-        ));
-    }
-    Ok(OK)
-}
-
-pub(super) async fn delegate(context: &Context<'_>, name: &Name, to: Option<PathBuf>) -> Outcome {
-    let path = to.unwrap_or_else(|| format!("{name}.key").into());
-    let change = context.admin.delegate(context.fleet.as_deref(), name, &path).await?;
     report(context, &change, &format!("wrote the key of delegate {name} to {}", path.display()));
+    if args.confirm_only && args.tag.is_empty() {
+        context.advise("warning: without --tag, it can only confirm members that have no tags");
+    }
     context
         .advise("Keep the file secret. On the machine that will use it: homing fleet import FILE");
-    Ok(OK)
-}
-
-pub(super) async fn rotate(context: &Context<'_>) -> Outcome {
-    let change = context.admin.rotate(context.fleet.as_deref()).await?;
-    report(context, &change, "replaced the fleet key");
-    let path = context.admin.keyring().key_file(&change.fleet);
-    context.advise(&format!(
-        "Copies of the old key can no longer sign. Back up the directory of {}",
-        path.display()
-    ));
     Ok(OK)
 }
 
@@ -122,11 +67,57 @@ pub(super) async fn export(context: &Context<'_>) -> Outcome {
     Ok(OK)
 }
 
-pub(super) async fn import(context: &Context<'_>, file: &Path) -> Outcome {
+pub(super) async fn import(
+    context: &Context<'_>,
+    file: &Path,
+    sign_again: bool,
+    yes: bool,
+) -> Outcome {
     let text = read_input(file, update::BYTES_MAX)?;
-    let change = context.admin.import_for(context.fleet.as_deref(), &text).await?;
+    let mut import = context.admin.plan_import(context.fleet.as_deref(), &text).await?;
+    import.signs_left_out = sign_again && import.can_repair;
+    let undone = import.undone.descriptions.join("; ");
+    let asks = !yes && !undone.is_empty() && prompt::is_possible();
+    if asks {
+        let question = if import.can_repair {
+            "Import it, and sign these again?"
+        } else {
+            "Import it anyway?"
+        };
+        prompt::confirm(&format!("This update would undo {undone}. {question}"))?;
+    }
+    let change = context.admin.finish_import(&import, yes || asks).await?;
     report(context, &change, "imported");
+    for line in [undone_note(&import), left_out_note(&import)].into_iter().flatten() {
+        output::inform(&line);
+    }
     Ok(OK)
+}
+
+/// Says what became of the changes that a confirmed import would have undone.
+fn undone_note(Import { undone, can_repair, has_fleet_key, .. }: &Import) -> Option<String> {
+    let what = Some(undone.descriptions.join("; ")).filter(|what| !what.is_empty())?;
+    let kept = if *has_fleet_key { undone.confirmations.len() } else { 0 };
+    Some(match undone.members.len() - kept {
+        _ if !can_repair => format!("warning: this has undone {what}"),
+        0 => format!("note: signed again: {what}"),
+        lost => format!(
+            "warning: this affects {what}. This key could not keep {}, and has signed the rest again",
+            words::count(lost, "membership")
+        ),
+    })
+}
+
+/// Says what became of the changes in the file whose signer no longer has authority.
+fn left_out_note(import: &Import) -> Option<String> {
+    let what = Some(import.left_out.descriptions.join("; ")).filter(|what| !what.is_empty())?;
+    if import.signs_left_out {
+        return Some(format!("note: signed again: {what}"));
+    }
+    let advice = if import.can_repair { ". To adopt them, repeat with --sign-again" } else { "" };
+    Some(format!(
+        "warning: left out, because a revoked or replaced key signed them: {what}{advice}"
+    ))
 }
 
 /// Prints a change, with a note if the fleet has not received it.
@@ -135,6 +126,12 @@ pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
     let mark = out.mark(change.changed);
     let names = || change.removed.iter().map(ToString::to_string).collect();
     out.result(change, names, || format!("{mark} fleet {fleet}: {what}\n"));
+    note_spread(context, change);
+}
+
+/// Prints a note if the fleet has not received a change.
+pub(super) fn note_spread(context: &Context<'_>, change: &FleetChange) {
+    let fleet = &change.fleet;
     if !change.published {
         context.advise(&format!(
             "note: the daemon is not running, so members have not received this. Start it, or run: \

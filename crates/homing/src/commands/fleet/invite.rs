@@ -4,13 +4,16 @@ use std::fs::{File, Permissions};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+use homing_api::fleet_admin::FullInviteRequest;
 use homing_api::fleets::InviteRequest;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::PublicKey;
+use homing_base::fleet::Token;
 use homing_node::fleet::startup;
 
 use super::Context;
 use super::args::InviteArgs;
+use super::periods::terms;
 use crate::commands::{OK, Outcome, config};
 use crate::output;
 
@@ -23,10 +26,10 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         Some(agent) => Some(counter_key(context, agent).await?),
         None => None,
     };
-    let request = InviteRequest {
+    let mut request = FullInviteRequest::from(InviteRequest {
         fleet: context.fleet.clone(),
         tags: args.tag,
-        lifetime_s: args.expires.map(|duration| duration.as_secs()),
+        lifetime_s: args.period.lifetime_s(),
         uses: args.uses,
         ephemeral: args.ephemeral,
         name: args.name,
@@ -36,17 +39,24 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         counter,
         relays,
         peers: args.peer,
-    };
-    let invited = context.admin.invite(&request).await?;
+    });
+    request.window_s = args.period.window_s();
+    request.never_expires = args.period.never_expires();
+    let full = context.admin.full_invite(&request).await?;
+    let (invited, invitation) = (&full.invited, &full.invited.invitation);
     protect_output();
-    context.session.out.value(&invited, &invited.token);
-    let invitation = &invited.invitation;
+    context.session.out.value(&full, &invited.token);
     context.advise(&format!(
-        "Invitation {:.10} to fleet {} and its memberships end at {}.\nKeep the token secret. On \
-         each agent: homing up --hostname NAME --join TOKEN",
-        invitation.id, invitation.fleet, invitation.expires
+        "Invitation {:.10} to fleet {} {}.\nKeep the token secret. On each agent: homing up \
+         --hostname NAME --join TOKEN",
+        invitation.id,
+        invitation.fleet,
+        terms(invitation, full.lasting)
     ));
     let token = startup::parse_token(&invited.token)?;
+    if full.lasting && !(context.daemon.is_some() && context.has_own_keys) {
+        context.advise(&who_confirms(&token));
+    }
     if token.relays.is_empty() && token.peers.is_empty() {
         output::inform(
             "warning: the token contains no relay or member to connect to. Start this agent before \
@@ -56,10 +66,29 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     Ok(OK)
 }
 
+/// Says who else can confirm the token's members, given that no daemon here has the key.
+fn who_confirms(token: &Token) -> String {
+    let (ledger, tags) = (token.ledger(), &token.invitation().tags);
+    let able = ledger.delegates().filter(|(key, _)| {
+        ledger.confirmer_tags(key).is_none_or(|own| tags.iter().all(|tag| own.contains(tag)))
+    });
+    let names: Vec<_> = able.map(|(_, name)| name.as_str()).collect();
+    let rule = "members stay only if a running daemon with a key confirms them before then";
+    if !names.is_empty() {
+        return format!("note: {rule}; these delegates can: {}", names.join(", "));
+    }
+    let flags: Vec<_> = tags.iter().map(|tag| format!(" --tag {tag}")).collect();
+    format!(
+        "warning: {rule}, and none runs with this key. Start one, or create a key for a relay or \
+         member: {HOMING} fleet delegate NAME --confirm-only{}",
+        flags.concat()
+    )
+}
+
 /// Keeps other users from reading the token when standard output is a file.
 ///
 /// A file that already has content is probably a log, so its mode is left alone.
-fn protect_output() {
+pub(super) fn protect_output() {
     let Ok(file) = std::io::stdout().as_fd().try_clone_to_owned().map(File::from) else { return };
     let Ok(found) = file.metadata() else { return };
     if !found.is_file() || found.mode() & 0o004 == 0 {

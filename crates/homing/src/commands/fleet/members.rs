@@ -4,9 +4,11 @@ use std::iter::once;
 use std::time::Duration;
 
 use homing_api::HOMING;
-use homing_api::fleets::{FleetMember, FleetMembers};
+use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers};
+use homing_api::fleets::{FleetMember, Membership};
 use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
+use homing_base::fleet::limits::NEVER;
 
 use crate::commands::{OK, Outcome, status};
 use crate::render::{Table, words};
@@ -22,19 +24,19 @@ pub(crate) async fn run(
     watch: bool,
 ) -> Outcome {
     let fetch = async || {
-        let mut list = session.client()?.fleet_members(fleet).await?;
+        let mut list = session.client()?.full_fleet_members(fleet).await?;
         for wanted in tags.iter().map(|tag| tag.trim_start_matches("tag:").to_ascii_lowercase()) {
             list.members.retain(|member| member.membership.tags.contains(&wanted));
         }
         Ok(list)
     };
-    let show = |list: &FleetMembers| {
+    let show = |list: &FullFleetMembers| {
         let names = || list.members.iter().map(|member| member.node_id.to_string()).collect();
         session.out.result(list, names, || text(list));
     };
     if watch {
-        let signature = |list: &FleetMembers| -> Vec<_> {
-            list.members.iter().map(|m| (m.node_id, state(m), m.moved)).collect()
+        let signature = |list: &FullFleetMembers| -> Vec<_> {
+            list.members.iter().map(|m| (m.node_id, state(m), m.moved, m.confirmed)).collect()
         };
         return status::watch(session, WATCH_INTERVAL, fetch, signature, show).await;
     }
@@ -42,7 +44,7 @@ pub(crate) async fn run(
     Ok(OK)
 }
 
-fn text(list: &FleetMembers) -> String {
+fn text(list: &FullFleetMembers) -> String {
     if list.members.is_empty() {
         return format!("no members found; to add one: {HOMING} fleet invite {}\n", list.fleet);
     }
@@ -55,7 +57,8 @@ fn text(list: &FleetMembers) -> String {
         .column("JOINED", |m| words::ago(m.membership.since))
         .list("MOVED", |m| m.moved.map(words::ago))
         .list("VERSION", |m| m.software.as_deref().map(words::version))
-        .optional(&["JOINED", "MOVED", "WHERE"]);
+        .column("STAYS", stays)
+        .optional(&["JOINED", "MOVED", "WHERE", "STAYS"]);
     let members = words::count(list.members.len(), "member");
     let online = list.members.iter().filter(|member| member.online).count();
     let moves = list.members.iter().filter_map(|member| Some((member.moved?, member)));
@@ -64,7 +67,26 @@ fn text(list: &FleetMembers) -> String {
         format!("; last move: {name}, {}", words::ago(at))
     });
     let last_move = last_move.unwrap_or_default();
-    format!("{}fleet {}: {members}, {online} online{last_move}\n", table.render(), list.fleet)
+    let unconfirmed = match list.members.iter().filter(|m| m.confirmed == Some(false)).count() {
+        0 => String::new(),
+        count => format!(", {count} unconfirmed"),
+    };
+    let (table, fleet) = (table.render(), &list.fleet);
+    format!("{table}fleet {fleet}: {members}, {online} online{unconfirmed}{last_move}\n")
+}
+
+fn stays(member: &FullFleetMember) -> String {
+    duration(&member.membership, member.confirmed)
+}
+
+/// Says how long a membership lasts, given what [`FullFleetMember::confirmed`] says of it.
+pub(super) fn duration(membership: &Membership, confirmed: Option<bool>) -> String {
+    let end = membership.renewable_until;
+    match confirmed {
+        _ if end.0 >= NEVER || confirmed == Some(true) => "until removed".to_owned(),
+        Some(_) => format!("unconfirmed, {}", words::left(end)),
+        None => words::left(end),
+    }
 }
 
 fn state(member: &FleetMember) -> &'static str {

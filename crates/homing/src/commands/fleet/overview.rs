@@ -1,11 +1,19 @@
 //! `homing fleet list` and `homing fleet show`.
 
-use homing_api::HOMING;
-use homing_api::fleets::{FleetDetails, InvitationStatus};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use super::Context;
+use homing_api::fleet_admin::{FullFleetDelegate, FullFleetDetails, FullInvitationStatus};
+use homing_api::fleets::{Fleet, InvitationStatus};
+use homing_api::{HOMING, Stamp};
+use homing_base::fleet::limits::NEVER;
+
+use super::{Context, members};
 use crate::commands::{Outcome, join_flags};
 use crate::render::{Table, fields, words};
+
+/// The number of removals in the text form of `fleet show`.
+const REMOVALS_SHOWN: usize = 20;
 
 pub(super) async fn list(context: &Context<'_>) -> Outcome {
     let joined = match context.daemon {
@@ -20,6 +28,10 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
         let id = context.admin.ledger(Some(wanted)).await?.id().to_string();
         list.fleets.retain(|fleet| fleet.id == id);
     }
+    let mut durations = BTreeMap::new();
+    for fleet in list.fleets.iter().filter(|_| context.session.out.format.is_text()) {
+        durations.insert(&fleet.id, own_duration(context, fleet).await);
+    }
     let names = || list.fleets.iter().map(|fleet| fleet.name.to_string()).collect();
     context.session.finish(&list, names, || {
         Table::of(&list.fleets)
@@ -27,37 +39,99 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
             .column("ID", |f| format!("{:.10}", f.id))
             .column("STATE", |f| words::membership(&f.state))
             .list("THIS AGENT", |f| f.membership.as_ref().map(join_flags::describe))
-            .list("EXPIRES", |f| f.membership.as_ref().map(|own| words::left(own.renewable_until)))
+            .list("STAYS", |f| durations.get(&f.id).cloned().flatten())
             .column("MEMBERS", |f| f.members)
             .list("KEY", |f| f.can_sign.then_some("here"))
             .render_or(&format!("no fleets yet; to create one: {HOMING} fleet create NAME\n"))
     })
 }
 
+/// Says how long this agent stays in a fleet, unless it is not a member.
+async fn own_duration(context: &Context<'_>, fleet: &Fleet) -> Option<String> {
+    let own = fleet.membership.as_ref().filter(|_| fleet.state != "removed")?;
+    let mut confirmed = None;
+    if let Some(client) = context.daemon.filter(|_| own.renewable_until.0 < NEVER) {
+        let listed = client.full_fleet_members(Some(&fleet.id)).await.into_iter();
+        confirmed =
+            listed.flat_map(|list| list.members).find(|m| m.is_self).and_then(|m| m.confirmed);
+    }
+    Some(members::duration(own, confirmed))
+}
+
 pub(super) async fn show(context: &Context<'_>) -> Outcome {
-    let details = context.admin.details(context.fleet.as_deref()).await?;
+    let details = context.admin.full_details(context.fleet.as_deref()).await?;
     context.session.finish(&details, || vec![details.id.clone()], || text(&details))
 }
 
-fn text(details: &FleetDetails) -> String {
+fn text(details: &FullFleetDetails) -> String {
     let mut pairs = vec![("fleet", details.name.to_string()), ("ID", details.id.clone())];
     if details.key.to_string() != details.id {
         pairs.push(("current key", details.key.to_string()));
     }
-    pairs.extend(details.delegates.iter().map(|delegate| ("delegate", delegate.name.to_string())));
-    pairs.extend(details.removals.iter().map(|removal| {
+    pairs.extend(details.ledger.map(|usage| {
+        let (size, notices) =
+            (words::bytes(usage.size_bytes), words::count(usage.notices, "notice"));
+        let folded = format!(", {} folded", words::number(usage.folded));
+        let folded = if usage.folded == 0 { "" } else { &folded };
+        ("ledger", format!("{}% full: {size}, {notices}{folded}", usage.percent))
+    }));
+    pairs.extend(details.delegates.iter().map(|full| ("delegate", delegate(full))));
+    let mut removals: Vec<_> = details.removals.iter().collect();
+    removals.sort_by_key(|removal| Reverse(removal.at));
+    pairs.extend(removals.iter().take(REMOVALS_SHOWN).map(|removal| {
         ("removed", format!("{}, {}", removal.node_id.fmt_short(), words::ago(removal.at)))
     }));
+    if let more @ 1.. = removals.len().saturating_sub(REMOVALS_SHOWN) {
+        pairs.push(("removed", format!("{} more, which --json lists", words::number(more))));
+    }
+    pairs.extend(details.earlier_invitations.iter().map(|(id, count)| {
+        ("old invitation", format!("{id:.10}, {}", words::count(count, "member")))
+    }));
     let table = Table::of(&details.invitations)
-        .column("INVITATION", |s| format!("{:.10}", s.invitation.id))
-        .column("TAGS", |s| s.invitation.tags.join(","))
-        .list("NAME", |s| &s.invitation.name)
-        .column("USES", uses)
-        .column("STATE", |s| {
-            if s.revoked { "revoked".into() } else { words::left(s.invitation.expires) }
-        });
+        .column("INVITATION", |s| format!("{:.10}", s.status.invitation.id))
+        .column("TAGS", |s| s.status.invitation.tags.join(","))
+        .list("NAME", |s| &s.status.invitation.name)
+        .column("USES", |s| uses(&s.status))
+        .column("STATE", state)
+        .list("MEMBERS", member_count)
+        .list("THEY STAY", stay)
+        .optional(&["USES", "NAME"]);
     let gap = if details.invitations.is_empty() { "" } else { "\n" };
     fields(&pairs) + gap + &table.render_or("")
+}
+
+fn delegate(full: &FullFleetDelegate) -> String {
+    let name = &full.delegate.name;
+    match (full.confirm_only, &full.tags[..]) {
+        (false, _) => name.to_string(),
+        (true, []) => format!("{name} (only confirms members without tags)"),
+        (true, tags) => format!("{name} (only confirms tag:{})", tags.join(", tag:")),
+    }
+}
+
+/// Says whether, and for how long, an invitation admits agents.
+fn state(full: &FullInvitationStatus) -> String {
+    match full.status.invitation.expires {
+        _ if full.status.revoked => "revoked".to_owned(),
+        _ if full.closed => "closed".to_owned(),
+        Stamp(NEVER) => "open".to_owned(),
+        expires => words::left(expires),
+    }
+}
+
+fn member_count(full: &FullInvitationStatus) -> Option<String> {
+    let members = words::number(full.members?);
+    Some(match full.unconfirmed {
+        Some(count @ 1..) => format!("{members} ({} unconfirmed)", words::number(count)),
+        _ => members,
+    })
+}
+
+fn stay(full: &FullInvitationStatus) -> Option<String> {
+    let expires = full.status.invitation.expires;
+    let is_lasting = full.lasting || expires.0 >= NEVER;
+    let text = if is_lasting { "until removed".to_owned() } else { words::left(expires) };
+    (!full.status.revoked).then_some(text)
 }
 
 fn uses(status: &InvitationStatus) -> String {

@@ -6,7 +6,7 @@ use super::{invite, member, ping, set_policy, text, until_state, write};
 use crate::support::{Home, relay};
 
 /// Carries everything that `from` knows about the fleet to `to`.
-fn carry(from: &Home, to: &Home) {
+pub(super) fn carry(from: &Home, to: &Home) {
     let update = from.run(&["fleet", "export"]).stdout;
     to.json(&["fleet", "import", &write(to, "update", &update)]);
 }

@@ -2,9 +2,12 @@
 
 mod attestation;
 mod clock;
+mod invitations;
 mod keys;
+mod losses;
 mod members;
 mod names;
+mod removals;
 mod scale;
 mod token_files;
 mod tokens;

@@ -50,8 +50,13 @@ class FleetOperations(Operations):
         counter: str | None = None,
         relays: Iterable[str] = (),
         peers: Iterable[str] = (),
+        window: float | None = None,
+        never_expires: bool = False,
     ) -> models.Invited:
-        """Creates a secret invitation token. `homing fleet invite --help` explains the options."""
+        """Creates a secret invitation token. `homing fleet invite --help` explains the options.
+
+        Agents can join during `window` and then stay, unless `lifetime` ends them with the token.
+        """
         request = post(
             "/v1/fleets/invite",
             fleet=fleet,
@@ -66,12 +71,46 @@ class FleetOperations(Operations):
             counter=counter,
             relays=strings(relays),
             peers=strings(peers),
+            window_s=seconds(window),
+            never_expires=never_expires or None,
         )
         return await self._call(models.Invited, request)
+
+    async def extend_invitation(
+        self,
+        invitation: str,
+        *,
+        fleet: str | None = None,
+        window: float | None = None,
+        lifetime: float | None = None,
+        never_expires: bool = False,
+    ) -> models.ExtendedInvitation:
+        """Extends an invitation by its ID or token. It takes one period, counted from now."""
+        request = post(
+            "/v1/fleets/extend",
+            invitation=invitation,
+            fleet=fleet,
+            window_s=seconds(window),
+            lifetime_s=seconds(lifetime),
+            never_expires=never_expires,
+        )
+        return await self._call(models.ExtendedInvitation, request)
+
+    async def close_invitation(
+        self, invitation: str, *, fleet: str | None = None
+    ) -> models.FleetChange:
+        """Closes an invitation to new members and keeps the existing ones."""
+        request = post("/v1/fleets/close", invitation=invitation, fleet=fleet)
+        return await self._call(models.FleetChange, request)
 
     async def remove_member(self, member: Peer, *, fleet: str | None = None) -> models.FleetChange:
         """Removes a member and resets its streams."""
         request = post("/v1/fleets/remove", member=identify(member), fleet=fleet)
+        return await self._call(models.FleetChange, request)
+
+    async def readmit_member(self, member: Peer, *, fleet: str | None = None) -> models.FleetChange:
+        """Lets a removed member return. It is specified by its node ID."""
+        request = post("/v1/fleets/readmit", member=identify(member), fleet=fleet)
         return await self._call(models.FleetChange, request)
 
     async def revoke_invitation(
@@ -81,13 +120,26 @@ class FleetOperations(Operations):
         request = post("/v1/fleets/revoke", invitation=invitation, fleet=fleet)
         return await self._call(models.FleetChange, request)
 
+    async def compact_fleet(
+        self, fleet: str | None = None, *, forget_before: float | None = None, force: bool = False
+    ) -> models.FleetChange:
+        """Folds removals and revocations into snapshots. Forgetting old ones needs `force`."""
+        age = seconds(forget_before)
+        request = post("/v1/fleets/compact", fleet=fleet, forget_before_s=age, force=force)
+        return await self._call(models.FleetChange, request)
+
     async def export_fleets(self) -> models.FleetLedgers:
         """Exports everything that this agent's fleets have signed."""
         return await self._call(models.FleetLedgers, get("/v1/fleets/export"))
 
-    async def apply_fleet_update(self, update: str) -> models.FleetChange:
-        """Publishes changes that were signed elsewhere."""
-        return await self._call(models.FleetChange, post("/v1/fleets/apply", update=update))
+    async def apply_fleet_update(self, update: str, *, force: bool = False) -> models.FleetChange:
+        """Publishes changes that were signed elsewhere. To undo anything, they need `force`."""
+        request = post("/v1/fleets/apply", update=update, force=force or None)
+        return await self._call(models.FleetChange, request)
+
+    async def check_fleet_update(self, update: str) -> models.FleetLosses:
+        """Lists the removals, policy and members that an update would undo."""
+        return await self._call(models.FleetLosses, post("/v1/fleets/check", update=update))
 
     async def fleet_policy(self, fleet: str | None = None) -> models.FleetPolicy:
         """Returns a fleet's access policy."""

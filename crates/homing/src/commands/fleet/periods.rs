@@ -1,0 +1,66 @@
+//! `homing fleet extend` and `homing fleet close`, which change how long an invitation admits.
+
+use homing_api::HOMING;
+use homing_api::fleet_admin::{CloseInvitation, ExtendInvitation};
+use homing_api::fleets::Invitation;
+use homing_base::fleet::limits::NEVER;
+
+use super::args::PeriodArgs;
+use super::changes::{note_spread, report};
+use super::invite::protect_output;
+use super::{Context, invitation_argument};
+use crate::commands::{OK, Outcome};
+
+pub(super) async fn extend(
+    context: &Context<'_>,
+    invitation: String,
+    period: &PeriodArgs,
+) -> Outcome {
+    let request = ExtendInvitation {
+        fleet: context.fleet.clone(),
+        invitation: invitation_argument(invitation),
+        lifetime_s: period.lifetime_s(),
+        window_s: period.window_s(),
+        never_expires: period.never_expires(),
+    };
+    let extended = context.admin.extend(&request).await?;
+    let (out, invitation) = (context.session.out, &extended.invitation);
+    let (mark, terms) = (out.mark(extended.change.changed), terms(invitation, extended.lasting));
+    let line =
+        format!("{mark} fleet {}: invitation {:.10} {terms}", invitation.fleet, invitation.id);
+    if let Some(token) = &extended.token {
+        protect_output();
+        out.value(&extended, token);
+        context.advise(&line);
+        context
+            .advise("Members need nothing. Give this token to the hosts that have not joined yet.");
+    } else {
+        out.result(&extended, || vec![invitation.id.clone()], || format!("{line}\n"));
+        context.advise(&format!(
+            "Members need nothing. A host that has not joined yet needs a token with this date; to \
+             print one, pass the old token instead of the ID to {HOMING} fleet extend"
+        ));
+    }
+    note_spread(context, &extended.change);
+    Ok(OK)
+}
+
+pub(super) async fn close(context: &Context<'_>, invitation: String) -> Outcome {
+    let invitation = invitation_argument(invitation);
+    let request = CloseInvitation { fleet: context.fleet.clone(), invitation };
+    let change = context.admin.close(&request).await?;
+    report(context, &change, "closed the invitation to new members; the existing ones stay");
+    Ok(OK)
+}
+
+/// Says what ends when, as the rest of a sentence about the invitation.
+pub(super) fn terms(invitation: &Invitation, lasting: bool) -> String {
+    let expires = invitation.expires;
+    if expires.0 >= NEVER {
+        "admits agents until it is closed or revoked; they stay until they are removed".to_owned()
+    } else if lasting {
+        format!("admits agents until {expires}; they stay until they are removed")
+    } else {
+        format!("and its memberships end at {expires}")
+    }
+}

@@ -1,0 +1,136 @@
+//! Commands that can end memberships or keys, and so may ask first; and `fleet readmit`.
+
+use std::time::Duration;
+
+use homing_api::fleet_admin::{CompactFleet, ReadmitMember};
+use homing_api::fleets::{FleetChange, RevokeInvitation};
+use homing_api::{ApiError, Code, HOMING};
+use homing_node::fleet::Plan;
+use serde::Serialize;
+
+use super::changes::{note_spread, report};
+use super::{Context, invitation_argument};
+use crate::commands::{OK, Outcome, prompt};
+use crate::output;
+use crate::render::words;
+
+/// The number of removed agents that the result line names.
+const NAMED_MAX: usize = 5;
+
+/// The JSON result of a planned change.
+#[derive(Serialize)]
+struct Planned<'a> {
+    #[serde(flatten)]
+    change: &'a FleetChange,
+    closed: Vec<String>,
+    warnings: &'a [String],
+}
+
+pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>, yes: bool) -> Outcome {
+    let plan = context.admin.plan_removal(context.fleet.as_deref(), &agents).await?;
+    let (count, names) = (plan.removed.len(), agents.join(", "));
+    let members = words::count(count, "member");
+    let what = match count {
+        1 => format!("removed {names}"),
+        _ if agents.len() <= NAMED_MAX => format!("removed {members} ({names})"),
+        _ => format!("removed {members}"),
+    };
+    let question = format!("remove {members} from fleet {}?", plan.ledger().name());
+    let asks = !yes && (count > 1 || !plan.closed.is_empty());
+    let change = carry_out(context, &plan, asks.then_some(&question), &what).await?;
+    context.advise("note: any trust from a pairwise handshake stays in force");
+    if let Some(id) = &change.invitation {
+        context.advise(&format!(
+            "note: its token can still admit new keys. To stop that and keep the other members: \
+             {HOMING} fleet close {id:.10} --fleet {}",
+            change.fleet
+        ));
+    }
+    Ok(OK)
+}
+
+pub(super) async fn readmit(context: &Context<'_>, member: String) -> Outcome {
+    let request = ReadmitMember { fleet: context.fleet.clone(), member };
+    let change = context.admin.readmit(&request).await?;
+    report(context, &change, &format!("readmitted {}", request.member));
+    context
+        .advise("It returns by itself, unless its invitation has ended and it needs a new token.");
+    Ok(OK)
+}
+
+pub(super) async fn revoke(context: &Context<'_>, invitation: String, yes: bool) -> Outcome {
+    let invitation = invitation_argument(invitation);
+    let request = RevokeInvitation { fleet: context.fleet.clone(), invitation };
+    let plan = context.admin.plan_revocation(&request).await?;
+    let mut members = words::count(plan.removed.len(), "known member");
+    if !plan.knows_members {
+        members.push_str(" and any others that it admitted");
+    }
+    let question = format!("revoke it, and remove {members} from fleet {}?", plan.ledger().name());
+    let asks = !yes && (plan.removed.len() > 1 || !plan.closed.is_empty() || !plan.knows_members);
+    let what = format!("revoked, which removes {members}");
+    carry_out(context, &plan, asks.then_some(&question), &what).await?;
+    Ok(OK)
+}
+
+pub(super) async fn rotate(context: &Context<'_>, yes: bool) -> Outcome {
+    let plan = context.admin.plan_rotation(context.fleet.as_deref()).await?;
+    let question = format!("replace the key of fleet {}?", plan.ledger().name());
+    let asks = !yes && !plan.knows_members;
+    let change =
+        carry_out(context, &plan, asks.then_some(&question), "replaced the fleet key").await?;
+    let path = context.admin.keyring().key_file(&change.fleet);
+    context.advise(&format!(
+        "Copies of the old key can no longer sign. Back up the directory of {}",
+        path.display()
+    ));
+    Ok(OK)
+}
+
+pub(super) async fn compact(context: &Context<'_>, age: Option<Duration>, yes: bool) -> Outcome {
+    let fleet = context.fleet.clone();
+    let before = context.admin.ledger(fleet.as_deref()).await?.usage();
+    let request = CompactFleet { fleet, forget_before_s: age.map(|age| age.as_secs()), force: yes };
+    let change = match context.admin.compact(&request).await {
+        Err(error) if error.code == Code::WouldUndo && prompt::is_possible() => {
+            let why = error.why.unwrap_or_default();
+            prompt::confirm(&format!("{}: {why}. Go on?", error.message))?;
+            context.admin.compact(&CompactFleet { force: true, ..request }).await
+        }
+        result => result,
+    }?;
+    let after = context.admin.ledger(context.fleet.as_deref()).await?.usage();
+    let [from, to] = [before.bytes, after.bytes].map(|size| words::bytes(size as u64));
+    let what = format!("compacted the ledger from {from} to {to}; it is {}% full", after.percent);
+    report(context, &change, &what);
+    Ok(OK)
+}
+
+/// Asks the `question` if there is a terminal, then signs the change and prints it.
+async fn carry_out(
+    context: &Context<'_>,
+    plan: &Plan,
+    question: Option<&String>,
+    what: &str,
+) -> Result<FleetChange, ApiError> {
+    let warnings = || plan.warnings.iter().map(|warning| format!("warning: {warning}"));
+    let question = question.filter(|_| prompt::is_possible());
+    if let Some(question) = question {
+        for warning in warnings() {
+            output::inform(&warning);
+        }
+        prompt::confirm(question)?;
+    }
+    let (change, out) = (context.admin.carry_out(plan).await?, context.session.out);
+    let closed = plan.closed.iter().map(ToString::to_string).collect();
+    out.result(
+        &Planned { change: &change, closed, warnings: &plan.warnings },
+        || change.removed.iter().map(ToString::to_string).collect(),
+        || format!("{} fleet {}: {what}\n", out.mark(change.changed), change.fleet),
+    );
+    note_spread(context, &change);
+    for warning in warnings().filter(|_| question.is_none()) {
+        context.advise(&warning);
+    }
+    Ok(change)
+}
