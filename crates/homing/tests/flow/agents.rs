@@ -62,7 +62,29 @@ fn streams_carry_bytes_both_ways_until_trust_ends() {
 }
 
 mod timed {
+    use nix::sys::signal::{Signal, kill};
+    use nix::unistd::Pid;
+
     use super::*;
+
+    #[test]
+    fn an_agent_that_stalls_while_it_starts_is_online_soon_afterwards() {
+        let pid = |home: &Home| {
+            Pid::from_raw(home.until_ok(&["info"])["pid"].as_i64().unwrap().try_into().unwrap())
+        };
+        let (relay, url) = relay();
+        let relay_pid = pid(&relay);
+        kill(relay_pid, Signal::SIGSTOP).unwrap();
+        let mut home = Home::new();
+        home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);
+        let agent_pid = pid(&home);
+        kill(agent_pid, Signal::SIGSTOP).unwrap();
+        // The stall outlasts iroh's first measurement of the relay. Its own next one is 20 s later.
+        std::thread::sleep(std::time::Duration::from_millis(3_500));
+        kill(relay_pid, Signal::SIGCONT).unwrap();
+        kill(agent_pid, Signal::SIGCONT).unwrap();
+        home.json(&["wait", "online", "--timeout", "15s"]);
+    }
 
     #[test]
     fn a_dead_peer_fails_fast_and_reconnects_automatically() {

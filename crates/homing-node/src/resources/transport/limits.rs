@@ -111,6 +111,8 @@ pub const SELF_CHECK_FIRST: Duration = Duration::from_millis(8);
 pub const SELF_CHECK_KNOCKS: u32 = 7;
 /// The total timeout of the self-check, by which time iroh has measured its relays.
 pub const SELF_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a door may lack a home relay before iroh measures again. A measurement takes up to 3 s.
+pub(super) const HOME_RELAY_RETRY: Duration = Duration::from_secs(4);
 /// How long a health probe's connection is kept; a relay cuts it off after 30 s.
 pub const PROBE_CONNECTION_LIFE: Duration = Duration::from_secs(20);
 /// The timeout for each address discovery port during NAT classification.

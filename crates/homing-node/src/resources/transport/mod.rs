@@ -19,6 +19,7 @@ mod error;
 mod facts;
 mod fleet_passes;
 pub mod health;
+mod home_relay;
 mod https;
 pub mod limits;
 mod links;
@@ -124,6 +125,7 @@ impl Transport {
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
         health::spawn(&shared, &changes, &tasks);
+        tasks.spawn(home_relay::ensure(shared.clone()));
         tasks.spawn(self_check::run(shared.clone()));
         Ok((Self { shared, tasks }, receiver))
     }
