@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! owner                              witness
-//!   Query {origin}             ───►  on every new link
+//!   Query {origin}             ───►  on every new link, until answered
 //!                              ◄───  Latest {the latest checkpoint it cosigned}
 //!   Submit {head, old, proof}  ───►  verifies and stores it
 //!                              ◄───  Cosigned {line}, or Latest if it does not fit
@@ -34,6 +34,8 @@ pub use crate::io::{CosignError, StoredCheckpoint, WitnessWrite};
 
 /// How long a log waits for its witnesses at startup.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay before an unanswered query is repeated. It doubles up to [`SUBMIT_AGAIN`].
+const QUERY_AGAIN: Duration = Duration::from_secs(2);
 /// How long entries are batched before their checkpoint is submitted.
 pub const SUBMIT_DELAY: Duration = Duration::from_secs(2);
 /// Replaces [`SUBMIT_DELAY`] on a node with more than [`FANOUT`] peers.
@@ -98,10 +100,18 @@ struct Peer {
     holds: Option<u64>,
     /// That checkpoint, which every submission must extend.
     head: Option<Checkpoint>,
+    /// When the query is repeated if `holds` is still unknown, and the delay that ends then.
+    query_again: Option<(Mono, Duration)>,
     /// When the unanswered submission was sent.
     since: Option<Mono>,
     /// The submitted checkpoint; cosignatures of any other are ignored.
     submitted: Option<SignedNote>,
+}
+
+impl Peer {
+    fn pending_query(&self) -> Option<(Mono, Duration)> {
+        self.query_again.filter(|_| self.holds.is_none())
+    }
 }
 
 /// A log that this node witnesses.
@@ -188,7 +198,7 @@ impl Witness {
             self.outputs.push_back(WitnessOutput::Release);
         }
         let up: Vec<NodeId> = self.up.keys().copied().collect();
-        up.into_iter().for_each(|peer| self.query(peer));
+        up.into_iter().for_each(|peer| self.query(now, peer, QUERY_AGAIN));
     }
 
     /// Schedules a new checkpoint of the local log for submission.
@@ -204,9 +214,9 @@ impl Witness {
 
     /// Adds a connected trusted peer. A new link restarts the exchange, since messages may have
     /// been lost.
-    pub fn peer_up(&mut self, peer: NodeId, link: LinkId) {
+    pub fn peer_up(&mut self, now: Now, peer: NodeId, link: LinkId) {
         if self.up.insert(peer, link) != Some(link) {
-            self.query(peer);
+            self.query(now, peer, QUERY_AGAIN);
             for fork in self.forks.clone() {
                 self.outputs.push_back(WitnessOutput::Send(peer, WitnessMessage::Fork(fork)));
             }
@@ -228,9 +238,12 @@ impl Witness {
         self.up.keys().copied()
     }
 
-    fn query(&mut self, peer: NodeId) {
+    /// Asks which checkpoint a peer holds, and again after `delay` if it has not answered. A peer
+    /// drops the query or its answer while it does not yet see the trust or the link as we do.
+    fn query(&mut self, now: Now, peer: NodeId, delay: Duration) {
         let Some(own) = &mut self.own else { return };
-        own.witnesses.insert(peer, Peer::default());
+        let query_again = Some((now.mono.after(delay), delay));
+        own.witnesses.insert(peer, Peer { query_again, ..Peer::default() });
         let message = WitnessMessage::Query(own.key.name.clone());
         self.outputs.push_back(WitnessOutput::Send(peer, message));
     }
@@ -243,7 +256,13 @@ impl Witness {
     /// Returns when [`Witness::wake`] should be called next.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
-        self.own_wakeup().into_iter().chain(self.compare_at).min()
+        let queries = self.pending_queries().map(|(_, (at, _))| at);
+        self.own_wakeup().into_iter().chain(self.compare_at).chain(queries).min()
+    }
+
+    fn pending_queries(&self) -> impl Iterator<Item = (NodeId, (Mono, Duration))> {
+        let own = self.own.iter().filter(|own| own.gate != Gate::Refused);
+        own.flat_map(|own| &own.witnesses).filter_map(|(id, w)| Some((*id, w.pending_query()?)))
     }
 
     fn own_wakeup(&self) -> Option<Mono> {
@@ -264,6 +283,10 @@ impl Witness {
         if self.compare_at.is_some_and(|at| at <= now.mono) {
             self.compare_at = None;
             self.compare(now);
+        }
+        let due: Vec<_> = self.pending_queries().filter(|(_, (at, _))| *at <= now.mono).collect();
+        for (peer, (_, delay)) in due {
+            self.query(now, peer, (delay * 2).min(SUBMIT_AGAIN));
         }
         let Some(own) = &mut self.own else { return };
         if matches!(own.gate, Gate::Asking { until } if until <= now.mono) {

@@ -63,7 +63,7 @@ impl Part for Context<'_, WitnessState> {
             witness.peer_down(peer);
         }
         for (peer, link) in up {
-            witness.peer_up(peer, link);
+            witness.peer_up(now, peer, link);
         }
         if witness.next_wakeup().is_some_and(|at| at <= now.mono) {
             witness.wake(now);

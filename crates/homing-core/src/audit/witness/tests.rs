@@ -108,7 +108,7 @@ fn join(nodes: &mut [Node]) {
     let ids: Vec<NodeId> = nodes.iter().map(Node::id).collect();
     for node in nodes {
         let me = node.id();
-        ids.iter().filter(|id| **id != me).for_each(|id| node.machine.peer_up(*id, LINK));
+        ids.iter().filter(|id| **id != me).for_each(|id| node.machine.peer_up(START, *id, LINK));
     }
 }
 
@@ -149,11 +149,36 @@ fn a_log_restored_from_an_old_copy_signs_nothing() {
     restored.open(later(20));
     nodes[0] = restored;
     let witness = nodes[1].id();
-    nodes[0].machine.peer_up(witness, LINK);
+    nodes[0].machine.peer_up(START, witness, LINK);
     settle(later(20), &mut nodes);
     assert!(nodes[0].refused() && !nodes[0].released());
     wake(later(60), &mut nodes);
     assert!(!nodes[0].released());
+}
+
+#[test]
+fn a_lost_query_is_repeated_on_the_same_link_until_it_is_answered() {
+    let mut nodes = [Node::new(1), Node::new(2)];
+    nodes[0].open(START);
+    nodes[0].append(START, "entry");
+    join(&mut nodes);
+    let mut lost = Vec::new();
+    for second in 0..130 {
+        let machine = &mut nodes[0].machine;
+        if machine.next_wakeup().is_some_and(|at| at <= later(second).mono) {
+            machine.wake(later(second));
+        }
+        while let Some(output) = machine.poll_output() {
+            if matches!(output, WitnessOutput::Send(_, WitnessMessage::Query(_))) {
+                lost.push(second);
+            }
+        }
+    }
+    assert_eq!(lost, [0, 2, 6, 14, 30, 62, 122]);
+    wake(later(182), &mut nodes);
+    wake(later(185), &mut nodes);
+    assert_eq!(nodes[0].cosigners(), 1);
+    assert_eq!(nodes[0].machine.pending_queries().count(), 0);
 }
 
 #[test]
@@ -162,13 +187,13 @@ fn a_lost_request_is_repeated_on_the_next_link() {
     nodes[0].leaves.push(Hash::leaf(b"entry"));
     nodes[0].open(START);
     let witness = nodes[1].id();
-    nodes[0].machine.peer_up(witness, LINK);
+    nodes[0].machine.peer_up(START, witness, LINK);
     while nodes[0].machine.poll_output().is_some() {}
-    nodes[0].machine.peer_up(witness, LINK);
+    nodes[0].machine.peer_up(START, witness, LINK);
     assert!(nodes[0].machine.poll_output().is_none(), "the same link is no news");
     let owner = nodes[0].id();
-    nodes[1].machine.peer_up(owner, LINK);
-    nodes[0].machine.peer_up(witness, LinkId(2));
+    nodes[1].machine.peer_up(START, owner, LINK);
+    nodes[0].machine.peer_up(START, witness, LinkId(2));
     settle(later(1), &mut nodes);
     wake(later(10), &mut nodes);
     assert_eq!(nodes[0].cosigners(), 1);
@@ -304,7 +329,7 @@ fn an_old_copy_that_grew_beyond_what_its_witness_saw_is_refused() {
     assert!(nodes[0].released());
     // The witness comes back: its three entries are not the first three of these seven.
     let witness = nodes[1].id();
-    nodes[0].machine.peer_up(witness, LINK);
+    nodes[0].machine.peer_up(START, witness, LINK);
     settle(later(50), &mut nodes);
     wake(later(60), &mut nodes);
     assert!(nodes[0].refused() && nodes[0].cosigners() == 0);
@@ -420,13 +445,13 @@ fn a_peer_that_comes_later_is_told_what_was_cosigned() {
     let mut nodes = [Node::new(1), Node::new(2), Node::new(3)];
     nodes[0].open(START);
     let (owner, witness, third) = (nodes[0].id(), nodes[1].id(), nodes[2].id());
-    nodes[0].machine.peer_up(witness, LINK);
-    nodes[1].machine.peer_up(owner, LINK);
+    nodes[0].machine.peer_up(START, witness, LINK);
+    nodes[1].machine.peer_up(START, owner, LINK);
     settle(START, &mut nodes);
     nodes[0].append(later(1), "entry");
     wake(later(4), &mut nodes);
     assert_eq!(nodes[0].cosigners(), 1);
-    nodes[1].machine.peer_up(third, LINK);
+    nodes[1].machine.peer_up(START, third, LINK);
     nodes[1].machine.wake(later(14));
     let told = std::iter::from_fn(|| nodes[1].machine.poll_output());
     let seen = |output| matches!(output, WitnessOutput::Send(to, WitnessMessage::Observation(_)) if to == third);
@@ -441,7 +466,7 @@ fn network(count: u8, linked: impl Fn(usize, usize) -> bool) -> Vec<Node> {
         node.open(START);
         node.append(START, "first");
         for b in (0..ids.len()).filter(|b| a != *b && linked(a.min(*b), a.max(*b))) {
-            node.machine.peer_up(ids[b], LINK);
+            node.machine.peer_up(START, ids[b], LINK);
         }
     }
     run_for_a_minute(0, &mut nodes);
@@ -489,7 +514,7 @@ fn a_split_view_is_detected_among_hubs() {
         let (mut copy, victim) = (Node::new(0), nodes[1].id());
         copy.leaves = vec![Hash::leaf(b"first"), Hash::leaf(b"forged")];
         copy.open(later(60));
-        copy.machine.peer_up(victim, LINK);
+        copy.machine.peer_up(START, victim, LINK);
         nodes[0].machine.peer_down(victim);
         std::mem::swap(&mut nodes[0], &mut copy);
         run_for_a_minute(60, &mut nodes);
