@@ -1,6 +1,5 @@
 //! The demo's temporary directory and child processes.
 
-use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,7 +9,8 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time after which a step counts as hung. On an idle machine, each takes under a second.
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A temporary directory; its processes end with [`Sandbox::close`].
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl Sandbox {
         let stdout = child.stdout.take().expect("stdout is piped");
         self.children.lock().await.push((name.to_owned(), child));
         let mut lines = BufReader::new(stdout).lines();
-        let line = tokio::time::timeout(START_TIMEOUT, lines.next_line()).await;
+        let line = tokio::time::timeout(STEP_TIMEOUT, lines.next_line()).await;
         match line.ok().and_then(Result::ok).flatten() {
             Some(line) => match serde_json::from_str::<ApiError>(&line) {
                 Ok(error) => Err(error),
@@ -95,18 +95,6 @@ impl Sandbox {
         }
         let _ = std::fs::remove_dir_all(&self.dir);
     }
-}
-
-/// Finds two consecutive free UDP ports and returns the first.
-pub(super) fn free_udp_pair() -> Result<u16, ApiError> {
-    for _ in 0..64 {
-        let first = UdpSocket::bind("127.0.0.1:0").map_err(|e| internal_error("a UDP port", &e))?;
-        let port = first.local_addr().map_err(|e| internal_error("a UDP port", &e))?.port();
-        if port < u16::MAX && UdpSocket::bind(("127.0.0.1", port + 1)).is_ok() {
-            return Ok(port);
-        }
-    }
-    Err(ApiError::new(Code::PortInUse, "cannot find two consecutive free UDP ports"))
 }
 
 fn start_failure(name: &str, home: &Path) -> ApiError {

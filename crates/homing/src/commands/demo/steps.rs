@@ -8,11 +8,10 @@ use homing_api::trust::{ApproveRequest, HandshakeRequest, TrustState};
 use homing_api::{ApiError, Client, Code};
 use tokio::time::Instant;
 
-use super::sandbox::{Sandbox, free_udp_pair, internal_error};
+use super::sandbox::{STEP_TIMEOUT, Sandbox, internal_error};
 use super::{Printer, Report};
 use crate::render::words;
 
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_millis(1_800);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -48,9 +47,8 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
 
 async fn open_relay(sandbox: &Sandbox, to: &Printer) -> Result<String, ApiError> {
     to.inform("Starting a relay and two agents on this machine's loopback addresses.\n");
-    let quic = free_udp_pair()?.to_string();
     let flags =
-        ["--listen", "127.0.0.1:0", "--quic-port", &quic, "--hostname", "127.0.0.1", "--json"];
+        ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1", "--json"];
     let line = sandbox.start("relay", &[&["relay", "serve"], flags.as_slice()].concat()).await?;
     let ready: serde_json::Value =
         serde_json::from_str(&line).map_err(|e| internal_error("the relay", &e))?;
@@ -97,7 +95,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     until("my-agent finds agent-b", async || match asker.handshake(&request).await {
         Ok(change) => Ok(Some(change)),
         // The relay may not have agent-b's record yet.
-        Err(error) if error.code == Code::NotFound => Ok(None),
+        Err(error) if error.code == Code::NotFound || error.retryable => Ok(None),
         Err(error) => Err(error),
     })
     .await?;
@@ -148,12 +146,15 @@ async fn move_agent(
 async fn answered_by_new(watcher: &Client, sandbox: &Sandbox) -> Result<(Pong, Instant), ApiError> {
     let socket = sandbox.home("host-3").join("homing.sock");
     let deadline = Instant::now() + STEP_TIMEOUT;
+    // Short attempts measure the gap closely; longer ones succeed on a busy machine too.
+    let mut timeout = Duration::from_millis(300);
     loop {
-        match watcher.ping("my-agent", Duration::from_millis(300)).await {
+        match watcher.ping("my-agent", timeout).await {
             Ok(pong) if socket.exists() => return Ok((pong, Instant::now())),
             Err(error) if Instant::now() >= deadline => return Err(error),
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
+        timeout = (timeout + POLL_INTERVAL * 5).min(PING_TIMEOUT);
     }
 }
 
