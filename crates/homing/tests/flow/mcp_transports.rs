@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::flow::mcp::pair;
 use crate::flow::python::{self, Program};
-use crate::support::{Home, Running};
+use crate::support::{Home, Running, agent, relay};
 
 /// The body with which the Python SDK 1.12 rejects an unknown session.
 const PYTHON_SESSION_LOST: &str = "Bad Request: No valid session ID provided";
@@ -320,6 +320,36 @@ fn a_stdio_session_survives_oversized_messages_and_cancellations_and_stops_its_s
     client.terminate();
     assert_eq!(client.exit_code(), 143);
     until("the server stops", stopped);
+}
+
+#[test]
+fn retry_waits_for_an_approval_but_not_after_a_revocation() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
+    let script = r#"read -r line; echo '{"jsonrpc":"2.0","id":1,"result":{}}'"#;
+    assert_eq!(b.run(&["mcp", "expose", "--", "sh", "-c", script]).code, 0);
+    a.until_ok(&["handshake", "agent-b"]);
+    let connect = ["mcp", "connect", "agent-b", "--retry", "--timeout", "120s"];
+    let start = || {
+        let log = std::fs::File::create(a.path("stderr")).unwrap();
+        let mut command = a.command(&connect);
+        Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn().unwrap())
+    };
+    let stderr = || std::fs::read_to_string(a.path("stderr")).unwrap();
+    let mut client = start();
+    writeln!(client.0.stdin.as_mut().unwrap(), "{}", request(1, "ping")).unwrap();
+    until("the client waits", || stderr().contains("not approved you yet; retrying"));
+    b.until_ok(&["approve", &a.node_id()]);
+    let mut line = String::new();
+    BufReader::new(client.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
+    assert!(line.contains("\"result\""), "{line}{}", stderr());
+    drop(client);
+
+    a.json(&["trust", "revoke", "agent-b", "--yes"]);
+    let mut client = start();
+    let status = until("the client exits", || client.0.try_wait().unwrap());
+    assert_eq!(status.code(), Some(5), "{}", stderr());
+    assert!(!stderr().contains("retrying"), "{}", stderr());
 }
 
 #[test]

@@ -19,6 +19,8 @@ pub(super) const SILENT_EXITS_MAX: u32 = 5;
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The longest delay of `--retry`, and how long it continues once the client has closed its input.
 pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+/// How long `--retry` waits for an approval that may be on its way, unless `--timeout` is given.
+pub(super) const APPROVAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The delay before an event stream is reopened, unless the server sets one with `retry:`.
 pub(super) const RESUME_DELAY: Duration = Duration::from_secs(1);
 /// Prevents a busy loop when a server sends `retry: 0`.

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_api::client::RawStream;
+use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
 use tokio::time::Instant;
 
-use super::limits::{RETRY_DELAY, RETRY_DELAY_MAX};
+use super::limits::{APPROVAL_TIMEOUT, RETRY_DELAY, RETRY_DELAY_MAX};
 use super::local::LocalClient;
 use crate::commands::tunnel::Tunnel;
 use crate::output;
@@ -34,7 +35,7 @@ impl Remote {
         Self { tunnel, client, retry, timeout, has_connected: AtomicBool::new(false) }
     }
 
-    /// Opens a stream; with `--retry`, waits for the peer to become reachable.
+    /// Opens a stream; with `--retry`, waits for the peer to become reachable or to approve.
     pub(super) async fn open(&self) -> Result<RawStream, ApiError> {
         let (started, mut delay) = (Instant::now(), RETRY_DELAY);
         loop {
@@ -47,13 +48,32 @@ impl Remote {
             };
             // Without this limit the process would outlive a client that has exited.
             let timeout = self.timeout.or(self.client.input_ended().then_some(RETRY_DELAY_MAX));
-            if !self.retries(&error) || timeout.is_some_and(|t| started.elapsed() >= t) {
+            let is_late = |limit| started.elapsed() >= limit;
+            let retries = if self.expects_approval(&error).await {
+                !is_late(timeout.unwrap_or(APPROVAL_TIMEOUT))
+            } else {
+                self.retries(&error) && !timeout.is_some_and(is_late)
+            };
+            if !retries {
                 return Err(error);
             }
             output::inform(&format!("{error}; retrying"));
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(RETRY_DELAY_MAX);
         }
+    }
+
+    /// Returns whether `--retry` was given and the first stream failed only because the answer to
+    /// our handshake had not arrived. It may have arrived since.
+    async fn expects_approval(&self, error: &ApiError) -> bool {
+        let is_first = !self.has_connected.load(Ordering::Relaxed);
+        if !self.retry || !is_first || error.code != Code::PeerNotTrusted {
+            return false;
+        }
+        let shown = self.tunnel.client.trust_show(&self.tunnel.peer).await;
+        shown.is_ok_and(|shown| {
+            matches!(shown.entry.trust.state, TrustState::Requested | TrustState::Mutual)
+        })
     }
 
     /// Returns whether `--retry` was given and covers this error.
