@@ -224,10 +224,16 @@ impl Agent {
     /// Returns the tail of the daemon's log, for failure messages.
     #[must_use]
     pub fn log_tail(&self) -> String {
+        self.last_log_lines(25)
+    }
+
+    /// Works like [`Self::log_tail`] with a chosen number of lines.
+    #[must_use]
+    pub fn last_log_lines(&self, count: usize) -> String {
         let read = |name: &str| fs::read_to_string(self.home.path().join(name)).unwrap_or_default();
         let text = read("lab.log") + &read("daemon.log");
         let lines: Vec<&str> = text.lines().collect();
-        let tail = lines[lines.len().saturating_sub(25)..].join("\n    ");
+        let tail = lines[lines.len().saturating_sub(count)..].join("\n    ");
         format!("    log of {}:\n    {tail}", self.name)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,12 @@ use homing_testing::WAIT_LIMIT;
 
 /// The interval for polling a child process.
 const POLL: Duration = Duration::from_millis(2);
+
+/// How long after its time limit a child's output may still arrive. Its own children can keep the
+/// pipes open for ever.
+const OUTPUT_GRACE: Duration = Duration::from_secs(5);
+/// The lines that a failure message quotes from each end of an output.
+const QUOTED_LINES: usize = 3;
 
 /// The result of a child process.
 #[derive(Clone, Debug)]
@@ -32,6 +39,23 @@ impl Finished {
     pub fn ok(&self) -> bool {
         self.code == Some(0)
     }
+
+    /// Describes how it ended, with the first and last lines of stderr, or else of stdout.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let output = if self.stderr.trim().is_empty() { &self.stdout } else { &self.stderr };
+        let mut lines: Vec<_> =
+            output.lines().filter(|line| line.contains(char::is_alphanumeric)).collect();
+        if lines.len() > 2 * QUOTED_LINES {
+            lines.drain(QUOTED_LINES..lines.len() - QUOTED_LINES);
+        }
+        let end = match self.code {
+            Some(code) => format!("exit {code}"),
+            None if self.timed_out => "timed out".to_owned(),
+            None => "killed".to_owned(),
+        };
+        format!("{end} after {:.1?}\n{}", self.elapsed, lines.join("\n"))
+    }
 }
 
 /// Runs `command` to completion, or kills it after `limit`.
@@ -50,8 +74,8 @@ pub fn run(mut command: Command, input: &str, limit: Duration) -> Result<Finishe
     let stderr = drain(child.stderr.take());
     let (code, timed_out) = wait(&mut child, started + limit)?;
     let elapsed = started.elapsed();
-    let stdout = stdout.join().unwrap_or_default();
-    let stderr = stderr.join().unwrap_or_default();
+    let deadline = started + limit.max(elapsed) + OUTPUT_GRACE;
+    let (stdout, stderr) = (collect(&stdout, deadline), collect(&stderr, deadline));
     Ok(Finished { code, stdout, stderr, elapsed, timed_out })
 }
 
@@ -84,12 +108,37 @@ fn wait(child: &mut Child, deadline: Instant) -> Result<(Option<i32>, bool)> {
 }
 
 /// Drains a pipe in the background, so that the child never blocks on output.
-fn drain(pipe: Option<impl Read + Send + 'static>) -> thread::JoinHandle<String> {
+fn drain(pipe: Option<impl Read + Send + 'static>) -> Receiver<Vec<u8>> {
+    let (sender, chunks) = mpsc::channel();
     thread::spawn(move || {
-        let mut bytes = Vec::new();
-        if let Some(mut pipe) = pipe {
-            let _ = pipe.read_to_end(&mut bytes);
+        let Some(mut pipe) = pipe else { return };
+        let mut buffer = [0; 8_192];
+        while let Ok(count @ 1..) = pipe.read(&mut buffer) {
+            let _ = sender.send(buffer[..count].to_vec());
         }
-        String::from_utf8_lossy(&bytes).into_owned()
-    })
+    });
+    chunks
+}
+
+/// Returns what a pipe delivers until it closes or `deadline` passes.
+fn collect(chunks: &Receiver<Vec<u8>>, deadline: Instant) -> String {
+    let next = || chunks.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok();
+    let bytes: Vec<u8> = std::iter::from_fn(next).flatten().collect();
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_described_with_both_ends_of_stderr() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo out; seq 9 >&2; exit 3"]);
+        let text = run(command, "", WAIT_LIMIT).unwrap().describe();
+        assert!(
+            text.starts_with("exit 3 after ") && text.ends_with("s\n1\n2\n3\n7\n8\n9"),
+            "{text}"
+        );
+    }
 }

@@ -20,7 +20,7 @@ const HANG_LIMIT: Duration = Duration::from_secs(600);
 
 /// A lab test.
 pub(crate) struct Scenario {
-    /// The test name. It starts with [`TIMED`] if the scenario sets a limit on a recovery time.
+    /// The test name. It starts with [`TIMED`] if the scenario sets a limit on real time.
     pub(crate) name: &'static str,
     /// Whether the scenario runs daemons rather than plain sockets.
     pub(crate) needs_binary: bool,
@@ -171,8 +171,10 @@ impl Tally {
                 self.passed += 1;
             }
             Outcome::Failed(reason) => {
-                println!("scenario {name} ... FAILED ({seconds:.1} s)\n  {reason}");
-                self.failed.push(format!("{name}: {reason}"));
+                // CI services know libtest's line, and xtask's summary quotes the lines with a bar.
+                let reason = reason.replace('\n', "\n  | ");
+                println!("test {name} ... FAILED\n  | after {seconds:.1} s: {reason}");
+                self.failed.push(name.to_owned());
             }
             Outcome::Skipped(reason) => {
                 println!("SKIPPED: {name}: {reason}");

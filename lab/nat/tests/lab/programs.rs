@@ -6,9 +6,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use homing_lab::agent::{Agent, Lines, Relay, binary};
 use homing_lab::exec::{self, Finished};
 use homing_lab::nat::Nat::PortRestricted;
@@ -21,7 +21,7 @@ use crate::world::{World, ms, until, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
-        name: "five_minutes_from_the_binary_to_a_tool_call",
+        name: "timed::five_minutes_from_the_binary_to_a_tool_call",
         needs_binary: true,
         run: five_minutes,
     },
@@ -30,6 +30,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 
 /// The most commands that a new user should have to type.
 const COMMANDS_MAX: usize = 6;
+/// The longest that a new user should need. The MCP SDK has its own limit of 10 s for a step.
+const TIME_MAX: Duration = Duration::from_secs(5 * 60);
 
 fn five_minutes(notes: &mut Notes) -> Result<()> {
     let python = interpreter("HOMING_AGENT_TOOLS", "mcp").map_err(Skip)?;
@@ -60,7 +62,8 @@ fn five_minutes(notes: &mut Notes) -> Result<()> {
     client
         .arg(binary().map_err(anyhow::Error::msg)?)
         .args(["mcp", "connect", "agent-b", "--retry"]);
-    let done = finished(client)?;
+    let done = finished(client)
+        .map_err(|error| anyhow!("{error}\n{}\n{}", a.last_log_lines(4), b.last_log_lines(4)))?;
     let took = begun.elapsed();
     let said: serde_json::Value =
         serde_json::from_str(&done.stdout).context(done.stdout.clone())?;
@@ -73,7 +76,7 @@ fn five_minutes(notes: &mut Notes) -> Result<()> {
         tools.len()
     ));
     notes.add(format!("{typed} commands, {} from the first to the answer", ms(took)));
-    ensure!(typed <= COMMANDS_MAX, "{typed} commands");
+    ensure!(typed <= COMMANDS_MAX && took <= TIME_MAX, "{typed} commands in {}", ms(took));
     Ok(())
 }
 
@@ -340,7 +343,7 @@ fn ssh(pair: &mut Pair) -> Row {
 fn finished(command: Command) -> Result<Finished> {
     let shown = format!("{command:?}");
     let done = exec::run(command, "", WAIT_LIMIT)?;
-    ensure!(done.ok(), "{shown}: exit {:?}: {}{}", done.code, done.stdout, done.stderr);
+    ensure!(done.ok(), "{shown}: {}", done.describe());
     Ok(done)
 }
 
@@ -355,7 +358,8 @@ fn interpreter(variable: &str, library: &str) -> Result<PathBuf, String> {
     let named = std::env::var_os(variable).map(|folder| Path::new(&folder).join("bin/python"));
     let named = named.ok_or_else(|| format!("{variable} names no environment with {library}"))?;
     let mut import = Command::new(&named);
-    import.args(["-c", &format!("import {library}")]);
+    // Finding the library is enough; importing it takes seconds.
+    import.args(["-c", &format!("import importlib.util as u; assert u.find_spec('{library}')")]);
     let done = exec::run(import, "", WAIT_LIMIT);
     done.is_ok_and(|done| done.ok())
         .then_some(named)
