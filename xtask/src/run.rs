@@ -78,6 +78,8 @@ impl Run {
     fn new(root: &Path, program: OsString, args: &[&str]) -> Self {
         let mut command = Command::new(program);
         command.current_dir(root).args(args).stdin(Stdio::null());
+        // Packages are installed uncompiled, so without the cache each import would compile them.
+        command.env_remove("PYTHONDONTWRITEBYTECODE");
         Self(command)
     }
 
