@@ -214,12 +214,21 @@ impl Target {
         }
     }
 
+    /// Returns the TCP port of a server or a URL.
+    #[must_use]
+    pub fn port(&self) -> Option<u16> {
+        match self {
+            Self::Tcp { port, .. } => Some(*port),
+            Self::Url { url } => Url::parse(url).ok()?.port_or_known_default(),
+            _ => None,
+        }
+    }
+
     /// Returns the default service name: the port, or the name of the file or program.
     #[must_use]
     pub fn default_name(&self) -> Option<Service> {
         let text = match self {
-            Self::Tcp { port, .. } => port.to_string(),
-            Self::Url { url } => Url::parse(url).ok()?.port_or_known_default()?.to_string(),
+            Self::Tcp { .. } | Self::Url { .. } => self.port()?.to_string(),
             Self::Unix { path } => path.file_stem()?.to_string_lossy().into_owned(),
             Self::Directory { path } => path.file_name()?.to_string_lossy().into_owned(),
             Self::Command { argv, .. } => {

@@ -3,6 +3,8 @@
 //! In requests, `fleet` is a fleet's name or ID and can be omitted if the agent knows only one.
 //! Operations that sign need the fleet key or a delegate key in the daemon's home directory.
 
+mod policy;
+
 use std::collections::BTreeMap;
 
 use homing_base::{Address, Name, NodeId, PublicKey, RelayRef, Service};
@@ -12,6 +14,7 @@ use crate::peers::Path;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::streams::IncomingStream;
+pub use policy::{ExplainedVerdict, FleetPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy};
 
 /// The response to `GET /v1/fleets`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -405,100 +408,6 @@ pub struct ApplyUpdate {
     pub update: String,
 }
 
-/// The response to `GET /v1/fleets/policy`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct FleetPolicy {
-    /// The schema tag, `homing.fleet_policy/v1`.
-    pub schema: Schema<FleetPolicy>,
-    /// The fleet's name.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub fleet: Name,
-    /// The policy's version; the highest one takes precedence.
-    pub version: u64,
-    /// What happens if no rule matches: `allow` or `deny`.
-    pub default: String,
-    /// The rules, in order.
-    pub rules: Vec<PolicyRule>,
-    /// The policy as TOML.
-    pub text: String,
-}
-
-/// A rule of a fleet's policy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct PolicyRule {
-    /// Its position, counted from 1.
-    pub number: u32,
-    /// `allow` or `deny`.
-    pub action: String,
-    /// The callers: `*`, `tag:TAG`, names or node IDs.
-    pub from: Vec<String>,
-    /// The members being called, in the same form.
-    pub to: Vec<String>,
-    /// The services covered; `null` means all.
-    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
-    pub services: Option<Vec<Service>>,
-    /// The attestation that callers must present, if any.
-    pub require: Option<String>,
-}
-
-/// The request body of `POST /v1/fleets/policy`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct SetPolicy {
-    /// The fleet's name or ID.
-    #[serde(default)]
-    pub fleet: Option<String>,
-    /// The new policy, as TOML.
-    pub policy: String,
-}
-
-/// The request body of `POST /v1/fleets/policy/test`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct TestPolicy {
-    /// The fleet's name or ID.
-    #[serde(default)]
-    pub fleet: Option<String>,
-    /// The caller: a member's name, address or node ID, or `tag:TAG`.
-    pub from: String,
-    /// The member being called, in the same form.
-    pub to: String,
-    /// The service or port.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub service: Service,
-    /// A draft policy to test instead of the fleet's, as TOML.
-    #[serde(default)]
-    pub policy: Option<String>,
-}
-
-/// Whether one member may use a service of another, and why.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct PolicyVerdict {
-    /// The schema tag, `homing.fleet_verdict/v1`.
-    pub schema: Schema<PolicyVerdict>,
-    /// The fleet's name.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub fleet: Name,
-    /// The caller, as given.
-    pub from: String,
-    /// The member being called, as given.
-    pub to: String,
-    /// The service or port.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub service: Service,
-    /// Whether access is allowed.
-    pub allowed: bool,
-    /// The deciding rule; `null` if the default or a limit outside the policy decided.
-    pub rule: Option<PolicyRule>,
-    /// A one-line explanation.
-    pub reason: String,
-}
-
 described! {
     StreamArrival => "homing.incoming_stream/v1",
     FleetList => "homing.fleets/v1",
@@ -508,6 +417,4 @@ described! {
     FleetChange => "homing.fleet_change/v1",
     FleetLedgers => "homing.fleet_ledgers/v1",
     FleetDetails => "homing.fleet_details/v1",
-    FleetPolicy => "homing.fleet_policy/v1",
-    PolicyVerdict => "homing.fleet_verdict/v1",
 }

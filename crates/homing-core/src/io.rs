@@ -40,8 +40,8 @@ pub use discovery::{
     Convergence, DhtContactView, DhtKey, DhtLookup, DhtRole, DhtSettings, DhtView,
 };
 pub use fleets::{
-    Ending, FleetCause, FleetChange, FleetCommand, FleetEvent, FleetFailure, FleetView, FleetWrite,
-    Presence, Roster, RosterEntry,
+    Ending, ExposedPorts, FleetCause, FleetChange, FleetCommand, FleetEvent, FleetFailure,
+    FleetView, FleetWrite, Presence, Roster, RosterEntry,
 };
 pub use gossip::{GossipSettings, GossipStats, GossipView};
 pub use messages::{

@@ -12,6 +12,7 @@ use crate::dht::{DhtLookup, DhtLookupRequest};
 use crate::error::ApiError;
 use crate::exact_json::WithExactJson;
 use crate::find::{FindRequest, Found};
+use crate::fleets::{PolicyVerdict, TestPolicy};
 use crate::messages::{ExactInboxList, InboxList, SendRequest, Sent};
 use crate::network::Netcheck;
 use crate::operations as op;
@@ -61,6 +62,11 @@ impl Client {
     ) -> Result<AttestedResolution, ApiError> {
         let timeout_ms = millis(timeout);
         self.post(op::RESOLVE, &ResolveRequest { what: what.into(), timeout_ms }).await
+    }
+
+    /// Works like [`Client::explain_fleet_policy`] without saying what decided.
+    pub async fn test_fleet_policy(&self, request: &TestPolicy) -> Result<PolicyVerdict, ApiError> {
+        Ok(self.explain_fleet_policy(request).await?.verdict)
     }
 
     /// Searches among the members of a fleet.

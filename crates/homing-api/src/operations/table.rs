@@ -303,8 +303,8 @@ operations! {
     FLEET_POLICY_SET = POST "/v1/fleets/policy" SetPolicy -> FleetChange
         fn set_fleet_policy(request) { node.fleet_admin().set_policy(&request).await }
     /// Explain whether one member may use a service of another
-    FLEET_POLICY_TEST = POST "/v1/fleets/policy/test" TestPolicy -> PolicyVerdict
-        fn test_fleet_policy(request) { node.test_fleet_policy(request).await }
+    FLEET_POLICY_TEST = POST "/v1/fleets/policy/test" TestPolicy -> ExplainedVerdict
+        fn test_fleet_policy as explain_fleet_policy(request) { node.test_fleet_policy(request).await }
 
     // Aliases, the card and settings
     /// List aliases and pinned names

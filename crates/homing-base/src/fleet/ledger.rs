@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::invitation::Reissue;
 use super::limits::{LEDGER_BYTES_MAX, NOTICES_MAX};
+use super::policy::Policies;
 use super::snapshot::Subject;
 use super::{
     Body, FleetError, FleetId, Invitation, Notice, NoticeId, Party, Policy, Reason, Verdict,
@@ -42,7 +43,7 @@ pub struct Ledger {
     compacted: Wall,
     horizon: Wall,
     listed_from: Wall,
-    policy: Option<Notice>,
+    pub(super) policies: Policies,
 }
 
 impl Ledger {
@@ -68,7 +69,7 @@ impl Ledger {
             compacted: Wall::default(),
             horizon: Wall::default(),
             listed_from: Wall::default(),
-            policy: None,
+            policies: Policies::default(),
         }
     }
 
@@ -108,7 +109,7 @@ impl Ledger {
     /// Fails if the key has no authority, the content is invalid or the ledger is full.
     pub fn sign(&mut self, now: Wall, key: &IdentityKey, body: Body) -> Result<Notice, FleetError> {
         if let Body::Policy { policy, .. } = &body {
-            policy.check()?;
+            policy.check_for(Some(&self.name))?;
         }
         let after = self.notices.values().map(|notice| Wall(notice.issued().0.saturating_add(1)));
         let notice =
@@ -136,8 +137,7 @@ impl Ledger {
         if notice.snapshot().is_some() {
             return self.insert_snapshot(notice).map(|()| true);
         }
-        let is_policy = matches!(notice.body(), Body::Policy { .. });
-        if is_policy && self.policy.as_ref().is_some_and(|held| held.order() > notice.order()) {
+        if self.policies.is_outdated(&notice) {
             return Ok(false);
         }
         // A signer of version 0.1 makes no snapshots, and relies on this to make room.
@@ -240,7 +240,7 @@ impl Ledger {
                 insert_sorted(&mut self.snapshots, &notice);
             }
             Body::Policy { .. } => {
-                if let Some(old) = self.policy.replace(notice.clone()) {
+                for old in self.policies.insert(notice.clone()) {
                     self.notices.remove(&old.id());
                     self.bytes -= old.bytes().len();
                 }
@@ -277,11 +277,10 @@ impl Ledger {
         }
     }
 
-    /// Prepares a policy with the next version number.
+    /// Prepares a policy that replaces every policy in this ledger.
     #[must_use]
     pub fn next_policy(&self, policy: Policy) -> Body {
-        let version = self.policy().map_or(1, |(version, _)| version.saturating_add(1));
-        Body::Policy { version, policy }
+        self.policies.successor(policy)
     }
 
     /// Prepares a rotation that keeps every notice in this ledger valid.
@@ -349,8 +348,7 @@ impl Ledger {
     /// Returns the current policy and its version.
     #[must_use]
     pub fn policy(&self) -> Option<(u32, &Policy)> {
-        let Body::Policy { version, policy } = self.policy.as_ref()?.body() else { return None };
-        Some((*version, policy))
+        self.policy_notice()?.policy()
     }
 
     /// Returns the latest version of an invitation, unless the ledger has forgotten it.

@@ -34,6 +34,14 @@ pub const MEMBER_TAGS_MAX: usize = 8;
 pub const USES_MAX: u32 = 100_000;
 /// Maximum number of rules in a policy.
 pub const RULES_MAX: usize = 128;
+/// Maximum number of services and port ranges in a rule or a test.
+pub const RULE_SERVICES_MAX: usize = 256;
+/// Maximum size of a policy, which leaves room for the rest of its notice.
+pub const POLICY_BYTES_MAX: usize = NOTICE_BYTES_MAX - 1_024;
+/// Maximum number of earlier policies that a policy names; older ones count as replaced.
+pub const POLICY_ANCESTORS_MAX: usize = 16;
+/// Maximum number of conflicting policies in a ledger; the oldest is dropped.
+pub const POLICIES_MAX: usize = 4;
 /// Maximum length of a token.
 pub const TOKEN_CHARS_MAX: usize = 120_000;
 /// Maximum number of peers in a token.

@@ -34,7 +34,7 @@ pub use invitation::{Invitation, NamePattern, UseLimit};
 pub use ledger::{Ledger, Losses, Usage};
 pub use membership::{Membership, Terms};
 pub use notice::{Body, Notice, NoticeId};
-pub use policy::{Action, Party, Policy, Rule, Selector};
+pub use policy::{Action, Party, Policy, PolicyFault, PolicyPart, PolicyTest, Rule, Selector};
 pub use snapshot::Snapshot;
 pub use token::Token;
 pub use verdict::{Reason, Verdict};

@@ -85,7 +85,7 @@ pub enum Body {
         #[n(0)]
         members: Vec<NodeId>,
     },
-    /// Replaces any policy that was issued earlier.
+    /// Takes the place of any policy that was issued earlier, which conflicts unless it is named.
     #[n(6)]
     Policy {
         /// A counter for display.

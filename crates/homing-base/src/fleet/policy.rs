@@ -3,45 +3,65 @@
 //! ```toml
 //! default = "deny"
 //!
+//! [groups]
+//! stores = ["tag:db", "cache-*"]
+//!
 //! [[rule]]
-//! from = "tag:worker"
-//! to = "tag:db"
-//! services = ["5432"]
+//! from = ["tag:worker", "laptop"]
+//! to = "group:stores"
+//! services = ["5432", "8000-8100"]
 //! ```
+//! `check` refuses what can never match, `shadows` finds rules that never decide, `wire` has the
+//! signed form, and `succession` tells a replacement from a conflict.
 
+mod check;
+mod selector;
+mod services;
+mod shadows;
+mod succession;
+mod wire;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::error::{FleetError, within};
-use super::limits::RULES_MAX;
-use super::{Reason, Verdict};
+use super::{Ledger, Reason, Verdict};
 use crate::attestation::Requirement;
-use crate::limits::SERVICES_MAX;
 use crate::{Name, NodeId, Service};
-
-/// The wildcard in a list of services; policy files may also write it as `*`.
-const ALL: &str = "all";
+pub use check::{PolicyFault, PolicyPart};
+pub use selector::Selector;
+pub(super) use succession::Policies;
 
 /// The rules that say which members may use which services.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
-#[cbor(map)]
+///
+/// Two policies are equal if they say the same, whichever policies they replace.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Policy {
     /// The outcome when no rule matches.
-    #[n(1)]
     pub default: Action,
+    /// The sets of members that rules and tests refer to as `group:NAME`.
+    #[serde(default, alias = "group", skip_serializing_if = "BTreeMap::is_empty")]
+    pub groups: BTreeMap<Name, Selector>,
     /// The rules, in the order they are tried.
-    #[n(2)]
     #[serde(default, rename = "rule", alias = "rules", skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<Rule>,
+    /// The verdicts that the signer expects. They have no effect on access.
+    #[serde(default, rename = "test", alias = "tests", skip_serializing_if = "Vec::is_empty")]
+    pub tests: Vec<PolicyTest>,
+    #[serde(skip)]
+    lineage: Option<succession::Lineage>,
+    /// Whether it was signed with port ranges that older members take for names.
+    #[serde(skip)]
+    has_bare_ranges: bool,
 }
 
 /// The outcome of a rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
 #[cbor(index_only)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
@@ -65,9 +85,9 @@ pub struct Rule {
     /// The members that offer the services.
     #[n(2)]
     pub to: Selector,
-    /// Service names, port numbers or `all`.
+    /// Service names, port numbers, ranges such as `8000-8100`, or `all`.
     #[n(3)]
-    #[serde(deserialize_with = "services")]
+    #[serde(deserialize_with = "services::deserialize")]
     pub services: Vec<Service>,
     /// The outcome; `None` allows.
     #[n(4)]
@@ -83,23 +103,28 @@ pub struct Rule {
     pub comment: Option<String>,
 }
 
-/// A set of members.
+/// Verdicts that must hold before a policy is signed.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[cbor(map)]
+#[serde(deny_unknown_fields)]
 #[non_exhaustive]
-pub enum Selector {
-    /// Every member, written as `*`.
+pub struct PolicyTest {
+    /// The callers, each of which is tested.
     #[n(1)]
-    Any,
-    /// The members with a tag, written as `tag:worker`.
+    pub from: Selector,
+    /// The members being called, each of which is tested.
     #[n(2)]
-    Tag(#[n(0)] Name),
-    /// The holder of a name.
+    pub to: Selector,
+    /// The services that must be allowed.
     #[n(3)]
-    Name(#[n(0)] Name),
-    /// One identity.
+    #[serde(default, deserialize_with = "services::deserialize")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<Service>,
+    /// The services that must be denied.
     #[n(4)]
-    Node(#[n(0)] NodeId),
+    #[serde(default, deserialize_with = "services::deserialize")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deny: Vec<Service>,
 }
 
 /// The facts about a member that a policy depends on.
@@ -121,60 +146,116 @@ impl Policy {
     /// Creates a policy without rules.
     #[must_use]
     pub fn new(default: Action) -> Self {
-        Self { default, rules: Vec::new() }
-    }
-
-    /// Checks a policy before it is signed.
-    ///
-    /// # Errors
-    /// Returns [`FleetError::Invalid`], which names the rule at fault.
-    pub fn check(&self) -> Result<(), FleetError> {
-        self.check_limits()?;
-        for (number, rule) in (1..).zip(&self.rules) {
-            let problem = match rule.require.as_deref().map(Requirement::from_str) {
-                _ if rule.services.is_empty() => "`services` cannot be empty".to_owned(),
-                Some(_) if rule.denies() => "a deny rule cannot have `require`".to_owned(),
-                Some(Err(error)) => error.to_string(),
-                _ => continue,
-            };
-            return Err(FleetError::Invalid(format!("rule {number}: {problem}")));
+        Self {
+            default,
+            groups: BTreeMap::new(),
+            rules: Vec::new(),
+            tests: Vec::new(),
+            lineage: None,
+            has_bare_ranges: false,
         }
-        Ok(())
-    }
-
-    pub(super) fn check_limits(&self) -> Result<(), FleetError> {
-        within("rules", self.rules.len(), RULES_MAX)?;
-        for (number, rule) in (1..).zip(&self.rules) {
-            within(&format!("services in rule {number}"), rule.services.len(), SERVICES_MAX)?;
-            if rule.require.iter().chain(&rule.comment).any(|text| text.contains(char::is_control))
-            {
-                return Err(FleetError::Invalid(format!(
-                    "rule {number} contains control characters"
-                )));
-            }
-        }
-        Ok(())
     }
 
     /// Decides whether `from` may use a service of `to`.
     #[must_use]
     pub fn decide(&self, from: Party<'_>, to: Party<'_>, service: &Service) -> Verdict {
+        self.first_match(from, to, service, None)
+    }
+
+    /// Decides for a service behind which `to` exposes `ports`.
+    ///
+    /// A rule about one of the ports can deny the service or require attestation for it. It cannot
+    /// allow more than [`Policy::decide`] does, because only `to` knows the ports.
+    #[must_use]
+    pub fn decide_exposed(
+        &self,
+        from: Party<'_>,
+        to: Party<'_>,
+        service: &Service,
+        ports: &[u16],
+    ) -> Verdict {
+        let leniency = |verdict: &Verdict| (verdict.allowed, verdict.requirement.is_none());
+        let by_port = ports.iter().map(|port| self.first_match(from, to, service, Some(*port)));
+        by_port.fold(self.decide(from, to, service), |strictest, next| {
+            if leniency(&next) < leniency(&strictest) { next } else { strictest }
+        })
+    }
+
+    fn first_match(
+        &self,
+        from: Party<'_>,
+        to: Party<'_>,
+        service: &Service,
+        port: Option<u16>,
+    ) -> Verdict {
         if service.is_for_all_trusted() {
             return Verdict::allow(Reason::BuiltIn);
         }
         for (limit, reason) in [(from.uses, Reason::NotUsable), (to.offers, Reason::NotOffered)] {
-            if limit.is_some_and(|list| !list.contains(service) && !has_wildcard(list)) {
+            if limit.is_some_and(|list| !list.contains(service) && !services::has_wildcard(list)) {
                 return Verdict::deny(reason);
             }
         }
-        match (1..).zip(&self.rules).find(|(_, rule)| rule.matches(from, to, service)) {
+        let applies = |rule: &Rule| {
+            (rule.covers(service) || port.is_some_and(|port| rule.covers_port(port)))
+                && self.selects(&rule.from, from)
+                && self.selects(&rule.to, to)
+        };
+        match (1..).zip(&self.rules).find(|(_, rule)| applies(rule)) {
             Some((number, rule)) => rule.verdict(number),
-            None if is_sensitive(service) => Verdict::deny(Reason::Sensitive),
+            None if services::is_sensitive(service) => Verdict::deny(Reason::Sensitive),
             None if self.default == Action::Allow => Verdict::allow(Reason::Default(self.default)),
             None => Verdict::deny(Reason::Default(self.default)),
         }
     }
+
+    /// Lists the items of a selector, with each group replaced by its own items.
+    pub fn expand<'a>(&'a self, selector: &'a Selector) -> impl Iterator<Item = &'a Selector> {
+        selector.items().iter().flat_map(|item| match item {
+            Selector::Group(name) => self.groups.get(name).map_or(&[][..], Selector::items),
+            _ => std::slice::from_ref(item),
+        })
+    }
+
+    /// Returns whether a selector, which may refer to this policy's groups, contains the member.
+    #[must_use]
+    pub fn selects(&self, selector: &Selector, party: Party<'_>) -> bool {
+        self.expand(selector).any(|item| item.matches(party))
+    }
+
+    /// Returns whether any rule applies to a caller because it holds this name.
+    #[must_use]
+    pub fn names_caller(&self, name: &Name) -> bool {
+        let mut callers = self.rules.iter().flat_map(|rule| self.expand(&rule.from));
+        callers.any(|item| item.matches_name(name))
+    }
 }
+
+impl Ledger {
+    /// Applies the current policy as [`Policy::decide_exposed`] does; without one, it denies.
+    #[must_use]
+    pub fn decide_exposed(
+        &self,
+        from: Party<'_>,
+        to: Party<'_>,
+        service: &Service,
+        ports: &[u16],
+    ) -> Verdict {
+        match self.policy() {
+            Some((_, policy)) => policy.decide_exposed(from, to, service, ports),
+            None => self.decide(from, to, service),
+        }
+    }
+}
+
+impl PartialEq for Policy {
+    fn eq(&self, other: &Self) -> bool {
+        (self.default, &self.groups, &self.rules, &self.tests)
+            == (other.default, &other.groups, &other.rules, &other.tests)
+    }
+}
+
+impl Eq for Policy {}
 
 impl Rule {
     /// Creates a rule that allows the services.
@@ -183,15 +264,10 @@ impl Rule {
         Self { from, to, services, action: None, require: None, comment: None }
     }
 
-    fn denies(&self) -> bool {
+    /// Returns whether the rule refuses access.
+    #[must_use]
+    pub fn denies(&self) -> bool {
         self.action == Some(Action::Deny)
-    }
-
-    fn matches(&self, from: Party<'_>, to: Party<'_>, service: &Service) -> bool {
-        let by_wildcard = has_wildcard(&self.services) && (self.denies() || !is_sensitive(service));
-        (by_wildcard || self.services.contains(service))
-            && self.from.matches(from)
-            && self.to.matches(to)
     }
 
     fn verdict(&self, number: usize) -> Verdict {
@@ -204,43 +280,15 @@ impl Rule {
     }
 }
 
-impl Selector {
-    /// Returns whether the set contains this member.
-    #[must_use]
-    pub fn matches(&self, party: Party<'_>) -> bool {
-        match self {
-            Self::Any => true,
-            Self::Tag(tag) => party.tags.contains(tag),
-            Self::Name(name) => party.name == Some(name),
-            Self::Node(node_id) => party.node_id == *node_id,
+impl<'de> Deserialize<'de> for Action {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        match text.to_ascii_lowercase().as_str() {
+            "allow" => Ok(Self::Allow),
+            "deny" => Ok(Self::Deny),
+            _ => Err(serde::de::Error::unknown_variant(&text, &["allow", "deny"])),
         }
     }
-}
-
-fn has_wildcard(services: &[Service]) -> bool {
-    services.iter().any(|service| service.as_str() == ALL)
-}
-
-/// Returns whether the service exposes the whole host or agent and so could bypass other rules.
-fn is_sensitive(service: &Service) -> bool {
-    let name = service.as_str();
-    name == Service::TUN || name == "console" || name.starts_with("console-")
-}
-
-fn services<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Service>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged, expecting = "expected a service name, a port number or \"*\"")]
-    enum Item {
-        Port(u16),
-        Text(String),
-    }
-    let parse = |item| match item {
-        Item::Port(port) => port.to_string().parse::<Service>(),
-        Item::Text(text) if text == "*" => ALL.parse(),
-        Item::Text(text) => text.parse(),
-    };
-    let items = Vec::<Item>::deserialize(deserializer)?;
-    items.into_iter().map(|item| parse(item).map_err(serde::de::Error::custom)).collect()
 }
 
 impl fmt::Display for Action {
@@ -255,47 +303,5 @@ impl fmt::Display for Rule {
         let action = self.action.unwrap_or(Action::Allow);
         write!(f, "{action} {} from {} to {}", services.join(", "), self.from, self.to)?;
         self.require.iter().try_for_each(|required| write!(f, " with attestation {required}"))
-    }
-}
-
-impl fmt::Display for Selector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Any => f.write_str("*"),
-            Self::Tag(tag) => write!(f, "tag:{tag}"),
-            Self::Name(name) => name.fmt(f),
-            Self::Node(node_id) => node_id.fmt(f),
-        }
-    }
-}
-
-impl FromStr for Selector {
-    type Err = FleetError;
-
-    fn from_str(text: &str) -> Result<Self, FleetError> {
-        let parsed = match text.strip_prefix("tag:") {
-            Some(tag) => tag.parse().map(Self::Tag),
-            None if text == "*" => Ok(Self::Any),
-            None => text.parse().map(Self::Node).or_else(|_| text.parse().map(Self::Name)),
-        };
-        parsed.map_err(|_| {
-            FleetError::Invalid(format!(
-                "expected \"*\", \"tag:NAME\", a member's name or a node ID, got {text:?}"
-            ))
-        })
-    }
-}
-
-impl TryFrom<String> for Selector {
-    type Error = FleetError;
-
-    fn try_from(text: String) -> Result<Self, FleetError> {
-        text.parse()
-    }
-}
-
-impl From<Selector> for String {
-    fn from(selector: Selector) -> Self {
-        selector.to_string()
     }
 }

@@ -11,7 +11,7 @@ use minicbor::{Decode, Encode};
 
 use super::error::{FleetError, within};
 use super::limits::{TOKEN_CHARS_MAX, TOKEN_PEERS_MAX, TOKEN_POLICY_BYTES_MAX};
-use super::{Body, Invitation, Ledger, Notice};
+use super::{Invitation, Ledger, Notice};
 use crate::limits::RELAYS_MAX;
 use crate::{IdentityKey, RelayRef, Ticket, cbor};
 
@@ -50,10 +50,8 @@ impl Token {
     /// Fails if the ledger has no such invitation.
     pub fn new(ledger: &Ledger, secret: IdentityKey) -> Result<Self, FleetError> {
         let notice = ledger.invitation(&secret.public()).ok_or_else(damaged)?;
-        let policy = ledger.notices().filter(|notice| {
-            matches!(notice.body(), Body::Policy { .. })
-                && notice.bytes().len() <= TOKEN_POLICY_BYTES_MAX
-        });
+        let policy =
+            ledger.policy_notice().filter(|notice| notice.bytes().len() <= TOKEN_POLICY_BYTES_MAX);
         let ledger =
             Ledger::restore(ledger.authority().chain(policy).chain([notice]).cloned().collect())?;
         Ok(Self { relays: Vec::new(), peers: Vec::new(), secret, notice: notice.clone(), ledger })

@@ -11,6 +11,7 @@ mod fleet_ledger;
 mod foreign_cose;
 mod foreign_ipns;
 mod identity;
+mod policy;
 mod record;
 mod reference;
 mod relay;

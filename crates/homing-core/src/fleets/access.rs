@@ -7,7 +7,7 @@ use homing_base::{Name, NodeId, Now, Service, Wall};
 use super::directory::{Directory, Member};
 use super::queries::is_long_offline;
 use super::{Fleet, Fleets, failure};
-use crate::io::{Failure, FleetCause, FleetView, RosterEntry};
+use crate::io::{ExposedPorts, Failure, FleetCause, FleetView, RosterEntry};
 use crate::message::LookupKey;
 
 impl Fleets {
@@ -79,9 +79,19 @@ impl Fleets {
         to: NodeId,
         service: &Service,
     ) -> impl Iterator<Item = (&Name, Verdict)> {
+        let ports = if to == self.me { self.ports_behind(service) } else { &[] };
         self.shared(now, from, to).map(move |(directory, from, to)| {
-            (directory.ledger.name(), directory.decide(now.wall, from, to, service))
+            (directory.ledger.name(), directory.decide(now.wall, from, to, service, ports))
         })
+    }
+
+    /// Replaces the ports behind this agent's services, to which rules about ports apply.
+    pub fn set_exposed_ports(&mut self, ports: ExposedPorts) {
+        self.exposed_ports = ports;
+    }
+
+    fn ports_behind(&self, service: &Service) -> &[u16] {
+        self.exposed_ports.get(service).map_or(&[], Vec::as_slice)
     }
 
     /// Explains why a peer that is known from a fleet is not a fellow member.

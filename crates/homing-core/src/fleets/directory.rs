@@ -165,6 +165,7 @@ impl Directory {
         from: &Membership,
         to: &Membership,
         service: &Service,
+        ports: &[u16],
     ) -> Verdict {
         let (caller, target) = (self.party(now, from), self.party(now, to));
         let readings = [
@@ -173,7 +174,9 @@ impl Directory {
             (caller, to.party()),
             (from.party(), to.party()),
         ];
-        let verdicts = readings.into_iter().map(|(from, to)| self.ledger.decide(from, to, service));
+        let verdicts = readings
+            .into_iter()
+            .map(|(from, to)| self.ledger.decide_exposed(from, to, service, ports));
         verdicts
             .min_by_key(|verdict| (verdict.allowed, verdict.requirement.is_none()))
             .expect("the array of readings is not empty")

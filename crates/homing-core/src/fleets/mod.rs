@@ -44,6 +44,7 @@ pub struct Fleets {
     /// Whether this node carries the fleets of its peers.
     public: bool,
     software: String,
+    exposed_ports: crate::io::ExposedPorts,
     fleets: BTreeMap<FleetId, Box<Fleet>>,
     /// Fleets whose memberships must not be recovered from peers.
     left: BTreeSet<FleetId>,
@@ -153,6 +154,7 @@ impl Fleets {
             key,
             public,
             software,
+            exposed_ports: BTreeMap::new(),
             fleets: BTreeMap::new(),
             left: BTreeSet::new(),
             uses: BTreeSet::new(),

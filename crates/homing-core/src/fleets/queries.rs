@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice, Selector};
+use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice};
 use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
 
 use super::directory::{Directory, Member};
@@ -184,9 +184,8 @@ impl Fleets {
     /// Asks the seeds who holds a newly claimed name, if other tags claim it or a rule mentions it.
     pub(super) fn confirm_claim(&mut self, now: Now, claim: &Membership) {
         let (id, Some(name)) = (claim.fleet(), &claim.name) else { return };
-        let (directory, selector) = (&self.fleets[&id].directory, Selector::Name(name.clone()));
-        let mut rules = directory.ledger.policy().into_iter().flat_map(|(_, policy)| &policy.rules);
-        let is_relevant = rules.any(|rule| rule.from == selector)
+        let directory = &self.fleets[&id].directory;
+        let is_relevant = directory.ledger.policy().is_some_and(|(_, p)| p.names_caller(name))
             || directory.claimants(name).any(|other| !other.membership.has_tags(&claim.tags));
         if is_relevant && self.has_seed(id) && !self.public {
             for (_, seed) in self.sources(now, id) {

@@ -272,6 +272,7 @@ impl Fleets {
         let dropped: Vec<_> =
             before.notices().map(Notice::id).filter(|id| !directory.ledger.contains(*id)).collect();
         let mut changes: Vec<_> = added.iter().flat_map(changes_in).collect();
+        changes.extend(FleetChange::of_policy(&before, &directory.ledger));
         // Members that lose their invitation, or that only a snapshot removes, are not named.
         let named: BTreeSet<NodeId> = changes.iter().filter_map(removed_member).collect();
         let lost = directory.iter().map(|member| &member.membership).filter(|membership| {
@@ -316,7 +317,6 @@ fn changes_in(notice: &Notice) -> Vec<FleetChange> {
         Body::Removal { members } | Body::Exclusion { members } => {
             members.iter().map(|&member| FleetChange::Removed { member }).collect()
         }
-        Body::Policy { version, .. } => vec![FleetChange::Policy { version: *version }],
         Body::Readmission { members } => {
             members.iter().map(|&member| FleetChange::Readmitted { member }).collect()
         }

@@ -34,7 +34,12 @@ pub enum FleetCommand {
     },
     /// Reports the peers with open streams, so that their links stay up.
     InUse(Vec<NodeId>),
+    /// Reports the ports behind this agent's services, so that rules about ports apply to them.
+    ExposedPorts(ExposedPorts),
 }
+
+/// The TCP ports behind each service that forwards to one. Several programs can share a service.
+pub type ExposedPorts = BTreeMap<Service, Vec<u16>>;
 
 /// A page of members, ordered by node ID.
 #[derive(Clone, Debug)]
@@ -232,6 +237,13 @@ pub enum FleetChange {
         /// Its version.
         version: u32,
     },
+    /// A policy is not in force, because a later one was signed without knowing of it.
+    PolicyConflict {
+        /// Its version.
+        version: u32,
+        /// The key that signed it.
+        signer: PublicKey,
+    },
     /// A key may sign for the fleet.
     Delegated {
         /// The delegate's key.
@@ -250,6 +262,16 @@ pub enum FleetChange {
 }
 
 impl FleetChange {
+    /// Lists what has happened to the policy between two states of a ledger.
+    pub(crate) fn of_policy(before: &Ledger, after: &Ledger) -> Vec<Self> {
+        let current = after.policy().filter(|_| after.policy_notice() != before.policy_notice());
+        let is_new = |lost: &&Notice| !before.overridden_policies().any(|known| known == *lost);
+        let conflicts = after.overridden_policies().filter(is_new).filter_map(|lost| {
+            Some(Self::PolicyConflict { version: lost.policy()?.0, signer: lost.signer() })
+        });
+        current.map(|(version, _)| Self::Policy { version }).into_iter().chain(conflicts).collect()
+    }
+
     /// Returns a stable name for events and the audit log.
     #[must_use]
     pub fn label(&self) -> &'static str {
@@ -265,6 +287,7 @@ impl FleetChange {
             Self::Closed { .. } => "closed",
             Self::Compacted => "compacted",
             Self::Policy { .. } => "policy",
+            Self::PolicyConflict { .. } => "policy_conflict",
             Self::Delegated { .. } => "delegated",
             Self::Dismissed { .. } => "dismissed",
             Self::Rotated { .. } => "rotated",
@@ -288,7 +311,7 @@ impl FleetChange {
                 key.to_string()
             }
             Self::Compacted => "ledger".to_owned(),
-            Self::Policy { .. } => "policy".to_owned(),
+            Self::Policy { .. } | Self::PolicyConflict { .. } => "policy".to_owned(),
         }
     }
 }
@@ -319,6 +342,10 @@ impl fmt::Display for FleetChange {
             }
             Self::Compacted => f.write_str("ledger compacted"),
             Self::Policy { version } => write!(f, "policy version {version} applied"),
+            Self::PolicyConflict { version, signer } => {
+                let signer = short_key(signer);
+                write!(f, "conflict: policy version {version} by key {signer} is overridden")
+            }
             Self::Delegated { key } => write!(f, "delegate {} added", short_key(key)),
             Self::Dismissed { key } => write!(f, "delegate {} dismissed", short_key(key)),
             Self::Rotated { key } => write!(f, "key rotated to {}", short_key(key)),

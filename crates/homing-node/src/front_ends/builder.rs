@@ -427,7 +427,7 @@ impl Resources {
             peers: self.config.peers.clone(),
             public: self.config.relay.enabled || self.config.registry.enabled,
             services: self.services(),
-            software: format!("homing {VERSION}"),
+            software: format!("homing {VERSION}{}", crate::roles::fleet::SOFTWARE_MARK),
             record_lifetime: self.config.record_lifetime,
             takeover: self.options.takeover,
             dht: self.config.dht.settings(),

@@ -118,6 +118,9 @@ items! {
     "fleet_name_taken" Warning after 0, None,
         "another fleet member holds this agent's name",
         "stop this agent if it was replaced, or rename it: " HOMING " restart --hostname NAME --join TOKEN";
+    "fleet_policy_conflict" Warning after 0, None,
+        "two fleet policies conflict, and one of them is not in force",
+        "see it: " HOMING " fleet policy show --overridden; then sign what should apply: " HOMING " fleet policy edit";
     "fleet_unreachable" Warning after 30, Some("relay_unreachable"),
         "no member or relay of the fleet is connected",
         "connect with any member's ticket: " HOMING " up --peer TICKET";

@@ -69,7 +69,7 @@ fn pair(builds: &Builds, first: &Path, url: &str) {
     b.until_ok(&["wait", "trusted", "a", "--timeout", "2m"]);
     for (from, to, name) in [(&a, &b, "b"), (&b, &a, "a")] {
         ping(from, name);
-        assert_eq!(from.json(&["status", name])["peers"][0]["software"], software(to));
+        assert!(is_software_of(to, &from.json(&["status", name])["peers"][0]["software"]));
         streams(from, to, name);
         message(from, to, name);
         file(from, to, name);
@@ -145,7 +145,7 @@ fn fleet(builds: &Builds, first: &Path, url: &str) {
         lister.until_json(&["fleet", "members"], |list| {
             let listed = list["members"].as_array().unwrap();
             let shows = |home: &Home, row: &Value| {
-                row["node_id"] == home.node_id() && row["software"] == software(home)
+                row["node_id"] == home.node_id() && is_software_of(home, &row["software"])
             };
             listed.len() == 5
                 && members.iter().all(|home| listed.iter().any(|row| shows(home, row)))
@@ -322,9 +322,10 @@ fn moved(mut home: Home, binary: &Path, name: &str, url: &str) -> Home {
     started(next, name, &["--relay", url])
 }
 
-/// Returns what an agent reports as its software.
-fn software(home: &Home) -> String {
-    format!("homing {}", text(&home.json(&["info"])["version"]))
+/// Returns whether `reported` names an agent's version, with any mark after a `+`.
+fn is_software_of(home: &Home, reported: &Value) -> bool {
+    let software = format!("homing {}", text(&home.json(&["info"])["version"]));
+    reported.as_str().and_then(|text| text.split('+').next()) == Some(software.as_str())
 }
 
 /// Echoes data over a plain and a resumable stream, and fetches a page through the gateway.

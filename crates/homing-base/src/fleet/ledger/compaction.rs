@@ -208,7 +208,7 @@ impl Ledger {
         let is_reopened = |(key, notices): &(_, &Vec<Notice>)| {
             !after.is_closed(key) && !notices.iter().all(|notice| after.is_replaced(notice))
         };
-        let policy = |ledger: &Self| ledger.policy.as_ref().map(Notice::order);
+        let policy = |ledger: &Self| ledger.policy_notice().map(Notice::order);
         Losses {
             removals: lost.len() - revocations,
             revocations,

@@ -9,8 +9,8 @@ use homing_api::fleet_admin::{
     CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMember, FullFleetMembers,
 };
 use homing_api::fleets::{
-    ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember, FleetMembers, JoinFleet,
-    LeaveFleet, PolicyVerdict, TestPolicy,
+    ApplyUpdate, ExplainedVerdict, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember,
+    FleetMembers, JoinFleet, LeaveFleet, PolicyVerdict, TestPolicy,
 };
 use homing_api::peers::Path;
 use homing_api::{ApiError, Schema, Stamp, words};
@@ -52,8 +52,10 @@ impl Node {
     pub(crate) async fn test_fleet_policy(
         &self,
         request: TestPolicy,
-    ) -> Result<PolicyVerdict, ApiError> {
-        let verdict = self.fleet_admin().test_policy(&request).await?;
+    ) -> Result<ExplainedVerdict, ApiError> {
+        let ports = self.shared.exposures.ports().remove(&request.service).unwrap_or_default();
+        let exposed = Some((self.node_id(), &ports[..]));
+        let verdict = self.fleet_admin().explain_policy(&request, exposed).await?;
         let (now, TestPolicy { from, to, service, policy, .. }) = (self.now(), request);
         let decide = self.query(move |agent| {
             let find = |text: &str| agent.resolve_locally(now, &peer_ref(text).ok()?).ok();
@@ -83,7 +85,9 @@ impl Node {
             }
             _ => return Ok(verdict),
         };
-        Ok(PolicyVerdict { allowed: decision.is_permitted(), rule: None, reason, ..verdict })
+        let allowed = decision.is_permitted();
+        let verdict = PolicyVerdict { allowed, rule: None, reason, ..verdict.verdict };
+        Ok(ExplainedVerdict::new(verdict, "trust"))
     }
 
     /// Lists the fleets that this agent has joined or administers.

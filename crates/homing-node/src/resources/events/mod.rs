@@ -236,6 +236,9 @@ fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> E
         }
         C::Compacted => ("fleet_ledger_compacted", None, json!({})),
         C::Policy { version } => ("fleet_policy_changed", None, json!({"version": version})),
+        C::PolicyConflict { version, signer } => {
+            ("fleet_policy_conflict", None, json!({"version": version, "key": signer}))
+        }
         C::Delegated { key } | C::Dismissed { key } | C::Rotated { key } => {
             ("fleet_keys_changed", None, json!({"key": key, "change": event.change.label()}))
         }

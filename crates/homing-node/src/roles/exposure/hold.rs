@@ -10,7 +10,6 @@ use serde::Deserialize;
 use tokio::runtime::Handle;
 
 use super::limits::DRAIN_MAX;
-use super::serve::RunningService;
 use super::{Exposures, Key, taken};
 use crate::handles::streams::Group;
 
@@ -59,7 +58,7 @@ impl Exposures {
         if self.existing(&entry, group.is_some())?.is_some() {
             return Err(taken(&entry.name));
         }
-        let running = RunningService::start(&self.agent, &self.streams, &entry, group)?;
+        let running = self.start(&entry, group).await?;
         let hold = Some(self.next_hold.fetch_add(1, Ordering::Relaxed));
         // Create the guard first, so that a cancelled call cleans up.
         let key = (entry.name.clone(), hold);

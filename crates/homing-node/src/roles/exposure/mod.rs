@@ -23,6 +23,7 @@ mod hold;
 mod http;
 mod limits;
 mod listing;
+mod ports;
 mod problem;
 mod process;
 mod proxy;
@@ -44,6 +45,7 @@ use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
 use homing_base::{NodeId, Service};
 use homing_core::Command;
+use homing_core::io::ExposedPorts;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -69,6 +71,8 @@ pub(crate) struct Exposures {
     table: Mutex<Table>,
     /// The reason the file is unusable. While it is set, changes are refused.
     damaged: Option<ApiError>,
+    /// The ports that the core knows of; `None` if a report was interrupted.
+    reported_ports: Mutex<Option<ExposedPorts>>,
     /// The ID of the next [`HeldExposure`].
     next_hold: AtomicU64,
     /// Serialises changes to the table and the file.
@@ -111,7 +115,18 @@ impl Exposures {
         let table = Mutex::new(entries.into_iter().map(exposure).collect());
         let next_hold = AtomicU64::new(0);
         let changing = tokio::sync::Mutex::default();
-        Self { agent, streams, health, configured, path, table, damaged, next_hold, changing }
+        Self {
+            agent,
+            streams,
+            health,
+            configured,
+            path,
+            table,
+            damaged,
+            reported_ports: Mutex::new(Some(ExposedPorts::new())),
+            next_hold,
+            changing,
+        }
     }
 
     /// Returns the listed services, oldest first.
@@ -142,9 +157,10 @@ impl Exposures {
         if let Some(view) = self.existing(&entry, false)? {
             return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
         }
-        let running = RunningService::start(&self.agent, &self.streams, &entry, None)?;
+        let running = self.start(&entry, None).await?;
         if let Err(error) = self.save(Some(&entry), None) {
             running.stop(&self.streams, Duration::ZERO).await;
+            self.report_ports(None).await;
             return Err(error);
         }
         Ok(self.insert(entry, None, running).await)
@@ -252,6 +268,7 @@ impl Exposures {
 
     /// Updates the agent record. A failure is retried at the next change or start.
     async fn publish_services(&self) {
+        self.report_ports(None).await;
         let command = Command::SetServices(self.advertised());
         if let Err(error) = self.agent.command("the services", command).await {
             warn!(%error, "cannot list the services in the agent record");

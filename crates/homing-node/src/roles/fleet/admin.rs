@@ -62,7 +62,7 @@ impl<'a> Admin<'a> {
                 .hint(format!("choose another name, or see it: {HOMING} fleet show {name}")));
         }
         let text = request.policy.as_deref().unwrap_or(policy_file::TEMPLATE);
-        let policy = policy_file::parse(text)?;
+        let policy = policy_file::accept(text, Some(name), &[])?;
         let key = identity_file::generate();
         let mut ledger = Ledger::new(FleetId(key.public()), name.clone());
         let signed = ledger.sign(clock::wall(), &key, ledger.next_policy(policy));

@@ -113,6 +113,9 @@ impl Monitor {
             let name = valid_membership(fleet)?.name.as_ref()?;
             Some(format!("{name} refers to {}", view::lost_name(fleet)?.fmt_short()))
         });
+        report("fleet_policy_conflict", &|fleet| {
+            super::describe_conflict(&fleet.ledger).filter(|_| fleet.administered)
+        });
         report("fleet_unreachable", &|fleet| {
             valid_membership(fleet).filter(|_| fleet.peers == 0 && !fleet.administered)?;
             Some("removals and policy changes cannot arrive".to_owned())

@@ -1,41 +1,86 @@
 //! Shows, signs and tests a fleet's policy.
 
 use homing_api::fleets::{
-    FleetChange, FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy,
+    ExplainedVerdict, FleetChange, FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, SetPolicy,
+    TestPolicy,
 };
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::{Action, Ledger, Party, Policy, Rule};
+use homing_base::fleet::{Action, Ledger, Policy, Rule, Selector};
 use homing_base::{Name, NodeId, Service};
 
 use super::admin::Admin;
 use super::invitations::tag;
 use super::keyring::{self, POLICY};
-use super::policy_file;
+use super::policy_review::PolicyReview;
+use super::policy_tests::Subject;
+use super::{policy_conflict, policy_file};
+use crate::resources::identity_file;
 
 impl Admin<'_> {
     /// Returns the current policy. Its text keeps the comments if it was written here.
     pub async fn policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let (version, policy) = current(&ledger)?;
-        let path = self.keyring.file(ledger.name(), POLICY);
-        let source = crate::primitives::text_file::read(&path, policy_file::BYTES_MAX).ok();
-        let source = source.filter(|text| policy_file::parse(text).is_ok_and(|p| p == *policy));
-        Ok(FleetPolicy {
-            schema: Schema::new(),
-            fleet: ledger.name().clone(),
-            version: version.into(),
-            default: policy.default.to_string(),
-            rules: (1..).zip(&policy.rules).map(|(number, rule)| describe(number, rule)).collect(),
-            text: source.unwrap_or_else(|| policy_file::print(policy)),
-        })
+        Ok(self.document(ledger.name(), version, policy))
     }
 
-    /// Signs and publishes a policy, unless its rules are already in force.
+    /// Lists the policies that lost a conflict with the current one, oldest first.
+    pub async fn overridden_policies(
+        &self,
+        fleet: Option<&str>,
+    ) -> Result<Vec<FleetPolicy>, ApiError> {
+        let ledger = self.ledger(fleet).await?;
+        let lost = ledger.overridden_policies().filter_map(|notice| notice.policy());
+        Ok(lost.map(|(version, policy)| self.document(ledger.name(), version, policy)).collect())
+    }
+
+    fn document(&self, fleet: &Name, version: u32, policy: &Policy) -> FleetPolicy {
+        let path = self.keyring.file(fleet, POLICY);
+        let source = crate::primitives::text_file::read(&path, policy_file::BYTES_MAX).ok();
+        let source = source.filter(|text| policy_file::parse(text).is_ok_and(|p| p == *policy));
+        FleetPolicy {
+            schema: Schema::new(),
+            fleet: fleet.clone(),
+            version: version.into(),
+            default: policy.default.to_string(),
+            rules: (1..=policy.rules.len()).map(|number| describe(policy, number)).collect(),
+            text: source.unwrap_or_else(|| policy_file::print(policy)),
+        }
+    }
+
+    /// Validates a policy, runs its tests and reviews it, against `ledger`'s fleet if there is one.
+    /// A policy that `is_draft` is also reviewed for what signing it would take away.
+    pub async fn review_policy(
+        &self,
+        ledger: Option<&Ledger>,
+        text: &str,
+        is_draft: bool,
+    ) -> Result<(Policy, PolicyReview), ApiError> {
+        let members = match ledger {
+            Some(ledger) => self.members(ledger).await?,
+            None => Vec::new(),
+        };
+        let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
+        let policy = policy_file::accept(text, ledger.map(Ledger::name), &subjects)?;
+        let mut review = PolicyReview::of(&policy, ledger, &members);
+        if let Some(ledger) = ledger.filter(|_| is_draft) {
+            review.check_administrators(&policy, &members);
+            if let Ok(key) = identity_file::load(&self.keyring.key_file(ledger.name())) {
+                review.warnings.extend(policy_conflict::discarded(ledger, key.public(), &policy));
+            }
+        }
+        Ok((policy, review))
+    }
+
+    /// Signs and publishes a policy whose tests hold, unless it is in force without a conflict.
     pub async fn set_policy(&self, request: &SetPolicy) -> Result<FleetChange, ApiError> {
-        let policy = policy_file::parse(&request.policy)?;
+        let has_tests = !policy_file::parse(&request.policy)?.tests.is_empty();
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         self.keyring.merge(&mut ledger)?;
-        let changed = ledger.policy().is_none_or(|(_, current)| *current != policy);
+        let members = if has_tests { self.members(&ledger).await? } else { Vec::new() };
+        let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
+        let policy = policy_file::accept(&request.policy, Some(ledger.name()), &subjects)?;
+        let changed = !ledger.has_settled_on(&policy);
         keyring::write(&self.keyring.file(ledger.name(), POLICY), &request.policy)?;
         if changed {
             self.keyring.sign(&mut ledger, |ledger| ledger.next_policy(policy))?;
@@ -45,26 +90,40 @@ impl Admin<'_> {
 
     /// Explains the policy's verdict, assuming that any required attestation succeeds.
     pub async fn test_policy(&self, request: &TestPolicy) -> Result<PolicyVerdict, ApiError> {
+        Ok(self.explain_policy(request, None).await?.verdict)
+    }
+
+    /// Works like [`Admin::test_policy`], and says what decided. `exposed` names one agent and the
+    /// ports that it exposes as the service; those of any other target are unknown.
+    pub async fn explain_policy(
+        &self,
+        request: &TestPolicy,
+        exposed: Option<(NodeId, &[u16])>,
+    ) -> Result<ExplainedVerdict, ApiError> {
         let TestPolicy { fleet, from, to, service, policy } = request;
         let ledger = self.ledger_for(fleet.as_deref(), &[from.clone(), to.clone()]).await?;
         let policy = match policy {
-            Some(text) => policy_file::parse(text)?,
+            Some(text) => policy_file::parse_for(text, Some(ledger.name()))?,
             None => current(&ledger)?.1.clone(),
         };
         let members = self.members(&ledger).await?;
         let caller = self.subject(ledger.name(), &members, from).await?;
-        let callee = self.subject(ledger.name(), &members, to).await?;
-        let verdict = policy.decide(caller.party(), callee.party(), service);
-        Ok(PolicyVerdict {
+        let target = self.subject(ledger.name(), &members, to).await?;
+        let ports = exposed.filter(|(id, _)| *id == target.node_id).map(|(_, ports)| ports);
+        let (from_party, to_party) = (caller.party(), target.party());
+        let decided = policy.decide_exposed(from_party, to_party, service, ports.unwrap_or(&[]));
+        let doubt = port_doubt(&policy, &caller, &target, service).filter(|_| ports.is_none());
+        let verdict = PolicyVerdict {
             schema: Schema::new(),
             fleet: ledger.name().clone(),
             from: from.clone(),
             to: to.clone(),
             service: service.clone(),
-            allowed: verdict.allowed,
-            rule: verdict.reason.rule().map(|n| describe(n as u32, &policy.rules[n - 1])),
-            reason: verdict.reason.to_string(),
-        })
+            allowed: decided.allowed,
+            rule: decided.reason.rule().map(|number| describe(&policy, number)),
+            reason: format!("{}{}", decided.reason, doubt.unwrap_or_default()),
+        };
+        Ok(ExplainedVerdict::new(verdict, decided.reason.label()))
     }
 
     async fn subject(
@@ -75,52 +134,36 @@ impl Admin<'_> {
     ) -> Result<Subject, ApiError> {
         if text.starts_with("tag:") {
             let tags = text.split(',').map(tag).collect::<Result<_, _>>()?;
-            return Ok(Subject {
-                node_id: NodeId([0; 32]),
-                name: None,
-                tags,
-                uses: None,
-                offers: None,
-            });
+            return Ok(Subject::tagged(text.to_owned(), tags));
         }
-        let FleetMember { node_id, membership, .. } =
-            self.find(fleet, members, text)
-                .await
-                .map_err(|e| {
-                    e.hint(format!(
+        let member = self.find(fleet, members, text).await.map_err(|error| {
+            error.hint(format!(
                 "test a tag instead, such as tag:worker, or list the members: {HOMING} fleet \
-                 members {fleet}"))
-                })?
-                .clone();
-        Ok(Subject {
-            node_id,
-            name: membership.name,
-            tags: membership.tags.iter().map(|text| tag(text)).collect::<Result<_, _>>()?,
-            uses: membership.may_use,
-            offers: membership.may_offer,
-        })
+                 members {fleet}"
+            ))
+        })?;
+        Ok(Subject::of_member(member))
     }
 }
 
-/// A real or hypothetical member in a test.
-struct Subject {
-    node_id: NodeId,
-    name: Option<Name>,
-    tags: Vec<Name>,
-    uses: Option<Vec<Service>>,
-    offers: Option<Vec<Service>>,
-}
-
-impl Subject {
-    fn party(&self) -> Party<'_> {
-        Party {
-            node_id: self.node_id,
-            name: self.name.as_ref(),
-            tags: &self.tags,
-            uses: self.uses.as_deref(),
-            offers: self.offers.as_deref(),
-        }
+/// Names the first rule that would deny an allowed service if a certain port were behind its name.
+fn port_doubt(policy: &Policy, from: &Subject, to: &Subject, service: &Service) -> Option<String> {
+    let is_port = service.as_str().parse::<u16>().is_ok();
+    let is_built_in = service.is_reserved() || service.as_str() == Service::PING;
+    if is_port || is_built_in || !policy.decide(from.party(), to.party(), service).allowed {
+        return None;
     }
+    let ranges = policy.rules.iter().flat_map(Rule::ports);
+    let edges = ranges.flat_map(|range| [*range.start(), range.end().saturating_add(1)]);
+    let verdicts =
+        edges.map(|p| (policy.decide_exposed(from.party(), to.party(), service, &[p]), p));
+    let denials = verdicts.filter(|(verdict, _)| !verdict.allowed);
+    let (number, port) = denials.filter_map(|(v, port)| Some((v.reason.rule()?, port))).min()?;
+    Some(format!(
+        "; but rule {number} denies it if {} exposes a port such as {port} under this name, which \
+         only a test on that member can tell",
+        to.label
+    ))
 }
 
 fn current(ledger: &Ledger) -> Result<(u32, &Policy), ApiError> {
@@ -134,13 +177,16 @@ fn current(ledger: &Ledger) -> Result<(u32, &Policy), ApiError> {
     })
 }
 
-fn describe(number: u32, rule: &Rule) -> PolicyRule {
+/// Describes the rule at a position, with its groups spelled out.
+fn describe(policy: &Policy, number: usize) -> PolicyRule {
+    let rule = &policy.rules[number - 1];
+    let items = |set: &Selector| policy.expand(set).map(Selector::to_string).collect();
     let covers_all = rule.services.iter().any(|service| service.as_str() == "all");
     PolicyRule {
-        number,
+        number: number as u32,
         action: rule.action.unwrap_or(Action::Allow).to_string(),
-        from: vec![rule.from.to_string()],
-        to: vec![rule.to.to_string()],
+        from: items(&rule.from),
+        to: items(&rule.to),
         services: (!covers_all).then(|| rule.services.clone()),
         require: rule.require.clone(),
     }

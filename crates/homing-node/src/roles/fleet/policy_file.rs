@@ -1,8 +1,11 @@
 //! Parses and prints a fleet's policy as TOML.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::NodeId;
-use homing_base::fleet::{Action, Ledger, Party, Policy, Rule, Selector};
+use homing_base::Name;
+use homing_base::fleet::{Ledger, Policy, PolicyPart};
+
+use super::policy_review::PolicyReview;
+use super::policy_tests::{self, Subject};
 
 /// The size limit of a policy file, including comments.
 pub const BYTES_MAX: u64 = 256 * 1_024;
@@ -14,36 +17,56 @@ default = "allow"
 # To restrict access, set the default to "deny" and add rules like this one:
 #
 # [[rule]]
-# from = "tag:worker"    # "*", "tag:TAG", a member's name or a node ID
+# from = "tag:worker"    # "*", "tag:TAG", a name, "db-*", a node ID, or a list of these
 # to = "tag:db"
-# services = ["5432", "ping"]
+# services = ["5432", "8000-8100", "ping"]
 "#;
 
-/// Parses and validates a policy.
+/// Parses and validates a policy, without running its tests.
 ///
 /// # Errors
 /// `config_invalid`, with the offending line if there is one.
 pub fn parse(text: &str) -> Result<Policy, ApiError> {
+    parse_for(text, None)
+}
+
+/// Parses a policy that is to be signed for a fleet, and runs its tests on these members.
+pub(super) fn accept(
+    text: &str,
+    fleet: Option<&Name>,
+    members: &[Subject],
+) -> Result<Policy, ApiError> {
+    let policy = parse_for(text, fleet)?;
+    let Some((number, found)) = policy_tests::first_failure(&policy, members) else {
+        return Ok(policy);
+    };
+    let offset = offset_of(text, &PolicyPart::Test(number));
+    Err(invalid(text, offset, &format!("test {number} fails")).why(found))
+}
+
+pub(super) fn parse_for(text: &str, fleet: Option<&Name>) -> Result<Policy, ApiError> {
     if text.len() as u64 > BYTES_MAX {
         return Err(invalid(text, None, &format!("it has more than {BYTES_MAX} bytes")));
     }
     let policy: Policy = toml::from_str(text)
         .map_err(|error| invalid(text, error.span().map(|span| span.start), error.message()))?;
-    match policy.check() {
-        Ok(()) => Ok(policy),
-        Err(error) => Err(invalid(text, invalid_rule(text, &policy), &error.to_string())),
-    }
+    policy.check_for(fleet).map_err(|fault| {
+        let offset = fault.part.as_ref().and_then(|part| offset_of(text, part));
+        invalid(text, offset, &fault.to_string())
+    })?;
+    Ok(policy)
 }
 
-/// Returns the offset of the first rule that is invalid on its own.
-fn invalid_rule(text: &str, policy: &Policy) -> Option<usize> {
-    let index = policy.rules.iter().position(|rule| {
-        let mut single = Policy::new(policy.default);
-        single.rules.push(rule.clone());
-        single.check().is_err()
-    })?;
+fn offset_of(text: &str, part: &PolicyPart) -> Option<usize> {
     let document = toml_edit::Document::parse(text).ok()?;
-    Some(document.get("rule")?.get(index)?.span()?.start)
+    let section = |key: &str| document.get(key).or_else(|| document.get(&format!("{key}s")));
+    let item = match part {
+        PolicyPart::Group(name) => section("group")?.get(name.as_str()),
+        PolicyPart::Rule(number) => section("rule")?.get(number - 1),
+        PolicyPart::Test(number) => section("test")?.get(number - 1),
+        _ => None,
+    };
+    Some(item?.span()?.start)
 }
 
 fn invalid(text: &str, offset: Option<usize>, cause: &str) -> ApiError {
@@ -58,36 +81,10 @@ fn invalid(text: &str, offset: Option<usize>, cause: &str) -> ApiError {
         .why(format!("the line is: {line:.120}"))
 }
 
-/// Lists likely mistakes: rules shadowed by an earlier one, and tags that no invitation gives.
+/// Lists the likely mistakes that can be seen without knowing the members.
 #[must_use]
 pub fn warnings(policy: &Policy, ledger: Option<&Ledger>) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (number, rule) in (1..).zip(&policy.rules) {
-        if let Some(index) = policy.rules[..number - 1].iter().position(|early| hides(early, rule))
-        {
-            warnings.push(format!("rule {} shadows rule {number}", index + 1));
-        }
-        for selector in [&rule.from, &rule.to] {
-            if let (Selector::Tag(tag), Some(ledger)) = (selector, ledger)
-                && !ledger.invitations().any(|(_, invitation)| invitation.tags.contains(tag))
-            {
-                warnings.push(format!("rule {number} uses tag:{tag}, which no invitation gives"));
-            }
-        }
-    }
-    warnings.dedup();
-    warnings
-}
-
-fn hides(early: &Rule, late: &Rule) -> bool {
-    let covers = |a: &Selector, b: &Selector| *a == Selector::Any || a == b;
-    let mut services_only = Policy::new(Action::Deny);
-    services_only.rules.push(Rule::new(Selector::Any, Selector::Any, early.services.clone()));
-    let anyone =
-        Party { node_id: NodeId([0; 32]), name: None, tags: &[], uses: None, offers: None };
-    covers(&early.from, &late.from)
-        && covers(&early.to, &late.to)
-        && late.services.iter().all(|service| services_only.decide(anyone, anyone, service).allowed)
+    PolicyReview::of(policy, ledger, &[]).warnings
 }
 
 /// Formats a policy as TOML.
@@ -103,10 +100,14 @@ mod tests {
     const VALID: &str =
         "default = 'deny'\n\n[[rule]]\nfrom = 'tag:worker'\nto = 'tag:db'\nservices = ['5432']\n";
 
+    const FULL: &str = "default = 'DENY'\n[groups]\nstores = ['tag:db', 'cache-*']\n[[rule]]\n\
+        from = ['tag:worker', 'laptop.lab']\nto = 'group:stores'\nservices = [22, '8000-8100']\n\
+        [[test]]\nfrom = 'laptop'\nto = 'group:stores'\nallow = ['8000-8100']\ndeny = [23]\n";
+
     #[test]
     fn a_printed_policy_parses_to_the_same_rules() {
         let windows = format!("\u{feff}{}", VALID.replace('\n', "\r\n"));
-        for text in [VALID, TEMPLATE, &windows] {
+        for text in [VALID, FULL, TEMPLATE, &windows] {
             let policy = parse(text).unwrap();
             assert_eq!(parse(&print(&policy)).unwrap(), policy);
         }
@@ -119,6 +120,39 @@ mod tests {
         assert!(check(format!("{VALID}{broad}")).is_empty());
         let hidden = check(VALID.replace("[[rule]]", &format!("{broad}[[rule]]")));
         assert_eq!(hidden, ["rule 1 shadows rule 2"]);
+        let rule = |list: &str| broad.replace("'*']", &format!("{list}]"));
+        let pieces = ["'1-5000'", "'5001-6000'", "'4000-5500'", "'4000-6001'"].map(rule).concat();
+        let hidden = check(format!("default = 'deny'\n{pieces}"));
+        assert_eq!(hidden, ["rules 1, 2 together shadow rule 3"]);
+    }
+
+    #[test]
+    fn a_value_that_can_never_match_is_an_error() {
+        let services = "'8080/tcp' ':8080' 0 '0' -1 70000 '70000' '08080' '90-80' '80-' '1-70000' \
+            '1-2-3' '80,443' '80:90' '80..90' 'web-*' 'SSH' '' 1.5 true";
+        for wrong in services.split(' ') {
+            let error = parse(&VALID.replace("'5432'", wrong)).unwrap_err();
+            assert!(error.message.starts_with("line 6 "), "{wrong}: {error}");
+        }
+        let members = "[] '' 'group:none' 'tag:DB' 'tag:*' 'tag:d*' '*-db' 'd*b' 'a,b' 'db.other' \
+            '10.0.0.1' 'fd00::1' [['a','b'],'c'] 5";
+        for wrong in members.split(' ') {
+            let text = VALID.replace("'tag:db'", wrong);
+            let error = accept(&text, Some(&"lab".parse().unwrap()), &[]).unwrap_err();
+            assert!(error.message.starts_with("line "), "{wrong}: {error}");
+        }
+        let open = format!("{}action = 'deny'", VALID.replace("5432", "card"));
+        assert!(parse(&open).unwrap_err().message.contains("open to all members"));
+    }
+
+    #[test]
+    fn a_test_covers_every_member_of_a_group_and_every_port_of_a_range() {
+        assert_eq!(accept(FULL, None, &[]), parse(FULL));
+        let gap = "[[rule]]\nfrom = '*'\nto = 'cache-*'\nservices = [8050]\naction = 'deny'\n";
+        let text = FULL.replace("[[rule]]", &format!("{gap}[[rule]]"));
+        let error = accept(&text, None, &[]).unwrap_err();
+        assert_eq!(error.message, "line 13 of the policy is invalid: test 1 fails");
+        assert!(error.why.unwrap().contains("may not use 8050 on cache-*"));
     }
 
     #[test]

@@ -216,8 +216,7 @@ impl Plan {
                     .to_owned(),
             );
         }
-        let is_policy = |body: &Body| matches!(body, Body::Policy { .. });
-        let policy = self.ledger.notices().find(|notice| is_policy(notice.body()));
+        let policy = self.ledger.policy_notice();
         if policy.is_some_and(|n| n.signer() == key || is_dismissed(&self.ledger, n.signer())) {
             self.warnings.push(format!(
                 "a revoked delegate signed the current policy, which stays in force; review it: \

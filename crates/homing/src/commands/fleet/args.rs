@@ -143,7 +143,13 @@ pub(super) enum FleetCommand {
 pub(super) enum PolicyCommand {
     /// Print the policy as TOML
     #[command(after_help = help_text!("fleet-policy-show"))]
-    Show(Selection),
+    Show {
+        #[command(flatten)]
+        selection: Selection,
+        /// Print the policies that lost a conflict instead
+        #[arg(long)]
+        overridden: bool,
+    },
     /// Edit the policy in $VISUAL or $EDITOR, then sign and publish it
     #[command(after_help = help_text!("fleet-policy-edit"))]
     Edit(Selection),
@@ -153,7 +159,7 @@ pub(super) enum PolicyCommand {
         /// The file, or - for standard input
         file: PathBuf,
     },
-    /// Check a policy for errors, unknown tags and unreachable rules
+    /// Check a policy for errors and likely mistakes, and run its tests
     #[command(after_help = help_text!("fleet-policy-check"))]
     Check {
         /// The file, or - for standard input [default: the current policy]
@@ -301,9 +307,9 @@ impl FleetCommand {
             | Self::Rotate { selection, .. }
             | Self::Compact { selection, .. }
             | Self::Export(selection)
-            | Self::Policy(PolicyCommand::Show(selection) | PolicyCommand::Edit(selection)) => {
-                selection.selected.clone()
-            }
+            | Self::Policy(
+                PolicyCommand::Show { selection, .. } | PolicyCommand::Edit(selection),
+            ) => selection.selected.clone(),
             _ => None,
         }
     }

@@ -91,7 +91,8 @@ pub(super) async fn import(
     for line in [undone_note(&import), left_out_note(&import)].into_iter().flatten() {
         output::inform(&line);
     }
-    Ok(OK)
+    let fleet = context.fleet.as_deref().or(Some(change.fleet.as_str()));
+    super::policy::warn_of_conflict(context, fleet).await
 }
 
 /// Says what became of the changes that a confirmed import would have undone.

@@ -4,10 +4,11 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use homing_api::fleets::{SetPolicy, TestPolicy};
+use homing_api::fleets::{FleetChange, SetPolicy, TestPolicy};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::Policy;
-use homing_node::fleet::policy_file;
+use homing_node::fleet::{PolicyReview, describe_conflict, policy_file};
+use serde::Serialize;
 use serde_json::json;
 
 use super::args::PolicyCommand;
@@ -17,11 +18,8 @@ use crate::render::words;
 
 pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcome {
     match command {
-        PolicyCommand::Show(_) => {
-            let policy = context.admin.policy(context.fleet.as_deref()).await?;
-            context.session.out.value(&policy, policy.text.trim_end());
-            Ok(OK)
-        }
+        PolicyCommand::Show { overridden: false, .. } => show(context).await,
+        PolicyCommand::Show { overridden: true, .. } => show_overridden(context).await,
         PolicyCommand::Edit(_) => edit(context).await,
         PolicyCommand::Set { file } => set(context, &file).await,
         PolicyCommand::Check { file } => check(context, file).await,
@@ -37,16 +35,65 @@ fn read(file: &Path) -> Result<String, ApiError> {
     read_input(file, policy_file::BYTES_MAX)
 }
 
-async fn set(context: &Context<'_>, file: &Path) -> Outcome {
-    let request = SetPolicy { fleet: context.fleet.clone(), policy: read(file)? };
-    let policy = policy_file::parse(&request.policy)?;
-    let change = context.admin.set_policy(&request).await?;
-    changes::report(context, &change, &format!("the policy has {}", summary(&policy)));
-    let ledger = context.admin.ledger(context.fleet.as_deref()).await?;
-    for warning in policy_file::warnings(&policy, Some(&ledger)) {
-        context.advise(&format!("warning: {warning}"));
+async fn show(context: &Context<'_>) -> Outcome {
+    let policy = context.admin.policy(context.fleet.as_deref()).await?;
+    context.session.out.value(&policy, policy.text.trim_end());
+    warn_of_conflict(context, context.fleet.as_deref()).await
+}
+
+async fn show_overridden(context: &Context<'_>) -> Outcome {
+    let policies = context.admin.overridden_policies(context.fleet.as_deref()).await?;
+    let texts = policies.iter().map(|lost| {
+        format!("# Version {}, which is not in force\n{}", lost.version, lost.text.trim_end())
+    });
+    let text = texts.reduce(|all, next| format!("{all}\n\n{next}"));
+    let value = json!({"schema": "homing.fleet_overridden_policies/v1", "policies": policies});
+    context.session.out.value(&value, text.as_deref().unwrap_or("# No policy is overridden."));
+    Ok(OK)
+}
+
+/// Prints a warning if the fleet's policies conflict.
+pub(super) async fn warn_of_conflict(context: &Context<'_>, fleet: Option<&str>) -> Outcome {
+    let ledger = context.admin.ledger(fleet).await?;
+    if let Some(conflict) = describe_conflict(&ledger) {
+        let fleet = ledger.name();
+        context.advise(&format!(
+            "warning: two policies conflict: {conflict}\n  see it: {HOMING} fleet policy show \
+             {fleet} --overridden; then sign what should apply: {HOMING} fleet policy edit {fleet}"
+        ));
     }
     Ok(OK)
+}
+
+/// The result of `policy set`.
+#[derive(Serialize)]
+struct PolicyChange<'a> {
+    #[serde(flatten)]
+    change: &'a FleetChange,
+    #[serde(flatten)]
+    review: &'a PolicyReview,
+}
+
+async fn set(context: &Context<'_>, file: &Path) -> Outcome {
+    let request = SetPolicy { fleet: context.fleet.clone(), policy: read(file)? };
+    let ledger = context.admin.ledger(context.fleet.as_deref()).await?;
+    let (policy, review) =
+        context.admin.review_policy(Some(&ledger), &request.policy, true).await?;
+    let change = context.admin.set_policy(&request).await?;
+    if context.session.out.format.is_json() {
+        context.session.out.value(&PolicyChange { change: &change, review: &review }, "");
+        return Ok(OK);
+    }
+    changes::report(context, &change, &format!("the policy has {}", summary(&policy)));
+    for remark in remarks(&review) {
+        context.advise(&remark);
+    }
+    warn_of_conflict(context, context.fleet.as_deref()).await
+}
+
+fn remarks(review: &PolicyReview) -> impl Iterator<Item = String> {
+    let warnings = review.warnings.iter().map(|text| format!("warning: {text}"));
+    warnings.chain(review.notes.iter().map(|text| format!("note: {text}")))
 }
 
 async fn edit(context: &Context<'_>) -> Outcome {
@@ -58,7 +105,7 @@ async fn edit(context: &Context<'_>) -> Outcome {
     let mut draft = draft.map_err(|error| cannot_edit(error.to_string()))?;
     run_editor(draft.path())?;
     let saved = async {
-        if context.admin.policy(fleet).await?.version != before.version {
+        if context.admin.policy(fleet).await? != before {
             let message = "the policy was changed while you were editing it";
             return Err(ApiError::new(Code::StaleSequence, message));
         }
@@ -101,45 +148,57 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
     let fleet = file.take_if(is_fleet).map(|name| name.display().to_string());
     let fleet = context.selected(fleet).await?;
     let fleet = fleet.as_deref();
-    let policy = policy_file::parse(&match file {
-        Some(file) => read(&file)?,
+    let text = match &file {
+        Some(file) => read(file)?,
         None => context.admin.policy(fleet).await?.text,
-    })?;
+    };
     // A file can be checked without a fleet, but a fleet that was named has to exist.
     let ledger = context.admin.ledger(fleet).await;
     let ledger = if fleet.is_some() { Some(ledger?) } else { ledger.ok() };
-    let warnings = policy_file::warnings(&policy, ledger.as_ref());
+    let (policy, mut review) =
+        context.admin.review_policy(ledger.as_ref(), &text, file.is_some()).await?;
+    let conflict = ledger.as_ref().and_then(describe_conflict);
+    review.warnings.extend(conflict.map(|text| format!("two policies conflict: {text}")));
     let value = json!({
         "schema": "homing.fleet_policy_check/v1", "valid": true,
-        "default": policy.default, "rules": policy.rules.len(), "warnings": warnings,
+        "default": policy.default, "rules": policy.rules.len(), "tests": policy.tests.len(),
+        "warnings": review.warnings, "notes": review.notes,
+        "outdated_members": review.outdated_members,
     });
     let out = context.session.out;
     out.result(&value, Vec::new, || {
-        let warnings: String = warnings.iter().map(|text| format!("warning: {text}\n")).collect();
-        format!("{} the policy is valid: {}\n{warnings}", out.good("✓"), summary(&policy))
+        let remarks: String = remarks(&review).map(|remark| remark + "\n").collect();
+        format!("{} the policy is valid: {}\n{remarks}", out.good("✓"), summary(&policy))
     });
     Ok(OK)
 }
 
 fn summary(policy: &Policy) -> String {
-    format!("{}, default {}", words::count(policy.rules.len(), "rule"), policy.default)
+    let summary =
+        format!("{}, default {}", words::count(policy.rules.len(), "rule"), policy.default);
+    match policy.tests.len() {
+        0 => summary,
+        count => format!("{summary}; {} passed", words::count(count, "test")),
+    }
 }
 
 async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
-    let mut verdict = context.admin.test_policy(request).await?;
-    let is_denied_by_policy = !verdict.allowed;
     let daemon = context.daemon.filter(|_| context.has_own_keys);
-    if let Some(client) = daemon {
-        // Only the daemon knows whether a handshake has replaced the policy for this agent.
-        verdict = client.test_fleet_policy(request).await?;
-    }
+    // Only the daemon knows this agent's handshakes and the ports that it exposes.
+    let explained = match daemon {
+        Some(client) => client.explain_fleet_policy(request).await?,
+        None => context.admin.explain_policy(request, None).await?,
+    };
+    let verdict = &explained.verdict;
+    let is_denied_by_policy =
+        !matches!(explained.decided_by.as_deref(), Some("trust" | "not_usable" | "not_offered"));
     let TestPolicy { from, to, service, .. } = request;
     let (word, verb) = if verdict.allowed { ("allowed", "may") } else { ("denied", "may not") };
     let (fleet, reason) = (&verdict.fleet, &verdict.reason);
     let text = || {
         format!("{word}: {from} {verb} use {service} on {to} in fleet {fleet}\n  why: {reason}\n")
     };
-    context.session.out.result(&verdict, || vec![word.to_owned()], text);
+    context.session.out.result(&explained, || vec![word.to_owned()], text);
     if verdict.allowed {
         return Ok(OK);
     }

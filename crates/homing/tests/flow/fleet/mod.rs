@@ -7,6 +7,7 @@ mod keys;
 mod losses;
 mod members;
 mod names;
+mod policy;
 mod removals;
 mod scale;
 mod token_files;

@@ -165,6 +165,10 @@ impl Context<'_, FleetState> {
                 Ok(()) => return self.pump(),
                 Err(failure) => Err(failure),
             },
+            FleetCommand::ExposedPorts(ports) => {
+                machine.set_exposed_ports(ports);
+                Ok(false)
+            }
             FleetCommand::InUse(peers) => {
                 *in_use = peers.into_iter().collect();
                 Ok(false)
