@@ -15,7 +15,8 @@ func (c *Client) Pending(ctx context.Context) (Pending, error) {
 	return get[Pending](ctx, c, "/v1/pending")
 }
 
-// Approve approves a request, or changes what a trusted peer may use.
+// Approve approves a request, or changes what a trusted peer may use. A fellow member's grant
+// only narrows the fleet's policy, unless BeyondPolicy is set.
 func (c *Client) Approve(ctx context.Context, request ApproveRequest) (TrustChange, error) {
 	return post[TrustChange](ctx, c, "/v1/approve", request)
 }
@@ -28,6 +29,12 @@ func (c *Client) Reject(ctx context.Context, peer string) (TrustChange, error) {
 // Revoke ends trust with a peer and closes its connections.
 func (c *Client) Revoke(ctx context.Context, peer string) (TrustChange, error) {
 	return post[TrustChange](ctx, c, "/v1/trust/revoke", PeerRequest{Peer: peer})
+}
+
+// TrustReset cancels this agent's grant, rejection or revocation for a peer, so that the fleet's
+// policy decides.
+func (c *Client) TrustReset(ctx context.Context, peer string) (TrustChange, error) {
+	return post[TrustChange](ctx, c, "/v1/trust/reset", PeerRequest{Peer: peer})
 }
 
 // TrustList lists the trust state of all peers.

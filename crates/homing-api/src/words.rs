@@ -8,7 +8,7 @@ use homing_base::Service;
 
 use crate::peers::{Path, PathKind, Presence};
 use crate::stamp::Stamp;
-use crate::trust::{TrustFacts, TrustState};
+use crate::trust::{GrantEffect, TrustFacts, TrustState};
 
 /// Rounds a duration to one unit, such as `4m`. Ninety minutes stay `90m`, because both `1h` and
 /// `2h` would mislead.
@@ -170,6 +170,27 @@ pub fn trust(facts: &TrustFacts) -> String {
         text += &format!(", {}", left(end));
     }
     text
+}
+
+/// Warns of a peer that claims the name which `holder` has in a fleet.
+#[must_use]
+pub fn name_claimed(
+    name: &homing_base::Name,
+    fleet: &homing_base::Name,
+    holder: homing_base::NodeId,
+) -> String {
+    let holder = holder.fmt_short();
+    format!("it is not the member {name} of fleet {fleet} ({holder}); it only claims the same name")
+}
+
+/// Says how a request or grant relates to a fleet's policy.
+#[must_use]
+pub fn grant_effect(effect: GrantEffect) -> &'static str {
+    match effect {
+        GrantEffect::WithinPolicy => "within the policy",
+        GrantEffect::BeyondPolicy => "beyond the policy",
+        GrantEffect::Reset => "reset to the policy",
+    }
 }
 
 /// Formats a scope, such as `mcp, ssh` or `all`.

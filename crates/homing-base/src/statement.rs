@@ -4,7 +4,7 @@
 //! COSE_Sign1, external AAD "homing trust statement v1", payload = map {
 //!   1 kind (1 request, 2 grant, 3 reject, 4 revoke) | 2 from: public key | 3 to: node ID
 //!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
-//!   10 requested [tstr]? (empty: all) | 19 requirement? }
+//!   10 requested [tstr]? (empty: all) | 19 (requirement / [deference, requirement?])? }
 //! ```
 //! For each ordered pair, the statement with the highest sequence applies. A request implies the
 //! requester's consent, so granting it makes trust mutual. See `spec/03-trust.md`.
@@ -40,6 +40,22 @@ pub enum StatementKind {
     /// Withdraws earlier trust.
     #[n(4)]
     Revoke,
+}
+
+/// How a consent defers to the policy of a fleet. Without one, mutual trust replaces the policy.
+///
+/// It is signed in place of a requirement, which an issuer that cannot read it treats as unmet. An
+/// older version that recovers the statement therefore never takes it for a full grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+#[non_exhaustive]
+pub enum Deference {
+    /// The statement only narrows what the policy allows a fellow member.
+    #[n(1)]
+    Narrow,
+    /// The statement cancels the issuer's earlier ones and asks for nothing.
+    #[n(2)]
+    Reset,
 }
 
 /// The services that a statement covers.
@@ -171,6 +187,20 @@ impl Statement {
         requested: Option<&Scope>,
         requirement: Option<Requirement>,
     ) -> Result<SignedStatement, StatementError> {
+        self.sign_deferring(key, requested, requirement, None)
+    }
+
+    /// Signs like [`Statement::sign_requiring`], and makes the consent defer to a fleet's policy.
+    ///
+    /// # Errors
+    /// The same as [`Statement::sign`].
+    pub fn sign_deferring(
+        self,
+        key: &IdentityKey,
+        requested: Option<&Scope>,
+        requirement: Option<Requirement>,
+        deference: Option<Deference>,
+    ) -> Result<SignedStatement, StatementError> {
         if key.public() != self.from {
             return Err(StatementError::Key);
         }
@@ -179,7 +209,10 @@ impl Statement {
         if let Some(requested) = requested {
             AccessRequest::append(&mut payload, requested)?;
         }
-        if requirement.is_some() {
+        if let Some(deference) = deference {
+            let terms = DeferringTerms { deference, requirement };
+            append_field(&mut payload, &DeferringCondition { terms });
+        } else if requirement.is_some() {
             append_field(&mut payload, &Condition { requirement });
         }
         let bytes = sign1::sign(key, Domain::TrustStatement, &payload);
@@ -187,7 +220,7 @@ impl Statement {
             let max = STATEMENT_BYTES_MAX;
             return Err(StatementError::Encoding(CborError::TooLong { len: bytes.len(), max }));
         }
-        Ok(SignedStatement { content: self, bytes })
+        Ok(SignedStatement { content: self, bytes, deference })
     }
 
     fn check_limits(&self) -> Result<(), StatementError> {
@@ -245,6 +278,28 @@ struct Condition {
     requirement: Option<Requirement>,
 }
 
+/// Field 19 of a statement that defers to a fleet's policy.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct DeferringCondition {
+    #[n(19)]
+    terms: DeferringTerms,
+}
+
+#[derive(Encode, Decode)]
+struct DeferringTerms {
+    #[n(0)]
+    deference: Deference,
+    #[n(1)]
+    requirement: Option<Requirement>,
+}
+
+impl DeferringTerms {
+    fn read(payload: &[u8]) -> Option<Self> {
+        Some(cbor::decode::<DeferringCondition>(payload, STATEMENT_BYTES_MAX).ok()?.terms)
+    }
+}
+
 /// Adds the only entry of the map `field` to an encoded statement.
 fn append_field(payload: &mut Vec<u8>, field: &impl Encode<()>) {
     // A map of fewer than 24 entries has its length in the first byte (RFC 8949 §3).
@@ -286,7 +341,8 @@ impl UnverifiedStatement {
         if issued > now.wall.after(CLOCK_SKEW_MAX) {
             return Err(StatementError::FromTheFuture { issued, now: now.wall });
         }
-        Ok(SignedStatement { content: self.content, bytes: self.bytes })
+        let deference = DeferringTerms::read(payload).map(|terms| terms.deference);
+        Ok(SignedStatement { content: self.content, bytes: self.bytes, deference })
     }
 }
 
@@ -295,15 +351,25 @@ impl UnverifiedStatement {
 pub struct SignedStatement {
     content: Statement,
     bytes: Vec<u8>,
+    deference: Option<Deference>,
 }
 
 impl SignedStatement {
+    /// Returns how the statement defers to a fleet's policy, if it does.
+    #[must_use]
+    pub fn deference(&self) -> Option<Deference> {
+        self.deference
+    }
+
     /// Returns the evidence that the signer requires of the subject.
     ///
     /// # Errors
     /// Fails if this version does not understand the requirement, which then cannot be met.
     pub fn requirement(&self) -> Result<Option<Requirement>, CborError> {
         let (payload, _) = sign1::parse(&self.bytes, STATEMENT_BYTES_MAX)?;
+        if let Some(terms) = DeferringTerms::read(payload) {
+            return Ok(terms.requirement);
+        }
         Ok(cbor::decode::<Condition>(payload, STATEMENT_BYTES_MAX)?.requirement)
     }
 

@@ -10,6 +10,8 @@ use crate::backend::Backend;
 use crate::session::{Notice, hash};
 use crate::visit::Fields;
 
+const OUTLIVING: &str = ". Grants beyond the policy, here or at other members, stay until revoked";
+
 /// Performs the action at `path` and describes the results.
 pub(crate) async fn perform(backend: &Backend, path: &str, form: &Fields) -> Notice {
     let results = match path {
@@ -72,9 +74,12 @@ async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, 
             (op::APPROVE, body, format!("Updated the access of {name}"))
         }
         "/revoke" => (op::REVOKE, json!({"peer": peer}), format!("Revoked trust in {name}")),
+        "/reset" => {
+            (op::TRUST_RESET, json!({"peer": peer}), format!("Reset trust in {name} to the policy"))
+        }
         "/remove" => {
             let body = json!({"fleet": fleet, "member": peer});
-            (op::FLEET_REMOVE, body, format!("Removed {name} from the fleet"))
+            (op::FLEET_REMOVE, body, format!("Removed {name} from the fleet{OUTLIVING}"))
         }
         "/renew" => (op::REFERENCE_RENEW, json!({"name": name}), format!("Renewed {name}")),
         "/plan" => (op::LAB_PLAN, plan(form)?, "Started the simulations".to_owned()),
@@ -88,7 +93,11 @@ fn terms(form: &Fields) -> Result<Value, ApiError> {
     let services: Result<Vec<Service>, _> = names.map(str::parse).collect();
     let services = services.map_err(|error| invalid("list of services", &error))?;
     let services = form.optional("services").map(|_| services);
-    Ok(json!({"services": services, "lifetime_s": seconds(form, "expiry")?}))
+    let mut terms = json!({"services": services, "lifetime_s": seconds(form, "expiry")?});
+    if form.optional("beyond_policy").is_some() {
+        terms["beyond_policy"] = true.into();
+    }
+    Ok(terms)
 }
 
 fn plan(form: &Fields) -> Result<Value, ApiError> {

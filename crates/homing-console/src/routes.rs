@@ -43,8 +43,15 @@ const READS: &[&str] = &[
 ];
 
 /// The operations behind the actions, which an admin's own daemon calls through the tunnel.
-const WRITES: &[&str] =
-    &[op::APPROVE, op::REJECT, op::REVOKE, op::FLEET_REMOVE, op::REFERENCE_RENEW, op::LAB_PLAN];
+const WRITES: &[&str] = &[
+    op::APPROVE,
+    op::REJECT,
+    op::REVOKE,
+    op::TRUST_RESET,
+    op::FLEET_REMOVE,
+    op::REFERENCE_RENEW,
+    op::LAB_PLAN,
+];
 
 pub(crate) async fn answer(
     session: Session,

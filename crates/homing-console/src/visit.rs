@@ -1,7 +1,7 @@
 //! The input and output of a screen.
 
 use homing_api::agent::Info;
-use homing_api::trust::{Pending, PendingRequest};
+use homing_api::trust::{FullPending, PendingRequest, WithFleet};
 use homing_api::{ApiError, operations as op};
 use homing_base::NodeId;
 use maud::Markup;
@@ -38,7 +38,7 @@ pub(crate) struct Visit {
     pub(crate) path: String,
     pub(crate) query: Fields,
     pub(crate) info: Info,
-    pub(crate) pending: Vec<PendingRequest>,
+    pub(crate) pending: Vec<WithFleet<PendingRequest>>,
 }
 
 impl Visit {
@@ -48,7 +48,7 @@ impl Visit {
         query: Fields,
     ) -> Result<Self, ApiError> {
         let info = session.backend.fetch(op::INFO).await?;
-        let pending = session.backend.fetch::<Pending>(op::PENDING).await?.requests;
+        let pending = session.backend.fetch::<FullPending>(op::PENDING).await?.requests;
         Ok(Self { session, path: path.to_owned(), query, info, pending })
     }
 

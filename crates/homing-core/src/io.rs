@@ -460,6 +460,17 @@ pub enum Event {
         /// The new state.
         to: TrustState,
     },
+    /// A peer asks for trust under the name of a fleet's member.
+    MemberNameClaimed {
+        /// The peer that asks.
+        peer: NodeId,
+        /// The name.
+        name: Name,
+        /// The fleet in which it is held.
+        fleet: Name,
+        /// The member that holds it.
+        holder: NodeId,
+    },
     /// Trust was recovered from a peer's copy after the local store was lost.
     TrustRestored {
         /// The peer's node ID.

@@ -46,10 +46,25 @@ pub struct TrustView {
     pub relation: Relation,
     /// The state of the statements. Without any, it is mutual for a fellow member.
     pub state: TrustState,
+    /// Whether both statements consent, even if they only narrow a policy.
+    pub is_mutual: bool,
+    /// Whether the peer is a fellow member that no statement excludes.
+    pub is_member: bool,
     /// Our newest statement about the peer.
     pub ours: Option<SignedStatement>,
     /// The peer's newest statement about us.
     pub theirs: Option<SignedStatement>,
+}
+
+/// The member that holds a name which another identity claims.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Namesake {
+    /// The name.
+    pub name: Name,
+    /// The fleet in which it is held.
+    pub fleet: Name,
+    /// The member that holds it.
+    pub holder: NodeId,
 }
 
 /// An authenticated link.

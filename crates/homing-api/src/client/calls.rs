@@ -17,7 +17,10 @@ use crate::messages::{ExactInboxList, InboxList, SendRequest, Sent};
 use crate::network::Netcheck;
 use crate::operations as op;
 use crate::peers::{PingRequest, Pong, Resolution, ResolveRequest, Status};
-use crate::trust::{ApproveRequest, TrustChange};
+use crate::trust::{
+    ApproveRequest, FullApproval, FullTrustChange, HandshakeRequest, Pending, TrustChange,
+    TrustList, TrustShow,
+};
 
 impl Client {
     /// Works like [`Client::full_status`] without each peer's presence.
@@ -35,6 +38,36 @@ impl Client {
         self.post(op::PING, &PingRequest { peer: peer.into(), timeout_ms: millis(timeout) }).await
     }
 
+    /// Works like [`Client::full_handshake`] within any fleet's policy.
+    pub async fn handshake(&self, request: &HandshakeRequest) -> Result<TrustChange, ApiError> {
+        self.post(op::HANDSHAKE, request).await
+    }
+
+    /// Works like [`Client::full_pending`] without each peer's standing in the fleets.
+    pub async fn pending(&self) -> Result<Pending, ApiError> {
+        self.ask(Method::GET, op::PENDING, json!({})).await
+    }
+
+    /// Works like [`Client::full_reject`] without the peer's standing in the fleets.
+    pub async fn reject(&self, peer: &str) -> Result<TrustChange, ApiError> {
+        Ok(self.full_reject(peer).await?.rest)
+    }
+
+    /// Works like [`Client::full_revoke`] without the peer's standing in the fleets.
+    pub async fn revoke(&self, peer: &str) -> Result<TrustChange, ApiError> {
+        Ok(self.full_revoke(peer).await?.rest)
+    }
+
+    /// Works like [`Client::full_trust_list`] without each peer's standing in the fleets.
+    pub async fn trust_list(&self) -> Result<TrustList, ApiError> {
+        self.ask(Method::GET, op::TRUST, json!({})).await
+    }
+
+    /// Works like [`Client::full_trust_show`] without the peer's standing in the fleets.
+    pub async fn trust_show(&self, peer: &str) -> Result<TrustShow, ApiError> {
+        Ok(self.full_trust_show(peer).await?.rest)
+    }
+
     /// Approves a trust request.
     pub async fn approve(&self, request: &ApproveRequest) -> Result<TrustChange, ApiError> {
         self.post(op::APPROVE, request).await
@@ -42,6 +75,11 @@ impl Client {
 
     /// Approves a peer on the condition that it presents evidence.
     pub async fn approve_if(&self, request: &ConditionalApproval) -> Result<TrustChange, ApiError> {
+        Ok(self.full_approve(&FullApproval::new(request.clone(), false)).await?.rest)
+    }
+
+    /// Approves a trust request, with a condition or beyond a fleet's policy if it says so.
+    pub async fn full_approve(&self, request: &FullApproval) -> Result<FullTrustChange, ApiError> {
         // An older daemon would ignore the condition, so check for attestation support first.
         if request.require.is_some() {
             self.attestation().await?;

@@ -47,26 +47,29 @@ operations! {
 
     // Trust
     /// Request mutual trust with a peer
-    HANDSHAKE = POST "/v1/handshake" HandshakeRequest -> TrustChange
-        fn handshake(request) { node.handshake(request).await }
+    HANDSHAKE = POST "/v1/handshake" HandshakeRequest -> FullTrustChange
+        fn handshake as full_handshake(request) { node.full_handshake(request).await }
     /// List trust requests awaiting a decision
-    PENDING = GET "/v1/pending" -> Pending
-        fn pending() { node.pending().await }
+    PENDING = GET "/v1/pending" -> FullPending
+        fn pending as full_pending() { node.full_pending().await }
     /// Approve a trust request
-    APPROVE = POST "/v1/approve" ApproveRequest -> TrustChange
-        fn approve(..) { node.approve_if(request).await }
+    APPROVE = POST "/v1/approve" ApproveRequest -> FullTrustChange
+        fn approve(..) { node.full_approve(request).await }
     /// Reject a trust request
-    REJECT = POST "/v1/reject" PeerRequest -> TrustChange
-        fn reject(peer: &str) { node.reject(&request.peer).await }
+    REJECT = POST "/v1/reject" PeerRequest -> FullTrustChange
+        fn reject as full_reject(peer: &str) { node.full_reject(&request.peer).await }
     /// List the trust state of all peers
-    TRUST = GET "/v1/trust" -> TrustList
-        fn trust_list() { node.trust_list().await }
+    TRUST = GET "/v1/trust" -> FullTrustList
+        fn trust_list as full_trust_list() { node.full_trust_list().await }
     /// Get the trust state of one peer
-    TRUST_ONE = GET "/v1/trust/{peer}" -> TrustShow
-        fn trust_show(peer: &str) { node.trust_show(&peer).await }
+    TRUST_ONE = GET "/v1/trust/{peer}" -> FullTrustShow
+        fn trust_show as full_trust_show(peer: &str) { node.full_trust_show(&peer).await }
     /// Revoke a peer's trust and close its streams
-    REVOKE = POST "/v1/trust/revoke" PeerRequest -> TrustChange
-        fn revoke(peer: &str) { node.revoke(&request.peer).await }
+    REVOKE = POST "/v1/trust/revoke" PeerRequest -> FullTrustChange
+        fn revoke as full_revoke(peer: &str) { node.full_revoke(&request.peer).await }
+    /// Cancel a grant, rejection or revocation, so that the fleet's policy decides
+    TRUST_RESET = POST "/v1/trust/reset" PeerRequest -> FullTrustChange
+        fn trust_reset(peer: &str) { node.trust_reset(&request.peer).await }
 
     // Attestation
     /// Get this agent's evidence, verdicts and requirements
@@ -367,12 +370,12 @@ operations! {
 /// The types that the table names.
 #[doc(hidden)]
 pub mod types {
-    /// An approval may have a condition, but is published under the plain name.
-    pub use crate::attestation::ConditionalApproval as ApproveRequest;
     pub use crate::client::EventStream;
     pub use crate::fleet_admin::{
         FullApplyUpdate as ApplyUpdate, FullInviteRequest as InviteRequest, *,
     };
+    /// These requests have further fields, but are published under the plain names.
+    pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};
     pub use crate::{
         agent::*, attestation::*, audit::*, cards::*, console::*, content::*, dht::*, directory::*,
         error::*, events::*, exposures::*, find::*, fleets::*, gossip::*, lab::*, messages::*,

@@ -148,3 +148,24 @@ proptest! {
         prop_assert_eq!(scope.covers(&other), list.contains(&other));
     }
 }
+
+#[test]
+fn a_deference_survives_signing_and_is_no_readable_requirement_for_older_versions() {
+    use homing_base::attestation::Requirement;
+    use homing_base::statement::Deference;
+
+    #[derive(minicbor::Decode)]
+    #[cbor(map)]
+    struct OldCondition {
+        #[n(19)]
+        _requirement: Option<Requirement>,
+    }
+    for requirement in [None, Some("tdx,mrtd=01".parse::<Requirement>().unwrap())] {
+        let deference = Some(Deference::Narrow);
+        let signed = grant().sign_deferring(&key(3), None, requirement.clone(), deference).unwrap();
+        let read = UnverifiedStatement::parse(signed.bytes()).unwrap().verify(now()).unwrap();
+        assert_eq!((read.deference(), read.requirement()), (deference, Ok(requirement)));
+        let (payload, _) = sign1::parse(signed.bytes(), 1_000).unwrap();
+        assert!(cbor::decode::<OldCondition>(payload, 1_000).is_err());
+    }
+}

@@ -164,6 +164,9 @@ fn access(visit: &Visit, agent: &FullAgentDetails) -> Markup {
             a href={ "/audit?subject=" (id) } { "Audit history" }
             @if trust.state == TrustState::Pending { a href="/trust" { "Review its request" } }
         }
+        @if !agent.fleets.is_empty() && trust.state != TrustState::None && !trust.is_by_fleet() {
+            (forms::action(visit, "/reset", &values, html! { button { "Return to the fleet's policy" } }))
+        }
         @let is_open = matches!(trust.state, TrustState::None | TrustState::Requested | TrustState::Pending);
         @if trust.is_by_fleet() || (is_open && !agent.fleets.is_empty()) {
             p { "The " a href="/trust" { "fleet's policy" } " decides what it may use." }
@@ -176,6 +179,7 @@ fn access(visit: &Visit, agent: &FullAgentDetails) -> Markup {
             (forms::action(visit, "/grant", &values, html! { div.toolbar {
                 (forms::field("Allowed services", "services", "", "unchanged"))
                 (forms::field("Expires after", "expiry", "", "unchanged"))
+                @if !agent.fleets.is_empty() { (super::requests::beyond_policy()) }
                 button { "Update access" }
             } }))
             (forms::action(

@@ -1,6 +1,6 @@
 //! The form for deciding on pending trust requests.
 
-use homing_api::trust::PendingRequest;
+use homing_api::trust::{PendingRequest, WithFleet};
 use homing_base::Service;
 use maud::{Markup, html};
 
@@ -29,6 +29,7 @@ pub(super) fn render(visit: &Visit) -> Markup {
             label.check.scripted { input type="checkbox" data-select-all; "Select all" }
             (forms::field("Allowed services", "services", "", "as requested, or: mcp, 8080"))
             (forms::field("Expires after", "expiry", "", "as requested, or: 30d"))
+            @if visit.pending.iter().any(|request| request.fleet.is_some()) { (beyond_policy()) }
             button { "Approve selected" }
             button formaction="/reject" { "Reject selected" }
         }
@@ -37,7 +38,15 @@ pub(super) fn render(visit: &Visit) -> Markup {
     card(TITLE, forms::action(visit, "/approve", &[], controls))
 }
 
-fn item(request: &PendingRequest, is_admin: bool) -> Markup {
+/// The choice to let a fellow member use what the fleet's policy denies.
+pub(super) fn beyond_policy() -> Markup {
+    html! { label.check {
+        input type="checkbox" name="beyond_policy" value="on";
+        "Beyond the fleet's policy, even after a removal"
+    } }
+}
+
+fn item(request: &WithFleet<PendingRequest>, is_admin: bool) -> Markup {
     let (id, name) = (request_id(request), request.peer.label());
     html! { li id={ "request-" (id) } {
         @if is_admin {
@@ -52,6 +61,13 @@ fn item(request: &PendingRequest, is_admin: bool) -> Markup {
                 @if request.services.iter().flatten().any(Service::is_console) {
                     (ui::badge(Tone::Warn, "Asks for the console"))
                 }
+                @if request.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_some()) {
+                    (ui::badge(Tone::Bad, "Claims a member's name"))
+                }
+            }
+            @for warning in request.warnings() { p { "Warning: " (warning) "." } }
+            @if request.is_member() {
+                p.muted { "It is a fellow member, so an approval only narrows the fleet's policy." }
             }
             p.muted {
                 "Asked " (time(request.asked)) " for " (peers::scope(request.services.as_deref()))

@@ -1,19 +1,20 @@
 //! Who can reach this agent, why, and until when.
 
 use homing_api::fleets::FleetList;
-use homing_api::trust::{TrustEntry, TrustList, TrustState};
-use homing_api::words::count;
+use homing_api::trust::{FullTrustList, GrantEffect, TrustEntry, TrustState, WithFleet};
+use homing_api::words::{count, grant_effect};
 use homing_api::{ApiError, operations as op};
+use homing_base::Service;
 use maud::{Markup, html};
 
 use super::{attestation, fleets, requests};
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{NONE, time, time_or, untrusted};
-use crate::ui::{self, card, empty, peers};
+use crate::ui::{self, Tone, card, empty, peers};
 use crate::visit::{Screen, Visit};
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
-    let mut entries = visit.fetch::<TrustList>(op::TRUST).await?.entries;
+    let mut entries = visit.fetch::<FullTrustList>(op::TRUST).await?.entries;
     entries.retain(|entry| entry.trust.state != TrustState::Pending);
     entries.sort_by_cached_key(|entry| (!is_trusted(entry), entry.peer.label()));
     let joined = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
@@ -53,15 +54,32 @@ fn is_trusted(entry: &TrustEntry) -> bool {
     entry.trust.state == TrustState::Mutual
 }
 
-fn table(visit: &Visit, entries: &[TrustEntry]) -> Markup {
+/// Shows what one side may use, and how that relates to a fleet's policy.
+fn access(
+    entry: &WithFleet<TrustEntry>,
+    services: Option<&[Service]>,
+    effect: Option<GrantEffect>,
+) -> Markup {
+    let services = if is_trusted(entry) { services } else { Some(&[][..]) };
+    let is_by_policy =
+        is_trusted(entry) && entry.is_member() && services.is_some_and(<[_]>::is_empty);
+    let tone = if effect == Some(GrantEffect::BeyondPolicy) { Tone::Warn } else { Tone::Quiet };
+    html! {
+        @if is_by_policy { "as the policy allows" } @else {
+            (peers::scope(services))
+            @if let Some(effect) = effect { " " (ui::badge(tone, grant_effect(effect))) }
+        }
+    }
+}
+
+fn table(visit: &Visit, entries: &[WithFleet<TrustEntry>]) -> Markup {
     let rows = html! { @for entry in entries.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
-        @let scope = |services| peers::scope(if is_trusted(entry) { services } else { Some(&[]) });
         @let reason = entry.theirs.iter().chain(&entry.ours).find_map(|s| s.reason.as_deref());
         tr { (ui::cells(&[
-            &peers::link(&entry.peer),
+            &html! { (peers::link(&entry.peer)) @for warning in entry.warnings() { p.muted { "Warning: " (warning) "." } } },
             &peers::trust(entry.trust.state),
-            &scope(entry.trust.allowed.as_deref()),
-            &scope(entry.trust.allowed_by_peer.as_deref()),
+            &access(entry, entry.trust.allowed.as_deref(), entry.our_effect()),
+            &access(entry, entry.trust.allowed_by_peer.as_deref(), entry.their_effect()),
             &untrusted(reason.unwrap_or(NONE)),
             &html! {
                 @if let Some(ours) = &entry.ours {

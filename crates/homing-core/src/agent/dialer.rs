@@ -188,7 +188,7 @@ impl Context<'_, Dialer> {
             return BTreeSet::new();
         }
         let (trust, links) = (&self.statements.trust, &self.connections.links);
-        let trusted: Vec<NodeId> = trust.mutual(self.now).collect();
+        let trusted: Vec<NodeId> = self.handshakes().collect();
         let peers = (trusted.iter().copied().take(TRUSTED_CONNECTED_MAX))
             .chain(trust.undelivered(self.now))
             .chain(self.requests.needed_links())

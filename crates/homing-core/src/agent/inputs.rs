@@ -20,7 +20,7 @@ use super::requests::Requests;
 use super::statements::Statements;
 use super::{Agent, protocols};
 use crate::io::{
-    Answer, AttestationCommand, Command, DialError, Input, LinkId, PortEvent, RequestId,
+    Answer, AttestationCommand, Command, DialError, Failure, Input, LinkId, PortEvent, RequestId,
 };
 use crate::message::Message;
 
@@ -102,9 +102,19 @@ impl Agent {
     /// Runs a local command. Each gets exactly one reply and is safe to repeat.
     fn on_command(&mut self, request: RequestId, command: Command) {
         let done = Ok(Answer::Done { changed: true });
+        let (command, beyond_policy) = match command {
+            Command::BeyondPolicy(inner) if !matches!(*inner, Command::Handshake { .. }) => {
+                (*inner, true)
+            }
+            command => (command, false),
+        };
         let outcome = match command {
+            Command::BeyondPolicy(_) if beyond_policy => {
+                Err(Failure::Invalid("only a handshake or approval can go beyond a policy".into()))
+            }
             // These can wait, so their parts reply to them.
             Command::Handshake { .. }
+            | Command::BeyondPolicy(_)
             | Command::Resolve { .. }
             | Command::Ping { .. }
             | Command::Connect { .. }
@@ -126,13 +136,14 @@ impl Agent {
             }
 
             Command::Approve { peer, services, lifetime } => {
-                self.part::<Statements>().approve(&peer, services, lifetime, None)
+                self.part::<Statements>().approve(&peer, services, lifetime, None, beyond_policy)
             }
-            Command::ApproveIf { peer, services, lifetime, requirement } => {
-                self.part::<Statements>().approve(&peer, services, lifetime, Some(requirement))
-            }
+            Command::ApproveIf { peer, services, lifetime, requirement } => self
+                .part::<Statements>()
+                .approve(&peer, services, lifetime, Some(requirement), beyond_policy),
             Command::Reject { peer } => self.part::<Statements>().reject(&peer),
             Command::Revoke { peer } => self.part::<Statements>().revoke(&peer),
+            Command::ResetTrust { peer } => self.part::<Statements>().reset(&peer),
             Command::Alias { name, peer: None } => self.part::<Directory>().set_alias(name, None),
             Command::AddPeer(hint) => self.part::<Dialer>().add_peer(hint),
             Command::SetServices(services) => self.part::<Instance>().set_services(services),

@@ -55,14 +55,17 @@ pub(super) fn member(
 /// Returns whether the reference is an alias, or is tied to a peer that is trusted pairwise.
 pub(super) fn is_personal(state: &State, now: Now, reference: &PeerRef) -> bool {
     let (names, trust) = (&state.directory.names, &state.statements.trust);
+    let is_pairwise = |peer| state.access(now, peer).relation() == Relation::Pairwise;
     match reference {
         PeerRef::Name(name) => {
             let pinned = names.pins().get(name).map(|peer| state.access(now, *peer));
             names.aliases().contains_key(name)
                 || pinned.is_some_and(|p| p.relation() == Relation::Pairwise && !p.is_member())
         }
-        PeerRef::NodeId(peer) => trust.is_mutual(now, *peer),
-        PeerRef::Address(address) => trust.mutual(now).any(|peer| address.matches(&peer)),
+        PeerRef::NodeId(peer) => is_pairwise(*peer),
+        PeerRef::Address(address) => {
+            trust.mutual(now).any(|peer| address.matches(&peer) && is_pairwise(peer))
+        }
         PeerRef::Member(_) => false,
     }
 }
@@ -82,7 +85,8 @@ fn claims(state: &State, now: Now, name: &Name) -> Claims {
     for (peer, pair) in state.statements.trust.iter() {
         if claimed_name(state, peer) == Some(name) && pair.state(now) != TrustState::None {
             all.insert(peer);
-            trusted.extend((pair.state(now) == TrustState::Mutual).then_some(peer));
+            let is_trusted = state.access(now, peer).relation().is_trusted();
+            trusted.extend((pair.state(now) == TrustState::Mutual && is_trusted).then_some(peer));
         }
     }
     if state.settings.name.as_ref() == Some(name) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use homing_base::{IdentityKey, NodeId, Now};
 
-use super::access::Access;
+use super::access::{Access, Relation};
 use super::authorization::{self, Authorization};
 use super::connections::Connections;
 use super::context::{Context, Effects, Part};
@@ -122,7 +122,24 @@ impl State {
     /// Returns whether the main door is open to the peer: it is trusted pairwise, or is a member
     /// that this agent is working with.
     pub(crate) fn is_admitted(&self, peer: NodeId) -> bool {
-        self.statements.trust.is_mutual(self.now, peer) || self.fleets.is_contact(peer)
+        self.is_pairwise(peer) || self.fleets.is_contact(peer)
+    }
+
+    /// Returns whether the peer is trusted without being a member.
+    pub(crate) fn is_pairwise(&self, peer: NodeId) -> bool {
+        self.statements.trust.is_mutual(self.now, peer)
+            && self.access(self.now, peer).relation() == Relation::Pairwise
+    }
+
+    /// Returns whether trust is mutual and has not lapsed with a membership that it depends on.
+    pub(crate) fn has_handshake(&self, peer: NodeId) -> bool {
+        self.statements.trust.is_mutual(self.now, peer)
+            && self.access(self.now, peer).relation().is_trusted()
+    }
+
+    /// Lists the peers for which [`State::has_handshake`] holds.
+    pub(crate) fn handshakes(&self) -> impl Iterator<Item = NodeId> {
+        self.statements.trust.mutual(self.now).filter(|peer| self.has_handshake(*peer))
     }
 
     /// Returns whether the peer is a contact or has a statement, name, seed or pending command.

@@ -10,7 +10,7 @@ use homing_base::{
 
 use super::access::{Access, Relation};
 use super::protocols::{dht, gossip};
-use super::{Agent, authorization, naming};
+use super::{Agent, authorization, naming, statements};
 use crate::audit::NoteKey;
 use crate::io::{
     AttestationView, Challenge, DhtView, Failure, FleetView, GossipView, Incoming, LinkId,
@@ -20,7 +20,7 @@ use crate::io::{
 use crate::links::Link;
 use crate::trust::access::{open_request, services_of};
 use crate::trust::is_undelivered;
-use crate::view::{Counters, LinkView, PeerView, TrustView};
+use crate::view::{Counters, LinkView, Namesake, PeerView, TrustView};
 
 impl Agent {
     /// Returns this agent's node ID.
@@ -183,12 +183,20 @@ impl Agent {
                 relation,
                 state: match (pair.state(now), relation) {
                     (TrustState::None, Relation::Member) => TrustState::Mutual,
-                    (state, _) => state,
+                    (TrustState::Mutual, Relation::Untrusted(state)) | (state, _) => state,
                 },
+                is_mutual: pair.state(now) == TrustState::Mutual,
+                is_member: self.access(now, peer).is_member(),
                 ours: pair.ours,
                 theirs: pair.theirs,
             },
         }
+    }
+
+    /// Returns the known member whose name a peer claims, if that is another identity.
+    #[must_use]
+    pub fn namesake(&self, now: Now, peer: NodeId) -> Option<Namesake> {
+        statements::namesake(&self.state, now, peer)
     }
 
     /// Returns the peer that is authenticated on a link.

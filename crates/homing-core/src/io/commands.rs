@@ -87,6 +87,13 @@ pub enum Command {
         /// The target peer.
         peer: PeerRef,
     },
+    /// Cancels our statements about a member, so that the fleet's policy decides.
+    ResetTrust {
+        /// The member.
+        peer: PeerRef,
+    },
+    /// Runs a handshake or approval whose grant replaces the policy, even for a fellow member.
+    BeyondPolicy(Box<Command>),
     /// Looks up a peer's current record.
     Resolve {
         /// The target peer.
@@ -386,6 +393,11 @@ pub enum Failure {
     NoRequest {
         /// The peer as given.
         what: String,
+    },
+    /// Widening a member's full grant takes [`Command::BeyondPolicy`].
+    BeyondPolicy {
+        /// The member.
+        peer: NodeId,
     },
     /// The peer is known but does not answer.
     Offline {

@@ -6,6 +6,7 @@
 use homing_base::statement::SignedStatement;
 use homing_base::{Now, Scope, Seq, Service, StatementKind};
 
+use super::state::defers;
 use super::{Pair, Terms};
 use crate::io::TrustState;
 
@@ -15,7 +16,8 @@ const ALL: &str = "all";
 /// Returns the services requested by `asker` that still await a decision from `owner`.
 pub(crate) fn open_request(asker: &SignedStatement, owner: &SignedStatement) -> Option<Scope> {
     let requested = asker.requested().filter(|_| asker.sequence > owner.sequence)?;
-    (!includes(owner.scope(), &requested)).then_some(requested)
+    // A grant that only narrows a policy may list a service without opening it.
+    (defers(owner) || !includes(owner.scope(), &requested)).then_some(requested)
 }
 
 fn includes(scope: Scope, other: &Scope) -> bool {
@@ -72,13 +74,16 @@ impl Pair {
             above: Seq(0),
             requested: self.requested_by_us(now),
             require: None,
+            deference: ours.deference(),
         })
     }
 
     /// Returns terms that request `more`, or `None` if it is already granted or requested.
     pub(crate) fn request_more(&self, now: Now, more: Scope) -> Option<Terms> {
         let open = self.requested_by_us(now);
-        if includes(union(self.theirs.as_ref()?.scope(), open.clone()), &more) {
+        let theirs = self.theirs.as_ref()?;
+        let granted = if defers(theirs) { Scope::Only([].into()) } else { theirs.scope() };
+        if includes(union(granted, open.clone()), &more) {
             return None;
         }
         Some(Terms { requested: Some(union(more, open)), ..self.same_grant(now)? })

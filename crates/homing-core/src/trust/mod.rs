@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use homing_base::attestation::Requirement;
 use homing_base::cbor::CborError;
-use homing_base::statement::SignedStatement;
+use homing_base::statement::{Deference, SignedStatement};
 use homing_base::{
     IdentityKey, Name, NodeId, Now, Scope, Seq, Service, Statement, StatementError, StatementKind,
     UnverifiedStatement, Wall,
@@ -27,7 +27,7 @@ use homing_base::{
 use crate::io::TrustState;
 use crate::limits::{CLOCK_BACK_MAX, DELIVERY_MAX, PENDING_MAX, SEQUENCE_MAX};
 use crate::message::TrustSync;
-use state::{derive, is_consent};
+use state::{derive_signed, is_consent, is_reset};
 
 /// The latest statement in each direction between this agent and a peer.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +44,7 @@ pub(crate) struct Pair {
 
 impl Pair {
     pub(crate) fn state(&self, now: Now) -> TrustState {
-        derive(now, self.ours.as_deref(), self.theirs.as_deref())
+        derive_signed(now, self.ours.as_ref(), self.theirs.as_ref())
     }
 }
 
@@ -62,6 +62,8 @@ pub(crate) struct Terms {
     pub requested: Option<Scope>,
     /// Replaces the required evidence; `None` keeps that of our previous statement.
     pub require: Option<Option<Requirement>>,
+    /// How the consent defers to a fleet's policy; `None` for a grant that replaces it.
+    pub deference: Option<Deference>,
 }
 
 impl Terms {
@@ -76,6 +78,7 @@ impl Terms {
             above: Seq(0),
             requested: None,
             require: Some(None),
+            deference: None,
         }
     }
 }
@@ -169,7 +172,8 @@ impl Trust {
         let ours = newest(pair.and_then(|p| p.ours.as_ref()));
         // Also exceed the peer's sequence, to distinguish a new request from an answered one.
         let theirs = newest(pair.and_then(|p| p.theirs.as_ref()));
-        let Terms { kind, services, expires, reason, name, above, requested, require } = terms;
+        let Terms { kind, services, expires, reason, name, above, requested, require, deference } =
+            terms;
         let require =
             require.map_or_else(|| pair.and_then(|p| p.required.clone()).transpose(), Ok)?;
         Statement {
@@ -183,7 +187,7 @@ impl Trust {
             reason,
             name,
         }
-        .sign_requiring(key, requested.as_ref(), require)
+        .sign_deferring(key, requested.as_ref(), require, deference)
     }
 
     /// Records our statement once it has been persisted.
@@ -233,7 +237,12 @@ impl Trust {
             Err(refused) => synced.refused.push(refused),
         }
         match newer(now, (me, peer), sync.yours.as_deref(), pair.ours.as_ref()) {
-            Ok(Some(s)) if is_consent(&s) && floor.is_some_and(|floor| s.issued < floor) => {
+            // A reset gives no more than having no statement, so the floor does not apply to it.
+            Ok(Some(s))
+                if is_consent(&s)
+                    && !is_reset(&s)
+                    && floor.is_some_and(|floor| s.issued < floor) =>
+            {
                 synced.void = Some(s);
             }
             Ok(found) => synced.restored = found,
@@ -249,7 +258,7 @@ impl Trust {
 
     /// Returns whether a new request would exceed the limit. Existing requests have priority.
     fn is_full_for(&self, now: Now, pair: &Pair, statement: &SignedStatement) -> bool {
-        let asks = derive(now, pair.ours.as_deref(), Some(&**statement)) == TrustState::Pending;
+        let asks = derive_signed(now, pair.ours.as_ref(), Some(statement)) == TrustState::Pending;
         if !asks || pair.state(now) == TrustState::Pending {
             return false;
         }
@@ -264,12 +273,12 @@ impl Trust {
     /// Lists peers for which our statement is still relevant but dated in the future.
     pub(crate) fn misdated(&self, now: Now) -> impl Iterator<Item = NodeId> {
         let counts = move |pair: &Pair| {
-            pair.ours.as_ref().is_some_and(|s| is_misdated(now, s))
-                && !matches!(
-                    pair.state(now),
-                    // Signing a declined request again would reopen it.
-                    TrustState::RejectedByPeer | TrustState::RevokedByPeer | TrustState::None
-                )
+            // Signing a declined request again would reopen it.
+            let is_over = matches!(
+                pair.state(now),
+                TrustState::RejectedByPeer | TrustState::RevokedByPeer | TrustState::None
+            );
+            pair.ours.as_ref().is_some_and(|s| is_misdated(now, s) && (is_reset(s) || !is_over))
         };
         self.pairs.iter().filter(move |(_, pair)| counts(pair)).map(|(peer, _)| *peer)
     }

@@ -3,6 +3,7 @@
 //! A request with a higher sequence than the other side's refusal reopens the question; a grant
 //! never does. Each side signs with a sequence above all those it has seen.
 
+use homing_base::statement::{Deference, SignedStatement};
 use homing_base::{Now, Statement, StatementKind};
 
 use crate::io::TrustState;
@@ -10,6 +11,34 @@ use crate::io::TrustState;
 /// Returns whether the statement is a request or a grant, ignoring expiry.
 pub(crate) fn is_consent(statement: &Statement) -> bool {
     matches!(statement.kind, StatementKind::Request | StatementKind::Grant)
+}
+
+/// Returns whether the statement only narrows a fleet's policy, or leaves everything to it.
+pub(crate) fn defers(statement: &SignedStatement) -> bool {
+    statement.deference().is_some()
+}
+
+/// Returns whether the statement only cancels its issuer's earlier ones.
+pub(crate) fn is_reset(statement: &SignedStatement) -> bool {
+    statement.deference() == Some(Deference::Reset)
+}
+
+/// Works like [`derive()`], except that a reset neither asks for trust nor answers a request.
+pub(crate) fn derive_signed(
+    now: Now,
+    ours: Option<&SignedStatement>,
+    theirs: Option<&SignedStatement>,
+) -> TrustState {
+    let state = derive(now, ours.map(|s| &**s), theirs.map(|s| &**s));
+    let is_open = matches!(state, TrustState::Mutual | TrustState::Requested | TrustState::Pending);
+    if !is_open || !ours.into_iter().chain(theirs).any(is_reset) {
+        return state;
+    }
+    match ours.zip(theirs) {
+        Some((ours, theirs)) if asks_again(now, ours, theirs) => TrustState::Requested,
+        Some((ours, theirs)) if asks_again(now, theirs, ours) => TrustState::Pending,
+        _ => TrustState::None,
+    }
 }
 
 /// Returns whether `statement` is an unexpired request that is newer than `answer`.

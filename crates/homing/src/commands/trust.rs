@@ -1,4 +1,6 @@
-//! `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke`.
+//! `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke|reset`.
+
+mod fleet;
 
 use std::time::Duration;
 
@@ -6,8 +8,9 @@ use clap::{Args, Subcommand};
 use homing_api::attestation::ConditionalApproval;
 use homing_api::peers::PeerSummary;
 use homing_api::trust::{
-    ApproveRequest, HandshakeRequest, Pending, StatementFacts, TrustChange, TrustEntry, TrustList,
-    TrustState,
+    ApproveRequest, FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList,
+    FullTrustShow, GrantEffect, HandshakeRequest, PendingRequest, StatementFacts, TrustEntry,
+    TrustState, WithFleet,
 };
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::Service;
@@ -20,6 +23,7 @@ use crate::options::whole_seconds;
 use crate::output;
 use crate::render::{Table, fields, identity, words, yes_no};
 use crate::session::Session;
+pub(crate) use fleet::report_outliving;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -40,6 +44,10 @@ pub(crate) struct HandshakeArgs {
     /// Let the trust expire after this long: 12h, 30d [default: until revoked]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     expires: Option<Duration>,
+    /// Let a fleet member use the services even if the policy denies them, and after its removal
+    /// [default: only narrow the policy]
+    #[arg(long)]
+    beyond_policy: bool,
     /// Wait until the peer has approved
     #[arg(long)]
     wait: bool,
@@ -58,6 +66,10 @@ pub(crate) struct ApproveArgs {
     /// Let the trust expire after this long [default: as requested]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     expires: Option<Duration>,
+    /// Let a fleet member use the services even if the policy denies them, and after its removal
+    /// [default: only narrow the policy]
+    #[arg(long)]
+    beyond_policy: bool,
     #[command(flatten)]
     require: RequireArgs,
 }
@@ -70,7 +82,7 @@ pub(crate) struct RejectArgs {
     peer: String,
 }
 
-/// List, inspect or revoke trust
+/// List, inspect, revoke or reset trust
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("trust"))]
 pub(crate) enum TrustCommand {
@@ -86,6 +98,12 @@ pub(crate) enum TrustCommand {
     /// Revoke trust and close the peer's open streams
     #[command(after_help = help_text!("trust-revoke"))]
     Revoke(RevokeArgs),
+    /// Cancel a grant, rejection or revocation, so that the fleet's policy decides
+    #[command(after_help = help_text!("trust-reset"))]
+    Reset {
+        /// Name, address or node ID
+        peer: String,
+    },
 }
 
 /// Revoke trust and close the peer's open streams
@@ -103,40 +121,51 @@ pub(crate) async fn run(session: &Session, command: TrustCommand) -> Outcome {
         TrustCommand::List => list(session).await,
         TrustCommand::Show { peer } => show(session, &peer).await,
         TrustCommand::Revoke(args) => revoke(session, &args).await,
+        TrustCommand::Reset { peer } => fleet::reset(session, &peer).await,
     }
 }
 
 pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcome {
-    let known = session.client()?.trust_show(&args.peer).await;
-    let trust = known.ok().map(|shown| shown.entry.trust);
-    if trust.as_ref().is_some_and(|trust| trust.is_by_fleet()) {
-        output::inform(
-            "warning: this peer is a member of your fleet; once approved, the handshake replaces \
-             the fleet's policy for this pair and outlasts a removal",
-        );
-    }
+    let before = session.client()?.trust_show(&args.peer).await.ok().map(|shown| shown.entry);
     let request = HandshakeRequest {
         peer: args.peer.clone(),
         reason: args.reason.clone(),
         services: given(&args.allow),
         lifetime_s: args.expires.map(|d| d.as_secs()),
     };
-    let mut change = session.client()?.handshake(&request).await?;
+    let request = FullHandshake::new(request, args.beyond_policy);
+    let mut change = session.client()?.full_handshake(&request).await?;
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
+    let shown = session.client()?.full_trust_show(&id).await?;
+    let ours_before = before.as_ref().and_then(|entry| entry.ours.as_ref());
+    let is_new_grant =
+        change.changed && shown.entry.ours.as_ref().is_some_and(|s| s.kind == "request");
     let mut needs_more = change.state == TrustState::Mutual
-        && !grants(&session.client()?.trust_show(&id).await?.entry, &args.allow);
+        && !grants(&shown, &args.allow, change.changed && !is_new_grant);
+    fleet::explain(session, &change, if is_new_grant { "handshake" } else { "approve" });
+    if args.allow.is_empty() && ours_before.is_some_and(|s| matches!(&*s.kind, "revoke" | "reject"))
+    {
+        let services = shown.entry.ours.as_ref().and_then(|ours| ours.services.as_deref());
+        session.out.advise(&format!(
+            "warning: you had rejected or revoked trust in {name}; this offers it again (allowed: \
+             {}). To limit it: {HOMING} {} {name} --allow SERVICE",
+            words::scope(services),
+            if change.state == TrustState::Mutual { "approve" } else { "handshake" }
+        ));
+    }
     if args.wait && (needs_more || change.state != TrustState::Mutual) {
         output::inform(&format!("waiting for {name} to approve the request"));
         wait_for_approval(session, &id, if needs_more { &args.allow } else { &[] }).await?;
-        (change.state, needs_more) = (TrustState::Mutual, false);
+        (change.rest.state, needs_more) = (TrustState::Mutual, false);
     }
     print_change(session, &change, |c| match (c.state, c.delivered) {
         _ if needs_more => format!("asked {name} for more access; its owner has to approve"),
         (TrustState::Mutual, _) => format!("trust with {name} is mutual"),
+        (TrustState::None, _) => format!("{name} is not trusted without a membership"),
         (_, true) => format!("asked {name}; its owner has to approve"),
         (_, false) => format!("asked {name}; the request is queued until the peer is reachable"),
     });
-    let was_mutual = trust.is_some_and(|t| t.state == TrustState::Mutual && !t.is_by_fleet());
+    let was_mutual = !is_new_grant && before.is_some_and(|e| e.trust.state == TrustState::Mutual);
     if was_mutual && args.expires.is_some() {
         output::inform(&format!(
             "warning: --expires was not applied to existing trust; use: {HOMING} approve {name} --expires DURATION"
@@ -150,10 +179,18 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     Ok(OK)
 }
 
-/// Returns whether the peer lets us use all of `services`.
-fn grants(entry: &TrustEntry, services: &[Service]) -> bool {
-    let allowed = entry.trust.allowed_by_peer.as_ref();
-    allowed.is_none_or(|allowed| services.iter().all(|s| allowed.contains(s)))
+/// Returns whether the peer lets us use all of `services`. A grant within a policy may list them
+/// without opening them, so if we `have_asked` it counts only once the peer has answered.
+fn grants(shown: &FullTrustShow, services: &[Service], have_asked: bool) -> bool {
+    let listed = shown.entry.theirs.as_ref().and_then(|theirs| theirs.services.as_ref());
+    let narrows = shown.their_effect() == Some(GrantEffect::WithinPolicy);
+    listed.is_none_or(|listed| services.iter().all(|s| listed.contains(s)))
+        && !(narrows && have_asked && !is_answered(&shown.entry))
+}
+
+fn is_answered(entry: &TrustEntry) -> bool {
+    let sequence = |statement: &Option<StatementFacts>| statement.as_ref().map(|s| s.sequence);
+    sequence(&entry.theirs) >= sequence(&entry.ours)
 }
 
 /// Waits until trust is mutual and covers `services`, or the peer declines.
@@ -163,10 +200,13 @@ pub(super) async fn wait_for_approval(
     services: &[Service],
 ) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(WAIT_DEFAULT);
-    while !is_approved(&session.client()?.trust_show(peer).await?.entry, services, deadline)? {
+    loop {
+        let shown = session.client()?.full_trust_show(peer).await?;
+        if is_approved(&shown.entry, grants(&shown, services, !services.is_empty()), deadline)? {
+            return Ok(());
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
 /// Waits until every open request of ours is approved and at least one peer is trusted.
@@ -179,7 +219,7 @@ pub(super) async fn wait_for_all(session: &Session) -> Result<(), ApiError> {
         asked.extend(open.map(|entry| entry.peer.node_id));
         let mut done = entries.iter().any(|entry| entry.trust.state == TrustState::Mutual);
         for entry in entries.iter().filter(|entry| asked.contains(&entry.peer.node_id)) {
-            done &= is_approved(entry, &[], deadline)?;
+            done &= is_approved(entry, true, deadline)?;
         }
         if done {
             return Ok(());
@@ -193,16 +233,11 @@ pub(super) async fn wait_for_all(session: &Session) -> Result<(), ApiError> {
 }
 
 /// Checks one peer, and fails if it has declined or the deadline has passed.
-fn is_approved(
-    entry: &TrustEntry,
-    services: &[Service],
-    deadline: Instant,
-) -> Result<bool, ApiError> {
+fn is_approved(entry: &TrustEntry, is_granted: bool, deadline: Instant) -> Result<bool, ApiError> {
     let (peer, state) = (entry.peer.label(), entry.trust.state);
-    let sequence = |statement: &Option<StatementFacts>| statement.as_ref().map(|s| s.sequence);
     let (code, message, hint) = match state {
-        TrustState::Mutual if grants(entry, services) => return Ok(true),
-        TrustState::Mutual if sequence(&entry.theirs) >= sequence(&entry.ours) => (
+        TrustState::Mutual if is_granted => return Ok(true),
+        TrustState::Mutual if is_answered(entry) => (
             Code::ScopeDenied,
             "did not grant the requested access",
             format!("{HOMING} trust show {peer}"),
@@ -229,7 +264,7 @@ fn is_approved(
 }
 
 pub(crate) async fn pending(session: &Session) -> Outcome {
-    let pending = session.client()?.pending().await?;
+    let pending = session.client()?.full_pending().await?;
     let names = || pending.requests.iter().map(|r| r.peer.node_id.to_string()).collect();
     session.out.result(&pending, names, || pending_text(&pending));
     if !pending.requests.is_empty() && !session.out.format.is_json() {
@@ -242,24 +277,45 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
 }
 
 /// Returns the first requester's name, or its node ID if the name is ambiguous.
-async fn unique_label(session: &Session, pending: &Pending) -> Result<String, ApiError> {
+async fn unique_label(session: &Session, pending: &FullPending) -> Result<String, ApiError> {
     let first = &pending.requests[0].peer;
     let trusted = session.client()?.trust_list().await?.entries;
     let others =
         pending.requests[1..].iter().map(|r| &r.peer).chain(trusted.iter().map(|t| &t.peer));
     let mut others = others.filter(|other| other.node_id != first.node_id);
     let taken = first.name.is_some() && others.any(|other| other.name == first.name);
-    Ok(if taken { first.node_id.fmt_short() } else { first.label() })
+    Ok(if taken || !pending.requests[0].warnings().is_empty() {
+        first.node_id.fmt_short()
+    } else {
+        first.label()
+    })
 }
 
-fn pending_text(pending: &Pending) -> String {
+fn pending_text(pending: &FullPending) -> String {
     peer_table(&pending.requests, |r| &r.peer)
         .column("ASKS FOR", |r| words::scope(r.services.as_deref()))
         .column("EXPIRES", |r| expiry(r.expires))
         .list("REASON", |r| &r.reason)
         .column("AGE", |r| words::age(r.asked))
         .column("SEEN BEFORE", |r| yes_no(r.seen_before))
+        .notes(request_notes)
         .render_or("no pending requests\n")
+}
+
+fn request_notes(request: &WithFleet<PendingRequest>) -> Vec<String> {
+    let mut notes = warnings(request);
+    if let Some(fleet) = request.fleet.as_ref().and_then(|fleet| fleet.member_of.first()) {
+        notes.push(if request.our_effect() == Some(GrantEffect::BeyondPolicy) {
+            format!("member of fleet {fleet}: widening its grant takes --beyond-policy")
+        } else {
+            format!("member of fleet {fleet}: approving only narrows the policy, unless you add --beyond-policy")
+        });
+    }
+    notes
+}
+
+fn warnings<T>(about: &WithFleet<T>) -> Vec<String> {
+    about.warnings().iter().map(|warning| format!("warning: {warning}")).collect()
 }
 
 /// Starts a table with the columns that identify a peer.
@@ -282,14 +338,20 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
             lifetime_s: args.expires.map(|d| d.as_secs()),
         };
         let request = ConditionalApproval { approval, require: args.require.for_approval()? };
-        let change = session.client()?.approve_if(&request).await?;
-        let entry = session.client()?.trust_show(&change.peer.node_id.to_string()).await?.entry;
-        let allowed = words::scope(entry.trust.allowed.as_deref());
+        let request = FullApproval::new(request, args.beyond_policy);
+        let change = session.client()?.full_approve(&request).await?;
+        let entry =
+            entry_of(&session.client()?.full_trust_show(&change.peer.node_id.to_string()).await?);
+        let allowed = fleet::access(&entry, entry.trust.allowed.as_deref(), entry.our_effect());
         print_change(session, &change, |c| {
             let (name, id) = (c.peer.label(), c.peer.node_id.fmt_short());
             let later = if c.delivered { "" } else { "; it will be notified when it is online" };
+            if c.state == TrustState::None && !c.is_member() {
+                return format!("{name} ({id}) is approved, but only as a member of a fleet");
+            }
             format!("{name} ({id}) is trusted (allowed: {allowed}){later}")
         });
+        fleet::explain(session, &change, "approve");
         if args.require.is_given() {
             report_verdict(session, &change.peer).await;
         }
@@ -298,8 +360,9 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
 }
 
 pub(crate) async fn reject(session: &Session, args: &RejectArgs) -> Outcome {
-    let change = session.client()?.reject(&args.peer).await?;
+    let change = session.client()?.full_reject(&args.peer).await?;
     print_change(session, &change, |c| format!("rejected the request from {}", c.peer.label()));
+    fleet::explain_exclusion(session, &change);
     Ok(OK)
 }
 
@@ -307,58 +370,85 @@ pub(crate) async fn revoke(session: &Session, args: &RevokeArgs) -> Outcome {
     if !args.yes {
         super::prompt::confirm(&format!("revoke trust in {} and close its streams?", args.peer))?;
     }
-    let change = session.client()?.revoke(&args.peer).await?;
+    let change = session.client()?.full_revoke(&args.peer).await?;
     print_change(session, &change, |c| format!("{} is no longer trusted", c.peer.label()));
+    fleet::explain_exclusion(session, &change);
     Ok(OK)
 }
 
-fn print_change(session: &Session, change: &TrustChange, text: impl Fn(&TrustChange) -> String) {
+fn print_change(
+    session: &Session,
+    change: &FullTrustChange,
+    text: impl Fn(&FullTrustChange) -> String,
+) {
     let names = || vec![change.peer.node_id.to_string()];
     let mark = session.out.mark(change.changed);
     session.out.result(change, names, || format!("{mark} {}\n", text(change)));
 }
 
 async fn list(session: &Session) -> Outcome {
-    let list = session.client()?.trust_list().await?;
+    let list = session.client()?.full_trust_list().await?;
+    let note = fleet::members_note(session).await?;
     let trusted = list.entries.iter().filter(|e| e.trust.state == TrustState::Mutual);
     let names = || trusted.map(|e| e.peer.node_id.to_string()).collect();
-    session.finish(&list, names, || list_text(&list))
+    let empty = if note.is_some() { "no handshakes\n" } else { "no trusted peers yet\n" };
+    session.out.result(&list, names, || list_text(&list, empty));
+    if let Some(note) = note {
+        session.out.advise(&note);
+    }
+    Ok(OK)
 }
 
-fn list_text(list: &TrustList) -> String {
+fn list_text(list: &FullTrustList, empty: &str) -> String {
     peer_table(&list.entries, |e| &e.peer)
         .column("TRUST", |e| words::trust_state(e.trust.state))
-        .column("MAY USE HERE", |e| words::scope(e.trust.allowed.as_deref()))
-        .column("MAY USE THERE", |e| words::scope(e.trust.allowed_by_peer.as_deref()))
+        .column("MAY USE HERE", |e| fleet::access(e, e.trust.allowed.as_deref(), e.our_effect()))
+        .column("MAY USE THERE", |e| {
+            fleet::access(e, e.trust.allowed_by_peer.as_deref(), e.their_effect())
+        })
         .column("EXPIRES", |e| expiry(e.trust.expires))
-        .render_or("no trusted peers yet\n")
+        .notes(warnings)
+        .render_or(empty)
 }
 
 async fn show(session: &Session, peer: &str) -> Outcome {
-    let shown = session.client()?.trust_show(peer).await?;
+    let shown = session.client()?.full_trust_show(peer).await?;
     let names = || vec![shown.entry.peer.node_id.to_string()];
     let attestation = view::fetch(session).await;
     let verdict = attestation.verdict_on(shown.entry.peer.node_id);
     let all = WithAttestation { output: &shown, attestation: verdict };
     session.finish(&all, names, || {
-        entry_text(&shown.entry) + &verdict.map(view::conditions).unwrap_or_default()
+        entry_text(&entry_of(&shown)) + &verdict.map(view::conditions).unwrap_or_default()
     })
 }
 
-fn entry_text(entry: &TrustEntry) -> String {
-    let trust = vec![
+fn entry_of(shown: &FullTrustShow) -> WithFleet<TrustEntry> {
+    WithFleet::new(shown.entry.clone(), shown.fleet.clone())
+}
+
+fn entry_text(entry: &WithFleet<TrustEntry>) -> String {
+    let mut trust = vec![
         ("trust", words::trust(&entry.trust)),
-        ("we signed", statement(&entry.ours)),
-        ("it signed", statement(&entry.theirs)),
+        ("we signed", statement(&entry.ours, entry.our_effect())),
+        ("it signed", statement(&entry.theirs, entry.their_effect())),
     ];
+    trust.extend(entry.warnings().iter().map(|warning| ("warning", warning.clone())));
     fields(&[identity(&entry.peer), trust].concat())
 }
 
-fn statement(facts: &Option<StatementFacts>) -> String {
+fn statement(facts: &Option<StatementFacts>, effect: Option<GrantEffect>) -> String {
     let Some(facts) = facts else { return "nothing".into() };
     let until = facts.expires.map(|e| format!(", {}", words::left(e))).unwrap_or_default();
     let reason = facts.reason.as_ref().map(|r| format!(", \"{r}\"")).unwrap_or_default();
-    let services = words::scope(facts.services.as_deref());
+    if effect == Some(GrantEffect::Reset) {
+        return format!(
+            "{}, {}",
+            words::grant_effect(GrantEffect::Reset),
+            words::ago(facts.issued)
+        );
+    }
+    let effect = effect.map(|e| format!(" {}", words::grant_effect(e))).unwrap_or_default();
+    let services = words::scope(facts.services.as_deref()) + &effect;
     format!("{} for {services}, {}{until}{reason}", facts.kind, words::ago(facts.issued))
 }
 

@@ -2,19 +2,23 @@
 //!
 //! | pairwise statements | fellow member | other peer |
 //! |---|---|---|
-//! | mutual trust | the grant decides | the grant decides |
-//! | none, or only the peer's request | the policy decides | no access |
-//! | our open request | the policy decides, within the request's scope | no access |
+//! | mutual trust, the owner's grant is full | the grant decides | the grant decides |
+//! | mutual trust, the owner's grant narrows | the policy decides, within the grant's scope | no access |
+//! | none, a reset, or only the caller's request | the policy decides | no access |
+//! | the owner's open request | the policy decides, within the request's scope | no access |
 //! | rejected, revoked or expired | no access | no access |
 //!
+//! The *owner* is the side whose service is called. [`membership`] decides which grants narrow.
 //! What a grant or policy permits may still need [`Evidence`]. Nothing here changes any state:
 //! fetching evidence and closing streams are the jobs of the parts that ask.
 
 mod evidence;
+mod membership;
 #[cfg(test)]
 mod tests;
 
 use homing_base::fleet::{self, Reason};
+use homing_base::statement::SignedStatement;
 use homing_base::{InstanceId, Name, NodeId, Now, Scope, Service};
 
 use crate::fleets::Fleets;
@@ -23,7 +27,7 @@ use crate::io::{
 };
 use crate::message::Refusal;
 use crate::trust::Pair;
-use crate::trust::state::is_consent;
+use crate::trust::state::{defers, is_consent};
 pub use evidence::Evidence;
 
 /// Everything that bears on access between this agent and one peer, at one time.
@@ -44,9 +48,9 @@ pub struct Access<'a> {
 /// Why a peer is trusted, if it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relation {
-    /// Both sides consent, so their grants decide.
+    /// Both sides consent, and need no fleet for it.
     Pairwise,
-    /// Both are members of a fleet, so its policy decides.
+    /// Both are members of a fleet, and the peer would lose its access with its membership.
     Member,
     /// The peer has no access. This is the state of the statements with it.
     Untrusted(TrustState),
@@ -71,6 +75,8 @@ pub struct Decision {
     pub basis: Basis,
     /// What the peer has to prove, and whether it has.
     pub evidence: Evidence,
+    /// Whether a full grant decided, so that no policy applies.
+    pub replaces_policy: bool,
 }
 
 /// Whether a call may go ahead.
@@ -107,7 +113,7 @@ impl Decision {
             None if evidence.status == EvidenceStatus::Verified => Verdict::Allow,
             None => Verdict::NeedsEvidence,
         };
-        Self { relation, verdict, basis, evidence }
+        Self { relation, verdict, basis, evidence, replaces_policy: false }
     }
 
     /// Returns whether a grant or policy permits the call, whatever the evidence.
@@ -132,11 +138,45 @@ impl Access<'_> {
     /// Returns the relation to the peer.
     #[must_use]
     pub fn relation(&self) -> Relation {
-        match self.pair.map_or(TrustState::None, |pair| pair.state(self.now)) {
-            TrustState::Mutual => Relation::Pairwise,
+        // The peer's full grant outlives our own membership. It cannot make up for the peer's,
+        // because then a removed member could keep itself trusted.
+        let is_outside = || self.fleets.own(self.now).next().is_none();
+        match self.state() {
+            _ if self.is_full(self.ours()) => Relation::Pairwise,
             _ if self.is_member() => Relation::Member,
+            _ if self.is_full(self.theirs()) && is_outside() => Relation::Pairwise,
+            TrustState::Mutual => Relation::Untrusted(TrustState::None),
             state => Relation::Untrusted(state),
         }
+    }
+
+    fn state(&self) -> TrustState {
+        self.pair.map_or(TrustState::None, |pair| pair.state(self.now))
+    }
+
+    fn ours(&self) -> Option<&SignedStatement> {
+        self.pair?.ours.as_ref()
+    }
+
+    fn theirs(&self) -> Option<&SignedStatement> {
+        self.pair?.theirs.as_ref()
+    }
+
+    /// Returns whether one of the two statements is in force and replaces any policy.
+    fn is_full(&self, statement: Option<&SignedStatement>) -> bool {
+        statement.is_some_and(|s| !defers(s)) && self.state() == TrustState::Mutual
+    }
+
+    /// Returns the scope of the owner's statement if that alone decides on a service: it is a full
+    /// grant, or it leaves the service out.
+    fn deciding_scope(&self, owner: Option<&SignedStatement>, service: &Service) -> Option<Scope> {
+        let scope = owner.filter(|s| s.consents(self.now))?.scope();
+        (self.is_full(owner) || !scope.admits(service)).then_some(scope)
+    }
+
+    /// Returns what the peer may use here whether or not it is a member.
+    pub(crate) fn full_grant(&self) -> Option<Scope> {
+        self.is_full(self.ours()).then(|| self.granted())
     }
 
     /// Returns whether the peer shares a fleet with this agent and no statement excludes it. It may
@@ -156,16 +196,14 @@ impl Access<'_> {
     #[must_use]
     pub fn incoming(&self, service: &Service) -> Decision {
         let (peer, relation) = (self.peer, self.relation());
-        let ours = self.pair.and_then(|pair| pair.ours.as_ref());
-        let narrowed = ours.is_some_and(|s| s.consents(self.now) && !s.scope().admits(service));
         let mut rules = Vec::new();
-        let (basis, permitted) = match relation {
-            Relation::Untrusted(_) => (Basis::NoTrust, false),
-            Relation::Member if !narrowed => {
+        let (basis, permitted) = match (relation, self.deciding_scope(self.ours(), service)) {
+            (Relation::Untrusted(_), _) | (Relation::Pairwise, None) => (Basis::NoTrust, false),
+            (Relation::Member, None) => {
                 rules.extend(self.fleets.verdicts(self.now, peer, self.me, service));
                 self.best_rule(&rules)
             }
-            _ => (Basis::Grant(self.granted()), !narrowed),
+            (_, Some(scope)) => (Basis::Grant(scope.clone()), scope.admits(service)),
         };
         let denial = (!permitted).then(|| match relation {
             Relation::Untrusted(TrustState::Expired) => {
@@ -174,7 +212,8 @@ impl Access<'_> {
             Relation::Untrusted(state) => Failure::NotTrusted { peer, state },
             _ => Failure::ScopeDenied { peer, service: service.clone(), scope: self.granted() },
         });
-        Decision::new(relation, basis, denial, self.evidence_for(service, &rules))
+        let decision = Decision::new(relation, basis, denial, self.evidence_for(service, &rules));
+        Decision { replaces_policy: self.is_full(self.ours()), ..decision }
     }
 
     /// Decides whether the peer may use the web console, which a wildcard never covers.
@@ -194,10 +233,8 @@ impl Access<'_> {
     #[must_use]
     pub fn outgoing(&self, service: &Service) -> Decision {
         let (peer, relation) = (self.peer, self.relation());
-        let (basis, denial) = match relation {
-            Relation::Pairwise => {
-                let theirs = self.pair.and_then(|pair| pair.theirs.as_ref());
-                let scope = theirs.map_or(Scope::All, |statement| statement.scope());
+        let (basis, denial) = match self.deciding_scope(self.theirs(), service) {
+            Some(scope) if relation.is_trusted() => {
                 let denial = (!scope.admits(service)).then(|| Failure::ScopeDenied {
                     peer,
                     service: service.clone(),
@@ -205,7 +242,7 @@ impl Access<'_> {
                 });
                 (Basis::Grant(scope), denial)
             }
-            Relation::Member => {
+            _ if self.is_member() => {
                 let verdicts = self.fleets.verdicts(self.now, self.me, peer, service);
                 let (fleet, fleet::Verdict { allowed, reason, .. }) =
                     verdicts.max_by_key(|(_, rule)| rule.allowed).expect("they share a fleet");
@@ -216,28 +253,33 @@ impl Access<'_> {
                 });
                 (Basis::Policy { fleet: fleet.clone(), reason }, denial)
             }
-            Relation::Untrusted(state) => {
+            _ => {
+                let state = if let Relation::Untrusted(state) = relation {
+                    state
+                } else {
+                    TrustState::None
+                };
                 let exclusion = self.fleets.exclusion(self.now, peer);
                 let exclusion = exclusion.filter(|_| state == TrustState::None);
                 (Basis::NoTrust, exclusion.or(Some(Failure::NotTrusted { peer, state })))
             }
         };
         let evidence = if is_exempt(service) { Evidence::none() } else { self.grant_evidence() };
-        Decision::new(relation, basis, denial, evidence)
+        let decision = Decision::new(relation, basis, denial, evidence);
+        Decision { replaces_policy: self.is_full(self.theirs()), ..decision }
     }
 
-    /// Checks a ping against a fleet's policy. A pairwise grant is checked by the peer alone.
+    /// Checks a ping against a fleet's policy. A full grant is checked by the peer alone.
     pub(crate) fn check_ping(&self) -> Result<(), Failure> {
-        if self.relation() == Relation::Pairwise {
+        if self.is_full(self.theirs()) && self.relation().is_trusted() {
             return Ok(());
         }
         self.outgoing(&built_in(Service::PING)).check().map(drop)
     }
 
     /// Returns the scope of our statement about the peer.
-    pub(crate) fn granted(&self) -> Scope {
-        let ours = self.pair.and_then(|pair| pair.ours.as_ref());
-        ours.map_or(Scope::Only([].into()), |statement| statement.scope())
+    fn granted(&self) -> Scope {
+        self.ours().map_or(Scope::Only([].into()), |statement| statement.scope())
     }
 
     /// Picks the fleet whose policy is best for the caller, since one that allows is enough.

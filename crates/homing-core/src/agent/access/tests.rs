@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use homing_base::attestation::{Appraisal, Claims, EvidenceKind};
 use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
+use homing_base::statement::Deference;
 use homing_base::{IdentityKey, Mono, StatementKind, Wall};
 
 use super::*;
@@ -60,6 +61,30 @@ attested     | request      | stranger | -  | out web     | pairwise  | evidence
 attested     | request      | stranger | 01 | out web     | pairwise  | allow    | grant all
 attested     | request      | stranger | -  | in homing-attest | pairwise | allow | grant all
 grant        | request      | stranger | -  | console     | pairwise  | deny     | grant all
+narrow       | narrow       | member   | -  | in web      | member    | allow    | rule 1
+narrow       | narrow       | member   | -  | in ssh      | member    | deny     | policy
+narrow       | narrow       | member   | -  | out ssh     | member    | deny     | policy
+narrow ssh   | narrow       | member   | -  | in ssh      | member    | deny     | policy
+narrow ssh   | narrow       | member   | -  | in web      | member    | deny     | grant ssh
+narrow       | narrow ssh   | member   | -  | out web     | member    | deny     | grant ssh
+narrow       | narrow       | member   | -  | in db       | member    | evidence | rule 2
+-            | request ssh  | member   | -  | out web     | member    | deny     | grant ssh
+narrow       | grant        | member   | -  | in ssh      | member    | deny     | policy
+narrow       | grant        | member   | -  | out ssh     | member    | allow    | grant all
+grant        | narrow       | member   | -  | in ssh      | pairwise  | allow    | grant all
+grant        | narrow       | member   | -  | out ssh     | pairwise  | deny     | policy
+narrow       | narrow       | stranger | -  | in card     | none      | deny     | -
+narrow       | grant        | stranger | -  | in card     | none      | deny     | -
+grant        | narrow       | stranger | -  | in ssh      | pairwise  | allow    | grant all
+grant        | narrow       | stranger | -  | out web     | pairwise  | deny     | -
+reset        | -            | member   | -  | in web      | member    | allow    | rule 1
+reset        | grant        | member   | -  | out ssh     | member    | deny     | policy
+reset        | grant        | stranger | -  | in web      | none      | deny     | -
+reset        | request      | stranger | -  | in web      | pending   | deny     | -
+reset        | revoke       | member   | -  | out web     | revoked_by_peer | deny | -
+grant        | reset        | member   | -  | in ssh      | member    | deny     | policy
+narrow ssh   | reset        | member   | -  | in web      | member    | deny     | grant ssh
+lapsed       | reset        | member   | -  | in web      | expired   | deny     | -
 grant console | request     | stranger | -  | console     | pairwise  | allow    | grant console
 -            | -            | member   | -  | console     | member    | allow    | rule 1
 ";
@@ -139,6 +164,11 @@ fn terms(text: &str, is_ours: bool) -> Option<Terms> {
         services: service.map(|service| vec![service.parse().unwrap()]),
         expires: (word == "lapsed").then_some(Wall(NOW.wall.0 - 1)),
         require: Some((word == "attested").then(|| "tdx,mrtd=01".parse().unwrap())),
+        deference: match word {
+            "narrow" => Some(Deference::Narrow),
+            "reset" => Some(Deference::Reset),
+            _ => None,
+        },
         above: homing_base::Seq((1 << 50) + 10 * rank),
         ..terms
     })

@@ -114,6 +114,8 @@ impl Part for Context<'_, Connections> {
             }
             Change::OwnRecordPublished => self.announce_record(),
             Change::DhtRoleChanged => self.repeat_hellos(),
+            // A grant can become a full one while trust stays mutual.
+            Change::StatementsChanged(peer) if self.is_pairwise(*peer) => self.admit(*peer),
             Change::StatementsChanged(peer) => self.send_trust(*peer),
             Change::ResendCandidates(peer) => self.resend_candidates(*peer),
             Change::PeerMoved(record) => self.on_moved(record),
@@ -227,7 +229,7 @@ impl Context<'_, Connections> {
         if from == TrustState::Mutual {
             self.send_trust(peer);
             self.close_all(self.connections.links.ids_of(peer), ByeReason::Idle);
-        } else if to == TrustState::Mutual {
+        } else if to == TrustState::Mutual && self.is_admitted(peer) {
             self.admit(peer);
         }
     }

@@ -103,7 +103,7 @@ impl Context<'_, Instance> {
     fn control_targets(&mut self) -> Vec<DialTarget> {
         let seeds = self.dialer.seeds.iter().flat_map(|seed| routes::to_seed(self, seed));
         let mut routes: Vec<_> = seeds.take(STANDBY_CONTROLS_MAX / 2).collect();
-        let mut peers: Vec<_> = self.statements.trust.mutual(self.now).collect();
+        let mut peers: Vec<_> = self.handshakes().collect();
         let first = self.rng().token().checked_rem(peers.len() as u64).unwrap_or(0);
         peers.rotate_left(first as usize);
         let room = STANDBY_CONTROLS_MAX - routes.len();
@@ -122,7 +122,7 @@ impl Context<'_, Instance> {
             return;
         }
         self.own().drained = true;
-        let admitted = self.statements.trust.mutual(self.now).chain(self.fleets.contacts());
+        let admitted = self.handshakes().chain(self.fleets.contacts());
         for peer in admitted.collect::<Vec<_>>() {
             self.output(Output::Sever { peer });
         }

@@ -54,8 +54,7 @@ impl Part for Context<'_, WitnessState> {
             return;
         }
         let (now, connections) = (self.now, &self.connections);
-        let trusted =
-            connections.links.peers().filter(|p| self.statements.trust.is_mutual(now, *p));
+        let trusted = connections.links.peers().filter(|p| self.has_handshake(*p));
         let up: BTreeMap<NodeId, LinkId> =
             trusted.filter_map(|peer| Some((peer, connections.usable_link(peer)?.id))).collect();
         let witness = &mut self.own().machine;
@@ -79,7 +78,7 @@ impl Part for Context<'_, WitnessState> {
 impl Protocol for Context<'_, WitnessState> {
     fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
         let now = self.now;
-        if !self.is_active() || !self.statements.trust.is_mutual(now, peer) {
+        if !self.is_active() || !self.has_handshake(peer) {
             return;
         }
         let Ok(message) = WitnessMessage::decode(bytes) else {

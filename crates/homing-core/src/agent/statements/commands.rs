@@ -1,16 +1,18 @@
-//! The commands that ask for, approve, reject and revoke trust. Each is safe to repeat.
+//! The commands that ask for, approve, reject, revoke and reset trust. Each is safe to repeat.
 
 use std::time::Duration;
 
 use homing_base::attestation::Requirement;
+use homing_base::statement::{Deference, SignedStatement};
 use homing_base::{NodeId, Now, Scope, Seq, Service, StatementError, StatementKind, Wall};
 
 use super::Statements;
 use crate::agent::context::{Context, Outcome};
 use crate::agent::naming;
 use crate::io::{Answer, Failure, Output, PeerRef, TrustState};
+use crate::trust::Terms;
 use crate::trust::access::{scope_of, services_of, union};
-use crate::trust::{Terms, state::is_consent};
+use crate::trust::state::{defers, is_consent, is_reset};
 
 impl Context<'_, Statements> {
     pub(super) fn handshake(
@@ -19,31 +21,62 @@ impl Context<'_, Statements> {
         reason: Option<String>,
         services: Option<Vec<Service>>,
         lifetime: Option<Duration>,
+        beyond_policy: bool,
     ) -> Outcome {
         self.check_active()?;
         let (now, trust) = (self.now, &self.statements.trust);
         let (state, pair) = (trust.state(now, peer), trust.pair(peer));
+        let ours = pair.and_then(|p| p.ours.as_ref());
         let expires = end_of(now, lifetime)?;
         let scope = checked_scope(services)?;
-        if state == TrustState::Mutual {
-            return match pair.zip(scope).and_then(|(pair, more)| pair.request_more(now, more)) {
+        let is_mutual = state == TrustState::Mutual;
+        if is_mutual && !(beyond_policy && ours.is_some_and(defers)) {
+            let more = scope.filter(|more| !self.may_use(peer, more));
+            return match pair.zip(more).and_then(|(pair, more)| pair.request_more(now, more)) {
                 Some(terms) => self.give(peer, Terms { reason, ..terms }),
                 None => self.answer(peer, false),
             };
         }
-        // Renewing or repeating our consent must not widen it.
-        let previous = pair.and_then(|p| p.ours.as_ref()).filter(|s| is_consent(s));
-        let services = scope.or(previous.map(|s| s.scope())).and_then(services_of);
-        let is_repeated = previous.is_some_and(|s| {
+        let requested = scope.clone().filter(|more| is_mutual && !self.may_use(peer, more));
+        // Renewing, repeating or restoring our consent must not widen it.
+        let scope = scope.or(ours.map(|s| s.scope())).unwrap_or(Scope::All);
+        let services = services_of(scope.clone());
+        let deference = self.access(now, peer).new_deference(beyond_policy);
+        let is_repeated = ours.is_some_and(|s| {
             s.kind == StatementKind::Request
-                && (&s.services, &s.reason) == (&services, &reason)
+                && (&s.services, &s.reason, s.deference()) == (&services, &reason, deference)
                 && s.expires.map(|end| end.since(s.issued)) == lifetime
         });
         if state == TrustState::Requested && is_repeated {
             return self.answer(peer, false);
         }
-        let (kind, name) = (StatementKind::Request, self.settings.name.clone());
-        self.give(peer, Terms { services, expires, reason, name, require: None, ..Terms::no(kind) })
+        let terms = Terms {
+            services,
+            expires: expires.or(ours.filter(|_| is_mutual).and_then(|s| s.expires)),
+            reason,
+            name: self.settings.name.clone(),
+            requested,
+            require: None,
+            deference,
+            ..Terms::no(StatementKind::Request)
+        };
+        if deference.is_some() && ours.is_some_and(|s| s.consents(now) && !defers(s)) {
+            self.restrict(peer, terms).map_err(invalid)?;
+        } else {
+            self.issue(peer, terms).map_err(invalid)?;
+        }
+        if is_mutual {
+            self.output(Output::Confine { peer, scope });
+        }
+        self.answer(peer, true)
+    }
+
+    /// Returns whether this agent may already use each of the listed services of a peer.
+    fn may_use(&self, peer: NodeId, scope: &Scope) -> bool {
+        let (access, pair) = (self.access(self.now, peer), self.statements.trust.pair(peer));
+        let listed = pair.and_then(|p| p.theirs.as_ref()).map_or(Scope::All, |s| s.scope());
+        let is_open = |s: &Service| listed.covers(s) && access.outgoing(s).is_permitted();
+        matches!(scope, Scope::Only(services) if services.iter().all(is_open))
     }
 
     /// Approves a request. `require` replaces the evidence that the grant requires, if it is given.
@@ -53,12 +86,14 @@ impl Context<'_, Statements> {
         services: Option<Vec<Service>>,
         lifetime: Option<Duration>,
         require: Option<Option<Requirement>>,
+        beyond_policy: bool,
     ) -> Outcome {
         let (now, peer) = (self.now, self.requester(reference)?);
         let pair = self.statements.trust.pair(peer).cloned().unwrap_or_default();
         let state = pair.state(now);
         let scope = checked_scope(services)?;
         let new_condition = require.clone().is_some_and(|new| new.map(Ok) != pair.required);
+        let deference = self.access(now, peer).new_deference(beyond_policy);
         let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs) {
             (TrustState::Pending, _, Some(asked)) => {
                 (asked.services.clone().map_or(Scope::All, scope_of), asked.expires)
@@ -69,15 +104,25 @@ impl Context<'_, Statements> {
             (TrustState::Mutual, Some(ours), _) => {
                 let more = pair.requested_by_peer(now);
                 let same_scope = scope.as_ref().is_none_or(|s| *s == ours.approved_scope());
-                if same_scope && more.is_none() && lifetime.is_none() && !new_condition {
+                let is_lifted = beyond_policy && defers(ours);
+                if same_scope
+                    && more.is_none()
+                    && lifetime.is_none()
+                    && !new_condition
+                    && !is_lifted
+                {
                     return self.answer(peer, false);
                 }
-                (union(ours.approved_scope(), more), ours.expires)
+                match (ours.approved_scope(), more) {
+                    // Within a policy, `all` meant no limit of our own rather than every service.
+                    (Scope::All, Some(more)) if is_lifted => (more, ours.expires),
+                    (granted, more) => (union(granted, more), ours.expires),
+                }
             }
             _ => return Err(Failure::NoRequest { what: reference.to_string() }),
         };
         let scope = scope.unwrap_or(default_scope);
-        let terms = Terms {
+        let mut terms = Terms {
             kind: StatementKind::Grant,
             services: services_of(scope.clone()),
             expires: end_of(now, lifetime)?.or(default_end),
@@ -86,7 +131,17 @@ impl Context<'_, Statements> {
             above: Seq(0),
             requested: pair.requested_by_us(now),
             require,
+            deference,
         };
+        // A full grant in force keeps its meaning, but a member's grows only on purpose.
+        if let Some(old) = pair.ours.as_ref().filter(|s| state == TrustState::Mutual && !defers(s))
+        {
+            let drops_condition = new_condition && terms.require == Some(None);
+            if deference.is_some() && (drops_condition || widens(old, &scope, terms.expires)) {
+                return Err(Failure::BeyondPolicy { peer });
+            }
+            terms.deference = None;
+        }
         let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual || new_condition) else {
             return self.give(peer, terms);
         };
@@ -119,9 +174,28 @@ impl Context<'_, Statements> {
         // In a fleet, any peer may turn out to be a member, even if it is not known as one now.
         let changed = ours.map_or(self.fleets.has_joined(), |s| is_consent(s));
         if changed {
-            self.restrict(peer, Terms::no(StatementKind::Revoke)).map_err(invalid)?;
+            // The services are kept as the default for a later handshake.
+            let services = ours.and_then(|s| s.services.clone());
+            self.restrict(peer, Terms { services, ..Terms::no(StatementKind::Revoke) })
+                .map_err(invalid)?;
         }
         self.answer(peer, changed)
+    }
+
+    /// Cancels our statement about a peer, which leaves it with what a fleet's policy allows.
+    pub(crate) fn reset(&mut self, reference: &PeerRef) -> Outcome {
+        let peer = self.subject(reference)?;
+        let pair = self.statements.trust.pair(peer);
+        let Some(ours) = pair.and_then(|p| p.ours.as_ref()).filter(|s| !is_reset(s)) else {
+            return self.answer(peer, false);
+        };
+        let terms = Terms { deference: Some(Deference::Reset), ..Terms::no(StatementKind::Grant) };
+        if is_consent(ours) {
+            self.restrict(peer, terms).map_err(invalid)?;
+        } else {
+            self.issue(peer, terms).map_err(invalid)?;
+        }
+        self.answer(peer, true)
     }
 
     /// Finds the peer that a statement is to be signed for.
@@ -144,8 +218,22 @@ impl Context<'_, Statements> {
     }
 
     fn answer(&self, peer: NodeId, changed: bool) -> Outcome {
-        Ok(Answer::Trust { peer, state: self.statements.trust.state(self.now, peer), changed })
+        let state = match self.statements.trust.state(self.now, peer) {
+            TrustState::Mutual if !self.has_handshake(peer) => TrustState::None,
+            state => state,
+        };
+        Ok(Answer::Trust { peer, state, changed })
     }
+}
+
+/// Returns whether a grant with this scope and end would give more than `old` does.
+fn widens(old: &SignedStatement, scope: &Scope, end: Option<Wall>) -> bool {
+    let is_longer = old.expires.is_some_and(|old| end.is_none_or(|end| end > old));
+    // A wildcard never covers the console.
+    let adds_console = matches!((old.approved_scope(), scope), (Scope::All, Scope::Only(new)) if new.iter().any(Service::is_console));
+    is_longer
+        || adds_console
+        || union(old.approved_scope(), Some(scope.clone())) != old.approved_scope()
 }
 
 fn invalid(error: StatementError) -> Failure {

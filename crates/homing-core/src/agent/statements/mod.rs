@@ -4,8 +4,10 @@
 //! then inform the peer.
 
 mod commands;
+mod namesakes;
 mod recovery;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use homing_base::statement::SignedStatement;
@@ -21,6 +23,7 @@ use crate::limits::EXPIRY_RECHECK;
 use crate::message::{LookupKey, TrustSync};
 use crate::trust::access::services_of;
 use crate::trust::{StatementRejection, SyncOutcome, Terms, Trust, is_misdated};
+pub(super) use namesakes::namesake;
 use recovery::Recovery;
 
 /// The statements exchanged with all peers.
@@ -28,6 +31,8 @@ pub(crate) struct Statements {
     pub trust: Trust,
     /// Set when this run started without a store and has peers to recover from.
     recovery: Option<Recovery>,
+    /// The requesters that have been reported for using a member's name.
+    flagged: BTreeSet<NodeId>,
 }
 
 impl Statements {
@@ -37,6 +42,7 @@ impl Statements {
         Self {
             trust: Trust::new(*now, *me, std::mem::take(&mut stored.statements)),
             recovery: (lost_store && joins).then(|| Recovery::new(*now)),
+            flagged: BTreeSet::new(),
         }
     }
 }
@@ -45,9 +51,18 @@ impl Part for Context<'_, Statements> {
     fn on_change(&mut self, change: &Change) {
         match change {
             Change::CommandResolved { request, peer, command } => {
-                if let Command::Handshake { reason, services, lifetime, .. } = &**command {
-                    let outcome =
-                        self.handshake(*peer, reason.clone(), services.clone(), *lifetime);
+                let (command, beyond_policy) = match &**command {
+                    Command::BeyondPolicy(inner) => (&**inner, true),
+                    command => (command, false),
+                };
+                if let Command::Handshake { reason, services, lifetime, .. } = command {
+                    let outcome = self.handshake(
+                        *peer,
+                        reason.clone(),
+                        services.clone(),
+                        *lifetime,
+                        beyond_policy,
+                    );
                     self.finish(*request, outcome);
                 }
             }
@@ -69,6 +84,7 @@ impl Part for Context<'_, Statements> {
         for peer in self.statements.trust.unannounced(self.now) {
             self.announce(peer);
         }
+        self.flag_namesakes();
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
@@ -219,6 +235,7 @@ impl Context<'_, Statements> {
             above: Seq(0),
             requested: pair.requested_by_us(now),
             require: None,
+            deference: pair.ours.as_ref()?.deference(),
         };
         self.sign(peer, terms).ok()
     }

@@ -71,12 +71,10 @@ impl Node {
         });
         let Some(decision) = decide.await?.filter(|_| policy.is_none()) else { return Ok(verdict) };
         let reason = match (&decision.basis, decision.relation) {
-            (Basis::Grant(scope), Relation::Member) => {
-                format!("an unanswered handshake limits the policy to: {scope}")
+            (Basis::Grant(scope), _) if decision.replaces_policy => {
+                format!("a handshake goes beyond the policy and replaces it; it allows: {scope}")
             }
-            (Basis::Grant(scope), _) => {
-                format!("a handshake between the two replaces the policy, and allows: {scope}")
-            }
+            (Basis::Grant(scope), _) => format!("a handshake limits the policy to: {scope}"),
             (_, Relation::Untrusted(state)) if state != TrustState::None => {
                 format!(
                     "trust between the two overrides the policy: {}",

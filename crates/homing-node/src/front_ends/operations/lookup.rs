@@ -66,7 +66,7 @@ impl Node {
     }
 
     /// Looks for a member. A bare name gets each fleet's suffix, so that no stranger is pinned to it.
-    async fn ask_fleets(&self, reference: &PeerRef) -> Result<(), ApiError> {
+    pub(super) async fn ask_fleets(&self, reference: &PeerRef) -> Result<(), ApiError> {
         let now = self.now();
         let fleets = self.query(move |agent| agent.fleets(now)).await?;
         let fleets = fleets.into_iter().map(|fleet| fleet.ledger.name().clone());

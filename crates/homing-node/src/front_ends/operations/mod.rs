@@ -23,6 +23,7 @@ mod network;
 mod peers;
 mod references;
 mod services;
+mod standing;
 mod trust;
 
 use homing_api::network::NetworkFacts;
@@ -45,9 +46,13 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
         |s: &&SignedStatement| matches!(s.kind, StatementKind::Request | StatementKind::Grant);
     let services = |statement: &Option<SignedStatement>| -> Option<Vec<Service>> {
         // One side's consent alone allows nothing.
-        match statement.as_ref().filter(|_| trust.relation == Relation::Pairwise) {
-            Some(statement) => statement.services.clone(),
-            None => Some(Vec::new()),
+        match statement.as_ref().filter(|_| trust.is_mutual && trust.relation.is_trusted()) {
+            Some(statement) if statement.deference().is_none() => statement.services.clone(),
+            // Without a list of its own, a grant that narrows leaves everything to the policy.
+            Some(statement) if trust.is_member => {
+                Some(statement.services.clone().unwrap_or_default())
+            }
+            _ => Some(Vec::new()),
         }
     };
     let ends = [&trust.ours, &trust.theirs];

@@ -1,20 +1,22 @@
-//! `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke`.
+//! `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke|reset`.
 
 use std::time::Duration;
 
 use homing_api::attestation::{ConditionalApproval, NO_REQUIREMENT};
 use homing_api::trust::{
-    ApproveRequest, HandshakeRequest, Pending, PendingRequest, StatementFacts, TrustChange,
-    TrustEntry, TrustList, TrustShow,
+    ApproveRequest, FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList,
+    FullTrustShow, HandshakeRequest, Pending, PendingRequest, StatementFacts, TrustChange,
+    TrustEntry, TrustList, TrustShow, WithFleet,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp, words};
 use homing_base::attestation::Requirement;
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Scope, StatementKind};
-use homing_core::io::TrustState;
+use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::PeerView;
 use homing_core::{Answer, Command};
 
+use super::standing::standing;
 use super::{state_of, trust_facts};
 use crate::composers::node::Node;
 use crate::handles::agent::{expect_answer, peer_ref};
@@ -31,10 +33,21 @@ impl Node {
     /// # Errors
     /// `not_found`, `ambiguous_name`, `usage`.
     pub async fn handshake(&self, request: HandshakeRequest) -> Result<TrustChange, ApiError> {
-        let HandshakeRequest { peer, reason, services, lifetime_s } = request;
+        Ok(self.full_handshake(FullHandshake::new(request, false)).await?.rest)
+    }
+
+    /// Works like [`Node::handshake`], and can go beyond a fleet's policy.
+    ///
+    /// # Errors
+    /// The same as [`Node::handshake`].
+    pub async fn full_handshake(
+        &self,
+        request: FullHandshake,
+    ) -> Result<FullTrustChange, ApiError> {
+        let HandshakeRequest { peer, reason, services, lifetime_s } = request.handshake;
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
         let command = Command::Handshake { peer: peer_ref(&peer)?, reason, services, lifetime };
-        self.trust_command(&peer, command).await
+        self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
     }
 
     /// Approves a request.
@@ -50,7 +63,17 @@ impl Node {
     /// # Errors
     /// `not_found` if the peer has no pending request, `usage` for an invalid requirement.
     pub async fn approve_if(&self, request: ConditionalApproval) -> Result<TrustChange, ApiError> {
+        Ok(self.full_approve(FullApproval::new(request, false)).await?.rest)
+    }
+
+    /// Works like [`Node::approve_if`], and can go beyond a fleet's policy.
+    ///
+    /// # Errors
+    /// The same as [`Node::approve_if`]; also `ambiguous_name` for a member's name that another
+    /// requester claims, and `usage` for widening a member's full grant without saying so.
+    pub async fn full_approve(&self, request: FullApproval) -> Result<FullTrustChange, ApiError> {
         let ApproveRequest { peer, mut services, lifetime_s } = request.approval;
+        self.check_requester(&peer).await?;
         // Changing the expiry or requirement must not also grant a request for more access.
         if services.is_none()
             && (lifetime_s.is_some() || request.require.is_some())
@@ -75,7 +98,7 @@ impl Node {
                 Command::ApproveIf { peer: peer_ref(&peer)?, services, lifetime, requirement }
             }
         };
-        self.trust_command(&peer, command).await
+        self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
     }
 
     /// Rejects a request.
@@ -83,6 +106,11 @@ impl Node {
     /// # Errors
     /// `not_found` if the peer has no pending request.
     pub async fn reject(&self, peer: &str) -> Result<TrustChange, ApiError> {
+        Ok(self.full_reject(peer).await?.rest)
+    }
+
+    pub(crate) async fn full_reject(&self, peer: &str) -> Result<FullTrustChange, ApiError> {
+        self.check_requester(peer).await?;
         self.trust_command(peer, Command::Reject { peer: peer_ref(peer)? }).await
     }
 
@@ -91,20 +119,59 @@ impl Node {
     /// # Errors
     /// `not_found`.
     pub async fn revoke(&self, peer: &str) -> Result<TrustChange, ApiError> {
+        Ok(self.full_revoke(peer).await?.rest)
+    }
+
+    pub(crate) async fn full_revoke(&self, peer: &str) -> Result<FullTrustChange, ApiError> {
         // This makes a member known that has not been needed yet; the command reports any failure.
         let _ = self.identify(peer).await;
         self.trust_command(peer, Command::Revoke { peer: peer_ref(peer)? }).await
     }
 
-    async fn trust_command(&self, what: &str, command: Command) -> Result<TrustChange, ApiError> {
+    /// Cancels this agent's grant, request, rejection or revocation for a peer, which is left with
+    /// what a fleet's policy allows.
+    ///
+    /// # Errors
+    /// `not_found`, `ambiguous_name`.
+    pub async fn trust_reset(&self, peer: &str) -> Result<FullTrustChange, ApiError> {
+        let id = self.identify(peer).await?;
+        self.trust_command(peer, Command::ResetTrust { peer: PeerRef::NodeId(id) }).await
+    }
+
+    async fn trust_command(
+        &self,
+        what: &str,
+        command: Command,
+    ) -> Result<FullTrustChange, ApiError> {
         expect_answer!(Answer::Trust { peer, state, changed } = self.command(what, command).await?);
-        Ok(TrustChange {
+        let change = TrustChange {
             schema: Schema::new(),
             peer: self.summary(peer).await?,
             state: state_of(state),
             changed,
             delivered: self.delivered(peer).await?,
+        };
+        self.with_standing(peer, change).await
+    }
+
+    async fn with_standing<T>(&self, peer: NodeId, rest: T) -> Result<WithFleet<T>, ApiError> {
+        let now = self.now();
+        let fleet = self.query(move |agent| standing(agent, now, &agent.peer(now, peer))).await?;
+        Ok(WithFleet::new(rest, fleet))
+    }
+
+    /// Describes the peers for which `describe` has something to say, each with its standing.
+    async fn describe_peers<T: Send + 'static>(
+        &self,
+        describe: fn(&PeerView) -> Option<T>,
+    ) -> Result<Vec<WithFleet<T>>, ApiError> {
+        let now = self.now();
+        self.query(move |agent| {
+            let full =
+                |view: &PeerView| Some(WithFleet::new(describe(view)?, standing(agent, now, view)));
+            agent.peers(now).iter().filter_map(full).collect()
         })
+        .await
     }
 
     /// Returns whether the peer confirmed our latest statement, waiting briefly if it is connected.
@@ -127,8 +194,20 @@ impl Node {
     /// # Errors
     /// Only when the node has stopped.
     pub async fn pending(&self) -> Result<Pending, ApiError> {
-        let views = self.views().await?;
-        let mut requests: Vec<_> = views.iter().filter_map(pending_of).collect();
+        let requests = self.full_pending().await?.requests;
+        Ok(Pending {
+            schema: Schema::new(),
+            requests: requests.into_iter().map(|r| r.rest).collect(),
+        })
+    }
+
+    /// Works like [`Node::pending`], and adds each peer's standing in this agent's fleets.
+    ///
+    /// # Errors
+    /// Only when the node has stopped.
+    pub async fn full_pending(&self) -> Result<FullPending, ApiError> {
+        self.look_up_claimed_names().await?;
+        let mut requests = self.describe_peers(pending_of).await?;
         requests.sort_by_key(|request| request.asked);
         Ok(Pending { schema: Schema::new(), requests })
     }
@@ -138,9 +217,22 @@ impl Node {
     /// # Errors
     /// Fails only if the node has stopped.
     pub async fn trust_list(&self) -> Result<TrustList, ApiError> {
-        let views = self.views().await?;
-        let has_statement = |v: &&PeerView| v.trust.ours.is_some() || v.trust.theirs.is_some();
-        let entries = views.iter().filter(has_statement).map(entry_of).collect();
+        let entries = self.full_trust_list().await?.entries;
+        Ok(TrustList {
+            schema: Schema::new(),
+            entries: entries.into_iter().map(|e| e.rest).collect(),
+        })
+    }
+
+    /// Works like [`Node::trust_list`], and adds each peer's standing in this agent's fleets.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn full_trust_list(&self) -> Result<FullTrustList, ApiError> {
+        let with_statement = |v: &PeerView| {
+            (v.trust.ours.is_some() || v.trust.theirs.is_some()).then(|| entry_of(v))
+        };
+        let entries = self.describe_peers(with_statement).await?;
         Ok(TrustList { schema: Schema::new(), entries })
     }
 
@@ -149,8 +241,13 @@ impl Node {
     /// # Errors
     /// `not_found`, `ambiguous_name`.
     pub async fn trust_show(&self, peer: &str) -> Result<TrustShow, ApiError> {
+        Ok(self.full_trust_show(peer).await?.rest)
+    }
+
+    pub(crate) async fn full_trust_show(&self, peer: &str) -> Result<FullTrustShow, ApiError> {
         let view = self.view(peer).await?;
-        Ok(TrustShow { schema: Schema::new(), entry: entry_of(&view) })
+        let shown = TrustShow { schema: Schema::new(), entry: entry_of(&view) };
+        self.with_standing(view.node_id, shown).await
     }
 
     /// Waits until trust with a peer is mutual.
@@ -176,6 +273,10 @@ impl Node {
             }
         }
     }
+}
+
+fn beyond_policy_if(is_chosen: bool, command: Command) -> Command {
+    if is_chosen { Command::BeyondPolicy(Box::new(command)) } else { command }
 }
 
 fn pending_of(view: &PeerView) -> Option<PendingRequest> {

@@ -52,6 +52,15 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
             ApiError::new(Code::NotFound, format!("no pending request from {what}"))
                 .hint(format!("{HOMING} pending"))
         }
+        Failure::BeyondPolicy { .. } => ApiError::new(
+            Code::Usage,
+            format!("this would widen a grant to {what} that goes beyond the fleet's policy"),
+        )
+        .why("the grant replaces the policy and outlives a removal from the fleet")
+        .hint(format!(
+            "add --beyond-policy (`beyond_policy` in the API), or return to the policy: \
+                     {HOMING} trust reset {what}"
+        )),
         Failure::Offline { last_seen, tried, .. } => offline(what, *last_seen, tried, now),
         Failure::NoRoute { missing, .. } => {
             ApiError::new(Code::NoRoute, format!("no route to {what}")).why(missing).hint(format!(

@@ -137,6 +137,12 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
             let text = |p: &str| format!("trust with {p} is now {}", words::trust_state(to));
             about("trust_changed", peer, &text, json!({"from": from, "to": to}))
         }
+        Event::MemberNameClaimed { peer, name, fleet, holder } => {
+            let claim = words::name_claimed(name, fleet, *holder);
+            let text = |_: &str| format!("{} asks for trust, but {claim}", peer.fmt_short());
+            let detail = json!({"name": name, "fleet": fleet, "holder": holder});
+            about("member_name_claimed", peer, &text, detail)
+        }
         Event::TrustRestored { peer } => {
             let text = |p: &str| format!("restored the trust statements from {p}");
             about("trust_restored", peer, &text, json!({}))

@@ -202,6 +202,8 @@ pub(crate) fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::ApproveIf { .. }
         | Command::Reject { .. }
         | Command::Revoke { .. }
+        | Command::ResetTrust { .. }
+        | Command::BeyondPolicy(_)
         | Command::Alias { .. }
         | Command::Send { .. }
         | Command::Reference(_)

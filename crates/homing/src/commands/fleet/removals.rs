@@ -38,7 +38,7 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>, yes: bool
     let question = format!("remove {members} from fleet {}?", plan.ledger().name());
     let asks = !yes && (count > 1 || !plan.closed.is_empty());
     let change = carry_out(context, &plan, asks.then_some(&question), &what).await?;
-    context.advise("note: any trust from a pairwise handshake stays in force");
+    crate::commands::trust::report_outliving(context.session, &change.removed).await;
     if let Some(id) = &change.invitation {
         context.advise(&format!(
             "note: its token can still admit new keys. To stop that and keep the other members: \

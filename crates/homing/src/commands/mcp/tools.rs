@@ -5,9 +5,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use homing_api::attestation::ConditionalApproval;
 use homing_api::exposures::{ExposeRequest, Exposed, Target, UnexposeRequest};
 use homing_api::find::FindRequest;
-use homing_api::trust::{ApproveRequest, HandshakeRequest};
+use homing_api::trust::{ApproveRequest, FullApproval, FullHandshake, HandshakeRequest};
 use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
 use rmcp::handler::server::wrapper::Parameters;
@@ -61,6 +62,10 @@ pub(super) struct Handshake {
     services: Option<Vec<String>>,
     /// Lifetime of the grant in seconds [default: until revoked]
     lifetime_s: Option<u64>,
+    /// For a fleet member: also allow what the fleet's policy denies, even after a removal.
+    /// Ask the user first [default: only narrow the policy]
+    #[serde(default)]
+    beyond_policy: bool,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -72,6 +77,10 @@ pub(super) struct Approve {
     services: Option<Vec<String>>,
     /// Lifetime of the grant in seconds [default: as requested]
     lifetime_s: Option<u64>,
+    /// For a fleet member: also allow what the fleet's policy denies, even after a removal.
+    /// Ask the user first [default: only narrow the policy]
+    #[serde(default)]
+    beyond_policy: bool,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -152,7 +161,7 @@ impl Agent {
         annotations(title = "Pending requests", read_only_hint = true, open_world_hint = false)
     )]
     async fn pending(&self) -> CallToolResult {
-        answer(self.client.pending().await)
+        answer(self.client.full_pending().await)
     }
 
     #[tool(
@@ -160,7 +169,7 @@ impl Agent {
         annotations(title = "Trust", read_only_hint = true, open_world_hint = false)
     )]
     async fn trust(&self) -> CallToolResult {
-        answer(self.client.trust_list().await)
+        answer(self.client.full_trust_list().await)
     }
 
     #[tool(
@@ -217,10 +226,11 @@ impl Agent {
         )
     )]
     async fn handshake(&self, Parameters(what): Parameters<Handshake>) -> CallToolResult {
-        let Handshake { peer, reason, services: names, lifetime_s } = what;
+        let Handshake { peer, reason, services: names, lifetime_s, beyond_policy } = what;
         let request =
             services(names).map(|services| HandshakeRequest { peer, reason, services, lifetime_s });
-        answer(async { self.client.handshake(&request?).await }.await)
+        let request = request.map(|request| FullHandshake::new(request, beyond_policy));
+        answer(async { self.client.full_handshake(&request?).await }.await)
     }
 
     #[tool(
@@ -234,9 +244,12 @@ impl Agent {
         )
     )]
     async fn approve(&self, Parameters(what): Parameters<Approve>) -> CallToolResult {
-        let Approve { peer, services: names, lifetime_s } = what;
+        let Approve { peer, services: names, lifetime_s, beyond_policy } = what;
         let request = services(names).map(|services| ApproveRequest { peer, services, lifetime_s });
-        answer(async { self.client.approve(&request?).await }.await)
+        let request = request.map(|approval| {
+            FullApproval::new(ConditionalApproval { approval, require: None }, beyond_policy)
+        });
+        answer(async { self.client.full_approve(&request?).await }.await)
     }
 
     #[tool(

@@ -2,6 +2,7 @@
 
 mod attestation;
 mod clock;
+mod handshakes;
 mod invitations;
 mod keys;
 mod losses;

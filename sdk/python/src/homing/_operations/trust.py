@@ -24,14 +24,19 @@ class TrustOperations(Operations):
         reason: str | None = None,
         services: Iterable[str | int] | None = None,
         lifetime: float | None = None,
+        beyond_policy: bool = False,
     ) -> models.TrustChange:
-        """Requests mutual trust, by default for all services and until it is revoked."""
+        """Requests mutual trust, by default for all services and until it is revoked.
+
+        A fellow member gets no more than the fleet's policy allows, unless `beyond_policy` is set.
+        """
         request = post(
             "/v1/handshake",
             peer=identify(peer),
             reason=reason,
             services=strings(services),
             lifetime_s=seconds(lifetime),
+            beyond_policy=beyond_policy or None,
         )
         return await self._call(models.TrustChange, request)
 
@@ -46,10 +51,12 @@ class TrustOperations(Operations):
         services: Iterable[str | int] | None = None,
         lifetime: float | None = None,
         require: str | None = None,
+        beyond_policy: bool = False,
     ) -> models.TrustChange:
         """Approves a request, or changes what a trusted peer may use.
 
         `require` is the evidence that the peer must present, such as `tdx,mrtd=HEX`, or `none`.
+        A fellow member gets no more than the fleet's policy allows, unless `beyond_policy` is set.
         """
         if require:
             # A daemon without attestation would ignore the condition, so make it fail first.
@@ -60,6 +67,7 @@ class TrustOperations(Operations):
             services=strings(services),
             lifetime_s=seconds(lifetime),
             require=require,
+            beyond_policy=beyond_policy or None,
         )
         return await self._call(models.TrustChange, request)
 
@@ -70,6 +78,10 @@ class TrustOperations(Operations):
     async def revoke(self, peer: Peer) -> models.TrustChange:
         """Revokes a peer's trust and resets its streams."""
         return await self._call(models.TrustChange, post("/v1/trust/revoke", peer=identify(peer)))
+
+    async def trust_reset(self, peer: Peer) -> models.TrustChange:
+        """Cancels a grant, rejection or revocation, so that the fleet's policy decides."""
+        return await self._call(models.TrustChange, post("/v1/trust/reset", peer=identify(peer)))
 
     async def trust_list(self) -> models.TrustList:
         """Lists the trust state of all peers."""

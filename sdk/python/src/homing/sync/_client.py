@@ -141,6 +141,7 @@ class Client(_client.Identity):
     reject = blocking(Async.reject)
     revoke = blocking(Async.revoke)
     trust_list = blocking(Async.trust_list)
+    trust_reset = blocking(Async.trust_reset)
     trust_show = blocking(Async.trust_show)
     wait_trusted = blocking(Async.wait_trusted)
 

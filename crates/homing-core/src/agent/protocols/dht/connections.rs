@@ -193,7 +193,7 @@ impl Context<'_, DhtState> {
         let now = self.now;
         let place = &contact.place;
         let one_door = !self.has_two_doors();
-        let hides = !one_door && !self.statements.trust.is_mutual(now, contact.id);
+        let hides = !one_door && !self.is_pairwise(contact.id);
         if let Some(record) = self.directory.known.valid(now, contact.id)
             && record.instance == place.instance
         {

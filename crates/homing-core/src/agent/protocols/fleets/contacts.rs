@@ -9,7 +9,7 @@ use homing_base::{Mono, NodeId, Scope, Service};
 
 use super::FleetState;
 use super::lookups::awaits_seed;
-use crate::agent::access::{Relation, built_in};
+use crate::agent::access::built_in;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::state::State;
@@ -77,13 +77,12 @@ impl Context<'_, FleetState> {
         self.emit(Change::ContactAdded(peer));
     }
 
-    /// Closes a contact's streams and links, unless it is also trusted pairwise.
+    /// Closes a contact's streams and links, unless it also has a full grant.
     fn drop_contact(&mut self, peer: NodeId) {
         self.own().contacts.remove(&peer);
         self.own().machine.set_pinned(peer, false);
-        let access = self.access(self.now, peer);
-        if access.relation() == Relation::Pairwise {
-            self.output(Output::Confine { peer, scope: access.granted() });
+        if let Some(scope) = self.access(self.now, peer).full_grant() {
+            self.output(Output::Confine { peer, scope });
         } else {
             self.output(Output::Sever { peer });
             self.emit(Change::ContactDropped(peer));
@@ -107,10 +106,7 @@ impl Context<'_, FleetState> {
         let (access, mut granted) =
             (self.access(self.now, peer), self.fleets.contacts[&peer].granted.clone());
         granted.retain(|service| access.incoming(service).is_permitted());
-        let scope = match access.relation() {
-            Relation::Pairwise => access.granted(),
-            _ => Scope::Only(granted.clone()),
-        };
+        let scope = access.full_grant().unwrap_or_else(|| Scope::Only(granted.clone()));
         if let Some(contact) = self.own().contacts.get_mut(&peer) {
             (contact.granted, contact.confined) = (granted, true);
         }

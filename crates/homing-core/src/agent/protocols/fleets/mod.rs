@@ -81,6 +81,7 @@ impl Part for Context<'_, FleetState> {
                 self.own().machine.handle_move(now, record.node_id());
             }
             Change::LinkPromoted { .. } => self.update_peers(),
+            Change::TrustChanged { peer, .. } => self.look_up_namesake(*peer),
             Change::PeerNeeded(peer) => self.add_contact(*peer),
             Change::StreamPermitted { peer, service } => self.note_stream(*peer, service),
             Change::FindMember { request, reference, command, ends } => {

@@ -1,8 +1,13 @@
-//! Trust: `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke`.
+//! Trust: `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke|reset`.
+
+mod fleet;
 
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
+pub use self::fleet::{
+    FleetStanding, FullApproval, FullHandshake, GrantEffect, NameHolder, WithFleet,
+};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -110,7 +115,7 @@ impl ApproveRequest {
     }
 }
 
-/// The request body of `POST /v1/reject` and `POST /v1/trust/revoke`.
+/// The request body of `POST /v1/reject`, `POST /v1/trust/revoke` and `POST /v1/trust/reset`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -137,12 +142,12 @@ pub struct TrustChange {
 
 /// The response to `GET /v1/pending`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Pending {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Pending"))]
+pub struct Pending<R = PendingRequest> {
     /// The schema tag, `homing.pending/v1`.
     pub schema: Schema<Pending>,
     /// The requests, oldest first.
-    pub requests: Vec<PendingRequest>,
+    pub requests: Vec<R>,
 }
 
 /// A peer's request for trust.
@@ -167,12 +172,12 @@ pub struct PendingRequest {
 
 /// The response to `GET /v1/trust`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct TrustList {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TrustList"))]
+pub struct TrustList<E = TrustEntry> {
     /// The schema tag, `homing.trust/v1`.
     pub schema: Schema<TrustList>,
     /// Every peer for which either side has issued a statement.
-    pub entries: Vec<TrustEntry>,
+    pub entries: Vec<E>,
 }
 
 /// The response to `GET /v1/trust/{peer}`.
@@ -220,7 +225,20 @@ pub struct StatementFacts {
     pub reason: Option<String>,
 }
 
+/// A [`TrustChange`] with the peer's standing in the fleets, as the daemon sends it.
+pub type FullTrustChange = WithFleet<TrustChange>;
+/// [`Pending`] with each peer's standing in the fleets, as the daemon sends it.
+pub type FullPending = Pending<WithFleet<PendingRequest>>;
+/// A [`TrustList`] with each peer's standing in the fleets, as the daemon sends it.
+pub type FullTrustList = TrustList<WithFleet<TrustEntry>>;
+/// A [`TrustShow`] with the peer's standing in the fleets, as the daemon sends it.
+pub type FullTrustShow = WithFleet<TrustShow>;
+
 described! {
+    FullTrustChange => "homing.trust_change/v1",
+    FullPending => "homing.pending/v1",
+    FullTrustList => "homing.trust/v1",
+    FullTrustShow => "homing.trust_entry/v1",
     TrustChange => "homing.trust_change/v1",
     Pending => "homing.pending/v1",
     TrustList => "homing.trust/v1",

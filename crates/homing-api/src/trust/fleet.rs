@@ -1,0 +1,170 @@
+//! What fleets add to the requests and responses about trust.
+
+use homing_base::{Name, NodeId, Wall};
+use serde::{Deserialize, Serialize};
+
+use super::{ApproveRequest, HandshakeRequest, TrustEntry};
+use crate::attestation::ConditionalApproval;
+
+/// The request body of `POST /v1/handshake`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "HandshakeRequest"))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct FullHandshake {
+    /// The peer, reason, services and lifetime.
+    #[serde(flatten)]
+    pub handshake: HandshakeRequest,
+    /// Whether a fellow member may use the services even if the fleet's policy denies them, and
+    /// after its removal. Otherwise the grant only narrows the policy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub beyond_policy: bool,
+}
+
+impl FullHandshake {
+    /// Adds the choice whether to go beyond a fleet's policy.
+    #[must_use]
+    pub fn new(handshake: HandshakeRequest, beyond_policy: bool) -> Self {
+        Self { handshake, beyond_policy }
+    }
+}
+
+/// The request body of `POST /v1/approve`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ApproveRequest"))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct FullApproval {
+    /// The peer, services and lifetime.
+    #[serde(flatten)]
+    pub approval: ApproveRequest,
+    /// The evidence that the peer must present. `null` keeps the requirement; `none` removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require: Option<String>,
+    /// Whether a fellow member may use the services even if the fleet's policy denies them, and
+    /// after its removal. Otherwise a new grant only narrows the policy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub beyond_policy: bool,
+}
+
+impl FullApproval {
+    /// Adds the choice whether to go beyond a fleet's policy.
+    #[must_use]
+    pub fn new(request: ConditionalApproval, beyond_policy: bool) -> Self {
+        Self { approval: request.approval, require: request.require, beyond_policy }
+    }
+}
+
+/// A description of trust with a peer, including its `fleet` field.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{T}", description = ""))]
+#[non_exhaustive]
+pub struct WithFleet<T> {
+    /// The other fields.
+    #[serde(flatten)]
+    pub rest: T,
+    /// How fleets bear on trust with the peer; absent if they do not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fleet: Option<FleetStanding>,
+}
+
+impl<T> WithFleet<T> {
+    /// Adds a peer's standing to a description.
+    pub fn new(rest: T, fleet: Option<FleetStanding>) -> Self {
+        Self { rest, fleet }
+    }
+
+    /// Returns the warnings about the peer.
+    pub fn warnings(&self) -> &[String] {
+        self.fleet.as_ref().map_or(&[], |fleet| &fleet.warnings)
+    }
+
+    /// Returns whether the peer is a fellow member.
+    pub fn is_member(&self) -> bool {
+        self.fleet.as_ref().is_some_and(|fleet| !fleet.member_of.is_empty())
+    }
+
+    /// Returns how our consent relates to the policy.
+    pub fn our_effect(&self) -> Option<GrantEffect> {
+        self.fleet.as_ref()?.ours
+    }
+
+    /// Returns how the peer's consent relates to the policy.
+    pub fn their_effect(&self) -> Option<GrantEffect> {
+        self.fleet.as_ref()?.theirs
+    }
+}
+
+impl WithFleet<TrustEntry> {
+    /// Returns whether our consent holds at `now` whether or not the peer is in a fleet. An open
+    /// request counts, because the peer can approve it at any time.
+    #[must_use]
+    pub fn outlives_membership(&self, now: Wall) -> bool {
+        let consents = self.ours.as_ref().is_some_and(|ours| {
+            matches!(ours.kind.as_str(), "request" | "grant")
+                && ours.expires.is_none_or(|end| end.0 > now)
+        });
+        consents && matches!(self.our_effect(), None | Some(GrantEffect::BeyondPolicy))
+    }
+}
+
+impl<T> std::ops::Deref for WithFleet<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.rest
+    }
+}
+
+/// How this agent's fleets bear on trust with a peer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct FleetStanding {
+    /// The fleets in which both the peer and this agent are members.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub member_of: Vec<Name>,
+    /// How our request or grant relates to the policy; `null` without one.
+    pub ours: Option<GrantEffect>,
+    /// How the peer's request or grant relates to the policy; `null` without one.
+    pub theirs: Option<GrantEffect>,
+    /// The member whose name the peer claims; `null` unless that is another identity.
+    pub name_holder: Option<NameHolder>,
+    /// What to tell the user before trusting the peer.
+    pub warnings: Vec<String>,
+}
+
+/// How a request or grant relates to a fleet's policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum GrantEffect {
+    /// The policy must allow a service too, and a removal ends all access.
+    WithinPolicy,
+    /// The grant replaces the policy and outlives a removal.
+    BeyondPolicy,
+    /// Earlier statements are cancelled, so the policy alone decides.
+    Reset,
+}
+
+/// The member that holds a name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct NameHolder {
+    /// The fleet in which it holds the name.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub fleet: Name,
+    /// The member's node ID.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub node_id: NodeId,
+}
+
+impl NameHolder {
+    /// Describes a member.
+    #[must_use]
+    pub fn new(fleet: Name, node_id: NodeId) -> Self {
+        Self { fleet, node_id }
+    }
+}

@@ -1,0 +1,120 @@
+//! What the trust commands say about fleets, and `trust reset`.
+
+use homing_api::trust::{FullTrustChange, GrantEffect, TrustEntry, TrustState, WithFleet};
+use homing_api::{ApiError, HOMING, Stamp};
+use homing_base::{NodeId, Service};
+
+use super::print_change;
+use crate::commands::{OK, Outcome};
+use crate::render::words;
+use crate::session::Session;
+
+pub(super) async fn reset(session: &Session, peer: &str) -> Outcome {
+    let change = session.client()?.trust_reset(peer).await?;
+    let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
+    print_change(session, &change, |c| {
+        if c.is_member() {
+            format!("this agent adds nothing to the fleet's policy for {name}")
+        } else {
+            format!("{name} has no access, because it is not a fellow member")
+        }
+    });
+    let shown = session.client()?.full_trust_show(&id).await.ok();
+    let theirs = shown.as_ref().and_then(|shown| shown.entry.theirs.as_ref());
+    if let Some(theirs) = theirs.filter(|_| change.their_effect() != Some(GrantEffect::Reset)) {
+        let is_limit = theirs.services.is_some() || theirs.expires.is_some();
+        if change.is_member() && (is_limit || change.their_effect().is_none()) {
+            session.out.advise(&format!(
+                "note: what {name} signed still limits the policy. To end that, run on {name}: \
+                 homing trust reset {}",
+                session.client()?.info().await?.node_id.fmt_short()
+            ));
+        }
+    }
+    Ok(OK)
+}
+
+/// Prints the daemon's warnings about a peer, and what our consent means for the fleet's policy.
+pub(super) fn explain(session: &Session, change: &FullTrustChange, command: &str) {
+    let (name, id) = (change.peer.label(), change.peer.node_id.fmt_short());
+    for warning in change.warnings() {
+        session.out.advise(&format!("warning: {name} ({id}): {warning}"));
+    }
+    match change.our_effect() {
+        Some(GrantEffect::WithinPolicy) => session.out.advise(&format!(
+            "note: {name} gets only what the fleet's policy allows too, and nothing after a \
+             removal. To allow more: {HOMING} {command} {id} --allow SERVICE --beyond-policy"
+        )),
+        Some(GrantEffect::BeyondPolicy) if change.is_member() => session.out.advise(&format!(
+            "warning: this grant goes beyond the fleet's policy and outlives a removal. To end \
+             it: {HOMING} trust reset {id}"
+        )),
+        _ => {}
+    }
+}
+
+/// Tells how to undo a rejection or revocation that has shut out a fellow member.
+pub(super) fn explain_exclusion(session: &Session, change: &FullTrustChange) {
+    if change.is_member() && change.state != TrustState::Mutual {
+        session.out.advise(&format!(
+            "note: this overrides the fleet's policy in both directions. To return to it: \
+             {HOMING} trust reset {}",
+            change.peer.node_id.fmt_short()
+        ));
+    }
+}
+
+/// Describes what one side may use, and how that relates to a fleet's policy.
+pub(super) fn access(
+    entry: &WithFleet<TrustEntry>,
+    services: Option<&[Service]>,
+    effect: Option<GrantEffect>,
+) -> String {
+    let scope = words::scope(services);
+    match (services, effect) {
+        (Some([]), _) if entry.is_member() && entry.trust.state == TrustState::Mutual => {
+            "as the policy allows".to_owned()
+        }
+        (Some([]), _) | (_, None) => scope,
+        (_, Some(effect)) => format!("{scope}, {}", words::grant_effect(effect)),
+    }
+}
+
+/// Points to the members, which are trusted without appearing in `trust list`.
+pub(super) async fn members_note(session: &Session) -> Result<Option<String>, ApiError> {
+    if session.out.format.is_json() {
+        return Ok(None);
+    }
+    let fleets = session.client()?.fleets().await?.fleets;
+    Ok((!fleets.is_empty()).then(|| {
+        format!("fleet members are trusted as the policy allows; list them: {HOMING} fleet members")
+    }))
+}
+
+/// Reports the grants that outlive the removal of these members.
+pub(crate) async fn report_outliving(session: &Session, removed: &[NodeId]) {
+    match async { session.client()?.full_trust_list().await }.await {
+        Ok(list) => {
+            let now = Stamp::now().0;
+            let concerned = list.entries.iter().filter(|e| removed.contains(&e.peer.node_id));
+            for entry in concerned.filter(|entry| entry.outlives_membership(now)) {
+                let services = entry.ours.as_ref().and_then(|ours| ours.services.as_deref());
+                // Programs that read JSON need this warning too, so it is not left out for them.
+                crate::output::inform(&format!(
+                    "warning: {} keeps a grant of this agent beyond the policy (allowed: {}). To \
+                     end it: {HOMING} trust revoke {} --yes",
+                    entry.peer.label(),
+                    words::scope(services),
+                    entry.peer.node_id.fmt_short()
+                ));
+            }
+        }
+        Err(_) => session.out.advise(&format!(
+            "note: this agent's own grants were not checked; once it runs: {HOMING} trust list"
+        )),
+    }
+    session.out.advise(
+        "note: other members may hold grants beyond the policy, which outlive a removal; \
+         `homing trust list` on each shows them",
+    );
+}

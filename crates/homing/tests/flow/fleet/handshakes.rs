@@ -1,0 +1,89 @@
+//! Handshakes between members, and strangers that use a member's name.
+
+use super::*;
+
+const POLICY: &str = r#"default = "deny"
+[[rule]]
+from = "*"
+to = "*"
+services = ["web"]
+"#;
+
+/// Runs a command that must succeed, and returns all that it printed on one line.
+fn said(home: &Home, args: &[&str]) -> String {
+    let finished = home.run(args);
+    assert_eq!(finished.code, 0, "{args:?}: {}", finished.stderr);
+    let all = format!("{} {}", finished.stdout, finished.stderr);
+    all.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn until_open(home: &Home, peer: &str, service: &str) -> UnixStream {
+    until(&format!("{service} opens"), || open(home, peer, service))
+}
+
+/// Starts a worker whose request is pending at the administrator, which offers two services.
+fn asking_worker(fleet: &Fleet) -> Home {
+    set_policy(&fleet.admin, POLICY);
+    expose_echo(&fleet.admin, &["web", "secret"]);
+    let worker = member("w1", &invite(&fleet.admin, &[]));
+    until_open(&worker, "laptop.research", "web");
+    worker.until_ok(&["handshake", "laptop.research"]);
+    fleet
+        .admin
+        .until_json(&["pending"], |p| p["requests"][0]["fleet"]["member_of"][0] == "research");
+    worker
+}
+
+#[test]
+fn an_approved_member_stays_within_the_policy_and_loses_everything_when_removed() {
+    let fleet = Fleet::new();
+    let (admin, worker) = (&fleet.admin, asking_worker(&fleet));
+    assert!(said(admin, &["pending"]).contains("only narrows the policy"));
+    assert!(said(admin, &["approve", "w1"]).contains("--beyond-policy"));
+    assert_eq!(admin.json(&["trust", "show", "w1"])["fleet"]["ours"], "within_policy");
+    let stream = until_open(&worker, "laptop.research", "web");
+    assert!(open(&worker, "laptop.research", "secret").is_err());
+
+    assert!(!said(admin, &["fleet", "remove", "w1"]).contains("keeps a grant"));
+    wait_until_closed(&stream);
+    assert!(open(&worker, &admin.node_id(), "web").is_err());
+}
+
+#[test]
+fn a_grant_beyond_the_policy_is_shown_can_be_reset_and_is_reported_at_a_removal() {
+    let fleet = Fleet::new();
+    let (admin, worker) = (&fleet.admin, asking_worker(&fleet));
+    let grant = ["approve", "w1", "--allow", "secret", "--beyond-policy"];
+    admin.json(&grant);
+    until_open(&worker, "laptop.research", "secret");
+    assert!(said(admin, &["trust", "list"]).contains("beyond"));
+    assert!(said(admin, &["fleet", "policy", "test", "w1", "laptop", "secret"]).contains("beyond"));
+    assert_eq!(admin.failure(&["approve", "w1", "--allow", "all"])["code"], "usage");
+
+    admin.json(&["trust", "reset", "w1"]);
+    until_open(&worker, "laptop.research", "web");
+    assert!(open(&worker, "laptop.research", "secret").is_err());
+
+    worker.until_ok(&["handshake", "laptop.research"]);
+    admin.until_ok(&grant);
+    let removal = said(admin, &["fleet", "remove", "w1"]);
+    assert!(removal.contains("w1 keeps a grant") && removal.contains("trust revoke"), "{removal}");
+    until_open(&worker, &admin.node_id(), "secret");
+}
+
+#[test]
+fn a_stranger_with_the_name_of_a_member_is_flagged_and_not_approved_by_that_name() {
+    let fleet = Fleet::new();
+    let admin = &fleet.admin;
+    let real = member("db-1", &invite(admin, &[]));
+    until_state(&real, "member");
+    let stranger = agent("db-1", &fleet.url);
+    stranger.until_ok(&["handshake", &admin.node_id()]);
+    let holder = real.node_id();
+    admin.until_json(&["pending"], |p| {
+        p["requests"][0]["fleet"]["name_holder"]["node_id"] == *holder
+    });
+    assert!(said(admin, &["pending"]).contains("is not the member db-1 of fleet research"));
+    assert_eq!(admin.failure(&["approve", "db-1"])["code"], "ambiguous_name");
+    assert!(said(admin, &["approve", &stranger.node_id()]).contains("is not the member db-1"));
+}
