@@ -76,7 +76,10 @@ fn table(visit: &Visit, entries: &[WithFleet<TrustEntry>]) -> Markup {
     let rows = html! { @for entry in entries.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
         @let reason = entry.theirs.iter().chain(&entry.ours).find_map(|s| s.reason.as_deref());
         tr { (ui::cells(&[
-            &html! { (peers::link(&entry.peer)) @for warning in entry.warnings() { p.muted { "Warning: " (warning) "." } } },
+            &html! {
+                (peers::link(&entry.peer))
+                @for warning in entry.warnings() { p.muted { "Warning: " (warning) "." } }
+            },
             &peers::trust(entry.trust.state),
             &access(entry, entry.trust.allowed.as_deref(), entry.our_effect()),
             &access(entry, entry.trust.allowed_by_peer.as_deref(), entry.their_effect()),

@@ -230,10 +230,10 @@ impl Context<'_, Statements> {
 fn widens(old: &SignedStatement, scope: &Scope, end: Option<Wall>) -> bool {
     let is_longer = old.expires.is_some_and(|old| end.is_none_or(|end| end > old));
     // A wildcard never covers the console.
-    let adds_console = matches!((old.approved_scope(), scope), (Scope::All, Scope::Only(new)) if new.iter().any(Service::is_console));
-    is_longer
-        || adds_console
-        || union(old.approved_scope(), Some(scope.clone())) != old.approved_scope()
+    let granted = old.approved_scope();
+    let adds_console = granted == Scope::All
+        && matches!(scope, Scope::Only(new) if new.iter().any(Service::is_console));
+    is_longer || adds_console || union(granted.clone(), Some(scope.clone())) != granted
 }
 
 fn invalid(error: StatementError) -> Failure {
