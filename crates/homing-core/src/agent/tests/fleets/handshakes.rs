@@ -58,7 +58,7 @@ fn an_approval_stays_within_the_policy_and_ends_with_the_membership() {
 #[test]
 fn a_narrowing_grant_is_still_one_after_it_is_signed_again_and_restarted() {
     let mut fleet = Fleet::answering(approve(WORKER));
-    fleet.run(DB, revoke(ADMIN));
+    fleet.run(DB, revoke(9));
     fleet.start(DB, "postgres");
     fleet.world.run_for(secs(5));
     assert!(fleet.reaches("5432") && !fleet.authorizes(DB, WORKER, "22"));
