@@ -25,25 +25,31 @@ fn day(n: u64) -> Wall {
 
 /// Returns a ledger with a delegate.
 fn ledger() -> Ledger {
-    let mut ledger = Ledger::new(FleetId(key(ROOT).public()), "research".parse().unwrap());
-    let delegation = Body::Delegation { key: key(DELEGATE).public(), name: "ci".parse().unwrap() };
-    ledger.sign(NOW, &key(ROOT), delegation).unwrap();
+    let mut ledger =
+        Ledger::new(FleetId(key(ROOT).public()), "research".parse().expect("a valid name"));
+    let delegation =
+        Body::Delegation { key: key(DELEGATE).public(), name: "ci".parse().expect("a valid name") };
+    ledger.sign(NOW, &key(ROOT), delegation).expect("a valid signature");
     ledger
 }
 
 /// Signs a lasting invitation, and returns the membership of `db-1` under it.
 fn join(ledger: &mut Ledger, signer: u8, secret: u8, names: Option<&str>) -> Membership {
     let mut invitation = Invitation::new(key(secret).public(), day(30));
-    (invitation.lasting, invitation.names) = (Some(true), names.map(|text| text.parse().unwrap()));
+    (invitation.lasting, invitation.names) =
+        (Some(true), names.map(|text| text.parse().expect("a valid name")));
     let mut terms = Terms::new(NOW, key(MEMBER).public(), &invitation);
     terms.name = "db-1".parse().ok();
-    let notice = ledger.sign(NOW, &key(signer), Body::Invitation(invitation)).unwrap();
-    Membership::issue(NOW, &key(MEMBER), &notice, &key(secret), terms).unwrap()
+    let notice =
+        ledger.sign(NOW, &key(signer), Body::Invitation(invitation)).expect("a valid signature");
+    Membership::issue(NOW, &key(MEMBER), &notice, &key(secret), terms).expect("a valid signature")
 }
 
 fn confirmed(ledger: &Ledger, now: Wall, member: &Membership) -> Membership {
-    let confirmation = ledger.confirm(now, &key(ROOT), member).unwrap();
-    member.reissue(now, &key(MEMBER), &confirmation, Terms::clone(member)).unwrap()
+    let confirmation = ledger.confirm(now, &key(ROOT), member).expect("a valid signature");
+    member
+        .reissue(now, &key(MEMBER), &confirmation, Terms::clone(member))
+        .expect("a valid signature")
 }
 
 fn exclusion(n: u8) -> Body {

@@ -282,6 +282,14 @@ impl Fleets {
         });
         changes
             .extend(lost.map(|membership| FleetChange::Removed { member: membership.node_id() }));
+        let retires = |notice: &Notice| {
+            matches!(notice.body(), Body::Rotation { .. } | Body::Dismissal { .. })
+        };
+        let losses = added.iter().any(retires).then(|| before.losses(&directory.ledger));
+        if let Some(undone) = losses.filter(|losses| !losses.is_empty()).map(FleetChange::Undone) {
+            tracing::warn!(fleet = %before.name(), "{undone}");
+            changes.push(undone);
+        }
         dropped.into_iter().for_each(|notice| self.write(id, Row::Notice(notice), None));
         added
             .iter()

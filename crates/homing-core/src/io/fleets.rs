@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use homing_base::fleet::{
-    FleetError, FleetId, Ledger, Membership, Notice, NoticeId, Reason, Token, short_key,
+    FleetError, FleetId, Ledger, Losses, Membership, Notice, NoticeId, Reason, Token, short_key,
 };
 use homing_base::{Name, NodeId, PublicKey, Record, Service, Wall};
 use minicbor::{Decode, Encode};
@@ -230,6 +230,8 @@ pub enum FleetChange {
         /// The invitation's key.
         invitation: PublicKey,
     },
+    /// A dismissal or rotation has voided changes that its signer had not seen.
+    Undone(Losses),
     /// A snapshot has replaced part of the ledger.
     Compacted,
     /// A new policy applies.
@@ -285,6 +287,7 @@ impl FleetChange {
             Self::Readmitted { .. } => "readmitted",
             Self::Extended { .. } => "extended",
             Self::Closed { .. } => "closed",
+            Self::Undone(_) => "undone",
             Self::Compacted => "compacted",
             Self::Policy { .. } => "policy",
             Self::PolicyConflict { .. } => "policy_conflict",
@@ -310,7 +313,7 @@ impl FleetChange {
             Self::Delegated { key } | Self::Dismissed { key } | Self::Rotated { key } => {
                 key.to_string()
             }
-            Self::Compacted => "ledger".to_owned(),
+            Self::Compacted | Self::Undone(_) => "ledger".to_owned(),
             Self::Policy { .. } | Self::PolicyConflict { .. } => "policy".to_owned(),
         }
     }
@@ -340,6 +343,15 @@ impl fmt::Display for FleetChange {
             Self::Closed { invitation } => {
                 write!(f, "invitation {} closed", short_key(invitation))
             }
+            Self::Undone(losses) => write!(
+                f,
+                "a key was retired without its latest changes; undone removals: {}, revocations: {}, \
+                 closures: {}{}",
+                losses.removals,
+                losses.revocations,
+                losses.closures,
+                if losses.policy { ", and the policy" } else { "" }
+            ),
             Self::Compacted => f.write_str("ledger compacted"),
             Self::Policy { version } => write!(f, "policy version {version} applied"),
             Self::PolicyConflict { version, signer } => {

@@ -240,6 +240,13 @@ fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> E
         C::Closed { invitation } => {
             ("fleet_invitation_closed", None, json!({"invitation": invitation}))
         }
+        C::Undone(lost) => {
+            let detail = json!({
+                "removals": lost.removals, "revocations": lost.revocations,
+                "closures": lost.closures, "policy": lost.policy,
+            });
+            ("fleet_changes_undone", None, detail)
+        }
         C::Compacted => ("fleet_ledger_compacted", None, json!({})),
         C::Policy { version } => ("fleet_policy_changed", None, json!({"version": version})),
         C::PolicyConflict { version, signer } => {

@@ -71,7 +71,7 @@ fn confirmed_members_outlast_their_token_which_then_admits_nobody() {
     assert_eq!((fleet.view(WORKER).ends, fleet.view(ADMIN).endings), (None, Vec::new()));
     fleet.skip(400, &[DB, WORKER, 3]);
     fleet.open_stream(WORKER);
-    assert_eq!(fleet.join(WORKER, &worker), Ok(Answer::Done { changed: false }));
+    assert!(matches!(fleet.join(WORKER, &worker), Ok(Answer::Done { changed: false })));
     assert_refused(fleet.join(3, &worker), "expired");
 }
 
@@ -156,9 +156,9 @@ fn an_older_token_does_not_undo_a_newer_one() {
     let (mut fleet, _, older) = Fleet::new(member);
     let newer = fleet.invite("other", |_| {});
     fleet.join(WORKER, &newer).unwrap();
-    assert_eq!(fleet.join(WORKER, &older), Ok(Answer::Done { changed: false }));
+    assert!(matches!(fleet.join(WORKER, &older), Ok(Answer::Done { changed: false })));
     fleet.publish(Body::Revocation { invitation: newer.invitation().key });
-    assert_eq!(fleet.join(WORKER, &older), Ok(Answer::Done { changed: true }));
+    assert!(matches!(fleet.join(WORKER, &older), Ok(Answer::Done { changed: true })));
 }
 
 #[test]
@@ -172,6 +172,24 @@ fn a_rotation_keeps_only_the_confirmations_that_were_retained() {
     fleet.publish(fleet.ledger.rotation(key(102).public()));
     assert_eq!(fleet.validity(DB), Ok(()));
     assert!(matches!(fleet.validity(WORKER), Err(FleetError::Unauthorized { .. })));
+}
+
+#[test]
+fn a_member_reports_the_removal_that_an_offline_dismissal_undoes() {
+    let (mut fleet, ..) = Fleet::new(member);
+    fleet.publish(Body::Delegation { key: key(101).public(), name: "ci".parse().unwrap() });
+    let offline = fleet.ledger.dismissal(key(101).public());
+    fleet.signer = key(101);
+    fleet.publish(Body::Exclusion { members: vec![id(WORKER)] });
+    fleet.signer = key(100);
+    fleet.publish(offline);
+    let is_report = |event: &&Event| {
+        let Event::Fleet(FleetEvent { change: FleetChange::Undone(losses), .. }) = event else {
+            return false;
+        };
+        losses.removals == 1
+    };
+    assert!(fleet.world.events(DB).iter().any(is_report));
 }
 
 #[test]
@@ -225,6 +243,7 @@ fn a_running_ephemeral_member_is_confirmed_for_a_limited_time() {
 /// Makes and revokes a token and removes a member every half hour, while `postgres` is away.
 /// `HOMING_TEST_TURNOVER=100000` runs it for almost six years.
 #[test]
+#[allow(clippy::disallowed_methods, reason = "the size of a test comes from its environment")]
 fn turnover_keeps_the_ledger_small_and_lets_no_removed_key_return() {
     let count: u64 = std::env::var("HOMING_TEST_TURNOVER").map_or(3_000, |n| n.parse().unwrap());
     let (mut fleet, worker) = Fleet::lasting();
