@@ -88,6 +88,8 @@ const (
 	ErrIdentityInUse Code = "identity_in_use"
 	// A version with a higher sequence number already exists.
 	ErrStaleSequence Code = "stale_sequence"
+	// The change would undo others and needs confirmation.
+	ErrWouldUndo Code = "would_undo"
 	// A signature is invalid.
 	ErrSignatureInvalid Code = "signature_invalid"
 	// A signed object has expired.
@@ -162,6 +164,18 @@ const (
 	DHTRoleServer DHTRole = "server"
 	// The node only queries and publishes its own record.
 	DHTRoleClient DHTRole = "client"
+)
+
+// GrantEffect: How a request or grant relates to a fleet's policy.
+type GrantEffect string
+
+const (
+	// The policy must allow a service too, and a removal ends all access.
+	GrantEffectWithinPolicy GrantEffect = "within_policy"
+	// The grant replaces the policy and outlives a removal.
+	GrantEffectBeyondPolicy GrantEffect = "beyond_policy"
+	// Earlier statements are cancelled, so the policy alone decides.
+	GrantEffectReset GrantEffect = "reset"
 )
 
 // Mode: How traffic to the target is handled.
@@ -360,6 +374,7 @@ var catalogue = map[Code]Error{
 	ErrNameTaken:           {Exit: 8, Retryable: false},
 	ErrIdentityInUse:       {Exit: 8, Retryable: false},
 	ErrStaleSequence:       {Exit: 8, Retryable: false},
+	ErrWouldUndo:           {Exit: 8, Retryable: false},
 	ErrSignatureInvalid:    {Exit: 9, Retryable: false},
 	ErrRecordExpired:       {Exit: 9, Retryable: false},
 	ErrIdentityInvalid:     {Exit: 9, Retryable: false},

@@ -127,9 +127,11 @@ type Error struct {
 type ApplyUpdate struct {
 	// Changes that were signed elsewhere.
 	Update string `json:"update"`
+	// Whether to apply them even if that undoes something; see POST /v1/fleets/check.
+	Force bool `json:"force,omitzero"`
 }
 
-// ApproveRequest is the request body of POST /v1/approve, including its attestation field.
+// ApproveRequest is the request body of POST /v1/approve.
 type ApproveRequest struct {
 	// The name, address or node ID of the peer.
 	Peer string `json:"peer"`
@@ -139,6 +141,9 @@ type ApproveRequest struct {
 	LifetimeS uint64 `json:"lifetime_s,omitzero"`
 	// The evidence that the peer must present. unset keeps the requirement; none removes it.
 	Require string `json:"require,omitzero"`
+	// Whether a fellow member may use the services even if the fleet's policy denies them, and
+	// after its removal. Otherwise a new grant only narrows the policy.
+	BeyondPolicy bool `json:"beyond_policy,omitzero"`
 }
 
 // Asked is a registry that was asked.
@@ -295,6 +300,12 @@ type Check struct {
 	Hint string `json:"hint,omitzero"`
 }
 
+// CheckUpdate is the request body of POST /v1/fleets/check.
+type CheckUpdate struct {
+	// Changes that were signed elsewhere.
+	Update string `json:"update"`
+}
+
 // Claims is the facts that a verified piece of evidence establishes.
 type Claims struct {
 	// The technology that produced the evidence, such as tdx or tpm.
@@ -307,6 +318,25 @@ type Claims struct {
 	Problems []string `json:"problems"`
 	// Whether the signing key chains to a trusted manufacturer.
 	Endorsed bool `json:"endorsed"`
+}
+
+// CloseInvitation is the request body of POST /v1/fleets/close.
+type CloseInvitation struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The invitation's ID or token.
+	Invitation string `json:"invitation"`
+}
+
+// CompactFleet is the request body of POST /v1/fleets/compact.
+type CompactFleet struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// Forgets the removals and revocations that are older than this, and ends the invitations and
+	// confirmations of that age. It requires force.
+	ForgetBeforeS uint64 `json:"forget_before_s,omitzero"`
+	// Whether to accept what forget_before_s ends. Without it, the error says what that is.
+	Force bool `json:"force,omitzero"`
 }
 
 // ConfigValue is one configuration value and where it came from.
@@ -640,6 +670,45 @@ type Exposed struct {
 	Service ServiceView `json:"service"`
 }
 
+// ExtendInvitation is the request body of POST /v1/fleets/extend, which needs exactly one of
+// the three periods.
+type ExtendInvitation struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The invitation's ID or token.
+	Invitation string `json:"invitation"`
+	// How long from now the invitation lasts.
+	LifetimeS uint64 `json:"lifetime_s,omitzero"`
+	// How long from now agents can join; its members then stay until they are removed.
+	WindowS uint64 `json:"window_s,omitzero"`
+	// Whether the invitation lasts until it is closed or revoked.
+	NeverExpires bool `json:"never_expires,omitzero"`
+}
+
+// ExtendedInvitation is the response to POST /v1/fleets/extend.
+type ExtendedInvitation struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The ID by which it can be revoked.
+	ID string `json:"id"`
+	// The tags that new members get.
+	Tags []string `json:"tags"`
+	// The name or pattern that is reserved for new members.
+	Name string `json:"name,omitzero"`
+	// When it expires.
+	Expires time.Time `json:"expires"`
+	// How many agents can join; unset means any number.
+	Uses *int `json:"uses,omitzero"`
+	// Whether all new members are ephemeral.
+	Ephemeral bool `json:"ephemeral"`
+	// Whether expires only ends joining, and confirmed members stay until they are removed.
+	Lasting bool `json:"lasting"`
+	// The token with the new date, for hosts that have not joined; unset unless one was given.
+	Token string `json:"token,omitzero"`
+	// Whether anything changed, and how far the change has spread.
+	Change FleetChange `json:"change"`
+}
+
 // FetchProgress is the progress event of a fetch.
 type FetchProgress struct {
 	// The content identifier.
@@ -738,12 +807,17 @@ type FleetChange struct {
 	Update string `json:"update"`
 }
 
-// FleetDelegate is a key that can invite and remove members and set the policy.
+// FleetDelegate is a key that can invite and remove members and set the policy, or only
+// confirm members.
 type FleetDelegate struct {
 	// The name by which it can be revoked.
 	Name string `json:"name"`
 	// Its public key.
 	Key string `json:"key"`
+	// Whether it can only confirm members.
+	ConfirmOnly bool `json:"confirm_only,omitzero"`
+	// The tags that the members it confirms may have, if it can only confirm.
+	Tags []string `json:"tags,omitzero"`
 }
 
 // FleetDetails is the response to GET /v1/fleets/details.
@@ -758,8 +832,12 @@ type FleetDetails struct {
 	Delegates []FleetDelegate `json:"delegates"`
 	// The known invitations.
 	Invitations []InvitationStatus `json:"invitations"`
-	// The removed members.
+	// The number of known members of each invitation that compaction has dropped, by its ID.
+	EarlierInvitations map[string]int `json:"earlier_invitations,omitzero"`
+	// The removed members, except those that compaction has folded.
 	Removals []FleetRemoval `json:"removals"`
+	// How full the fleet's ledger is.
+	Ledger *LedgerUsage `json:"ledger,omitzero"`
 }
 
 // FleetLedgers is the response to GET /v1/fleets/export.
@@ -774,6 +852,25 @@ type FleetLedgers struct {
 type FleetList struct {
 	// The fleets that this agent has joined or can sign for.
 	Fleets []Fleet `json:"fleets"`
+}
+
+// FleetLosses: What an update would undo, usually because it ends a key whose latest changes
+// its signer lacked.
+type FleetLosses struct {
+	// One phrase for each kind of loss; empty if nothing would be lost.
+	Descriptions []string `json:"descriptions"`
+	// The number of removals that would be undone.
+	Removals uint64 `json:"removals"`
+	// The number of revocations that would be undone.
+	Revocations uint64 `json:"revocations"`
+	// The number of closed invitations that would admit agents again.
+	Closures uint64 `json:"closures"`
+	// Whether the current policy would be lost.
+	Policy bool `json:"policy"`
+	// The known members that would drop out although nobody removed them.
+	Members []string `json:"members"`
+	// The IDs of those members' confirmations that the fleet key can keep valid.
+	Confirmations []string `json:"confirmations"`
 }
 
 // FleetMember is a member of a fleet, from this agent's view.
@@ -818,21 +915,31 @@ type FleetMember struct {
 	Software string `json:"software,omitzero"`
 	// When it last started or changed its location, if known.
 	Moved time.Time `json:"moved,omitzero"`
+	// Whether it stays after its invitation's join window; absent if it ends with its invitation.
+	Confirmed *bool `json:"confirmed,omitzero"`
+	// The ID of its confirmation.
+	Confirmation string `json:"confirmation,omitzero"`
+	// The key that signed that confirmation; absent until the member has received it.
+	Confirmer string `json:"confirmer,omitzero"`
+	// The key that signed its invitation, if known. Revoking that delegate ends the membership.
+	Inviter string `json:"inviter,omitzero"`
 }
 
 // FleetMembers is the response to GET /v1/fleets/members.
 type FleetMembers struct {
 	// The fleet's name.
 	Fleet string `json:"fleet"`
-	// The members that this agent knows, ordered by name.
+	// The members that this agent knows, including those that are away, ordered by name.
 	Members []FleetMember `json:"members"`
+	// Whether a relay or another member contributed to the list, and none of it was cut off.
+	Complete bool `json:"complete,omitzero"`
 }
 
 // FleetPolicy is the response to GET /v1/fleets/policy.
 type FleetPolicy struct {
 	// The fleet's name.
 	Fleet string `json:"fleet"`
-	// The policy's version; the highest one takes precedence.
+	// The policy's version, which rises with each change.
 	Version uint64 `json:"version"`
 	// What happens if no rule matches: allow or deny.
 	Default string `json:"default"`
@@ -848,6 +955,20 @@ type FleetRemoval struct {
 	NodeID string `json:"node_id"`
 	// When it was removed.
 	At time.Time `json:"at"`
+}
+
+// FleetStanding: How this agent's fleets bear on trust with a peer.
+type FleetStanding struct {
+	// The fleets in which both the peer and this agent are members.
+	MemberOf []string `json:"member_of"`
+	// How our request or grant relates to the policy; unset without one.
+	Ours GrantEffect `json:"ours,omitzero"`
+	// How the peer's request or grant relates to the policy; unset without one.
+	Theirs GrantEffect `json:"theirs,omitzero"`
+	// The member whose name the peer claims; unset unless that is another identity.
+	NameHolder *NameHolder `json:"name_holder,omitzero"`
+	// What to tell the user before trusting the peer.
+	Warnings []string `json:"warnings"`
 }
 
 // FollowReady is the first event of a message stream; no later message is missed.
@@ -972,6 +1093,9 @@ type HandshakeRequest struct {
 	Services []string `json:"services,omitzero"`
 	// The lifetime of the grant; unset means until revoked.
 	LifetimeS uint64 `json:"lifetime_s,omitzero"`
+	// Whether a fellow member may use the services even if the fleet's policy denies them, and
+	// after its removal. Otherwise the grant only narrows the policy.
+	BeyondPolicy bool `json:"beyond_policy,omitzero"`
 }
 
 // HealthItem is an ongoing condition that affects the agent.
@@ -1119,6 +1243,14 @@ type InvitationStatus struct {
 	Revoked bool `json:"revoked"`
 	// How many agents have used it; unset unless this agent has counted any.
 	Used *int `json:"used,omitzero"`
+	// Whether expires only ends joining, and confirmed members stay until they are removed.
+	Lasting bool `json:"lasting,omitzero"`
+	// Whether it was closed to new members.
+	Closed bool `json:"closed,omitzero"`
+	// The number of its known members; absent unless a running daemon follows the fleet.
+	Members *int `json:"members,omitzero"`
+	// How many of them drop out at expires unless they are confirmed first.
+	Unconfirmed *int `json:"unconfirmed,omitzero"`
 }
 
 // InviteRequest is the request body of POST /v1/fleets/invite.
@@ -1127,7 +1259,7 @@ type InviteRequest struct {
 	Fleet string `json:"fleet,omitzero"`
 	// The tags that new members get.
 	Tags []string `json:"tags,omitzero"`
-	// How long agents can join and renew their membership; defaults to 30 days.
+	// Ends the invitation and its memberships after this time; by default members stay.
 	LifetimeS uint64 `json:"lifetime_s,omitzero"`
 	// How many agents can join; unset means any number.
 	Uses int `json:"uses,omitzero"`
@@ -1147,6 +1279,10 @@ type InviteRequest struct {
 	Relays []string `json:"relays,omitzero"`
 	// Tickets of agents to join through; defaults to this agent's if there is no relay.
 	Peers []string `json:"peers,omitzero"`
+	// How long agents can join, after which they stay until they are removed; defaults to 30 days.
+	WindowS uint64 `json:"window_s,omitzero"`
+	// Whether the token admits agents until it is closed or revoked.
+	NeverExpires bool `json:"never_expires,omitzero"`
 }
 
 // Invited is a new invitation and its token.
@@ -1167,6 +1303,8 @@ type Invited struct {
 	Uses *int `json:"uses,omitzero"`
 	// Whether all new members are ephemeral.
 	Ephemeral bool `json:"ephemeral"`
+	// Whether expires only ends joining, and confirmed members stay until they are removed.
+	Lasting bool `json:"lasting,omitzero"`
 }
 
 // JoinFleet is the request body of POST /v1/fleets/join.
@@ -1248,6 +1386,18 @@ type LeaveFleet struct {
 	Fleet string `json:"fleet,omitzero"`
 }
 
+// LedgerUsage is the size of everything that a fleet has signed.
+type LedgerUsage struct {
+	// The number of signed notices.
+	Notices uint64 `json:"notices"`
+	// Their total size.
+	SizeBytes uint64 `json:"size_bytes"`
+	// The number of removals and revocations that compaction has folded into snapshots.
+	Folded uint64 `json:"folded"`
+	// How much of the nearest limit is used.
+	Percent uint64 `json:"percent"`
+}
+
 // ListenReady is the first event of a listener, sent once peers can connect.
 type ListenReady struct {
 	// The service.
@@ -1294,6 +1444,14 @@ type MessageRef struct {
 	From string `json:"from"`
 	// The message's ID.
 	ID string `json:"id"`
+}
+
+// NameHolder is the member that holds a name.
+type NameHolder struct {
+	// The fleet in which it holds the name.
+	Fleet string `json:"fleet"`
+	// The member's node ID.
+	NodeID string `json:"node_id"`
 }
 
 // Netcheck is the response to GET /v1/netcheck[?peer=].
@@ -1437,7 +1595,8 @@ type PeerDiagnosis struct {
 	Presence Presence `json:"presence,omitzero"`
 }
 
-// PeerRequest is the request body of POST /v1/reject and POST /v1/trust/revoke.
+// PeerRequest is the request body of POST /v1/reject, POST /v1/trust/revoke and POST
+// /v1/trust/reset.
 type PeerRequest struct {
 	// The name, address or node ID of the peer.
 	Peer string `json:"peer"`
@@ -1521,6 +1680,8 @@ type PendingRequest struct {
 	Asked time.Time `json:"asked"`
 	// Whether there was an earlier request or trust relationship.
 	SeenBefore bool `json:"seen_before"`
+	// How fleets bear on trust with the peer; absent if they do not.
+	Fleet *FleetStanding `json:"fleet,omitzero"`
 }
 
 // PingRequest is the request body of POST /v1/ping.
@@ -1567,11 +1728,11 @@ type PolicyRule struct {
 	Number int `json:"number"`
 	// allow or deny.
 	Action string `json:"action"`
-	// The callers: *, tag:TAG, names or node IDs.
+	// The callers: *, tag:TAG, names, patterns or node IDs. Groups are spelled out.
 	From []string `json:"from"`
 	// The members being called, in the same form.
 	To []string `json:"to"`
-	// The services covered; unset means all.
+	// The services, ports and port ranges covered; unset means all.
 	Services []string `json:"services,omitzero"`
 	// The attestation that callers must present, if any.
 	Require string `json:"require,omitzero"`
@@ -1593,6 +1754,9 @@ type PolicyVerdict struct {
 	Rule *PolicyRule `json:"rule,omitzero"`
 	// A one-line explanation.
 	Reason string `json:"reason"`
+	// What decided: rule, default, sensitive, built_in, not_usable, not_offered,
+	// unknown_requirement, or trust between the two members. Older daemons omit it.
+	DecidedBy string `json:"decided_by,omitzero"`
 }
 
 // Pong is the result of a successful ping.
@@ -1665,6 +1829,14 @@ type PublishedEvidence struct {
 	Own *OwnEvidence `json:"own,omitzero"`
 	// The bundle for homing verify, as the text of a file.
 	Bundle string `json:"bundle,omitzero"`
+}
+
+// ReadmitMember is the request body of POST /v1/fleets/readmit.
+type ReadmitMember struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The removed member's node ID, or a prefix of it.
+	Member string `json:"member"`
 }
 
 // ReceivedFile is a file that was fetched.
@@ -2120,6 +2292,8 @@ type TrustChange struct {
 	Changed bool `json:"changed"`
 	// Whether the peer has received the statement. If not, it is sent when both are online.
 	Delivered bool `json:"delivered"`
+	// How fleets bear on trust with the peer; absent if they do not.
+	Fleet *FleetStanding `json:"fleet,omitzero"`
 }
 
 // TrustEntry: Everything known about trust with one peer.
@@ -2136,6 +2310,8 @@ type TrustEntry struct {
 	Ours *StatementFacts `json:"ours,omitzero"`
 	// The peer's newest statement.
 	Theirs *StatementFacts `json:"theirs,omitzero"`
+	// How fleets bear on trust with the peer; absent if they do not.
+	Fleet *FleetStanding `json:"fleet,omitzero"`
 }
 
 // TrustFacts is a summary of trust with one peer.
@@ -2170,6 +2346,8 @@ type TrustShow struct {
 	Ours *StatementFacts `json:"ours,omitzero"`
 	// The peer's newest statement.
 	Theirs *StatementFacts `json:"theirs,omitzero"`
+	// How fleets bear on trust with the peer; absent if they do not.
+	Fleet *FleetStanding `json:"fleet,omitzero"`
 }
 
 // TunFacts: This node's TUN interface and its traffic since the daemon started.

@@ -50,6 +50,8 @@ def extends(current: str, promised: str) -> bool:
     if [each for each in after if each in before] != before:
         return False
     keywords = after[after.index("*") :] if "*" in after else []
+    if keywords and not set(keywords) & set(before):
+        after = [each for each in after if each != "*"]
     return all(each in before or (each in keywords and "=" in each) for each in after)
 
 

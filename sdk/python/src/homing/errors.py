@@ -45,6 +45,7 @@ __all__ = [
     "Usage",
     "VersionIncompatible",
     "Withdrawn",
+    "WouldUndo",
 ]
 
 
@@ -223,6 +224,12 @@ class StaleSequence(Error):
     """A version with a higher sequence number already exists."""
 
     code = "stale_sequence"
+
+
+class WouldUndo(Error):
+    """The change would undo others and needs confirmation."""
+
+    code = "would_undo"
 
 
 class SignatureInvalid(Error):

@@ -56,6 +56,7 @@ __all__ = [
     "Done",
     "Event",
     "Exposed",
+    "ExtendedInvitation",
     "FetchProgress",
     "Fetched",
     "Fleet",
@@ -64,10 +65,12 @@ __all__ = [
     "FleetDetails",
     "FleetLedgers",
     "FleetList",
+    "FleetLosses",
     "FleetMember",
     "FleetMembers",
     "FleetPolicy",
     "FleetRemoval",
+    "FleetStanding",
     "FollowReady",
     "Found",
     "FoundAgent",
@@ -75,6 +78,7 @@ __all__ = [
     "GossipRecords",
     "GossipStats",
     "GossipTraffic",
+    "GrantEffect",
     "HealthItem",
     "History",
     "InboxList",
@@ -86,10 +90,12 @@ __all__ = [
     "Keeper",
     "KnownAgent",
     "LayerTime",
+    "LedgerUsage",
     "ListenReady",
     "Membership",
     "Mode",
     "Model",
+    "NameHolder",
     "Netcheck",
     "NetworkFacts",
     "Origin",
@@ -197,6 +203,7 @@ Code = Literal[
     "name_taken",
     "identity_in_use",
     "stale_sequence",
+    "would_undo",
     "signature_invalid",
     "record_expired",
     "identity_invalid",
@@ -240,6 +247,13 @@ DhtRole = Literal[
     "client",
 ]
 """A node's role in the DHT."""
+
+GrantEffect = Literal[
+    "within_policy",
+    "beyond_policy",
+    "reset",
+]
+"""How a request or grant relates to a fleet's policy."""
 
 Mode = Literal[
     "auto",
@@ -985,6 +999,34 @@ class Exposed(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class ExtendedInvitation(Model):
+    """The response to `POST /v1/fleets/extend`."""
+
+    schema = "homing.fleet_extension/v1"
+    fleet: str
+    """The fleet's name."""
+    id: str
+    """The ID by which it can be revoked."""
+    tags: list[str]
+    """The tags that new members get."""
+    name: str | None = None
+    """The name or pattern that is reserved for new members."""
+    expires: datetime
+    """When it expires."""
+    uses: int | None = None
+    """How many agents can join; `None` means any number."""
+    ephemeral: bool
+    """Whether all new members are ephemeral."""
+    lasting: bool
+    """Whether `expires` only ends joining, and confirmed members stay until they are removed."""
+    token: str | None = dataclasses.field(repr=False)
+    """The token with the new date, for hosts that have not joined; `None` unless one was
+    given."""
+    change: FleetChange
+    """Whether anything changed, and how far the change has spread."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class FetchProgress(Model):
     """The `progress` event of a fetch."""
 
@@ -1068,12 +1110,16 @@ class FleetChange(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class FleetDelegate(Model):
-    """A key that can invite and remove members and set the policy."""
+    """A key that can invite and remove members and set the policy, or only confirm members."""
 
     name: str
     """The name by which it can be revoked."""
     key: str
     """Its public key."""
+    confirm_only: bool = False
+    """Whether it can only confirm members."""
+    tags: list[str] = dataclasses.field(default_factory=list)
+    """The tags that the members it confirms may have, if it can only confirm."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1091,8 +1137,12 @@ class FleetDetails(Model):
     """The other keys that can sign."""
     invitations: list[InvitationStatus]
     """The known invitations."""
+    earlier_invitations: dict[str, int] = dataclasses.field(default_factory=dict)
+    """The number of known members of each invitation that compaction has dropped, by its ID."""
     removals: list[FleetRemoval]
-    """The removed members."""
+    """The removed members, except those that compaction has folded."""
+    ledger: LedgerUsage | None = None
+    """How full the fleet's ledger is."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1113,6 +1163,28 @@ class FleetList(Model):
     schema = "homing.fleets/v1"
     fleets: list[Fleet]
     """The fleets that this agent has joined or can sign for."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetLosses(Model):
+    """What an update would undo, usually because it ends a key whose latest changes its signer
+    lacked."""
+
+    schema = "homing.fleet_losses/v1"
+    descriptions: list[str]
+    """One phrase for each kind of loss; empty if nothing would be lost."""
+    removals: int
+    """The number of removals that would be undone."""
+    revocations: int
+    """The number of revocations that would be undone."""
+    closures: int
+    """The number of closed invitations that would admit agents again."""
+    policy: bool
+    """Whether the current policy would be lost."""
+    members: list[str]
+    """The known members that would drop out although nobody removed them."""
+    confirmations: list[str]
+    """The IDs of those members' confirmations that the fleet key can keep valid."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1159,6 +1231,16 @@ class FleetMember(Model):
     """Its program version, if known."""
     moved: datetime | None = None
     """When it last started or changed its location, if known."""
+    confirmed: bool | None = None
+    """Whether it stays after its invitation's join window; absent if it ends with its
+    invitation."""
+    confirmation: str | None = None
+    """The ID of its confirmation."""
+    confirmer: str | None = None
+    """The key that signed that confirmation; absent until the member has received it."""
+    inviter: str | None = None
+    """The key that signed its invitation, if known. Revoking that delegate ends the
+    membership."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1169,7 +1251,9 @@ class FleetMembers(Model):
     fleet: str
     """The fleet's name."""
     members: list[FleetMember]
-    """The members that this agent knows, ordered by name."""
+    """The members that this agent knows, including those that are away, ordered by name."""
+    complete: bool = False
+    """Whether a relay or another member contributed to the list, and none of it was cut off."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1180,7 +1264,7 @@ class FleetPolicy(Model):
     fleet: str
     """The fleet's name."""
     version: int
-    """The policy's version; the highest one takes precedence."""
+    """The policy's version, which rises with each change."""
     default: str
     """What happens if no rule matches: `allow` or `deny`."""
     rules: list[PolicyRule]
@@ -1197,6 +1281,22 @@ class FleetRemoval(Model):
     """The former member."""
     at: datetime
     """When it was removed."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetStanding(Model):
+    """How this agent's fleets bear on trust with a peer."""
+
+    member_of: list[str]
+    """The fleets in which both the peer and this agent are members."""
+    ours: GrantEffect | None = None
+    """How our request or grant relates to the policy; `None` without one."""
+    theirs: GrantEffect | None = None
+    """How the peer's request or grant relates to the policy; `None` without one."""
+    name_holder: NameHolder | None = None
+    """The member whose name the peer claims; `None` unless that is another identity."""
+    warnings: list[str]
+    """What to tell the user before trusting the peer."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1494,6 +1594,14 @@ class InvitationStatus(Model):
     """Whether it was revoked."""
     used: int | None = None
     """How many agents have used it; `None` unless this agent has counted any."""
+    lasting: bool = False
+    """Whether `expires` only ends joining, and confirmed members stay until they are removed."""
+    closed: bool = False
+    """Whether it was closed to new members."""
+    members: int | None = None
+    """The number of its known members; absent unless a running daemon follows the fleet."""
+    unconfirmed: int | None = None
+    """How many of them drop out at `expires` unless they are confirmed first."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1517,6 +1625,8 @@ class Invited(Model):
     """How many agents can join; `None` means any number."""
     ephemeral: bool
     """Whether all new members are ephemeral."""
+    lasting: bool = False
+    """Whether `expires` only ends joining, and confirmed members stay until they are removed."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1574,6 +1684,20 @@ class LayerTime(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class LedgerUsage(Model):
+    """The size of everything that a fleet has signed."""
+
+    notices: int
+    """The number of signed notices."""
+    size_bytes: int
+    """Their total size."""
+    folded: int
+    """The number of removals and revocations that compaction has folded into snapshots."""
+    percent: int
+    """How much of the nearest limit is used."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class ListenReady(Model):
     """The first event of a listener, sent once peers can connect."""
 
@@ -1608,6 +1732,16 @@ class Membership(Model):
     """When the membership expires unless it is renewed."""
     renewable_until: datetime
     """When its invitation expires, which ends automatic renewal."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class NameHolder(Model):
+    """The member that holds a name."""
+
+    fleet: str
+    """The fleet in which it holds the name."""
+    node_id: str
+    """The member's node ID."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1850,6 +1984,8 @@ class PendingRequest(Model):
     """When the request was made, by the peer's clock."""
     seen_before: bool
     """Whether there was an earlier request or trust relationship."""
+    fleet: FleetStanding | None = None
+    """How fleets bear on trust with the peer; absent if they do not."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1896,11 +2032,11 @@ class PolicyRule(Model):
     action: str
     """`allow` or `deny`."""
     from_: list[str]
-    """The callers: `*`, `tag:TAG`, names or node IDs."""
+    """The callers: `*`, `tag:TAG`, names, patterns or node IDs. Groups are spelled out."""
     to: list[str]
     """The members being called, in the same form."""
     services: list[str] | None = None
-    """The services covered; `None` means all."""
+    """The services, ports and port ranges covered; `None` means all."""
     require: str | None = None
     """The attestation that callers must present, if any."""
 
@@ -1924,6 +2060,9 @@ class PolicyVerdict(Model):
     """The deciding rule; `None` if the default or a limit outside the policy decided."""
     reason: str
     """A one-line explanation."""
+    decided_by: str | None = None
+    """What decided: `rule`, `default`, `sensitive`, `built_in`, `not_usable`, `not_offered`,
+    `unknown_requirement`, or `trust` between the two members. Older daemons omit it."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2397,6 +2536,8 @@ class TrustChange(Model):
     """Whether this request changed anything."""
     delivered: bool
     """Whether the peer has received the statement. If not, it is sent when both are online."""
+    fleet: FleetStanding | None = None
+    """How fleets bear on trust with the peer; absent if they do not."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2415,6 +2556,8 @@ class TrustEntry(Model):
     """Our newest statement."""
     theirs: StatementFacts | None = None
     """The peer's newest statement."""
+    fleet: FleetStanding | None = None
+    """How fleets bear on trust with the peer; absent if they do not."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2457,6 +2600,8 @@ class TrustShow(Model):
     """Our newest statement."""
     theirs: StatementFacts | None = None
     """The peer's newest statement."""
+    fleet: FleetStanding | None = None
+    """How fleets bear on trust with the peer; absent if they do not."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

@@ -11,6 +11,7 @@ use homing_core::io::{FleetCommand, FleetView};
 use serde_json::json;
 use tracing::{info, warn};
 
+use super::policy_conflict::describe_conflict;
 use super::warnings::{self, Reminders, Warning};
 use super::{routes, view};
 use crate::handles::dialer::Dialer;
@@ -114,7 +115,7 @@ impl Monitor {
             Some(format!("{name} refers to {}", view::lost_name(fleet)?.fmt_short()))
         });
         report("fleet_policy_conflict", &|fleet| {
-            super::describe_conflict(&fleet.ledger).filter(|_| fleet.administered)
+            describe_conflict(&fleet.ledger).filter(|_| fleet.administered)
         });
         report("fleet_unreachable", &|fleet| {
             valid_membership(fleet).filter(|_| fleet.peers == 0 && !fleet.administered)?;

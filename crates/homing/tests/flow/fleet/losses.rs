@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::keys::carry;
-use super::{Fleet, invite, member, ping, set_policy, text, until_state, write};
+use super::{Fleet, invite, member, ping, set_policy, text, until_confirmed, until_state, write};
 use crate::support::{Home, agent, relay};
 
 const GONE: &str = "7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c7c";
@@ -16,7 +16,7 @@ fn delegate(owner: &Home, home: &Home, flags: &[&str]) {
 }
 
 fn export(from: &Home, to: &Home) -> String {
-    write(to, "update", &from.run(&["fleet", "export"]).stdout)
+    write(to, "exported", &from.run(&["fleet", "export"]).stdout)
 }
 
 fn tighten(ci: &Home) {
@@ -28,14 +28,6 @@ fn tighten(ci: &Home) {
 fn assert_tight(home: &Home) {
     assert_eq!(home.json(&["fleet", "policy", "show"])["default"], "deny");
     assert_eq!(home.json(&["fleet", "show"])["removals"][0]["node_id"], GONE);
-}
-
-#[track_caller]
-fn until_confirmed(home: &Home) {
-    home.until_json(&["fleet", "list"], |list| {
-        let end = &list["fleets"][0]["membership"]["renewable_until"];
-        end.as_str().is_some_and(|end| end.starts_with("9000-"))
-    });
 }
 
 #[test]

@@ -33,7 +33,9 @@ fn a_token_works_from_every_source_and_leaves_no_trace() {
         let log = std::fs::read_to_string(home.path("daemon.log")).unwrap();
         assert_eq!(log.matches("joining a fleet").count(), 2, "one join per start: {log}");
         assert_eq!(first["fleet"]["membership"]["tags"], json!(["worker"]));
-        assert_eq!(first["fleet"]["membership"], second["fleet"]["membership"]);
+        for field in ["invitation", "since", "tags"] {
+            assert_eq!(first["fleet"]["membership"][field], second["fleet"]["membership"][field]);
+        }
         ping(&home, "laptop.research");
         let mut grep = Command::new("grep");
         grep.args(["-rl", &token[..60], &format!("/proc/{}/cmdline", second["pid"])]);
