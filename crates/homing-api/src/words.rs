@@ -211,6 +211,8 @@ pub fn membership(state: &str) -> &str {
 /// Returns the version in what a peer reports as its software, such as `homing 0.2.0`.
 #[must_use]
 pub fn version(software: &str) -> &str {
+    // What follows a plus sign lists features for other programs.
+    let software = software.split_once('+').map_or(software, |(version, _)| version);
     software.trim_start_matches("homing ")
 }
 

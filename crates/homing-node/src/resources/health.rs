@@ -93,19 +93,20 @@ items! {
         "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";
     "fleet_membership_ended" Warning after 0, None,
         "this agent is no longer a member of its fleet",
-        "get a new token, then: " HOMING " fleet join TOKEN; or forget the fleet: " HOMING " fleet leave";
+        "otherwise get a new token, then: " HOMING " fleet join TOKEN; or forget the fleet: " HOMING " fleet leave";
     "fleet_invitation_expiring" Warning after 0, None,
         "the invitation that renews this agent's fleet membership expires soon",
         "a new token also helps: " HOMING " fleet join TOKEN";
     "fleet_unconfirmed" Warning after 0, None,
         "this agent's fleet membership is waiting for a confirmation",
-        "on the machine with the fleet key, run the daemon before then: homing up";
+        "before then, on a member or relay that has the fleet key or a delegate key: homing up";
     "fleet_members_ending" Warning after 0, None,
         "fleet members will drop out when their invitation expires",
         "see the members: " HOMING " fleet members";
     "fleet_members_unconfirmed" Warning after 10, None,
         "unconfirmed fleet members will drop out when their join window ends",
-        "keep this daemon running, and upgrade members and relays that have an older version: " HOMING " fleet members";
+        "run a member or relay whose key may confirm their tags, and upgrade older members and relays: "
+        HOMING " fleet members";
     "fleet_members_ended" Warning after 0, None,
         "fleet members have dropped out because their invitation expired",
         "if they should stay out: " HOMING " fleet revoke INVITATION";

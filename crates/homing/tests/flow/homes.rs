@@ -87,7 +87,12 @@ fn a_fleet_is_read_back_from_the_key_directory_and_from_the_database() {
     assert_eq!(from_keyring["removals"][0]["node_id"], FRIEND);
     std::fs::remove_dir_all(home.path("fleets")).unwrap();
     start(&mut home, "keeper", &[]);
-    assert_eq!(home.json(&["fleet", "show"]), from_keyring);
+    // Only a running daemon counts the members.
+    let mut from_database = home.json(&["fleet", "show"]);
+    for invitation in from_database["invitations"].as_array_mut().unwrap() {
+        assert!(invitation.as_object_mut().unwrap().shift_remove("members").is_some());
+    }
+    assert_eq!(from_database, from_keyring);
     assert_eq!(home.json(&["fleet", "list"])["fleets"][0]["membership"]["name"], "keeper");
     home.json(&["fleet", "policy", "test", "tag:worker", "tag:db", "5432"]);
 }

@@ -14,7 +14,7 @@ use homing_api::fleets::{
 };
 use homing_api::peers::Path;
 use homing_api::{ApiError, Schema, Stamp, words};
-use homing_base::fleet::{FleetError, FleetId};
+use homing_base::fleet::{FleetError, FleetId, short_key};
 use homing_base::{Address, NodeId};
 use homing_core::Command;
 use homing_core::access::{Basis, Relation};
@@ -31,6 +31,7 @@ use crate::roles::fleet::startup::Join;
 use crate::roles::fleet::{
     Admin, Daemon, Keyring, implement_daemon, losses, roster, select, startup, update, view,
 };
+use crate::roles::relay::fleet_access::refusal;
 
 /// How long to wait for another node to confirm a join or a change.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -110,7 +111,8 @@ impl Node {
     pub async fn join_fleet(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
         let mut first = self.shared.first_join.get().into_iter().flatten();
         let first = first.find(|join| join.invitation.to_string() == request.token).cloned();
-        let Join { fleet: id, route, .. } = match first {
+        let is_start = first.is_some();
+        let Join { fleet: id, route, invitation } = match first {
             Some(join) => join,
             None => self.join_by_token(request).await?,
         };
@@ -124,6 +126,16 @@ impl Node {
         let fleet = self.wait_for_fleet(id, SYNC_TIMEOUT, &is_settled).await?;
         if let Some(Err(error)) = &fleet.validity {
             return Err(problem::of_membership(fleet.ledger.name(), error));
+        }
+        if fleet.peers == 0 {
+            // A relay for one fleet keeps its ledger from those it refuses, and only says why. While
+            // the agent runs, a refusal can be left over from another token.
+            let is_current = |cause: &&str| is_start || cause.contains(&short_key(&invitation));
+            let relays = self.shared.transport.relays();
+            let denials = relays.iter().filter_map(|relay| relay.error.as_deref());
+            if let Some(cause) = denials.filter_map(|text| refusal(text, id)).find(is_current) {
+                return Err(problem::refused_by_relay(fleet.ledger.name(), cause));
+            }
         }
         // Fetching the roster at every join would cost a large fleet quadratic traffic.
         Ok(view::fleet(&fleet, &Keyring::of(self.home()), 1))
@@ -233,7 +245,8 @@ impl Node {
             return Err(problem::would_undo(ledger.name(), &losses, false));
         }
         let publish = Command::Fleet(FleetCommand::Publish(ledger.notices().cloned().collect()));
-        let changed = self.done(ledger.name().as_str(), publish).await?.changed;
+        let published = self.done(ledger.name().as_str(), publish).await;
+        let changed = published.map_err(|error| problem::of_update(ledger.name(), error))?.changed;
         let is_settled = |fleet: &FleetView| fleet.synced > 0 || fleet.peers == 0;
         let fleet = self.wait_for_fleet(ledger.id(), SYNC_TIMEOUT, &is_settled).await?;
         let confirmed_by = fleet.synced as u64;

@@ -86,6 +86,28 @@ pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
     ApiError::new(code, message).why(why).hint(hint)
 }
 
+/// Rewords the refusal of an update, which the core reports like that of an invitation.
+pub(crate) fn of_update(fleet: &Name, error: ApiError) -> ApiError {
+    if error.code != Code::InvitationInvalid {
+        return error;
+    }
+    let message = format!("fleet {fleet} does not accept the latest change in this update");
+    ApiError { message, ..error }.hint(
+        "if its key was revoked or replaced, adopt it on the machine with the fleet key: homing fleet \
+         import FILE --sign-again",
+    )
+}
+
+/// Describes a join that the fleet's relay has refused.
+pub(crate) fn refused_by_relay(fleet: &Name, cause: &str) -> ApiError {
+    ApiError::new(Code::NotAMember, format!("the relay of fleet {fleet} refuses this agent"))
+        .why(cause)
+        .hint(format!(
+            "on the machine with the fleet key, create another token or readmit this agent: homing \
+             fleet show {fleet}"
+        ))
+}
+
 /// Returns whether a wrong clock can cause the error.
 pub(crate) fn is_untimely(error: &FleetError) -> bool {
     use FleetError::{Expired, FromTheFuture, InvitationExpired};
@@ -118,8 +140,8 @@ pub(crate) fn would_undo(fleet: &Name, losses: &FleetLosses, can_repair: bool) -
         "repeat with --yes to import it and sign these again with the key in this home".to_owned()
     } else {
         format!(
-            "to keep them, run here: {HOMING} fleet export {fleet} > FILE; where the update was \
-             signed: homing fleet import FILE --sign-again, and export again. To keep confirmed \
+            "to keep them, run here: {HOMING} fleet export {fleet} > FILE; on the machine that \
+             signed the update: homing fleet import FILE --sign-again, and export again. To keep confirmed \
              members, import here with --keys DIR --yes. To accept the loss: --yes (in the API: \
              force)"
         )

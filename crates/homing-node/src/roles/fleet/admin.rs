@@ -209,7 +209,7 @@ impl<'a> Admin<'a> {
             let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
             match self.daemon {
                 Some(_) => error
-                    .why("it has not joined, its membership has ended, or its relay is unreachable")
+                    .why("it has not joined, was removed or has expired, or its relay is unreachable")
                     .hint(format!(
                         "{similar}{HOMING} fleet members {fleet}; a full node ID always works"
                     )),

@@ -67,6 +67,10 @@ impl Admin<'_> {
         let before = known.unwrap_or_else(|| update.clone());
         let mut after = before.clone();
         after.merge(clock::wall(), update.notices().cloned().collect());
+        if key.as_ref().is_some_and(|key| losses::is_dismissed(&after, key.public())) {
+            return Err(ApiError::new(Code::PermissionDenied, "this delegate key was revoked")
+                .hint("on the machine with the fleet key: homing fleet delegate NAME"));
+        }
         let mut undone = losses::between(&before, &after, &[]);
         if let Some(daemon) = self.daemon {
             // Only the daemon knows the members. If it cannot answer, publishing checks again.

@@ -11,6 +11,7 @@ use homing_core::io::{FleetCommand, FleetView};
 use serde_json::json;
 use tracing::{info, warn};
 
+use super::keyring::{Keyring, may_administer};
 use super::policy_conflict::describe_conflict;
 use super::warnings::{self, Reminders, Warning};
 use super::{routes, view};
@@ -64,7 +65,11 @@ impl Monitor {
         let of_fleet = |fleet: &FleetView| {
             let blames_clock = matches!(&fleet.validity, Some(Err(error)) if is_untimely(error))
                 && self.dialer.health.holds("clock_skew");
-            let mut all = warnings::of(now, fleet);
+            let can_extend = || {
+                let key = Keyring::of(&self.home).public_key(&fleet.ledger);
+                key.is_some_and(|key| may_administer(&fleet.ledger, key))
+            };
+            let mut all = warnings::of(now, fleet, can_extend);
             all.retain(|warning| !(blames_clock && warning.code == warnings::MEMBERSHIP_ENDED));
             all
         };

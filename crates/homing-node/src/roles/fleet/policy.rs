@@ -106,6 +106,17 @@ impl Admin<'_> {
             Some(text) => policy_file::parse_for(text, Some(ledger.name()))?,
             None => current(&ledger)?.1.clone(),
         };
+        if service
+            .as_str()
+            .split_once('-')
+            .is_some_and(|(a, b)| [a, b].iter().all(|n| n.parse::<u16>().is_ok()))
+        {
+            return Err(ApiError::new(
+                Code::Usage,
+                format!("{service} is a range, and a call goes to one port"),
+            )
+            .hint("test one port, or put the range in a [[test]] of the policy"));
+        }
         let members = self.members(&ledger).await?;
         let caller = self.subject(ledger.name(), &members, from).await?;
         let target = self.subject(ledger.name(), &members, to).await?;

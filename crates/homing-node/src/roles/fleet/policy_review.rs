@@ -88,10 +88,11 @@ impl PolicyReview {
                 "members with an older version cannot read this policy, and deny everything until \
                  they are upgraded: {labels}"
             )),
-            (false, true) if members.is_empty() => self.notes.push(format!(
-                "members whose version lacks {SOFTWARE_MARK} cannot read this policy and deny \
-                 everything; only a running member can list them"
-            )),
+            (false, true) if members.is_empty() => self.notes.push(
+                "members with an older version cannot read this policy and deny everything; only \
+                 a running member can list them"
+                    .to_owned(),
+            ),
             (true, false) => self.notes.push(format!(
                 "members with an older version apply this policy, but not to other names under \
                  which they expose a port: {labels}"

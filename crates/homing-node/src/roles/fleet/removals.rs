@@ -80,6 +80,11 @@ impl Admin<'_> {
         // An earlier removal may have been cancelled elsewhere, so this one is always signed.
         let exclusion = |chunk: &[NodeId]| Body::Exclusion { members: chunk.to_vec() };
         plan.bodies = plan.removed.chunks(REMOVAL_MEMBERS_MAX).map(exclusion).collect();
+        let unknown = seen.len() - members.iter().filter(|m| seen.contains(&m.node_id)).count();
+        if roster.complete && unknown > 0 {
+            let count = words::count(unknown, "node ID");
+            plan.warnings.push(format!("this bars {count} that no current member has"));
+        }
         let first = members.into_iter().find(|member| seen.contains(&member.node_id));
         let key = first.and_then(|member| member.membership.invitation?.parse().ok());
         let open = key.filter(|key| admits(&plan.ledger, key));

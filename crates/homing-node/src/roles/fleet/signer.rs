@@ -88,12 +88,12 @@ mod tests {
     #[test]
     fn a_merge_that_does_not_fit_compacts_or_fails() {
         let key = IdentityKey::from_seed([1; 32]);
-        let (mut ledger, other) = (removing(&key, 0..20_000), removing(&key, 20_000..30_000));
+        let (mut ledger, other) = (removing(&key, 0..10_000), removing(&key, 10_000..15_000));
         let stranger = IdentityKey::from_seed([2; 32]);
         let refused = Signer { ledger: &mut ledger.clone(), key: &stranger }.merge(&other);
         assert_eq!(refused, Err(FleetError::Full));
 
         Signer { ledger: &mut ledger, key: &key }.merge(&other).unwrap();
-        assert!((0..30_000).all(|number| ledger.removal(member(number)).is_some()));
+        assert!((0..15_000).all(|number| ledger.removal(member(number)).is_some()));
     }
 }

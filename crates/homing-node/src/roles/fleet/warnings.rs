@@ -16,8 +16,8 @@ const DAY: Duration = Duration::from_secs(86_400);
 const MEMBER_NOTICE: Duration = DAY.saturating_mul(14);
 /// How long before members end the key holder is warned. It may be online only once a month.
 const KEY_HOLDER_NOTICE: Duration = DAY.saturating_mul(45);
-/// The join window to suggest; it must exceed [`KEY_HOLDER_NOTICE`], because extensions never shorten.
-const SUGGESTED_WINDOW: &str = "60d";
+/// The extension to suggest; it must exceed [`KEY_HOLDER_NOTICE`], because extensions never shorten.
+const SUGGESTED_PERIOD: &str = "60d";
 /// The usage from which a ledger is reported.
 const LEDGER_PERCENT_MIN: usize = 80;
 /// The shortest interval between two reminders; the longest is a day.
@@ -61,17 +61,17 @@ impl Warning {
     }
 }
 
-/// Lists the warnings about one fleet.
-pub(super) fn of(now: Wall, fleet: &FleetView) -> Vec<Warning> {
-    let members = fleet.endings.iter().filter_map(|e| of_members(now, fleet.ledger.name(), e));
+/// Lists the warnings about one fleet. `can_extend` tells whether this home has a key for that.
+pub(super) fn of(now: Wall, fleet: &FleetView, can_extend: impl Fn() -> bool) -> Vec<Warning> {
+    let of_ending = |ending| of_members(now, fleet.ledger.name(), ending, can_extend());
+    let members = fleet.endings.iter().filter_map(of_ending);
     of_own_membership(now, fleet).into_iter().chain(members).chain(of_ledger(fleet)).collect()
 }
 
 fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
     let (name, own) = (fleet.ledger.name(), fleet.membership.as_ref()?);
     let invitation = own.invitation().key;
-    let extend =
-        format!("on the machine with the fleet key: homing {}", extension(name, invitation));
+    let extend = extension(name, invitation, is_lasting(fleet, own), false);
     let (code, text) = match fleet.validity.as_ref()? {
         Ok(()) => {
             let ends = fleet.ends?;
@@ -102,11 +102,10 @@ fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
 /// Returns the health item for a valid membership that `ends`, once it is time to raise it.
 fn own_notice(now: Wall, fleet: &FleetView, own: &Membership, ends: Wall) -> Option<&'static str> {
     let notice = fleet.ledger.invitation(&own.invitation().key).unwrap_or(own.notice());
-    let is_lasting = notice.invitation().is_some_and(|invitation| invitation.is_lasting());
     if own.is_confirmed() {
         // Only an ephemeral member's confirmation ends.
         (ends.since(now) < MEMBER_NOTICE).then_some(UNCONFIRMED)
-    } else if is_lasting {
+    } else if is_lasting(fleet, own) {
         // The key holder is offline, or it would have confirmed; so nobody else can give notice.
         let patience = (ends.since(own.since) / 2).min(DAY);
         (now.since(own.since) >= patience).then_some(UNCONFIRMED)
@@ -116,7 +115,12 @@ fn own_notice(now: Wall, fleet: &FleetView, own: &Membership, ends: Wall) -> Opt
     }
 }
 
-fn of_members(now: Wall, fleet: &Name, ending: &Ending) -> Option<Warning> {
+fn is_lasting(fleet: &FleetView, own: &Membership) -> bool {
+    let notice = fleet.ledger.latest_invitation(own).unwrap_or(own.notice());
+    notice.invitation().is_some_and(|invitation| invitation.is_lasting())
+}
+
+fn of_members(now: Wall, fleet: &Name, ending: &Ending, can_extend: bool) -> Option<Warning> {
     let &Ending { invitation, at, members, lasting, .. } = ending;
     if members == 0 || at.since(now) >= KEY_HOLDER_NOTICE {
         return None;
@@ -131,7 +135,7 @@ fn of_members(now: Wall, fleet: &Name, ending: &Ending) -> Option<Warning> {
         (MEMBERS_ENDING, format!("invitation {id} ends at {at}, and with it {count}"))
     };
     let remedy = if code == MEMBERS_UNCONFIRMED { "for more time" } else { "to keep them" };
-    let text = format!("{what}; {remedy}: {HOMING} {}", extension(fleet, invitation));
+    let text = format!("{what}; {remedy}, {}", extension(fleet, invitation, lasting, can_extend));
     let warning = Warning::new(code, fleet, &text);
     Some(Warning {
         invitation: Some(invitation),
@@ -148,9 +152,20 @@ fn of_ledger(fleet: &FleetView) -> Option<Warning> {
         .then(|| Warning::new(LEDGER_FILLING, fleet.ledger.name(), &text))
 }
 
-/// Returns the arguments of the command that lets an invitation's members stay.
-fn extension(fleet: &Name, invitation: PublicKey) -> String {
-    format!("fleet extend {} --window {SUGGESTED_WINDOW} --fleet {fleet}", short_key(&invitation))
+/// Says how to extend an invitation without changing its kind, so that guests stay guests.
+fn extension(fleet: &Name, invitation: PublicKey, lasting: bool, is_here: bool) -> String {
+    let program = if is_here {
+        format!("run: {HOMING}")
+    } else {
+        "on the machine with the fleet key: homing".to_owned()
+    };
+    let (flag, other) = if lasting {
+        ("--window", "")
+    } else {
+        ("--expires", "; with --window in place of --expires, members stay until they are removed")
+    };
+    let id = short_key(&invitation);
+    format!("{program} fleet extend {id} {flag} {SUGGESTED_PERIOD} --fleet {fleet}{other}")
 }
 
 /// The warnings that have been announced, and when each is due again.
@@ -198,7 +213,7 @@ mod tests {
     fn warning_on(today: u32, lasting: bool) -> Option<Warning> {
         let invitation = IdentityKey::from_seed([1; 32]).public();
         let ending = Ending { invitation, issued: day(0), at: day(100), members: 20, lasting };
-        of_members(day(today), &"research".parse().unwrap(), &ending)
+        of_members(day(today), &"research".parse().unwrap(), &ending, true)
     }
 
     #[test]

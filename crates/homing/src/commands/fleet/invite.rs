@@ -77,10 +77,10 @@ fn who_confirms(token: &Token) -> String {
     if !names.is_empty() {
         return format!("note: {rule}; these delegates can: {}", names.join(", "));
     }
-    let flags: Vec<_> = tags.iter().map(|tag| format!(" --tag {tag}")).collect();
+    let flags: Vec<_> = tags.iter().map(|tag| format!("--tag {tag} ")).collect();
     format!(
         "warning: {rule}, and none runs with this key. Start one, or create a key for a relay or \
-         member: {HOMING} fleet delegate NAME --confirm-only{}",
+         member: {HOMING} fleet delegate NAME {}--confirm-only",
         flags.concat()
     )
 }

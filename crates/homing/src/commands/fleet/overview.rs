@@ -130,7 +130,11 @@ fn member_count(full: &FullInvitationStatus) -> Option<String> {
 fn stay(full: &FullInvitationStatus) -> Option<String> {
     let expires = full.status.invitation.expires;
     let is_lasting = full.lasting || expires.0 >= NEVER;
-    let text = if is_lasting { "until removed".to_owned() } else { words::left(expires) };
+    let text = match full.unconfirmed {
+        Some(1..) => format!("until removed (unconfirmed: {})", words::left(expires)),
+        _ if is_lasting => "until removed".to_owned(),
+        _ => words::left(expires),
+    };
     (!full.status.revoked).then_some(text)
 }
 

@@ -25,22 +25,33 @@ pub(super) async fn extend(
     };
     let extended = context.admin.extend(&request).await?;
     let (out, invitation) = (context.session.out, &extended.invitation);
-    let (mark, terms) = (out.mark(extended.change.changed), terms(invitation, extended.lasting));
+    let mark = out.mark(extended.change.changed);
+    let ledger =
+        context.admin.ledger(context.fleet.as_deref().or(Some(invitation.fleet.as_str()))).await?;
+    let is_closed = invitation.id.parse().is_ok_and(|key| ledger.is_closed(&key));
+    let terms = if is_closed && extended.lasting {
+        format!("stays closed, and its members can be confirmed until {}", invitation.expires)
+    } else {
+        terms(invitation, extended.lasting)
+    };
     let line =
         format!("{mark} fleet {}: invitation {:.10} {terms}", invitation.fleet, invitation.id);
     if let Some(token) = &extended.token {
         protect_output();
         out.value(&extended, token);
         context.advise(&line);
-        context
-            .advise("Members need nothing. Give this token to the hosts that have not joined yet.");
     } else {
         out.result(&extended, || vec![invitation.id.clone()], || format!("{line}\n"));
-        context.advise(&format!(
+    }
+    context.advise(&match &extended.token {
+        _ if is_closed => "Members need nothing, and it admits nobody else.".to_owned(),
+        Some(_) => "Members need nothing. Give this token to the hosts that have not joined yet."
+            .to_owned(),
+        None => format!(
             "Members need nothing. A host that has not joined yet needs a token with this date; to \
              print one, pass the old token instead of the ID to {HOMING} fleet extend"
-        ));
-    }
+        ),
+    });
     note_spread(context, &extended.change);
     Ok(OK)
 }
@@ -49,7 +60,12 @@ pub(super) async fn close(context: &Context<'_>, invitation: String) -> Outcome 
     let invitation = invitation_argument(invitation);
     let request = CloseInvitation { fleet: context.fleet.clone(), invitation };
     let change = context.admin.close(&request).await?;
-    report(context, &change, "closed the invitation to new members; the existing ones stay");
+    report(context, &change, "closed the invitation to new members");
+    context.advise(&format!(
+        "Its members stay as long as they would have; unconfirmed ones end with the join window. To \
+         see them: {HOMING} fleet show {}",
+        change.fleet
+    ));
     Ok(OK)
 }
 

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use homing_testing::until;
 use serde_json::{Value, json};
 
 use super::{Fleet, LOOPBACK, invite, member, ping, text, until_health, until_state, write};
@@ -120,4 +121,12 @@ fn a_relay_admits_only_current_members_of_its_fleet() {
     admin.json(&["fleet", "remove", "worker"]);
     until_health(&stranger, "admits only members of fleet");
     until_health(&worker, "admits only members of fleet");
+    let token = invite(&admin, &[]);
+    admin.until_ok(&["fleet", "close", &token]);
+    let refused = until("a join reports the relay's refusal", || {
+        let late = Home::new();
+        let start = late.run(&[&["up", "--join", &token], &LOOPBACK[..]].concat());
+        (start.code == 5).then_some(start.stderr)
+    });
+    assert!(refused.contains("closed to new members"), "{refused}");
 }

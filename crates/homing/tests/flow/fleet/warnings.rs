@@ -74,8 +74,10 @@ fn the_key_holder_and_the_members_are_warned_before_and_after_an_invitation_ends
 
     clock.suspend_until(101);
     assert!(until_warned(&admin, "fleet_members_ended").contains("fleet extend"));
-    extend(&admin, &until_warned(&worker, "fleet_membership_ended"));
+    let advice = until_warned(&worker, "fleet_membership_ended");
+    extend(&admin, &advice);
     until_state(&worker, "member");
+    extend(&admin, &advice.replace("--expires", "--window"));
     until_confirmed(&worker);
     until_no_warning(&worker);
     until_no_warning(&admin);
