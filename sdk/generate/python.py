@@ -66,7 +66,7 @@ def _field(field: document.Field) -> str:
     name = field.name + "_" * keyword.iskeyword(field.name)
     kind, default = _type(field.type), ""
     if field.required and field.name in SECRETS:
-        default = "dataclasses.field(repr=False)"
+        default = f"dataclasses.field({'default=None, ' * field.type.nullable}repr=False)"
     elif field.type.nullable or field.type.kind == "any":
         default = "None"
     elif field.required:

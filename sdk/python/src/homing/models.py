@@ -1019,7 +1019,7 @@ class ExtendedInvitation(Model):
     """Whether all new members are ephemeral."""
     lasting: bool
     """Whether `expires` only ends joining, and confirmed members stay until they are removed."""
-    token: str | None = dataclasses.field(repr=False)
+    token: str | None = dataclasses.field(default=None, repr=False)
     """The token with the new date, for hosts that have not joined; `None` unless one was
     given."""
     change: FleetChange
