@@ -19,7 +19,6 @@ use super::keyring::Keyring;
 use crate::handles::agent::blocking;
 use crate::handles::dialer::Dialer;
 use crate::handles::problem::fleet as problem;
-use crate::resources::identity_file;
 
 /// Lists this key's confirmations, one per line, so that a rotation can retain them offline.
 const FILE: &str = "confirmations";
@@ -45,12 +44,14 @@ pub(super) async fn run(dialer: Dialer, keyring: Keyring) {
 }
 
 async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), ApiError> {
-    let key = identity_file::load(&keyring.key_file(&name)).map_err(|e| ApiError::from(&e))?;
-    let (now, signer) = (dialer.agent.now(), key.public());
+    let (now, signer) = (dialer.agent.now(), keyring.key(&name)?.public());
     let due = dialer.agent.query(move |agent| agent.unconfirmed(now, &name, &signer)).await?;
     let Some((ledger, members)) = due else { return Ok(()) };
     let keyring = keyring.clone();
     let sign = move || {
+        // A rotation must see every confirmation of the key that it replaces.
+        let _lock = keyring.lock_directory(ledger.name())?;
+        let key = keyring.key(ledger.name())?;
         let signed =
             members.iter().filter_map(|member| ledger.confirm(now.wall, &key, member).ok());
         let notices: Vec<_> = signed.collect();

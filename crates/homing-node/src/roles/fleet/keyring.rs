@@ -136,6 +136,9 @@ impl Keyring {
     /// Replaces the fleet key. The new key is saved before the notice that announces it.
     pub(super) fn rotate(&self, ledger: &mut Ledger) -> Result<(), ApiError> {
         let _lock = self.lock(ledger)?;
+        // The daemon may have confirmed members since the rotation was planned.
+        let retention = ledger.retention(self.confirmations(ledger)?.into_iter());
+        self.edit_locked(ledger, |signer| signer.sign_all(retention))?;
         let key = identity_file::generate();
         let next = self.file(ledger.name(), NEXT_KEY);
         identity_file::create(&next, &key).map_err(|e| ApiError::from(&e))?;
@@ -171,9 +174,7 @@ impl Keyring {
         if !self.key_file(&name).exists() {
             return Err(no_key());
         }
-        let dir = self.dir.join(name.as_str());
-        let lock = File::open(&dir).and_then(|file| file.lock().map(|()| file));
-        let lock = lock.map_err(|e| problem::of_file(&dir, &e))?;
+        let lock = self.lock_directory(&name)?;
         let stored = self.ledger(&name)?.unwrap_or_else(|| ledger.clone());
         if stored.id() != ledger.id() {
             return Err(no_key());
@@ -184,6 +185,12 @@ impl Keyring {
         let merged = Signer { ledger, key: &self.key(&name)? }.merge(&stored);
         merged.map_err(|e| problem::of_signing(&name, &e))?;
         Ok(lock)
+    }
+
+    pub(super) fn lock_directory(&self, fleet: &Name) -> Result<File, ApiError> {
+        let dir = self.dir.join(fleet.as_str());
+        let lock = File::open(&dir).and_then(|file| file.lock().map(|()| file));
+        lock.map_err(|e| problem::of_file(&dir, &e))
     }
 
     /// Adopts a pending key if the ledger refers to it, and otherwise discards it.
