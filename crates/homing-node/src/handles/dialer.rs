@@ -8,6 +8,7 @@ use homing_base::{Name, NodeId, Service};
 use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
 use crate::handles::agent::{AgentHandle, expect_answer, peer_ref};
 use crate::handles::attestation::wait::Exchanges;
@@ -35,6 +36,8 @@ pub(crate) struct Dialer {
     pub(crate) agent: AgentHandle,
     /// The names of this agent's fleets, for parsing host names without a query.
     pub(crate) fleet_names: Arc<RwLock<Vec<Name>>>,
+    /// Wakes the task that confirms members whenever those names have been read again.
+    pub(crate) fleets_refreshed: Arc<Notify>,
     pub(crate) exchanges: Exchanges,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
@@ -44,7 +47,8 @@ pub(crate) struct Dialer {
 impl Dialer {
     pub(crate) fn new(agent: AgentHandle, transport: Transport, health: Arc<Health>) -> Self {
         let (exchanges, streams) = (Exchanges::new(agent.clone()), Streams::new(agent.clone()));
-        Self { agent, fleet_names: Arc::default(), exchanges, transport, streams, health }
+        let (fleet_names, fleets_refreshed) = Default::default();
+        Self { agent, fleet_names, fleets_refreshed, exchanges, transport, streams, health }
     }
 
     /// Opens a stream, retrying once in case the peer has moved.

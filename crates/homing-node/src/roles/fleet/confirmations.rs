@@ -24,22 +24,23 @@ use crate::handles::problem::fleet as problem;
 const FILE: &str = "confirmations";
 /// The interval between passes; short, because an administrator may be online only briefly.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The interval at which a home without a key looks for one.
-const KEYLESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs until the agent stops.
 pub(super) async fn run(dialer: Dialer, keyring: Keyring) {
     loop {
         let names = dialer.fleet_names.read().clone();
-        let (mut interval, mut problems) = (KEYLESS_INTERVAL, Vec::new());
+        let (mut has_key, mut problems) = (false, Vec::new());
         for name in names.into_iter().filter(|name| keyring.key_file(name).exists()) {
-            interval = INTERVAL;
+            has_key = true;
             if let Err(error) = confirm(&dialer, &keyring, name.clone()).await {
                 problems.push(format!("{name}: {error}"));
             }
         }
         dialer.health.set_all("fleet_confirmation_failed", problems.into_iter());
-        tokio::time::sleep(interval).await;
+        tokio::select! {
+            () = dialer.fleets_refreshed.notified() => {}
+            () = tokio::time::sleep(INTERVAL), if has_key => {}
+        }
     }
 }
 

@@ -53,6 +53,7 @@ impl Monitor {
         let fleets = self.dialer.agent.query(move |agent| agent.fleets(now)).await?;
         *self.dialer.fleet_names.write() =
             fleets.iter().map(|fleet| fleet.ledger.name().clone()).collect();
+        self.dialer.fleets_refreshed.notify_one();
         let pass = |f: &FleetView| {
             Some((f.ledger.id(), fleet_pass::encode(&f.ledger, f.membership.as_ref()?)))
         };
