@@ -216,7 +216,18 @@ impl Fleets {
             if member.membership.is_ephemeral() {
                 return until <= now.wall;
             }
+            // This node may have been away, so the member may have renewed until its invitation ended.
+            let has_run_out = || {
+                let Member { membership, left, .. } = member;
+                *left
+                    || directory
+                        .ledger
+                        .check_standing(membership.node_id(), membership.notice())
+                        .is_err()
+                    || directory.ledger.expiry(membership).after(ENDED_KEPT) <= now.wall
+            };
             until.after(ENDED_KEPT) <= now.wall
+                && has_run_out()
                 && (member.left || !directory.can_return(now.wall, member))
         };
         let mut ended = Vec::new();

@@ -121,6 +121,16 @@ fn an_invitation_with_an_expiry_gets_no_confirmations_until_it_is_made_to_last()
 }
 
 #[test]
+fn an_administrator_that_was_away_knows_for_a_month_who_has_ended() {
+    let (mut fleet, ..) = Fleet::new(relayed);
+    for (days, ended) in [(35, 2), (3, 0)] {
+        fleet.skip(days, &[ADMIN]);
+        fleet.world.run_for(secs(70));
+        assert_eq!(fleet.view(ADMIN).endings.iter().map(|e| e.members).sum::<usize>(), ended);
+    }
+}
+
+#[test]
 fn a_closed_invitation_keeps_its_members_and_refuses_even_a_backdated_one() {
     let (mut fleet, _, worker) = Fleet::new(member);
     let joined = fleet.world.clock(3).wall;
