@@ -56,8 +56,8 @@ fn text(list: &FullFleetMembers) -> String {
         .list("WHERE", |m| m.path.as_ref().map(words::path).or(m.locations.first().cloned()))
         .column("JOINED", |m| words::ago(m.membership.since))
         .list("MOVED", |m| m.moved.map(words::ago))
-        .list("VERSION", |m| m.software.as_deref().map(words::version))
         .column("STAYS", stays)
+        .list("VERSION", |m| m.software.as_deref().map(words::version))
         .optional(&["JOINED", "MOVED", "WHERE", "STAYS"]);
     let members = words::count(list.members.len(), "member");
     let online = list.members.iter().filter(|member| member.online).count();
