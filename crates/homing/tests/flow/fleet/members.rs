@@ -9,7 +9,7 @@ use super::{
     Fleet, LOOPBACK, expose_echo, invite, member, open, ping, set_policy, text, until_members,
     until_refused, until_state, wait_until_closed, write,
 };
-use crate::support::{Home, finished};
+use crate::support::{Home, finished, relay};
 
 const POLICY: &str = "# Only the database.\ndefault = 'deny'\n[[rule]]\nfrom = 'tag:worker'\nto = \
     'tag:db'\nservices = ['5432']\n";
@@ -85,8 +85,17 @@ fn a_member_moves_with_its_key_and_a_lost_one_is_replaced_by_token() {
 
 #[test]
 fn a_member_without_a_link_is_idle_until_it_stops() {
-    let Fleet { admin, .. } = &Fleet::new();
-    let mut db = member("db-1", &invite(admin, &[]));
+    // On loopback both would serve the DHT, whose traffic keeps a link open for minutes.
+    let start = |name: &str, flags: &[&str]| {
+        let mut home = Home::new();
+        home.variables.push(("HOMING_DHT_SERVER", "never".into()));
+        home.start(&[&["--hostname", name], flags, &LOOPBACK].concat());
+        home
+    };
+    let (_relay, url) = relay();
+    let admin = &start("laptop", &["--relay", &url]);
+    admin.json(&["fleet", "create", "research"]);
+    let mut db = start("db-1", &["--join", &invite(admin, &[])]);
     until_members(admin, 2);
     // Nothing here contacts the member, so there is no link, or one that soon closes.
     let until_presence = |presence: &str| {
