@@ -80,6 +80,11 @@ pub enum Input {
         /// The link it arrived on.
         link: LinkId,
     },
+    /// The transport has lost the relay, or the peer's connection to it, that carried a link.
+    LinkInDoubt {
+        /// The link, which must now prove that it is alive.
+        link: LinkId,
+    },
     /// An [`Output::Dial`] failed.
     DialFailed {
         /// The failed attempt.

@@ -32,6 +32,7 @@ impl Agent {
             Input::Message { link, message } => return self.on_message(link, *message),
             Input::Garbage { link } => return self.part::<Connections>().on_garbage(link),
 
+            Input::LinkInDoubt { link } => self.part::<Connections>().on_doubt(link),
             Input::LinkUp(up) => self.part::<Connections>().on_link_up(up),
             Input::LinkDown { link, reason } => {
                 self.part::<Connections>().remove(link, reason, None)

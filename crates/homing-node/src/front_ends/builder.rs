@@ -383,8 +383,12 @@ impl Resources {
             proxy: self.proxy.clone(),
         };
         let passes = self.fleets.relay_passes(self.clock.now(), &self.key, &self.config);
-        let passes = passes.unwrap_or_default();
-        let bind = |listen| Transport::bind_with(config(listen), passes.clone());
+        let plan = crate::resources::transport::RelayPlan {
+            fleet_passes: passes.unwrap_or_default(),
+            fleet_relays: Vec::new(),
+            own: None,
+        };
+        let bind = |listen| Transport::bind_with(config(listen), plan.clone());
         if let Some(addr) = self.config.listen {
             return bind(vec![addr]).await;
         }

@@ -66,6 +66,10 @@ impl Context<'_, Connections> {
         }
     }
 
+    pub(crate) fn on_doubt(&mut self, id: LinkId) {
+        self.probe(vec![id]);
+    }
+
     pub(crate) fn on_pong(&mut self, id: LinkId, token: u64) {
         let now = self.now.mono;
         let Some(link) = self.link_mut(id) else { return };

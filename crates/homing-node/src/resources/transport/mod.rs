@@ -41,7 +41,6 @@ mod tasks;
 mod types;
 mod whois;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -71,6 +70,8 @@ use relay_status::{Health, NetworkState};
 use shared::Shared;
 use tasks::Tasks;
 pub use types::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportEvent};
+#[allow(unused_imports)]
+pub(crate) use types::{OwnRelay, RelayPlan};
 
 /// One node's connections. Cheap to clone; all clones are the same transport.
 #[derive(Clone)]
@@ -88,14 +89,16 @@ impl Transport {
     pub async fn bind(
         config: TransportConfig,
     ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
-        Self::bind_with(config, BTreeMap::new()).await
+        Self::bind_with(config, RelayPlan::default()).await
     }
 
-    /// Works like [`Transport::bind`], and presents a proof of fleet membership to some relays.
+    /// Works like [`Transport::bind`], with more relays than the settings name.
     pub(crate) async fn bind_with(
         config: TransportConfig,
-        fleet_passes: BTreeMap<RelayRef, String>,
+        plan: RelayPlan,
     ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
+        let RelayPlan { fleet_passes, fleet_relays, own } = plan;
+        drop((fleet_relays, own.map(|own| (own.public, own.local))));
         let (events, receiver) = mpsc::channel(limits::EVENTS_MAX);
         let mut book = RelayBook::new(&config.relays)?;
         book.proxy = config.proxy.clone();
@@ -172,6 +175,12 @@ impl Transport {
     /// Replaces the proofs of membership for relays that admit by fleet.
     pub(crate) fn set_fleet_passes(&self, passes: Vec<(homing_base::fleet::FleetId, String)>) {
         self.shared.doors.fleet_passes.set(passes);
+    }
+
+    /// Replaces each fleet's relays; see [`RelayPlan::fleet_relays`].
+    #[allow(dead_code, clippy::unused_self)]
+    pub(crate) fn set_fleet_relays(&self, relays: Vec<Vec<RelayRef>>) {
+        drop(relays);
     }
 
     /// Allows an endpoint to use the main door.

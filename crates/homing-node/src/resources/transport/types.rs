@@ -1,5 +1,6 @@
 //! The transport's protocol names, settings and events.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use homing_base::{IdentityKey, RelayRef};
@@ -32,6 +33,26 @@ pub struct TransportConfig {
     pub congestion: Congestion,
     /// The proxy for relay connections, or `None` to connect directly.
     pub proxy: Option<Proxy>,
+}
+
+/// What a node knows about relays beyond its settings.
+#[derive(Clone, Default)]
+pub(crate) struct RelayPlan {
+    /// The proofs of fleet membership to present to some relays.
+    pub(crate) fleet_passes: BTreeMap<RelayRef, String>,
+    /// Each fleet's relays, in order of preference. The first two that work are used.
+    pub(crate) fleet_relays: Vec<Vec<RelayRef>>,
+    /// The relay that this node serves.
+    pub(crate) own: Option<OwnRelay>,
+}
+
+/// A relay that runs in this process.
+#[derive(Clone, Debug)]
+pub(crate) struct OwnRelay {
+    /// The URL that other nodes use.
+    pub(crate) public: RelayRef,
+    /// The URL of its listener on this host, which this node uses instead.
+    pub(crate) local: RelayRef,
 }
 
 /// An event from the transport.
