@@ -77,7 +77,7 @@ func (c *Client) dialHost(ctx context.Context, network, address string) (string,
 	return peer, conn, err
 }
 
-// parseHost follows docs/gateway.md. The peer is empty if the host is not an agent.
+// parseHost follows docs/reference/gateway.md. The peer is empty if the host is not an agent.
 func parseHost(address string, isFleet func(string) bool) (peer, service string) {
 	parsed := url.URL{Host: strings.ToLower(address)}
 	host, service := strings.TrimSuffix(parsed.Hostname(), "."), parsed.Port()

@@ -70,7 +70,7 @@ pub struct Path {
     pub kind: PathKind,
     /// The `ip:port` of a direct path, or the relay's `host:port`.
     pub remote: Option<String>,
-    /// The reason for this path, as a code from `docs/paths.md` such as `punching`; absent if no
+    /// The reason for this path, as a code from `docs/reference/paths.md` such as `punching`; absent if no
     /// direct path is attempted.
     #[serde(default)]
     pub reason: Option<String>,

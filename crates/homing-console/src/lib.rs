@@ -6,7 +6,7 @@
 //! peer ───► tunnel (scope) ───────┘           └─► actions ─► backend ─► local API, or a peer's console
 //! ```
 //! Pages work without JavaScript. The modules in `web/assets` add live updates, virtual scrolling
-//! and proof verification. See `docs/console.md`.
+//! and proof verification. See `docs/guides/console.md`.
 
 mod actions;
 mod assets;

@@ -431,7 +431,7 @@ pub enum PeerHint {
     },
 }
 
-/// An event of interest to users; `docs/events.md` lists the stable names.
+/// An event of interest to users; `docs/reference/events.md` lists the stable names.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Event {

@@ -11,7 +11,7 @@
 //! | `Referer` (for older browsers) | absent or ours | absent or the target's |
 //!
 //! Browsers omit `Sec-Fetch-Site` for `http://` names (W3C Secure Contexts) and may omit `Referer`,
-//! so a proxied `GET` from a page can look like a program's. See `docs/gateway.md`.
+//! so a proxied `GET` from a page can look like a program's. See `docs/reference/gateway.md`.
 //!
 //! All peers share the path router's origin, so it refuses even `same-origin` requests and
 //! sandboxes its responses ([`crate::headers`]).

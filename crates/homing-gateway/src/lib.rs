@@ -7,7 +7,7 @@
 //!                                         └──/@PEER/SERVICE/…, http://NAME.agent.internal──► upstream (pool)
 //! ```
 //! Only the daemon's user and root may connect (checked on Linux), and requests from web pages are
-//! refused. See `docs/gateway.md`. Trust, names and transport are hidden behind [`Mesh`].
+//! refused. See `docs/reference/gateway.md`. Trust, names and transport are hidden behind [`Mesh`].
 
 mod guard;
 mod headers;

@@ -9,7 +9,7 @@
 //!                         └─ Authorities ─ Mozilla's + the system's + SSL_CERT_FILE, SSL_CERT_DIR
 //! ```
 //! Like the environment that they come from, the settings belong to the process: every client uses
-//! [`Outbound::current`]. See `docs/paths.md`. Not here: relay pins, and saving the variables.
+//! [`Outbound::current`]. See `docs/reference/paths.md`. Not here: relay pins, and saving the variables.
 
 mod authorities;
 pub mod client;

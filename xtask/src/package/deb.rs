@@ -84,7 +84,7 @@ fn add_contents(release: &Release, staging: &Staging, source: &Path) -> Result<(
         &format!("{DOC}/examples/tun.conf"),
     )?;
     for page in ["install.md", "service.md"] {
-        staging.copy(release.root.join("docs").join(page), &format!("{DOC}/{page}"))?;
+        staging.copy(release.root.join("docs/guides").join(page), &format!("{DOC}/{page}"))?;
     }
     release.add_notices(staging, DOC)?;
     release.add_manual(staging, "usr/share")

@@ -120,9 +120,9 @@ pub fn changelog(tree: &Tree) -> Vec<String> {
     findings
 }
 
-/// Checks `docs/events.md` against the conditions, errors and events in the code.
+/// Checks `docs/reference/events.md` against the conditions, errors and events in the code.
 pub fn reference(tree: &Tree) -> Vec<String> {
-    const PAGE: &str = "docs/events.md";
+    const PAGE: &str = "docs/reference/events.md";
     let text = |path: &str| tree.files.iter().find(|f| f.path == path).map_or("", |f| &f.text);
     let page = text(PAGE);
     let conditions = text("crates/homing-node/src/resources/health.rs")

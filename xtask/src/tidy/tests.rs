@@ -153,7 +153,7 @@ fn a_code_that_the_reference_lacks_is_found() {
     let errors =
         ("crates/homing-api/src/error.rs", "    Usage \"usage\" 2 400 false \"No sense.\";\n");
     let events = ("crates/homing-node/src/resources/events/mod.rs", "(\"peer_moved\", peer)\n");
-    let page = |text| ("docs/events.md", text);
+    let page = |text| ("docs/reference/events.md", text);
     let good = page("## x\n## Events\n| `peer_moved` | x |\n## Other\n`udp_blocked` `usage`\n");
     let bad = page("## x\n## Events\n| `peer_gone` | x |\n## Other\n`usage`\n");
     assert!(prose::reference(&tree(&[health, errors, events, good])).is_empty());

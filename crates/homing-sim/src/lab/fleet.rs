@@ -1,6 +1,6 @@
 //! Lab scenarios, defined by a TOML file or flags and validated before the simulation starts.
 //!
-//! See `docs/lab.md` for the fields and `scenarios/lab` for examples.
+//! See `docs/guides/lab.md` for the fields and `scenarios/lab` for examples.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

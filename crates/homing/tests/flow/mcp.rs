@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::flow::python::{self, Program, python, script};
 use crate::support::{Finished, Home, agent, converse_with, establish_trust, finished, relay};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/mcp.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/mcp.md");
 const REVISIONS: [(&str, &str); 2] = [("auto", "2026-07-28"), ("legacy", "2025-11-25")];
 
 /// Builds the SDK client command, which starts `homing` with `args` as its stdio server.

@@ -8,7 +8,7 @@ use homing_testing::skip;
 
 use crate::support::{self, Home};
 
-const TUTORIAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/registry.md");
+const TUTORIAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/registry.md");
 
 /// Starts a loopback registry and returns its home and URL.
 fn registry() -> (Home, String) {

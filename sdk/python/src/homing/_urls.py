@@ -1,4 +1,4 @@
-"""Maps URLs to peers and services. Host names follow docs/gateway.md."""
+"""Maps URLs to peers and services. Host names follow docs/reference/gateway.md."""
 
 import re
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-//! Settings for anchors and external witnesses; see `docs/anchoring.md` and `docs/audit.md`.
+//! Settings for anchors and external witnesses; see `docs/guides/anchoring.md` and `docs/guides/audit.md`.
 //!
 //! Dependencies between keys are checked when the anchor opens, so that keys can be set one at a
 //! time.

@@ -1,4 +1,4 @@
-//! The `[dns]` settings, explained in `docs/dns.md`.
+//! The `[dns]` settings, explained in `docs/guides/dns.md`.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! The `[gateway]` and `[console]` settings, explained in `docs/gateway.md` and `docs/console.md`.
+//! The `[gateway]` and `[console]` settings, explained in `docs/reference/gateway.md` and `docs/guides/console.md`.
 
 use std::net::SocketAddr;
 

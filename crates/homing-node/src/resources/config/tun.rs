@@ -1,4 +1,4 @@
-//! The `[tun]` settings, explained in `docs/tun.md`.
+//! The `[tun]` settings, explained in `docs/guides/tun.md`.
 
 use super::error::ConfigError;
 use super::layers::Layers;

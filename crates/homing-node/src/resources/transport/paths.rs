@@ -2,7 +2,7 @@
 //!
 //! Peers exchange their network measurements (`Candidates`, mesh message 7), so both report the
 //! same cause: `symmetric_nat_local` on one side is `symmetric_nat_remote` on the other. The codes
-//! are stable and listed in `docs/paths.md`.
+//! are stable and listed in `docs/reference/paths.md`.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ use crate::render::{fields, words};
 use crate::session::Session;
 
 const NOT_ANCHORED: &str = "the audit log could not be anchored";
-const NOTHING_LOST: &str = "nothing was lost, so it is safe to retry; see docs/anchoring.md";
+const NOTHING_LOST: &str = "nothing was lost, so it is safe to retry; see docs/guides/anchoring.md";
 /// The bounds of the polling interval of `now --wait`, which grows to save provider quota.
 const POLL_MIN: Duration = Duration::from_millis(200);
 const POLL_MAX: Duration = Duration::from_secs(30);
@@ -139,7 +139,7 @@ async fn now(
 
 /// Converts an anchoring error into a user-facing error with a hint.
 pub(super) fn failed(error: &AnchoringError) -> ApiError {
-    let settings = format!("{HOMING} config list; see docs/anchoring.md");
+    let settings = format!("{HOMING} config list; see docs/guides/anchoring.md");
     let (code, text, hint) = match error {
         AnchoringError::Unset(_)
         | AnchoringError::Both
@@ -179,7 +179,7 @@ fn classify(error: &AnchorError) -> (Code, &'static str, &'static str) {
         AnchorError::Fork { .. } | AnchorError::Behind { .. } => (
             Code::AuditChainBroken,
             "a different history of this log is anchored",
-            "keep the files as evidence; see docs/audit.md",
+            "keep the files as evidence; see docs/guides/audit.md",
         ),
         AnchorError::Evidence(_) => {
             (Code::AuditChainBroken, "the anchor's evidence failed verification", NOTHING_LOST)

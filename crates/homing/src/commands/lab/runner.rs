@@ -287,14 +287,14 @@ pub(super) fn fleet_error(error: &FleetError) -> ApiError {
     match error {
         FleetError::Unreadable { error, .. } => io_error(message, error),
         FleetError::NoScenario { .. } => ApiError::new(Code::ConfigInvalid, message)
-            .hint("see docs/lab.md for the scenario fields, or use flags instead"),
+            .hint("see docs/guides/lab.md for the scenario fields, or use flags instead"),
         FleetError::Field { .. } => ApiError::new(Code::Usage, message)
             .hint("correct the flag or scenario field; see homing lab simulate --help"),
         FleetError::Memory { .. } => ApiError::new(Code::Usage, message)
             .hint("use fewer agents or a machine with more memory"),
         FleetError::Log(LogError::Unreadable { error, .. }) => io_error(message, error),
         FleetError::Log(_) => ApiError::new(Code::ConfigInvalid, message)
-            .hint("see docs/lab.md for the event log format"),
+            .hint("see docs/guides/lab.md for the event log format"),
     }
 }
 
