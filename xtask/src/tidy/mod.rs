@@ -8,6 +8,7 @@ mod code;
 mod conformance;
 mod crates;
 mod imports;
+mod markdown;
 mod prose;
 mod testing;
 #[cfg(test)]
@@ -145,7 +146,16 @@ const RULES: &[Rule] = &[
         reason: "both SDKs must support every operation of the local API",
         check: conformance::coverage,
     },
-    Rule { name: "links", reason: "relative links must resolve", check: prose::links },
+    Rule {
+        name: "links",
+        reason: "relative links and their anchors must resolve",
+        check: markdown::links,
+    },
+    Rule {
+        name: "prose width",
+        reason: "wrap prose at 100 columns; outside tables and links, no line exceeds 120",
+        check: markdown::line_length,
+    },
     Rule {
         name: "decisions",
         reason: "a decision is cited by its number",

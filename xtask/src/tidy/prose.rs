@@ -2,59 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{File, Tree};
+use super::Tree;
 
 /// The allowed changelog sections, in order.
 const CHANGELOG_PARTS: [&str; 4] = ["Added", "Changed", "Fixed", "What you have to do"];
-
-/// Finds broken relative links.
-pub fn links(tree: &Tree) -> Vec<String> {
-    let mut findings = Vec::new();
-    for page in tree.files.iter().filter(|f| f.path.ends_with(".md")) {
-        for (line, target) in relative_links(page) {
-            let path = resolve(&page.path, &target);
-            if path.as_deref().is_none_or(|p| !p.is_empty() && !tree.has(p)) {
-                findings.push(format!("{}:{line}: broken link to {target}", page.path));
-            }
-        }
-    }
-    findings
-}
-
-/// Returns link targets outside code blocks, without fragments.
-fn relative_links(page: &File) -> Vec<(usize, String)> {
-    let mut found = Vec::new();
-    let mut in_code = false;
-    for (n, line) in page.text.lines().enumerate() {
-        if line.trim_start().starts_with("```") {
-            in_code = !in_code;
-        }
-        if in_code {
-            continue;
-        }
-        for rest in line.split("](").skip(1) {
-            let target = rest.split(')').next().unwrap_or("").split('#').next().unwrap_or("");
-            if !target.is_empty() && !target.contains("://") && !target.starts_with("mailto:") {
-                found.push((n + 1, target.to_owned()));
-            }
-        }
-    }
-    found
-}
-
-/// Resolves a link against its page, or returns `None` if it leaves the repository.
-fn resolve(page: &str, target: &str) -> Option<String> {
-    let mut parts: Vec<&str> = page.split('/').collect();
-    parts.pop();
-    for part in target.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()?),
-            part => parts.push(part),
-        }
-    }
-    Some(parts.join("/"))
-}
 
 /// Checks that decision records are numbered consecutively.
 pub fn decisions(tree: &Tree) -> Vec<String> {
@@ -79,7 +30,6 @@ pub fn decisions(tree: &Tree) -> Vec<String> {
     findings
 }
 
-/// Checks the order of each release's sections and that it has upgrade steps.
 /// Finds files that lack the workspace's version.
 pub fn one_version(tree: &Tree) -> Vec<String> {
     let text = |path: &str| tree.files.iter().find(|f| f.path == path).map_or("", |f| &f.text);
@@ -94,6 +44,7 @@ pub fn one_version(tree: &Tree) -> Vec<String> {
     lacking.map(|(path, line)| format!("{path}: `{line}` is missing")).collect()
 }
 
+/// Checks the order of each release's sections and that it has upgrade steps.
 pub fn changelog(tree: &Tree) -> Vec<String> {
     let Some(file) = tree.files.iter().find(|f| f.path == "CHANGELOG.md") else {
         return vec!["CHANGELOG.md is missing".into()];

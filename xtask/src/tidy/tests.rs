@@ -114,13 +114,29 @@ fn the_vendors_infrastructure_is_found() {
 
 #[test]
 fn a_broken_link_is_found() {
-    let page = (
-        "docs/a.md",
-        "[x](b.md) [y](../c.md#part) [z](https://example.org) [w](#here)\n```\n[c](no)\n```\n",
+    let page =
+        ("docs/a.md", "[x](b.png) [y](../c.md) [z](https://example.org)\n```\n[c](no)\n```\n");
+    let there = [page, ("docs/b.png", ""), ("c.md", "")];
+    assert!(markdown::links(&tree(&there)).is_empty());
+    assert_eq!(markdown::links(&tree(&there[..2])), ["docs/a.md:1: broken link to ../c.md"]);
+}
+
+#[test]
+fn a_link_to_a_missing_heading_is_found() {
+    let headings = ("b.md", "# Run `up`, then\n## Keys\n## Keys\n```\n# comment\n```\n");
+    let page =
+        "# Top\n[a](#top) [b](b.md#run-up-then) [c](b.md#keys-1)\n[d](b.md#comment) [e](#keys)";
+    assert_eq!(
+        markdown::links(&tree(&[("a.md", page), headings])),
+        ["a.md:3: broken link to b.md#comment", "a.md:3: broken link to #keys"]
     );
-    let there = [page, ("docs/b.md", ""), ("c.md", "")];
-    assert!(prose::links(&tree(&there)).is_empty());
-    assert_eq!(prose::links(&tree(&there[..2])), ["docs/a.md:1: broken link to ../c.md"]);
+}
+
+#[test]
+fn a_long_line_of_prose_is_found_outside_tables_code_and_links() {
+    let (fits, long) = ("é".repeat(120), "x".repeat(121));
+    let page = format!("{fits}\n| {long} |\n```\n{long}\n```\n[a]({long})\n{long}\n");
+    assert_eq!(markdown::line_length(&tree(&[("a.md", &page)])), ["a.md:7: 121 columns"]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::run;
 
-/// One text file of the repository.
+/// One file of the repository.
 pub struct File {
     /// Relative to the root, with `/`.
     pub path: String,
@@ -15,7 +15,7 @@ pub struct File {
 }
 
 pub struct Tree {
-    /// All text files that git does not ignore.
+    /// All files that git does not ignore.
     pub files: Vec<File>,
     pub workspace: Workspace,
 }
@@ -76,8 +76,9 @@ impl Tree {
         ensure!(listed.success, "`git ls-files` failed: tidy needs a git work tree");
         let mut files = Vec::new();
         for path in listed.lines.into_iter().filter(|p| !p.is_empty()) {
-            // Skip deleted and binary files.
-            if let Ok(text) = std::fs::read_to_string(root.join(&path)) {
+            // Deleted files are skipped. Binary ones have no text, but pages may link to them.
+            if let Ok(bytes) = std::fs::read(root.join(&path)) {
+                let text = String::from_utf8(bytes).unwrap_or_default();
                 files.push(File { path, text });
             }
         }
