@@ -206,19 +206,27 @@ pub(crate) enum Command {
     Completions(completions::CompletionsArgs),
 }
 
-/// The groups of `homing --help`, in order.
+/// The commands of `homing --help`, in the order in which a new user needs them.
+pub(crate) const MAIN_COMMANDS: &[&str] = &[
+    "demo",
+    "relay",
+    "up",
+    "handshake",
+    "approve",
+    "fleet",
+    "expose",
+    "run",
+    "status",
+    "console",
+    "doctor",
+    "down",
+];
+
+/// The groups of `homing help --all`, in order.
 pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Start",
         &["up", "down", "restart", "info", "status", "wait", "doctor", "demo", "daemon", "service"],
-    ),
-    ("Identity", &["key", "name"]),
-    (
-        "Discovery",
-        &[
-            "find", "resolve", "publish", "ref", "fetch", "content", "dht", "gossip", "card",
-            "record",
-        ],
     ),
     ("Trust", &["handshake", "pending", "approve", "reject", "trust", "fleet"]),
     (
@@ -229,9 +237,17 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Agents", &["mcp", "a2a"]),
+    ("Identity", &["key", "name"]),
+    (
+        "Discovery",
+        &[
+            "find", "resolve", "publish", "ref", "fetch", "content", "dht", "gossip", "card",
+            "record",
+        ],
+    ),
     ("Proof", &["attest", "audit", "verify"]),
     ("Network", &["netcheck", "relay", "registry", "dns", "events", "metrics", "lab"]),
-    ("Tools", &["console", "config", "api", "schema", "completions"]),
+    ("Tools", &["console", "config", "api", "schema", "completions", "help"]),
 ];
 
 impl Command {

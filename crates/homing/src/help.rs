@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{CommandFactory, FromArgMatches};
+use clap::{Args, CommandFactory, FromArgMatches};
 use homing_api::{ApiError, Code};
 
-use crate::args::{Cli, GROUPS};
+use crate::args::{Cli, GROUPS, MAIN_COMMANDS};
 use crate::commands::timeout::Scope;
 use crate::options::Invocation;
 use crate::output::{self, Format};
@@ -15,30 +15,61 @@ use crate::render::wrap::wrap;
 
 /// Longer lines of help are hard to read, even on a wide terminal.
 const COLUMNS_MAX: usize = 100;
+const HEAD: &str = "{about}\n\nUsage: homing <COMMAND> [OPTIONS]\n\n";
 
-/// Builds the command tree with its grouped overview.
-pub(crate) fn command() -> clap::Command {
-    let command = Cli::command();
-    let overview = overview(&command);
-    command.help_template(format!(
-        "{{about}}\n\nUsage: homing <COMMAND> [OPTIONS]\n\n{overview}Options:\n{{options}}\n\n{EXAMPLES}"
-    ))
+/// Show the main commands, all of them, or the help of one
+#[derive(Debug, Args)]
+#[command(after_help = help_text!("help"))]
+struct HelpArgs {
+    /// A command, such as `fleet invite`
+    command: Vec<String>,
+    /// List every command and global option
+    #[arg(long, conflicts_with = "command")]
+    all: bool,
 }
 
-const EXAMPLES: &str = help_text!("homing");
+/// Builds the command tree. Its own help shows only the main commands, and fits one screen.
+pub(crate) fn command() -> clap::Command {
+    let command = Cli::command().subcommand(HelpArgs::augment_args(clap::Command::new("help")));
+    let main = group(&command, "Commands", MAIN_COMMANDS);
+    command.help_template(format!("{HEAD}{main}{}", help_text!("homing")))
+}
 
-fn overview(command: &clap::Command) -> String {
-    let mut text = String::new();
-    for (group, names) in GROUPS {
-        text.push_str(&format!("{group}:\n"));
-        for name in *names {
-            let about = command.find_subcommand(name).and_then(clap::Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
-            text.push_str(&format!("  {name:<12} {about}\n"));
-        }
-        text.push('\n');
+/// Renders `homing help --all`.
+fn full_help() -> String {
+    let command = command();
+    let groups: String =
+        GROUPS.iter().map(|(title, names)| group(&command, title, names)).collect();
+    let template = format!("{HEAD}{groups}Options:\n{{options}}\n\n{}", help_text!("homing-all"));
+    command.help_template(template).render_help().to_string()
+}
+
+fn group(command: &clap::Command, title: &str, names: &[&str]) -> String {
+    let mut text = format!("{title}:\n");
+    for name in names {
+        let about = command.find_subcommand(name).and_then(clap::Command::get_about);
+        let about = about.map(ToString::to_string).unwrap_or_default();
+        text.push_str(&format!("  {name:<12} {about}\n"));
     }
-    text
+    text + "\n"
+}
+
+/// Answers `homing help`.
+fn requested_help(args: &HelpArgs) -> Result<String, ApiError> {
+    if args.all {
+        return Ok(full_help());
+    }
+    let mut root = command();
+    // Building gives each subcommand its full name and the global options.
+    root.build();
+    let mut found = &root;
+    for word in &args.command {
+        found = found.find_subcommand(word).ok_or_else(|| {
+            ApiError::new(Code::Usage, format!("unknown command `{}`", args.command.join(" ")))
+                .hint("homing help --all")
+        })?;
+    }
+    Ok(found.clone().render_help().to_string())
 }
 
 /// Parses the command line, or prints help, the version or an error and returns the exit code.
@@ -49,16 +80,20 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Exi
         return Err(ExitCode::SUCCESS);
     }
     let mut root = command();
-    let parsed = root
-        .try_get_matches_from_mut(&args)
-        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
-    let (cli, matches) = parsed.map_err(|error| match error.kind() {
+    let stop = |error: clap::Error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             print_help(&error.to_string());
             ExitCode::SUCCESS
         }
         _ => output::fail(&usage(&error, &args), wanted_format(&args)),
-    })?;
+    };
+    let matches = root.try_get_matches_from_mut(&args).map_err(stop)?;
+    if let Some(help) = matches.subcommand_matches("help") {
+        let text = requested_help(&HelpArgs::from_arg_matches(help).map_err(stop)?);
+        print_help(&text.map_err(|error| output::fail(&error, wanted_format(&args)))?);
+        return Err(ExitCode::SUCCESS);
+    }
+    let cli = Cli::from_arg_matches(&matches).map_err(stop)?;
     let invocation = Invocation::new(&root, &matches);
     let checked = invocation.check(&cli.global, &args);
     checked.map_err(|error| output::fail(&error, cli.global.format()))?;

@@ -46,7 +46,7 @@ pub fn pages(version: &str, homing: Homing<'_>) -> Result<Vec<Page>> {
         ));
     }
     let related: String = pages.iter().map(|page| format!(".BR {} (1)\n", page.name)).collect();
-    pages.push(page(top.name, &top.about, sections(&homing(&["--help"])?, ".SH"), &related));
+    pages.push(page(top.name, &top.about, sections(&homing(&["help", "--all"])?, ".SH"), &related));
     Ok(pages)
 }
 

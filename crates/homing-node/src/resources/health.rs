@@ -221,7 +221,7 @@ items! {
         "restore identity.json from your backup before this daemon stops";
     "key_not_backed_up" Info after 0, None,
         "no backup of the key has been confirmed",
-        "copy identity.json to a safe place, then create a file named key-backed-up next to it";
+        "copy it to a safe place: " HOMING " key backup FILE";
 }
 
 /// After this time, both of two conflicting records have expired.
@@ -338,7 +338,7 @@ impl Health {
     pub(crate) fn check_backup(&self, home: &Home) {
         let (identity, dir) = (home.identity(), home.dir());
         let elsewhere = identity.parent() != Some(dir) || identity.is_symlink();
-        let noted = dir.join("key-backed-up").exists();
+        let noted = home.backup_mark().exists();
         self.set("key_not_backed_up", !elsewhere && !noted && !home.is_temporary(), String::new);
     }
 

@@ -74,6 +74,12 @@ impl Home {
         self.dir.join(TEMPORARY_MARK).exists()
     }
 
+    /// Returns the path of the file whose presence says that the key has a backup.
+    #[must_use]
+    pub fn backup_mark(&self) -> PathBuf {
+        self.dir.join("key-backed-up")
+    }
+
     /// Overrides the path of the identity file.
     #[must_use]
     pub fn with_identity(self, path: impl Into<PathBuf>) -> Self {

@@ -55,7 +55,8 @@ async fn list(session: &Session) -> Outcome {
             .column("CID", |item| item.cid)
             .column("BYTES", |item| item.size_bytes)
             .column("STATE", |item| if item.whole { "complete" } else { "partial" })
-            .column("AGE", |item| words::age(item.since));
+            .column("AGE", |item| words::age(item.since))
+            .optional(&["AGE", "BYTES"]);
         format!("{}{} of {} bytes\n", table.render(), list.used_bytes, list.max_bytes)
     })
 }

@@ -209,6 +209,7 @@ fn table(services: &Services, attestation: &AttestationStatus) -> String {
         .column("LISTED", |s| yes_no(s.listed))
         .column("STREAMS", |s| s.streams)
         .column("SINCE", |s| words::ago(s.since))
+        .optional(&["SINCE", "LISTED", "STREAMS"])
         .notes(|s| s.error.as_ref().map(|error| format!("not exposed: {error}")))
         .notes(|s| attestation.requirement_of(&s.name).map(|r| format!("requires {r}")))
         .notes(|s| (!s.kept).then_some("temporary: exposed with --foreground"))

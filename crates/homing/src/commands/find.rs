@@ -66,6 +66,7 @@ fn text(found: &Found) -> String {
         .column("ADDRESS", |hit| hit.address)
         .column("TITLE", |hit| &hit.title)
         .column("TAGS", |hit| hit.tags.join(" "))
+        .optional(&["SCORE", "TAGS", "TITLE"])
         .notes(|hit| {
             let note = || format!("{} · from {}", hit.matched.join(", "), hit.origin);
             (!hit.matched.is_empty()).then(note)

@@ -27,6 +27,12 @@ pub(crate) enum KeyCommand {
         /// Private key in OpenSSH, PKCS#8 or identity.json format, or - for standard input
         file: PathBuf,
     },
+    /// Copy the key to a safe place, and stop the reminder to do so
+    #[command(after_help = help_text!("key-backup"))]
+    Backup {
+        /// The file or directory for the copy, ideally on another disk
+        file: PathBuf,
+    },
     /// Show the address, node ID and public key
     #[command(after_help = help_text!("key-show"))]
     Show,
@@ -79,6 +85,7 @@ pub(crate) async fn run(session: &Session, command: KeyCommand) -> Outcome {
             })?;
             create(session, &session.identity_file().await?, Some(key))
         }
+        KeyCommand::Backup { file } => backup(session, &own(session).await?, &file),
         KeyCommand::Show => show(session, &session.identity_file().await?, ""),
         KeyCommand::Check { file } => {
             let file = match file {
@@ -130,6 +137,45 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
     };
     let text = || format!("{head}{}", facts.text());
     session.finish(&facts, || vec![facts.node_id.to_string()], text)
+}
+
+/// Copies `key` to `target` and records that it has a backup. No file is ever replaced.
+fn backup(session: &Session, key: &IdentityKey, target: &Path) -> Outcome {
+    let path = if target.is_dir() { target.join("identity.json") } else { target.to_owned() };
+    if is_inside(&path, session.home.dir()) {
+        return Err(ApiError::new(Code::Usage, "the backup would be in the agent's own directory")
+            .hint("choose a place that survives the loss of that directory"));
+    }
+    let changed = match identity_file::create(&path, key) {
+        Ok(()) => true,
+        Err(error @ IdentityFileError::Exists { .. }) => {
+            let existing = identity_file::load_for_import(&path).map(|found| found.node_id());
+            if existing.ok() != Some(key.node_id()) {
+                return Err(api_error(error).hint("it does not hold this key; choose another file"));
+            }
+            false
+        }
+        Err(error) => return Err(api_error(error)),
+    };
+    let mark = session.home.backup_mark();
+    // Without a directory there is no daemon, and so no reminder.
+    if let Err(error) = std::fs::write(&mark, "")
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        let mark = mark.display();
+        output::inform(&format!("warning: the reminder stays; cannot write {mark}: {error}"));
+    }
+    let facts = KeyFacts::of(key, &path, Some(changed));
+    let head = "the key is backed up; keep the copy secret";
+    let text = || format!("{} {head}\n{}", session.out.mark(changed), facts.text());
+    session.finish(&facts, || vec![facts.node_id.to_string()], text)
+}
+
+/// Returns whether `path`, which need not exist, leads into `dir`.
+fn is_inside(path: &Path, dir: &Path) -> bool {
+    let (Ok(path), Ok(dir)) = (std::path::absolute(path), dir.canonicalize()) else { return false };
+    let existing = path.ancestors().find_map(|part| part.canonicalize().ok());
+    existing.is_some_and(|existing| existing.starts_with(dir))
 }
 
 fn show(session: &Session, path: &Path, head: &str) -> Outcome {

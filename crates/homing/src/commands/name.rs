@@ -59,5 +59,6 @@ fn text(aliases: &Aliases) -> String {
             AliasKind::Pin => "first use",
             AliasKind::Claim => "trusted peer",
         })
+        .optional(&["ADDRESS"])
         .render_or("no names yet\n")
 }

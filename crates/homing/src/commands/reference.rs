@@ -217,6 +217,7 @@ async fn list(session: &Session) -> Outcome {
             .list("SEQUENCE", |r| r.sequence)
             .list("VALUE", |r| &r.value)
             .column("KEPT BY", kept_by)
+            .optional(&["SEQUENCE", "VALUE"])
             .render_or("no references\n")
     };
     session.finish(&list, names, text)
@@ -239,6 +240,7 @@ async fn history(session: &Session, name: &str) -> Outcome {
             .column("SEQUENCE", |v| v.sequence)
             .column("PUBLISHED", |v| v.published)
             .column("VALUE", |v| if v.withdrawn { "withdrawn" } else { &v.value })
+            .optional(&["PUBLISHED"])
             .render()
     };
     session.finish(&history, values, text)

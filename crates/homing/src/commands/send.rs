@@ -188,6 +188,7 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
             .column("BYTES", |m| m.size_bytes)
             .column("STATE", |m| m.state.as_str())
             .list("AGE", |m| m.created.map(words::age))
+            .optional(&["BYTES", "KIND", "AGE"])
             .notes(|m| is_stuck(m.state).then(|| explanation(m)))
             .render_or("the outbox is empty\n")
     });

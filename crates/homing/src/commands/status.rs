@@ -123,7 +123,7 @@ fn table(overview: &Overview) -> String {
         .column("TRUST", |p| words::trust(&p.trust))
         .list("RX/TX", |p| traffic(p))
         .list("VERSION", |p| p.software.as_deref().map(words::version))
-        .optional(&["RX/TX", "RTT"])
+        .optional(&["RX/TX", "ADDRESS", "RTT", "LAST", "VERSION"])
         .notes(|p| verdict(overview, p).map(|line| format!("attestation {line}")))
         .notes(|p| problem(p).map(|why| format!("why: {why}")))
         .notes(|p| p.hint.as_ref().map(|hint| format!("try: {hint}")))

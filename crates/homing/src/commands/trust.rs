@@ -154,6 +154,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         ));
     }
     if args.wait && (needs_more || change.state != TrustState::Mutual) {
+        advise_approval(session, &name).await;
         output::inform(&format!("waiting for {name} to approve the request"));
         wait_for_approval(session, &id, if needs_more { &args.allow } else { &[] }).await?;
         (change.rest.state, needs_more) = (TrustState::Mutual, false);
@@ -165,6 +166,9 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         (_, true) => format!("asked {name}; its owner has to approve"),
         (_, false) => format!("asked {name}; the request is queued until the peer is reachable"),
     });
+    if needs_more || change.state == TrustState::Requested {
+        advise_approval(session, &name).await;
+    }
     let was_mutual = !is_new_grant && before.is_some_and(|e| e.trust.state == TrustState::Mutual);
     if was_mutual && args.expires.is_some() {
         output::inform(&format!(
@@ -177,6 +181,16 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         ));
     }
     Ok(OK)
+}
+
+/// Prints the command for the other side. It has our node ID, because anyone can claim our name.
+async fn advise_approval(session: &Session, peer: &str) {
+    if let Ok(client) = session.client()
+        && let Ok(info) = client.info().await
+    {
+        let id = info.node_id.fmt_short();
+        session.out.advise(&format!("on {peer}, its owner runs: homing approve {id}"));
+    }
 }
 
 /// Returns whether the peer lets us use all of `services`. A grant within a policy may list them
@@ -298,6 +312,7 @@ fn pending_text(pending: &FullPending) -> String {
         .list("REASON", |r| &r.reason)
         .column("AGE", |r| words::age(r.asked))
         .column("SEEN BEFORE", |r| yes_no(r.seen_before))
+        .optional(&["ADDRESS", "AGE", "SEEN BEFORE"])
         .notes(request_notes)
         .render_or("no pending requests\n")
 }
@@ -407,6 +422,7 @@ fn list_text(list: &FullTrustList, empty: &str) -> String {
             fleet::access(e, e.trust.allowed_by_peer.as_deref(), e.their_effect())
         })
         .column("EXPIRES", |e| expiry(e.trust.expires))
+        .optional(&["ADDRESS", "EXPIRES"])
         .notes(warnings)
         .render_or(empty)
 }

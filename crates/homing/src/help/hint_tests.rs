@@ -29,7 +29,8 @@ fn every_suggested_command_parses() {
 #[test]
 fn every_hinted_command_is_for_this_agent_or_says_where_it_runs() {
     let places = ["on", "On", "there", "owner", "owner's", "own", "app"];
-    let needs_no_agent = ["--help", "--home", " schema", " lab ", " card lint", " relay serve"];
+    let needs_no_agent =
+        ["--help", " help ", "--home", " schema", " lab ", " card lint", " relay serve"];
     let mut wrong = Vec::new();
     for Literal { file, text, is_hint, is_formatted } in all_literals() {
         // The console's commands are for the agent that it shows, which may be anywhere.

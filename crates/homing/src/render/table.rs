@@ -1,7 +1,8 @@
 //! Aligned columns that fit the terminal.
 //!
-//! A table that is too wide wraps its widest cells, and then leaves out its optional columns. If
-//! that is not enough, each row becomes a block of labelled lines. No cell is truncated.
+//! A table that is too wide leaves out its optional columns, so that each item keeps one line.
+//! Only then does it wrap its widest cells, and as a last resort each row becomes a block of
+//! labelled lines. No cell is truncated.
 
 use std::fmt::Display;
 
@@ -93,9 +94,13 @@ impl Grid {
     }
 
     fn columns_within(&self, limit: Option<usize>) -> Option<String> {
-        let Some(widths) = self.widths(limit) else {
-            return self.narrowed()?.columns_within(limit);
-        };
+        let widths = self.widths(limit);
+        if widths != self.widths(None)
+            && let Some(narrowed) = self.narrowed()
+        {
+            return narrowed.columns_within(limit);
+        }
+        let widths = widths?;
         let indent = " ".repeat(widths[0].min(limit.map_or(usize::MAX, |limit| limit / 8)));
         let mut text = row_lines(self.headings.iter().copied(), &widths);
         for row in &self.rows {
@@ -240,6 +245,16 @@ mod tests {
         assert_eq!(first_line(21).unwrap(), "NAME  RTT  VERSION");
         assert_eq!(first_line(17).unwrap(), "NAME  VERSION");
         assert_eq!(table.render_within(Some(12)).lines().count(), 4, "a block has every column");
+    }
+
+    #[test]
+    fn optional_columns_are_left_out_before_cells_wrap() {
+        let rows = [vec!["a", "3 ms", "nightly reports for sales"]];
+        let table = table(&["NAME", "RTT", "REASON"], &rows).optional(&["RTT"]).grid;
+        assert_eq!(
+            table.render_within(Some(35)),
+            "NAME  REASON\na     nightly reports for sales\n"
+        );
     }
 
     #[test]

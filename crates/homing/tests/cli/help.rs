@@ -54,6 +54,27 @@ fn without_arguments_the_overview_is_shown() {
 }
 
 #[test]
+fn the_overview_fits_one_screen_and_leads_to_every_command() {
+    let home = Home::new();
+    let (short, all) = (home.run(&["--help"]).stdout, home.run(&["help", "--all"]).stdout);
+    assert!(short.lines().count() < 24 && short.contains("homing help --all"), "{short}");
+    assert_eq!(home.run(&["help"]).stdout, short);
+    for command in home.json(&["schema", "commands"])["commands"]["commands"].as_array().unwrap() {
+        let row = format!("\n  {} ", command["name"].as_str().unwrap());
+        assert!(all.contains(&row), "{row} is missing from {all}");
+    }
+    assert!(all.contains("--home <DIR>"), "{all}");
+}
+
+#[test]
+fn help_explains_a_command_and_never_runs_it() {
+    let home = Home::new();
+    let shown = home.run(&["help", "fleet", "invite"]).stdout;
+    assert!(shown.contains("Usage: homing fleet invite") && shown.contains("--tag"), "{shown}");
+    assert_eq!(home.failure(&["help", "run", "true"])["hint"], "homing help --all");
+}
+
+#[test]
 fn silent_aliases_are_accepted() {
     let home = Home::new();
     for alias in [["untrust", "x"], ["lookup", "x"], ["peers", "x"]] {

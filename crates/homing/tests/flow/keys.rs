@@ -177,3 +177,18 @@ fn an_unwritable_home_is_a_permission_error() {
     fs::set_permissions(home.dir(), PermissionsExt::from_mode(0o700)).unwrap();
     assert_eq!(done.error()["code"], "permission_denied", "{done:?}");
 }
+
+#[test]
+fn a_backup_is_private_restores_the_address_and_replaces_nothing() {
+    let (home, disk, other) = (Home::new(), Home::new(), Home::new());
+    let (address, copy) = (home.json(&["key", "init"])["address"].clone(), path(&disk, "copy"));
+    assert_eq!(home.failure(&["key", "backup", &path(&home, "copy")])["code"], "usage");
+    assert!(!home.path("key-backed-up").exists());
+    assert_eq!(home.json(&["key", "backup", &copy])["changed"], true);
+    assert_eq!(home.json(&["key", "backup", &copy])["changed"], false);
+    assert!(home.path("key-backed-up").exists());
+    assert_eq!(fs::metadata(&copy).unwrap().permissions().mode() & 0o777, 0o600);
+    other.json(&["key", "init"]);
+    assert_eq!(other.failure(&["key", "backup", &copy])["code"], "already_exists");
+    assert_eq!(Home::new().json(&["key", "import", &copy])["address"], address);
+}

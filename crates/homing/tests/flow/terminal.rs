@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read};
 
+use homing_testing::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -28,6 +29,22 @@ fn results_and_errors_fit_80_columns() {
     }
     let copied = b.command(&["config", "get", "relays"]).env("COLUMNS", "80").output().unwrap();
     assert_eq!(finished(copied).stdout.trim(), url);
+}
+
+#[test]
+fn a_request_takes_one_row_and_handshake_prints_the_command_that_approves_it() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("planner", &url), agent("worker", &url));
+    let advice = until("worker is found", || {
+        let done = a.run(&["handshake", "worker", "--reason", "nightly reports"]);
+        if done.code == 0 { Ok(done.stderr) } else { Err(done.stderr) }
+    });
+    b.until_json(&["pending"], |pending| pending["requests"][0].is_object());
+    let list = finished(b.command(&["pending"]).env("COLUMNS", "80").output().unwrap()).stdout;
+    assert_eq!(list.lines().count(), 2, "{list}");
+    let (_, command) = advice.split_once("runs: homing ").expect(&advice);
+    let words: Vec<_> = command.lines().next().unwrap().split(' ').collect();
+    assert_eq!(b.json(&words)["state"], "mutual");
 }
 
 #[test]

@@ -64,7 +64,7 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
         Failure::Offline { last_seen, tried, .. } => offline(what, *last_seen, tried, now),
         Failure::NoRoute { missing, .. } => {
             ApiError::new(Code::NoRoute, format!("no route to {what}")).why(missing).hint(format!(
-                "add a relay: {HOMING} restart --relay URL; or add the peer's ticket: {HOMING} \
+                "add a relay: {HOMING} restart --relay 'URL'; or add the peer's ticket: {HOMING} \
                      up --peer TICKET"
             ))
         }
@@ -158,7 +158,7 @@ pub(crate) fn reintroduce(hint: Option<&str>) -> String {
     let before = hint.map(|hint| format!("{hint}; ")).unwrap_or_default();
     format!(
         "{before}if it is running, use the ticket that it prints now: {HOMING} up --peer TICKET; \
-         a relay lets agents find each other after both have moved: {HOMING} restart --relay URL"
+         a relay lets agents find each other after both have moved: {HOMING} restart --relay 'URL'"
     )
 }
 

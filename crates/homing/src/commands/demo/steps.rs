@@ -195,7 +195,8 @@ fn conclude(to: &Printer, report: &Report) {
         "\n✓ my-agent moved from 127.0.0.2 to 127.0.0.3 and is still {}\n\
          ✓ trust is still mutual; agent-b needed no changes\n\
          ✓ first ping answered {:.0} ms after the new daemon started\n\n\
-         To try this across machines, run `homing relay serve` on one and `homing up --relay URL` on the others.",
+         To try this across machines, run `homing relay serve` on one and \
+         `homing up --relay 'URL'` on the others.",
         report.address, report.gap_ms
     ));
 }

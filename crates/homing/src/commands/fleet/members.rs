@@ -58,7 +58,7 @@ fn text(list: &FullFleetMembers) -> String {
         .list("MOVED", |m| m.moved.map(words::ago))
         .column("STAYS", stays)
         .list("VERSION", |m| m.software.as_deref().map(words::version))
-        .optional(&["JOINED", "MOVED", "WHERE", "STAYS"]);
+        .optional(&["JOINED", "MOVED", "WHERE", "STAYS", "VERSION"]);
     let members = words::count(list.members.len(), "member");
     let online = list.members.iter().filter(|member| member.online).count();
     let moves = list.members.iter().filter_map(|member| Some((member.moved?, member)));

@@ -42,6 +42,7 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
             .list("STAYS", |f| durations.get(&f.id).cloned().flatten())
             .column("MEMBERS", |f| f.members)
             .list("KEY", |f| f.can_sign.then_some("here"))
+            .optional(&["ID", "STAYS", "KEY"])
             .render_or(&format!("no fleets yet; to create one: {HOMING} fleet create NAME\n"))
     })
 }
