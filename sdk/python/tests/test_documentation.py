@@ -82,6 +82,16 @@ async def grpc_server() -> AsyncIterator[str]:
         await server.stop(None)
 
 
+@pytest.mark.own_mesh
+async def test_the_front_page_calls_a_tool(mesh: Mesh) -> None:
+    page = (ROOT / "README.md").read_text("utf-8")
+    server, client = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    async with running(mesh["worker"], sys.executable, "-c", server) as calculator:
+        assert await calculator.stdout.readline() == b"serving agent://worker/mcp\n"
+        output = await python_output(mesh["planner"], "-c", client)
+    assert f"prints `{output.strip()}`" in page
+
+
 def test_examples_are_short() -> None:
     assert max(len(path.read_bytes().splitlines()) for path in EXAMPLES.glob("*/*.py")) < 60
 
