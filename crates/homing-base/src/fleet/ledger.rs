@@ -4,6 +4,7 @@
 
 mod compaction;
 mod copies;
+mod relays;
 mod standing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use super::{
 use crate::limits::CLOCK_SKEW_MAX;
 use crate::{IdentityKey, Name, NodeId, PublicKey, Service, Wall};
 pub use compaction::{Losses, Usage};
+pub use relays::{RelayEntry, rank_relays};
 
 /// The valid notices of one fleet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +41,8 @@ pub struct Ledger {
     reservations: Vec<Notice>,
     closures: BTreeMap<PublicKey, Vec<Notice>>,
     snapshots: Vec<Notice>,
+    /// The latest statement about each relay, by its host and port.
+    relays: BTreeMap<String, RelayEntry>,
     /// The date of the latest snapshot.
     compacted: Wall,
     horizon: Wall,
@@ -66,6 +70,7 @@ impl Ledger {
             reservations: Vec::new(),
             closures: BTreeMap::new(),
             snapshots: Vec::new(),
+            relays: BTreeMap::new(),
             compacted: Wall::default(),
             horizon: Wall::default(),
             listed_from: Wall::default(),
@@ -159,9 +164,11 @@ impl Ledger {
             return Err(FleetError::Full);
         }
         let retires = matches!(notice.body(), Body::Rotation { .. } | Body::Dismissal { .. });
-        self.index(notice);
+        self.index(notice.clone());
         if retires {
             self.rebuild(|_| false);
+        } else if matches!(notice.body(), Body::Relays { .. }) {
+            self.prune_relays();
         }
         Ok(true)
     }
@@ -230,6 +237,7 @@ impl Ledger {
                 self.confirmers.insert(*key, tags.clone());
             }
             Body::Retention { keep } => self.kept.extend(keep),
+            Body::Relays { .. } => self.index_relays(&notice),
             Body::Closure(closure) => {
                 insert_sorted(self.closures.entry(closure.invitation).or_default(), &notice);
             }

@@ -42,6 +42,10 @@ pub const POLICY_BYTES_MAX: usize = NOTICE_BYTES_MAX - 1_024;
 pub const POLICY_ANCESTORS_MAX: usize = 16;
 /// Maximum number of conflicting policies in a ledger; the oldest is dropped.
 pub const POLICIES_MAX: usize = 4;
+/// Maximum number of relays in a fleet's list.
+pub const FLEET_RELAYS_MAX: usize = 16;
+/// Maximum number of listed and removed relays in one notice.
+pub const RELAY_ENTRIES_MAX: usize = 64;
 /// Maximum length of a token.
 pub const TOKEN_CHARS_MAX: usize = 120_000;
 /// Maximum number of peers in a token.
@@ -69,5 +73,7 @@ const _: () = assert!((NOTICES_MAX + SNAPSHOTS_MAX) * 17 + 512 < NOTICE_BYTES_MA
 const _: () = assert!(SNAPSHOT_ENTRIES_MAX * 16 + 512 < NOTICE_BYTES_MAX);
 const _: () = assert!(CLOSURE_MEMBERS_MAX * 9 + 512 < NOTICE_BYTES_MAX);
 const _: () = assert!(RETENTION_IDS_MAX * 34 + 512 < NOTICE_BYTES_MAX);
+const _: () =
+    assert!(RELAY_ENTRIES_MAX * (crate::limits::RELAY_URL_BYTES_MAX + 64) + 512 < NOTICE_BYTES_MAX);
 const _: () = assert!(NOTICE_BYTES_MAX + 1_024 < crate::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(2 * INVITATION_BYTES_MAX + 256 < MEMBERSHIP_BYTES_MAX);

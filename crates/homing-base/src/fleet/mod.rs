@@ -31,7 +31,7 @@ use crate::name::{LabelError, Name};
 pub use closure::Closure;
 pub use error::FleetError;
 pub use invitation::{Invitation, NamePattern, UseLimit};
-pub use ledger::{Ledger, Losses, Usage};
+pub use ledger::{Ledger, Losses, RelayEntry, Usage, rank_relays};
 pub use membership::{Membership, Terms};
 pub use notice::{Body, Notice, NoticeId};
 pub use policy::{Action, Party, Policy, PolicyFault, PolicyPart, PolicyTest, Rule, Selector};

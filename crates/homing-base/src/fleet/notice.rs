@@ -18,7 +18,7 @@ use super::error::{FleetError, within};
 use super::limits::{INVITATION_BYTES_MAX, MEMBER_TAGS_MAX, NOTICE_BYTES_MAX, REMOVAL_MEMBERS_MAX};
 use super::signed::Payload;
 use super::snapshot::{Mark, Snapshot, Subject};
-use super::{Closure, FleetId, Invitation, Policy};
+use super::{Closure, FleetId, Invitation, Policy, RelayEntry};
 use crate::{IdentityKey, Name, NodeId, PublicKey, Wall, cbor};
 
 /// The first 16 bytes of the SHA-256 of a signed notice.
@@ -138,6 +138,13 @@ pub enum Body {
         #[n(2)]
         tags: Vec<Name>,
     },
+    /// Adds relays to the fleet's list, or removes them.
+    #[n(14)]
+    Relays {
+        /// One statement for each relay.
+        #[n(0)]
+        entries: Vec<RelayEntry>,
+    },
 }
 
 impl Body {
@@ -145,9 +152,10 @@ impl Body {
     fn older_form(&self, fleet: FleetId) -> Option<Self> {
         Some(match self {
             Self::Exclusion { members } => Self::Removal { members: members.clone() },
-            Self::Readmission { .. } | Self::Closure(_) | Self::Snapshot(_) => {
-                Self::Removal { members: Vec::new() }
-            }
+            Self::Readmission { .. }
+            | Self::Closure(_)
+            | Self::Snapshot(_)
+            | Self::Relays { .. } => Self::Removal { members: Vec::new() },
             // The fleet's first key is never a delegate, so dismissing it has no other effect.
             Self::Retention { keep } => Self::Dismissal { key: fleet.0, keep: keep.clone() },
             Self::Confirmer { key, name, .. } => Self::Delegation { key: *key, name: name.clone() },
@@ -236,6 +244,7 @@ impl Notice {
                 within("members", members.len(), REMOVAL_MEMBERS_MAX)?;
             }
             Body::Closure(closure) => closure.check()?,
+            Body::Relays { entries } => RelayEntry::check_all(entries)?,
             Body::Snapshot(snapshot) => snapshot.check(content.issued)?,
             Body::Confirmer { tags, .. } => within("tags", tags.len(), 4 * MEMBER_TAGS_MAX)?,
             Body::Policy { policy, .. } => policy.check_limits()?,
@@ -356,7 +365,8 @@ impl Notice {
             Body::Removal { .. }
             | Body::Exclusion { .. }
             | Body::Readmission { .. }
-            | Body::Closure(_) => 6,
+            | Body::Closure(_)
+            | Body::Relays { .. } => 6,
             Body::Policy { .. } => 7,
         };
         (rank, self.issued().0, self.id)

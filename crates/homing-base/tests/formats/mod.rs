@@ -8,6 +8,7 @@ mod attestation;
 mod cbor;
 mod fleet;
 mod fleet_ledger;
+mod fleet_relays;
 mod foreign_cose;
 mod foreign_ipns;
 mod identity;

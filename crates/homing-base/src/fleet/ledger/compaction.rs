@@ -39,6 +39,8 @@ pub struct Losses {
     pub closures: usize,
     /// Whether the policy is gone or has been replaced by an earlier one.
     pub policy: bool,
+    /// Whether a change of the relay list is gone.
+    pub relays: bool,
 }
 
 impl Losses {
@@ -96,7 +98,17 @@ impl Ledger {
         let sign = |part| {
             compacted.sign(now, key, Body::Snapshot(Snapshot::new(part, horizon, listed_from)))
         };
-        let notices = parts.into_iter().chain([part]).map(sign).collect::<Result<_, _>>()?;
+        let mut notices: Vec<_> =
+            parts.into_iter().chain([part]).map(sign).collect::<Result<_, _>>()?;
+        // A node that knows only their older form drops the relay notices from before a snapshot.
+        for body in self.relay_history() {
+            match compacted.sign(now, key, body) {
+                Ok(notice) => notices.push(notice),
+                // The earlier notices then stay in force.
+                Err(FleetError::Full) => break,
+                Err(error) => return Err(error),
+            }
+        }
         *self = compacted;
         Ok(notices)
     }
@@ -125,6 +137,15 @@ impl Ledger {
         }
     }
 
+    /// Drops the relay notices that have become unnecessary.
+    pub(super) fn prune_relays(&mut self) {
+        let relays = self.notices.values().filter(|n| matches!(n.body(), Body::Relays { .. }));
+        let gone: BTreeSet<_> = relays.filter(|n| self.is_replaced(n)).map(Notice::id).collect();
+        if !gone.is_empty() {
+            self.rebuild(|notice| gone.contains(&notice.id()));
+        }
+    }
+
     /// Returns whether the snapshots make a notice unnecessary.
     pub(super) fn is_replaced(&self, notice: &Notice) -> bool {
         let is_folded =
@@ -144,6 +165,9 @@ impl Ledger {
                 closure.expires.max(expires) <= self.compacted || is_folded(&closure.invitation)
             }
             Body::Retention { .. } => notice.issued() < self.horizon,
+            Body::Relays { .. } => {
+                notice.issued() < self.compacted && self.has_later_relays(notice)
+            }
             Body::Removal { .. }
             | Body::Exclusion { .. }
             | Body::Readmission { .. }
@@ -219,6 +243,7 @@ impl Ledger {
                 .filter(is_reopened)
                 .count(),
             policy: policy(after) < policy(self),
+            relays: self.loses_relays(after),
         }
     }
 }
