@@ -79,6 +79,23 @@ func (c *Client) RevokeInvitation(
 	return post[FleetChange](ctx, c, "/v1/fleets/revoke", request)
 }
 
+// FleetRelays lists a fleet's relays with their state at this agent.
+func (c *Client) FleetRelays(ctx context.Context, fleet string) (FleetRelays, error) {
+	return get[FleetRelays](ctx, c, query{"fleet": fleet}.on("/v1/fleets/relays"))
+}
+
+// AddFleetRelay adds a relay to a fleet, or replaces the one with the same host and port.
+func (c *Client) AddFleetRelay(ctx context.Context, request AddFleetRelay) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/relays", request)
+}
+
+// RemoveFleetRelay removes a relay from a fleet, unless it is the last one.
+func (c *Client) RemoveFleetRelay(
+	ctx context.Context, request RemoveFleetRelay,
+) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/relays/remove", request)
+}
+
 // CompactFleet folds a fleet's removals and revocations into snapshots.
 func (c *Client) CompactFleet(ctx context.Context, request CompactFleet) (FleetChange, error) {
 	return post[FleetChange](ctx, c, "/v1/fleets/compact", request)

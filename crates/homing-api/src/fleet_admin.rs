@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Not;
 
-use homing_base::{Name, NodeId, PublicKey};
+use homing_base::{Name, NodeId, PublicKey, RelayRef};
 use serde::{Deserialize, Serialize};
 
 use crate::fleets::{
@@ -48,6 +48,10 @@ pub struct FullInvited {
     /// Whether `expires` only ends joining, and confirmed members stay until they are removed.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub lasting: bool,
+    /// The relays that this invitation has added to the fleet's list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub added_relays: Vec<RelayRef>,
 }
 
 /// The request body of `POST /v1/fleets/extend`, which needs exactly one of the three periods.
@@ -263,6 +267,10 @@ pub struct FullFleetDetails {
     /// The current fleet key, which differs from the ID after a rotation.
     #[cfg_attr(test, schemars(with = "String"))]
     pub key: PublicKey,
+    /// The signed list of relays.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub relays: Vec<RelayRef>,
     /// The other keys that can sign.
     pub delegates: Vec<FullFleetDelegate>,
     /// The known invitations.

@@ -27,6 +27,7 @@ pub mod exact_json;
 pub mod exposures;
 pub mod find;
 pub mod fleet_admin;
+pub mod fleet_relays;
 pub mod fleets;
 pub mod gossip;
 pub mod handover;

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use homing_base::fleet::FleetId;
 use homing_base::statement::SignedStatement;
 use homing_base::{InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Service, Wall};
 
@@ -41,7 +42,7 @@ pub use discovery::{
 };
 pub use fleets::{
     Ending, ExposedPorts, FleetCause, FleetChange, FleetCommand, FleetEvent, FleetFailure,
-    FleetView, FleetWrite, Presence, Roster, RosterEntry,
+    FleetView, FleetWrite, Presence, Roster, RosterEntry, TokenRelays,
 };
 pub use gossip::{GossipSettings, GossipStats, GossipView};
 pub use messages::{
@@ -262,6 +263,8 @@ pub enum Output {
     Attestation(AttestationRequest),
     /// An instruction for the port prediction sockets.
     Ports(PortRequest),
+    /// Replaces the relays that the transport may use for each fleet, in order of preference.
+    FleetRelays(Vec<Vec<RelayRef>>),
     /// Reports a new, verified record from gossip so that a registry can list it.
     Heard {
         /// The record.
@@ -388,6 +391,10 @@ pub struct Settings {
     pub main: InstanceId,
     /// Relays configured; their nodes become neighbours.
     pub relays: Vec<RelayRef>,
+    /// The relays in the tokens that this agent has joined with, or is about to.
+    pub token_relays: BTreeMap<FleetId, TokenRelays>,
+    /// The relay that this node serves.
+    pub own_relay: Option<RelayRef>,
     /// Peers to join through (`--peer`).
     pub peers: Vec<PeerHint>,
     /// Whether to answer lookups from untrusted peers and store their records (relay, registry, DHT

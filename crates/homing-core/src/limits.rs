@@ -60,6 +60,10 @@ pub const DIALS_MAX: usize = 64;
 pub const REDIAL_FIRST: Duration = Duration::from_millis(200);
 /// Longest wait between attempts.
 pub const REDIAL_MAX: Duration = Duration::from_secs(30);
+/// Longest wait between the attempts of a relay to link to another relay of its fleets.
+pub const PEERING_REDIAL_MAX: Duration = Duration::from_millis(1_500);
+/// How long an agent tries to hand a fleet's ledger to a relay that it has listed.
+pub const RELAY_BRIEFING: Duration = Duration::from_secs(30);
 /// How long a stalled dial can delay the next attempt.
 pub const DIAL_STALE: Duration = Duration::from_secs(3);
 /// Time the other side is given to open the main-door link first.

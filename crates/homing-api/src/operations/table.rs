@@ -287,6 +287,15 @@ operations! {
     /// Revoke an invitation and remove everyone who used it
     FLEET_REVOKE = POST "/v1/fleets/revoke" RevokeInvitation -> FleetChange
         fn revoke_invitation(request) { node.fleet_admin().revoke(&request).await }
+    /// List a fleet's relays
+    FLEET_RELAYS = GET "/v1/fleets/relays" ?[fleet] -> FleetRelays
+        fn fleet_relays(fleet: Option<&str>) { node.fleet_admin().relays(fleet.as_deref()).await }
+    /// Add a relay to a fleet, or replace its pin
+    FLEET_RELAY_ADD = POST "/v1/fleets/relays" AddFleetRelay -> FleetChange
+        fn add_fleet_relay(request) { node.fleet_admin().add_relay(&request).await }
+    /// Remove a relay from a fleet
+    FLEET_RELAY_REMOVE = POST "/v1/fleets/relays/remove" RemoveFleetRelay -> FleetChange
+        fn remove_fleet_relay(request) { node.fleet_admin().remove_relay(&request).await }
     /// Fold a fleet's removals and revocations into snapshots
     FLEET_COMPACT = POST "/v1/fleets/compact" CompactFleet -> FleetChange
         fn compact_fleet(request) { node.fleet_admin().compact(&request).await }
@@ -378,8 +387,8 @@ pub mod types {
     pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};
     pub use crate::{
         agent::*, attestation::*, audit::*, cards::*, console::*, content::*, dht::*, directory::*,
-        error::*, events::*, exposures::*, find::*, fleets::*, gossip::*, lab::*, messages::*,
-        network::*, peers::*, references::*, streams::*, trust::*,
+        error::*, events::*, exposures::*, find::*, fleet_relays::*, fleets::*, gossip::*, lab::*,
+        messages::*, network::*, peers::*, references::*, streams::*, trust::*,
     };
 
     /// A JSON object without a schema.

@@ -1,6 +1,6 @@
 //! The only way in which one part of the agent affects another.
 
-use homing_base::fleet::Membership;
+use homing_base::fleet::{FleetId, Membership};
 use homing_base::{Mono, Name, NodeId, Record, RelayRef, Service, Wall};
 
 use super::authorization::Call;
@@ -84,8 +84,10 @@ pub(crate) enum Change {
     PeerNeeded(NodeId),
     /// Dial once.
     Dial(Goal, DialTarget),
-    /// Stay connected to a relay's node.
-    AddRelay(RelayRef),
+    /// A peer has sent notices or a digest, which may change the relays to link to.
+    LedgersCompared,
+    /// This agent has published a list with a new relay, which must learn the fleet's ledger.
+    RelayListed(FleetId, RelayRef),
 
     // Records and names.
     /// A verified record arrived. It may be old, or one of this identity.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use homing_base::fleet::FleetId;
 use homing_base::{Mono, NodeId, RelayRef};
 use tracing::debug;
 
@@ -13,11 +14,14 @@ use super::change::Change;
 use super::context::{Context, Outcome, Part};
 use super::protocols::fleets;
 use super::state::{Setup, State};
-use super::{lookups, naming, routes};
+use super::{lookups, naming, routes, seeds};
 use crate::io::{
     Answer, DialError, DialId, DialTarget, Failure, Output, PeerHint, PeerRef, TrustState,
 };
-use crate::limits::{DIALS_MAX, MAIN_DIAL_DELAY, SEEDS_MAX, TRUSTED_CONNECTED_MAX};
+use crate::limits::{
+    DIALS_MAX, MAIN_DIAL_DELAY, PEERING_REDIAL_MAX, RELAY_BRIEFING, SEEDS_MAX,
+    TRUSTED_CONNECTED_MAX,
+};
 use crate::links::redial::{Goal, Redial, backoff};
 use crate::message::LookupKey;
 
@@ -26,16 +30,37 @@ use crate::message::LookupKey;
 pub(crate) struct Dialer {
     pub goals: BTreeMap<Goal, Redial>,
     pub seeds: Vec<Seed>,
+    next_seed: usize,
+    /// Each fleet's relays, as the transport has last been told.
+    pub fleet_relays: Vec<Vec<RelayRef>>,
+    /// The relays that were connected at the last look.
+    connected: Vec<RelayRef>,
+    /// The newly listed relays that lack a fleet's ledger, with the time to give up.
+    unaware: BTreeMap<(FleetId, RelayRef), Mono>,
     dials: BTreeMap<DialId, Goal>,
     next_dial: u64,
 }
 
-/// A configured relay or peer to join through.
+/// A relay or peer to join through.
 #[derive(Clone, Debug)]
 pub(crate) struct Seed {
+    pub id: usize,
     pub target: SeedTarget,
+    purpose: Purpose,
     /// The identity that answered there.
     pub peer: Option<NodeId>,
+}
+
+/// Why there is a seed. Only those that the user has named stay for the whole run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Configured,
+    /// This agent reaches a fleet through the relay.
+    Home,
+    /// This node's own relay shares a fleet with it.
+    Peering,
+    /// It has just been listed, and needs the ledger.
+    Briefing,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,9 +71,40 @@ pub(crate) enum SeedTarget {
 
 impl Dialer {
     pub(super) fn new(setup: &mut Setup<'_>) -> Self {
-        let relays = setup.settings.relays.iter().cloned().map(SeedTarget::Relay);
-        let seeds = relays.map(|target| Seed { target, peer: None }).collect();
-        Self { seeds, ..Self::default() }
+        let mut dialer = Self::default();
+        for relay in &setup.settings.relays {
+            dialer.push_seed(SeedTarget::Relay(relay.clone()), Purpose::Configured, None);
+        }
+        dialer
+    }
+
+    fn push_seed(&mut self, target: SeedTarget, purpose: Purpose, peer: Option<NodeId>) {
+        self.seeds.push(Seed { id: self.next_seed, target, purpose, peer });
+        self.next_seed += 1;
+    }
+
+    /// Returns a seed, unless it has been dropped since it was dialled.
+    fn seed(&self, id: usize) -> Option<&Seed> {
+        self.seeds.iter().find(|seed| seed.id == id)
+    }
+
+    fn set_seed_peer(&mut self, id: usize, peer: NodeId) {
+        if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.id == id) {
+            seed.peer = Some(peer);
+        }
+    }
+
+    /// Returns the seed for a relay. A configured relay keeps its own pin.
+    pub(super) fn seed_at(&self, relay: &RelayRef) -> Option<&Seed> {
+        self.seeds.iter().find(|seed| match (&seed.target, seed.purpose) {
+            (SeedTarget::Relay(own), Purpose::Configured) => own.authority() == relay.authority(),
+            (SeedTarget::Relay(own), _) => own == relay,
+            (SeedTarget::Hint(_), _) => false,
+        })
+    }
+
+    pub(crate) fn unaware_relays(&self) -> impl Iterator<Item = &RelayRef> {
+        self.unaware.keys().map(|(_, relay)| relay)
     }
 
     pub(crate) fn seed_peers(&self) -> impl Iterator<Item = NodeId> {
@@ -82,16 +138,24 @@ impl Part for Context<'_, Dialer> {
                     self.add_seed(hint);
                 }
                 self.own().seeds.truncate(SEEDS_MAX);
+                self.review_seeds();
             }
-            Change::AddRelay(relay) => self.add_relay(relay),
+            Change::RelayListed(fleet, relay) => {
+                let own = self.settings.own_relay.as_ref();
+                if own.is_none_or(|own| own.authority() != relay.authority()) {
+                    self.own().unaware.insert((*fleet, relay.clone()), now.after(RELAY_BRIEFING));
+                }
+            }
+            Change::EndpointChanged { came_online: false, .. } => self.redial_returned_relays(),
             Change::Dial(goal, target) => {
                 self.dial(*goal, target.clone());
             }
             Change::DialSucceeded { dial, peer } => self.on_dial_succeeded(*dial, *peer),
             Change::DialFailed(dial) => self.on_dial_failed(*dial),
             Change::DialledSelf(dial) => {
-                if let Some(&Goal::Seed(index)) = self.dialer.dials.get(dial) {
-                    self.own().seeds[index].peer = Some(self.me);
+                if let Some(&Goal::Seed(id)) = self.dialer.dials.get(dial) {
+                    let me = self.me;
+                    self.own().set_seed_peer(id, me);
                 }
             }
             Change::LinkDown { peer, was_stable, was_last, .. } => {
@@ -107,6 +171,7 @@ impl Part for Context<'_, Dialer> {
             }),
             // Whatever failed while we were cut off is worth another try now.
             Change::NetworkChanged | Change::EndpointChanged { came_online: true, .. } => {
+                self.redial_returned_relays();
                 for redial in self.own().goals.values_mut() {
                     redial.allow_redial();
                     redial.skip_backoff(now);
@@ -118,6 +183,7 @@ impl Part for Context<'_, Dialer> {
     }
 
     fn tick(&mut self) {
+        self.review_seeds();
         let (now, wanted) = (self.now.mono, self.wanted());
         self.own().goals.retain(|goal, _| wanted.contains(goal));
         for goal in wanted {
@@ -141,25 +207,80 @@ impl Part for Context<'_, Dialer> {
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        self.dialer.goals.values().filter_map(Redial::deadline).min()
+        let dials = self.dialer.goals.values().filter_map(Redial::deadline);
+        dials.chain(self.dialer.unaware.values().copied()).min()
     }
 }
 
 impl Context<'_, Dialer> {
     pub(crate) fn add_peer(&mut self, hint: PeerHint) -> Outcome {
-        if self.dialer.seeds.len() >= SEEDS_MAX {
+        let named = self.dialer.seeds.iter().filter(|seed| seed.purpose == Purpose::Configured);
+        if named.count() >= SEEDS_MAX {
             return Err(Failure::Limit { what: "peers to join through", max: SEEDS_MAX });
         }
         Ok(Answer::Done { changed: self.add_seed(hint) })
     }
 
-    /// Adds a relay's node as a seed, unless it is one already.
-    fn add_relay(&mut self, relay: &RelayRef) {
-        let same = |seed: &Seed| matches!(&seed.target, SeedTarget::Relay(r) if r.url == relay.url);
-        let seeds = &mut self.own().seeds;
-        if seeds.len() < SEEDS_MAX && !seeds.iter().any(same) {
-            seeds.push(Seed { target: SeedTarget::Relay(relay.clone()), peer: None });
+    /// Makes the seeds and the transport follow the fleets' relays.
+    fn review_seeds(&mut self) {
+        let fleets = self.fleets.machine.relay_candidates();
+        let seeds::Choice { relays: mut wanted, is_moving } = seeds::choose(self, &fleets);
+        self.review_briefings();
+        wanted.extend(self.dialer.unaware_relays().map(|relay| (relay.clone(), Purpose::Briefing)));
+        let mut kept = BTreeSet::new();
+        for (relay, purpose) in wanted {
+            let id = self.dialer.seed_at(&relay).map_or(self.dialer.next_seed, |seed| seed.id);
+            let (dialer, is_first) = (self.own(), kept.insert(id));
+            match dialer.seeds.iter_mut().find(|seed| seed.id == id) {
+                Some(seed) if is_first && seed.purpose != Purpose::Configured => {
+                    seed.purpose = purpose;
+                }
+                Some(_) => {}
+                None => dialer.push_seed(SeedTarget::Relay(relay), purpose, None),
+            }
         }
+        let stays = |seed: &&Seed| match seed.purpose {
+            Purpose::Configured => true,
+            Purpose::Home => is_moving && is_reached(self, Goal::Seed(seed.id)),
+            Purpose::Peering | Purpose::Briefing => false,
+        };
+        kept.extend(self.dialer.seeds.iter().filter(stays).map(|seed| seed.id));
+        self.own().seeds.retain(|seed| kept.contains(&seed.id));
+
+        // A relay's node is reached through its own relay.
+        let used = fleets.into_iter().filter(|_| self.settings.own_relay.is_none());
+        let relays: Vec<_> = used.map(|fleet| fleet.relays).collect();
+        if relays != self.dialer.fleet_relays {
+            self.own().fleet_relays.clone_from(&relays);
+            self.output(Output::FleetRelays(relays));
+        }
+    }
+
+    /// Forgets the newly listed relays that have the ledger, or have had their time.
+    fn review_briefings(&mut self) {
+        let mut unaware = std::mem::take(&mut self.own().unaware);
+        unaware.retain(|(fleet, relay), until| {
+            let peer = self.dialer.seed_at(relay).and_then(|seed| seed.peer);
+            *until > self.now.mono
+                && !peer.is_some_and(|peer| self.fleets.machine.is_in_sync(peer, *fleet))
+        });
+        self.own().unaware = unaware;
+    }
+
+    /// Skips the backoff for the node of each relay that has just been connected.
+    fn redial_returned_relays(&mut self) {
+        let (now, connected) = (self.now.mono, self.instance.relays().to_vec());
+        let returned = connected.iter().filter(|relay| !self.dialer.connected.contains(relay));
+        let seeds = returned.filter_map(|relay| self.dialer.seed_at(relay));
+        for goal in seeds.map(|seed| Goal::Seed(seed.id)).collect::<Vec<_>>() {
+            self.with_goal(goal, |redial| {
+                if redial.failures() > 0 {
+                    redial.allow_redial();
+                    redial.skip_backoff(now);
+                }
+            });
+        }
+        self.own().connected = connected;
     }
 
     /// Adds a seed; returns `false` if it already exists.
@@ -173,7 +294,7 @@ impl Context<'_, Dialer> {
             PeerHint::At { peer: Some(PeerRef::NodeId(id)), .. } => Some(*id),
             PeerHint::At { .. } => None,
         };
-        self.own().seeds.push(Seed { target, peer });
+        self.own().push_seed(target, Purpose::Configured, peer);
         if let PeerHint::Ticket { record, .. } = hint
             && record.node_id() != self.me
             && record.check_lifetime(self.now).is_ok()
@@ -195,7 +316,7 @@ impl Context<'_, Dialer> {
             .chain(fleets::wanted_members(self));
         let mut goals: BTreeSet<Goal> =
             peers.filter(|peer| *peer != self.me).map(Goal::Peer).collect();
-        goals.extend((0..self.dialer.seeds.len()).map(Goal::Seed));
+        goals.extend(self.dialer.seeds.iter().map(|seed| Goal::Seed(seed.id)));
         let contacts = self.fleets.contacts().filter(|peer| links.has_persistent(*peer));
         let has_door = |p: &NodeId| self.connections.doors.contains_key(p) && links.carries(*p);
         goals.extend(trusted.into_iter().chain(contacts).filter(has_door).map(Goal::Main));
@@ -207,7 +328,9 @@ impl Context<'_, Dialer> {
         let mut routes = match goal {
             Goal::Peer(peer) => routes::to_peer(self, peer),
             Goal::Main(peer) => routes::to_main_door(self, peer).into_iter().collect(),
-            Goal::Seed(index) => routes::to_seed(self, &self.dialer.seeds[index]),
+            Goal::Seed(id) => {
+                self.dialer.seed(id).map(|seed| routes::to_seed(self, seed)).unwrap_or_default()
+            }
             Goal::Dht(_) => Vec::new(),
         };
         routes.retain(|(target, _)| !self.dialer.goals[&goal].is_in_flight(target));
@@ -239,7 +362,12 @@ impl Context<'_, Dialer> {
     /// Changes a goal, given the delay that applies after one more failure.
     fn with_backoff(&mut self, goal: Goal, change: impl FnOnce(&mut Redial, Duration)) {
         let Some(failures) = self.dialer.goals.get(&goal).map(Redial::failures) else { return };
-        let wait = self.rng().jitter(backoff(failures + 1));
+        let mut wait = self.rng().jitter(backoff(failures + 1));
+        if let Goal::Seed(id) = goal
+            && self.dialer.seed(id).is_some_and(|seed| seed.purpose == Purpose::Peering)
+        {
+            wait = wait.min(PEERING_REDIAL_MAX);
+        }
         self.with_goal(goal, |redial| change(redial, wait));
     }
 
@@ -278,8 +406,8 @@ impl Context<'_, Dialer> {
     fn on_dial_succeeded(&mut self, dial: DialId, peer: NodeId) {
         let Some(goal) = self.own().dials.remove(&dial) else { return };
         self.with_goal(goal, |redial| redial.on_connected(dial));
-        if let Goal::Seed(index) = goal {
-            self.own().seeds[index].peer = Some(peer);
+        if let Goal::Seed(id) = goal {
+            self.own().set_seed_peer(id, peer);
             let write = self.write_record_of(peer);
             self.persist(write.into_iter().collect());
         }
@@ -288,9 +416,9 @@ impl Context<'_, Dialer> {
     fn on_link_down(&mut self, peer: NodeId, was_stable: bool, was_last: bool) {
         let (now, mut lost) = (self.now.mono, vec![Goal::Main(peer)]);
         if was_last {
-            let seeds = self.dialer.seeds.iter().enumerate().filter(|(_, s)| s.peer == Some(peer));
+            let seeds = self.dialer.seeds.iter().filter(|seed| seed.peer == Some(peer));
             lost.push(Goal::Peer(peer));
-            lost.extend(seeds.map(|(index, _)| Goal::Seed(index)));
+            lost.extend(seeds.map(|seed| Goal::Seed(seed.id)));
         }
         for goal in lost {
             self.with_backoff(goal, |redial, wait| redial.on_lost(now, was_stable, wait));
@@ -298,13 +426,13 @@ impl Context<'_, Dialer> {
     }
 }
 
-fn is_reached(state: &State, goal: Goal) -> bool {
+pub(super) fn is_reached(state: &State, goal: Goal) -> bool {
     let connections = &state.connections;
     match goal {
         Goal::Peer(peer) => connections.links.carries(peer),
         Goal::Main(peer) => connections.main_link(peer).is_some_and(|l| !l.liveness.is_suspected()),
         Goal::Dht(_) => true,
-        Goal::Seed(index) => (state.dialer.seeds[index].peer)
+        Goal::Seed(id) => (state.dialer.seed(id).and_then(|seed| seed.peer))
             .is_some_and(|peer| peer == state.me || connections.links.carries(peer)),
     }
 }
@@ -314,9 +442,10 @@ pub(super) fn is_expected(state: &State, dial: DialId, peer: NodeId) -> bool {
     let seed = match state.dialer.dials.get(&dial) {
         None | Some(Goal::Peer(_)) => return true,
         Some(Goal::Main(expected) | Goal::Dht(expected)) => return *expected == peer,
-        Some(Goal::Seed(index)) => &state.dialer.seeds[*index].target,
+        Some(Goal::Seed(id)) => state.dialer.seed(*id),
     };
-    let named = match seed {
+    let Some(seed) = seed else { return true };
+    let named = match &seed.target {
         SeedTarget::Relay(_) | SeedTarget::Hint(PeerHint::At { peer: None, .. }) => return true,
         SeedTarget::Hint(PeerHint::Ticket { record, .. }) => return record.node_id() == peer,
         SeedTarget::Hint(PeerHint::At { peer: Some(named), .. }) => named,
@@ -339,7 +468,7 @@ pub(super) fn is_joining(state: &State) -> bool {
     let is_pending = |goal| {
         !is_reached(state, goal) && state.dialer.goals.get(&goal).is_none_or(|r| !r.attempted)
     };
-    state.is_active() && (0..state.dialer.seeds.len()).map(Goal::Seed).any(is_pending)
+    state.is_active() && state.dialer.seeds.iter().map(|seed| Goal::Seed(seed.id)).any(is_pending)
 }
 
 /// Returns whether the peer has no running attempt and no route left to try.

@@ -8,7 +8,8 @@
 //! ```
 //! A part reads the others through its `Context`, and affects them only by queueing a `Change`.
 //! `state` lists the parts, `inputs` routes to them, and `views` has the read-only queries.
-//! [`access`], `naming` and `routes` keep no state; they answer questions about several parts.
+//! [`access`], `naming`, `routes` and `seeds` keep no state; they answer questions about several
+//! parts.
 
 pub mod access;
 mod audit_log;
@@ -25,6 +26,7 @@ mod naming;
 pub(crate) mod protocols;
 mod requests;
 mod routes;
+mod seeds;
 mod state;
 mod statements;
 #[cfg(test)]

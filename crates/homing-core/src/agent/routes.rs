@@ -38,7 +38,7 @@ pub(super) fn to_instance(state: &State, record: &Record) -> Option<Route> {
         return None;
     }
     // A relay that is connected or only configured is a reason to hide our address.
-    let has_relay = !state.settings.relays.is_empty() || state.instance.is_relayed();
+    let has_relay = state.has_relay() || state.instance.is_relayed();
     let hidden = has_relay && !record.relays.is_empty();
     let direct = if hidden && state.has_two_doors() { Vec::new() } else { record.direct.clone() };
     let relays = record.relays.iter().map(|relay| relay.url.clone());
@@ -90,11 +90,8 @@ pub(super) fn missing(state: &State, peer: NodeId) -> String {
         Some(r) if r.is_withdrawn() => "the peer's record is withdrawn",
         Some(_) => "the peer's last record has expired",
     };
-    let relay = if state.settings.relays.is_empty() {
-        "no relay is configured"
-    } else {
-        "no configured relay answers"
-    };
+    let relay =
+        if state.has_relay() { "no configured relay answers" } else { "no relay is configured" };
     let asked = match neighbours {
         0 => "no other peer is connected to ask".to_owned(),
         n => format!("{n} connected peers have no newer record"),

@@ -105,6 +105,11 @@ impl State {
         self.settings.main != self.settings.instance
     }
 
+    /// Returns whether the settings or a fleet name a relay for this agent.
+    pub(crate) fn has_relay(&self) -> bool {
+        !self.settings.relays.is_empty() || !self.dialer.fleet_relays.is_empty()
+    }
+
     /// Collects what decides a peer's access.
     pub(crate) fn access(&self, now: Now, peer: NodeId) -> Access<'_> {
         Access {

@@ -247,6 +247,12 @@ impl Agent {
         self.state.fleets.machine.ledger(fleet)
     }
 
+    /// Lists the relays that this agent has just added to a fleet, and that lack its ledger.
+    #[must_use]
+    pub fn unaware_relays(&self) -> Vec<homing_base::RelayRef> {
+        self.state.dialer.unaware_relays().cloned().collect()
+    }
+
     /// Lists an identity's valid memberships, including those in fleets that this node only carries.
     #[must_use]
     pub fn memberships(&self, now: Now, peer: NodeId) -> Vec<RosterEntry> {

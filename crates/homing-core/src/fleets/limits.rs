@@ -5,6 +5,8 @@ use std::time::Duration;
 use homing_base::fleet::limits::{LEDGER_BYTES_MAX, MEMBERSHIP_BYTES_MAX};
 use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX};
 
+/// The other relays that a relay's node links to, for all its fleets together.
+pub const PEERED_RELAYS_MAX: usize = 64;
 /// Fleets that one agent joins or administers.
 pub const FLEETS_MAX: usize = 8;
 /// Fleets that a public node carries; a new fleet can evict one that has no connected members.

@@ -7,6 +7,7 @@
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `queries` | lookups and the roster |
+//! | `relays` | the relays to use and to peer with |
 //! | `access` | read-only questions, such as who may use what |
 //! | `rows`, [`wire`] | the stored and the transmitted form |
 //!
@@ -19,6 +20,7 @@ pub mod limits;
 mod members;
 mod own;
 mod queries;
+mod relays;
 mod rows;
 mod sync;
 pub mod wire;
@@ -34,6 +36,7 @@ use crate::io::{
 use directory::Directory;
 use limits::ROUND;
 pub use members::Interest;
+pub use relays::{RelayCandidates, stored_relay_candidates};
 pub use rows::stored_memberships;
 use wire::{Exchange, FleetMessage};
 
@@ -51,6 +54,8 @@ pub struct Fleets {
     /// The identities admitted by each invitation that this node counts.
     uses: BTreeSet<(FleetId, PublicKey, NodeId)>,
     peers: BTreeMap<NodeId, Peer>,
+    /// The relays in each fleet's token. The fleet may not be known yet.
+    token_relays: BTreeMap<FleetId, crate::io::TokenRelays>,
     /// Members that are exempt from eviction.
     pinned: BTreeSet<NodeId>,
     queries: BTreeMap<RequestId, queries::Query>,
@@ -159,6 +164,7 @@ impl Fleets {
             left: BTreeSet::new(),
             uses: BTreeSet::new(),
             peers: BTreeMap::new(),
+            token_relays: BTreeMap::new(),
             pinned: BTreeSet::new(),
             queries: BTreeMap::new(),
             next_round: now.mono.after(ROUND),

@@ -75,6 +75,7 @@ impl Fleets {
         if self.left.remove(&id) {
             self.write(id, Row::Left, None);
         }
+        self.adopt_relays(token, !unchanged);
         if !unchanged {
             self.adopt(now, membership);
         }
@@ -132,6 +133,7 @@ impl Fleets {
         }
         self.notify(id, FleetChange::Left { member: self.me });
         self.forget(id);
+        self.token_relays.remove(&id);
         self.left.insert(id);
         self.write(id, Row::Left, Some(&[1]));
         for node in self.followers(id).map(|(node, _)| node).collect::<Vec<_>>() {

@@ -75,6 +75,21 @@ pub fn stored_memberships(rows: &BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Membership> 
     own.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
+/// Returns the stored ledgers of the fleets that this agent has joined or administers.
+pub(super) fn involved_ledgers(rows: &BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Ledger> {
+    let rows = || rows.iter().filter_map(|(key, value)| Some((Row::parse(key)?, value)));
+    let mut notices: BTreeMap<FleetId, Vec<Notice>> = rows()
+        .filter(|((_, row), _)| matches!(row, Row::Own | Row::Application | Row::Administered))
+        .map(|((id, _), _)| (id, Vec::new()))
+        .collect();
+    for ((id, row), value) in rows() {
+        if let (Row::Notice(_), Some(all)) = (row, notices.get_mut(&id)) {
+            all.extend(Notice::parse(value));
+        }
+    }
+    notices.into_values().flat_map(Ledger::restore).collect()
+}
+
 impl Fleets {
     /// Loads the stored rows, skipping any that cannot be read.
     pub fn restore(&mut self, now: Now, rows: &BTreeMap<Vec<u8>, Vec<u8>>) {

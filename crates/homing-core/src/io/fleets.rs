@@ -6,13 +6,13 @@ use std::fmt;
 use homing_base::fleet::{
     FleetError, FleetId, Ledger, Losses, Membership, Notice, NoticeId, Reason, Token, short_key,
 };
-use homing_base::{Name, NodeId, PublicKey, Record, Service, Wall};
+use homing_base::{Name, NodeId, PublicKey, Record, RelayRef, Service, Wall};
 use minicbor::{Decode, Encode};
 
 /// A local command about fleets.
 #[derive(Clone, Debug)]
 pub enum FleetCommand {
-    /// Joins a fleet under this agent's name. The token's relays become seeds for this run.
+    /// Joins a fleet under this agent's name. The token's relays are used at once.
     Join {
         /// The invitation and its secret.
         token: Box<Token>,
@@ -36,6 +36,23 @@ pub enum FleetCommand {
     InUse(Vec<NodeId>),
     /// Reports the ports behind this agent's services, so that rules about ports apply to them.
     ExposedPorts(ExposedPorts),
+}
+
+/// The relays in the token that an agent has joined a fleet with.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TokenRelays {
+    /// When the token was issued or last extended.
+    pub signed: Wall,
+    /// The relays, in the token's order.
+    pub relays: Vec<RelayRef>,
+}
+
+impl TokenRelays {
+    /// Takes the relays and the date from a token.
+    #[must_use]
+    pub fn of(token: &Token) -> Self {
+        Self { signed: token.notice().signed(), relays: token.relays.clone() }
+    }
 }
 
 /// The TCP ports behind each service that forwards to one. Several programs can share a service.
@@ -246,6 +263,10 @@ pub enum FleetChange {
         /// The key that signed it.
         signer: PublicKey,
     },
+    /// A relay was added to the fleet's list, or listed with another pin.
+    RelayAdded(RelayRef),
+    /// A relay was removed from the list.
+    RelayRemoved(RelayRef),
     /// A key may sign for the fleet.
     Delegated {
         /// The delegate's key.
@@ -274,6 +295,15 @@ impl FleetChange {
         current.map(|(version, _)| Self::Policy { version }).into_iter().chain(conflicts).collect()
     }
 
+    /// Lists what has happened to the relays between two states of a ledger.
+    pub(crate) fn of_relays(before: &Ledger, after: &Ledger) -> Vec<Self> {
+        let (before, after) = (before.relays(), after.relays());
+        let is_gone = |old: &&RelayRef| after.iter().all(|new| new.authority() != old.authority());
+        let added = after.iter().filter(|relay| !before.contains(relay)).cloned();
+        let removed = before.iter().filter(is_gone).cloned();
+        added.map(Self::RelayAdded).chain(removed.map(Self::RelayRemoved)).collect()
+    }
+
     /// Returns a stable name for events and the audit log.
     #[must_use]
     pub fn label(&self) -> &'static str {
@@ -291,13 +321,15 @@ impl FleetChange {
             Self::Compacted => "compacted",
             Self::Policy { .. } => "policy",
             Self::PolicyConflict { .. } => "policy_conflict",
+            Self::RelayAdded(_) => "relay_added",
+            Self::RelayRemoved(_) => "relay_removed",
             Self::Delegated { .. } => "delegated",
             Self::Dismissed { .. } => "dismissed",
             Self::Rotated { .. } => "rotated",
         }
     }
 
-    /// Returns the node ID, key or policy that the change concerns.
+    /// Returns the node ID, key, relay or policy that the change concerns.
     #[must_use]
     pub fn subject(&self) -> String {
         match self {
@@ -313,6 +345,7 @@ impl FleetChange {
             Self::Delegated { key } | Self::Dismissed { key } | Self::Rotated { key } => {
                 key.to_string()
             }
+            Self::RelayAdded(relay) | Self::RelayRemoved(relay) => relay.to_string(),
             Self::Compacted | Self::Undone(_) => "ledger".to_owned(),
             Self::Policy { .. } | Self::PolicyConflict { .. } => "policy".to_owned(),
         }
@@ -346,11 +379,12 @@ impl fmt::Display for FleetChange {
             Self::Undone(losses) => write!(
                 f,
                 "a key was retired without its latest changes; undone removals: {}, revocations: {}, \
-                 closures: {}{}",
+                 closures: {}{}{}",
                 losses.removals,
                 losses.revocations,
                 losses.closures,
-                if losses.policy { ", and the policy" } else { "" }
+                if losses.policy { ", and the policy" } else { "" },
+                if losses.relays { ", and changes to the relays" } else { "" }
             ),
             Self::Compacted => f.write_str("ledger compacted"),
             Self::Policy { version } => write!(f, "policy version {version} applied"),
@@ -358,6 +392,8 @@ impl fmt::Display for FleetChange {
                 let signer = short_key(signer);
                 write!(f, "conflict: policy version {version} by key {signer} is overridden")
             }
+            Self::RelayAdded(relay) => write!(f, "relay {} added", relay.authority()),
+            Self::RelayRemoved(relay) => write!(f, "relay {} removed", relay.authority()),
             Self::Delegated { key } => write!(f, "delegate {} added", short_key(key)),
             Self::Dismissed { key } => write!(f, "delegate {} dismissed", short_key(key)),
             Self::Rotated { key } => write!(f, "key rotated to {}", short_key(key)),

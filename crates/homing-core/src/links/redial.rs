@@ -18,7 +18,7 @@ pub(crate) enum Goal {
     Peer(NodeId),
     /// A link between both main doors.
     Main(NodeId),
-    /// A link with the node behind a configured peer hint or relay.
+    /// A link with the node behind a peer hint or relay, by the ID of its seed.
     Seed(usize),
     /// A link for DHT requests, which is dialled once and never retried.
     Dht(NodeId),

@@ -42,6 +42,8 @@ fn settings() -> Settings {
         gossip: None,
         references: Default::default(),
         port_prediction: false,
+        token_relays: Default::default(),
+        own_relay: None,
     }
 }
 

@@ -53,6 +53,8 @@ pub(crate) struct Driver {
     verifier: Arc<Verifier>,
     audit: Arc<AuditLog>,
     pub(crate) relay: Option<Arc<RelayRole>>,
+    /// Whether the settings name a relay.
+    has_configured_relay: bool,
     replies: BTreeMap<RequestId, PendingReply>,
     next_request: u64,
     stopping: bool,
@@ -83,6 +85,7 @@ impl Driver {
             verifier: node.attester.verifier.clone(),
             audit,
             relay: node.relay.clone(),
+            has_configured_relay: !node.config.relays.is_empty(),
             replies: BTreeMap::new(),
             next_request: 0,
             stopping: false,
@@ -310,6 +313,11 @@ impl Driver {
             Output::Notify(event) => self.on_notice(event),
             // Most nodes have no subscriber.
             Output::Heard { record, .. } => drop(self.gossiped.send(*record)),
+            Output::FleetRelays(relays) => {
+                let has_relay = self.has_configured_relay || !relays.is_empty();
+                self.health.set("no_relay", !has_relay, String::new);
+                self.transport.set_fleet_relays(relays);
+            }
             Output::Ports(request) => self.transport.ports(request),
             Output::Attestation(AttestationRequest::Challenge(challenge)) => {
                 self.verifier.spawn_challenge(challenge)

@@ -63,10 +63,12 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     let mut defects = start.layers.ignored(&config);
     let home = with_configured_identity(start.home.clone(), start.layers)?;
     check_home(&home)?;
-    startup::apply_routes(&home, start.token, &mut config);
+    let tokens = startup::apply_routes(&home, start.token, &mut config);
+    let mut relays = config.relays.clone();
+    relays.extend(tokens.into_values().flat_map(|token| token.relays));
     let outbound = Outbound::new(start.variables);
-    Proxy::for_relays(&outbound.proxies, &config.relays)?;
-    RelayBook::trusting(&config.relays, outbound.authorities)?;
+    Proxy::for_relays(&outbound.proxies, &relays)?;
+    RelayBook::trusting(&relays, outbound.authorities)?;
     let key = existing_identity(&home)?.unwrap_or_else(identity_file::generate);
     start.layers.check_owner(&config.dht, key.node_id())?;
     let now = Clock::start().now();

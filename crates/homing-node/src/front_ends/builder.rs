@@ -187,7 +187,7 @@ impl Builder {
         home.ensure()?;
         let lock = home.lock()?;
         let fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
-        let proxy = self.install_outbound(&home, &config)?;
+        let proxy = self.install_outbound(&home, &config, &fleets)?;
         let key = load_or_create(&home)?;
         let losses = preflight::losses(&home, &config);
         layers.check_owner(&config.dht, key.node_id())?;
@@ -222,12 +222,19 @@ impl Builder {
     }
 
     /// Applies the proxy and certificate variables, and returns the proxy for relays.
-    fn install_outbound(&self, home: &Home, config: &Config) -> Result<Option<Proxy>, StartError> {
+    fn install_outbound(
+        &self,
+        home: &Home,
+        config: &Config,
+        fleets: &Startup,
+    ) -> Result<Option<Proxy>, StartError> {
         if !self.environment {
             return Ok(None);
         }
         let outbound = Outbound::new(&crate::resources::config::outbound::effective(home)?);
-        let proxy = Proxy::for_relays(&outbound.proxies, &config.relays)?;
+        let joined = fleets.token_relays.values().flat_map(|token| &token.relays);
+        let relays: Vec<_> = config.relays.iter().chain(joined).cloned().collect();
+        let proxy = Proxy::for_relays(&outbound.proxies, &relays)?;
         outbound.install();
         Ok(proxy)
     }
@@ -284,7 +291,8 @@ impl Resources {
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
-        self.health.set("no_relay", self.relays().is_empty(), String::new);
+        let has_relay = !self.relays().is_empty() || !self.fleets.token_relays.is_empty();
+        self.health.set("no_relay", !has_relay, String::new);
         let (core, services) = (self.agent(&transport), self.services());
         let audit = self.open_audit_log().await;
 
@@ -385,7 +393,7 @@ impl Resources {
         let passes = self.fleets.relay_passes(self.clock.now(), &self.key, &self.config);
         let plan = crate::resources::transport::RelayPlan {
             fleet_passes: passes.unwrap_or_default(),
-            fleet_relays: Vec::new(),
+            fleet_relays: self.fleet_relays(),
             own: None,
         };
         let bind = |listen| Transport::bind_with(config(listen), plan.clone());
@@ -413,6 +421,15 @@ impl Resources {
         }
     }
 
+    /// Returns the relays that the core will choose for each fleet.
+    fn fleet_relays(&self) -> Vec<Vec<homing_base::RelayRef>> {
+        if self.relay.is_some() {
+            return Vec::new();
+        }
+        let (rows, tokens) = (&self.contents.stored.fleets, &self.fleets.token_relays);
+        homing_core::fleets::stored_relay_candidates(self.key.node_id(), rows, tokens)
+    }
+
     async fn remember_port(&self, transport: &Transport) {
         let port = transport.udp_port();
         if let Some(port) = port.filter(|port| Some(*port) != self.contents.last_port)
@@ -428,6 +445,8 @@ impl Resources {
             instance: transport.instance(),
             main: transport.main(),
             relays: self.config.relays.clone(),
+            token_relays: self.fleets.token_relays.clone(),
+            own_relay: self.relay.as_ref().map(|role| role.reference().clone()),
             peers: self.config.peers.clone(),
             public: self.config.relay.enabled || self.config.registry.enabled,
             services: self.services(),

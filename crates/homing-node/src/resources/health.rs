@@ -128,8 +128,6 @@ items! {
     "fleet_confirmation_failed" Warning after 5, None,
         "this agent cannot confirm new members of its fleet",
         "check that the fleet's key directory is readable and writable: " HOMING " fleet show";
-    "fleet_relay_unused" Warning after 0, None,
-        "this agent joined a fleet while running and does not use its relay yet", "" HOMING " restart";
     "dht_slow" Warning after 30, None,
         "the DHT is converging slowly around this node",
         "check for churn or packet loss: " HOMING " dht stats";

@@ -219,6 +219,8 @@ impl Mesh {
             gossip: self.options.gossip,
             references: ReferenceSettings::default(),
             port_prediction: false,
+            token_relays: Default::default(),
+            own_relay: None,
         }
     }
 

@@ -11,6 +11,7 @@ pub(super) mod members;
 mod overview;
 mod periods;
 mod policy;
+mod relays;
 mod removals;
 
 use std::path::Path;
@@ -22,7 +23,7 @@ use homing_node::text_file;
 pub(crate) use args::FleetArgs;
 use args::FleetCommand;
 
-use super::{Outcome, launch};
+use super::{Outcome, config, launch};
 use crate::session::{Session, api_error};
 
 /// The state that all fleet commands share.
@@ -41,7 +42,9 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     let has_own_keys = args.keys.is_none();
     let keyring = args.keys.map_or_else(|| Keyring::of(&session.home), Keyring::at);
     let daemon = launch::running(session).await?.and(Some(session.client()?));
-    let admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon));
+    // A damaged configuration must not keep anyone from removing a member.
+    let relays = config::resolved(session, &Vec::new()).map(|c| c.relays).unwrap_or_default();
+    let admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon)).with_relays(relays);
     let mut context = Context { session, daemon, admin, has_own_keys, fleet: args.fleet };
     context.fleet = context.selected(args.command.fleet()).await?;
     let context = &context;
@@ -60,6 +63,7 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
             members::run(session, context.fleet.as_deref(), &tag, watch).await
         }
         FleetCommand::Policy(command) => policy::run(context, command).await,
+        FleetCommand::Relay(command) => relays::run(context, command).await,
         FleetCommand::Remove { agents, ask } => removals::remove(context, agents, ask.yes).await,
         FleetCommand::Readmit { agent } => removals::readmit(context, agent).await,
         FleetCommand::Revoke { invitation, ask } => {

@@ -59,7 +59,12 @@ impl Instance {
 
     /// Returns whether a relay is connected.
     pub(crate) fn is_relayed(&self) -> bool {
-        self.facts.as_ref().is_some_and(|facts| !facts.relays.is_empty())
+        !self.relays().is_empty()
+    }
+
+    /// Lists the relays that are connected.
+    pub(crate) fn relays(&self) -> &[homing_base::RelayRef] {
+        self.facts.as_ref().map_or(&[], |facts| &facts.relays)
     }
 }
 

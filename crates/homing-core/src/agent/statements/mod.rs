@@ -38,7 +38,9 @@ pub(crate) struct Statements {
 impl Statements {
     pub(super) fn new(Setup { now, settings, me, stored, .. }: &mut Setup<'_>) -> Self {
         let lost_store = stored.own_record.is_none() && stored.statements.is_empty();
-        let joins = !settings.relays.is_empty() || !settings.peers.is_empty();
+        let joins = !settings.relays.is_empty()
+            || !settings.peers.is_empty()
+            || settings.token_relays.values().any(|token| !token.relays.is_empty());
         Self {
             trust: Trust::new(*now, *me, std::mem::take(&mut stored.statements)),
             recovery: (lost_store && joins).then(|| Recovery::new(*now)),

@@ -88,6 +88,8 @@ pub(super) fn settings(n: u8, run: u64) -> Settings {
         gossip: None,
         references: Default::default(),
         port_prediction: false,
+        token_relays: Default::default(),
+        own_relay: None,
     }
 }
 
@@ -252,7 +254,7 @@ impl World {
             }
             Output::Close { link, .. } => self.cut(link),
             Output::Heard { .. } | Output::Audit { .. } | Output::AuditLog(_) => {}
-            Output::Ports(_) | Output::Attestation(_) => {}
+            Output::Ports(_) | Output::Attestation(_) | Output::FleetRelays(_) => {}
             Output::Reply { request, answer } => {
                 let twice = self.replies.insert(request.0, answer);
                 assert!(twice.is_none(), "a command was answered twice");

@@ -15,7 +15,7 @@ use homing_api::fleets::{
 use homing_api::peers::Path;
 use homing_api::{ApiError, Schema, Stamp, words};
 use homing_base::fleet::{FleetError, FleetId, short_key};
-use homing_base::{Address, NodeId};
+use homing_base::{Address, NodeId, RelayRef};
 use homing_core::Command;
 use homing_core::access::{Basis, Relation};
 use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry, TrustState};
@@ -245,8 +245,10 @@ impl Node {
             return Err(problem::would_undo(ledger.name(), &losses, false));
         }
         let publish = Command::Fleet(FleetCommand::Publish(ledger.notices().cloned().collect()));
+        let earlier = self.query(|agent| agent.unaware_relays()).await?;
         let published = self.done(ledger.name().as_str(), publish).await;
         let changed = published.map_err(|error| problem::of_update(ledger.name(), error))?.changed;
+        self.wait_for_new_relays(&earlier).await?;
         let is_settled = |fleet: &FleetView| fleet.synced > 0 || fleet.peers == 0;
         let fleet = self.wait_for_fleet(ledger.id(), SYNC_TIMEOUT, &is_settled).await?;
         let confirmed_by = fleet.synced as u64;
@@ -260,6 +262,18 @@ impl Node {
 
     pub(super) async fn fleet(&self, wanted: Option<&str>) -> Result<FleetView, ApiError> {
         select(self.fleet_monitor().refresh().await?, |fleet| &fleet.ledger, wanted)
+    }
+
+    /// Waits briefly until the newly listed relays have their ledger, except the `earlier` ones.
+    async fn wait_for_new_relays(&self, earlier: &[RelayRef]) -> Result<(), ApiError> {
+        let deadline = self.now().mono.after(SYNC_TIMEOUT);
+        loop {
+            let unaware = self.query(|agent| agent.unaware_relays()).await?;
+            if unaware.iter().all(|relay| earlier.contains(relay)) || self.now().mono >= deadline {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Returns the fleet once `done` holds or the timeout has passed.

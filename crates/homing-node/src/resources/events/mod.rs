@@ -240,10 +240,12 @@ fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> E
         C::Closed { invitation } => {
             ("fleet_invitation_closed", None, json!({"invitation": invitation}))
         }
+        C::RelayAdded(relay) => ("fleet_relay_added", None, json!({"relay": relay})),
+        C::RelayRemoved(relay) => ("fleet_relay_removed", None, json!({"relay": relay})),
         C::Undone(lost) => {
             let detail = json!({
                 "removals": lost.removals, "revocations": lost.revocations,
-                "closures": lost.closures, "policy": lost.policy,
+                "closures": lost.closures, "policy": lost.policy, "relays": lost.relays,
             });
             ("fleet_changes_undone", None, detail)
         }

@@ -31,6 +31,7 @@ mod pool;
 mod ports;
 mod proxy;
 pub mod relay_book;
+pub(crate) mod relay_node;
 pub mod relay_pass;
 pub(crate) mod relay_status;
 mod self_check;
@@ -178,7 +179,7 @@ impl Transport {
     }
 
     /// Replaces each fleet's relays; see [`RelayPlan::fleet_relays`].
-    #[allow(dead_code, clippy::unused_self)]
+    #[allow(clippy::unused_self)]
     pub(crate) fn set_fleet_relays(&self, relays: Vec<Vec<RelayRef>>) {
         drop(relays);
     }

@@ -9,7 +9,7 @@ use homing_api::fleets::{
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
-use homing_base::{Name, NodeId};
+use homing_base::{Name, NodeId, RelayRef};
 use homing_core::io::PeerRef;
 use homing_core::limits::PREFIX_DIGITS_MIN;
 
@@ -35,13 +35,21 @@ const RESERVED_NAMES: [&str; 2] = ["address", "id"];
 pub struct Admin<'a> {
     pub(super) keyring: Keyring,
     pub(super) daemon: Option<&'a dyn Daemon>,
+    /// The agent's relays while no daemon is running.
+    pub(super) configured_relays: Vec<RelayRef>,
 }
 
 impl<'a> Admin<'a> {
     /// Signs with the keys in `keyring`. Without a daemon, changes are only stored there.
     #[must_use]
     pub fn new(keyring: Keyring, daemon: Option<&'a dyn Daemon>) -> Self {
-        Self { keyring, daemon }
+        Self { keyring, daemon, configured_relays: Vec::new() }
+    }
+
+    /// Sets the relays that a fleet without a list gets while no daemon is running.
+    #[must_use]
+    pub fn with_relays(self, configured_relays: Vec<RelayRef>) -> Self {
+        Self { configured_relays, ..self }
     }
 
     /// Returns the keyring.
@@ -50,7 +58,8 @@ impl<'a> Admin<'a> {
         &self.keyring
     }
 
-    /// Creates a fleet. With `join`, the agent joins it now or at its next start, tagged `admin`.
+    /// Creates a fleet that lists this agent's relays. With `join`, the agent joins it now or at
+    /// its next start, tagged `admin`.
     pub async fn create(&self, request: &CreateFleet, join: bool) -> Result<Fleet, ApiError> {
         let name = &request.name;
         if RESERVED_NAMES.contains(&name.as_str()) {
@@ -67,6 +76,11 @@ impl<'a> Admin<'a> {
         let mut ledger = Ledger::new(FleetId(key.public()), name.clone());
         let signed = ledger.sign(clock::wall(), &key, ledger.next_policy(policy));
         signed.map_err(|e| problem::of_signing(name, &e))?;
+        let relays = self.relays_of(&ledger).await?;
+        if !relays.is_empty() {
+            let signed = ledger.sign(clock::wall(), &key, ledger.relay_change(&relays, &[]));
+            signed.map_err(|e| problem::of_signing(name, &e))?;
+        }
         self.keyring.add(&key, &ledger)?;
         keyring::write(&self.keyring.file(name, POLICY), text)?;
         let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;

@@ -57,6 +57,7 @@ impl Admin<'_> {
             name: ledger.name().clone(),
             id: ledger.id().to_string(),
             key: ledger.root(),
+            relays: ledger.relays(),
             delegates: ledger
                 .delegates()
                 .map(|(key, name)| delegate(&ledger, *key, name))

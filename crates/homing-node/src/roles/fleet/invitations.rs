@@ -16,6 +16,7 @@ use homing_base::limits::RELAYS_MAX;
 use homing_base::{Name, NodeId, PublicKey, Ticket, Wall};
 
 use super::admin::{Admin, expect_fleet, is_prefix, only};
+use super::relays::for_token;
 use super::startup::parse_token;
 use super::view;
 use crate::handles::problem::fleet as problem;
@@ -62,10 +63,15 @@ impl Admin<'_> {
         let secret = identity_file::generate();
         let invitation = invitation(request, &period, secret.public(), agent.as_ref())?;
         let (mut relays, mut tickets) = (request.relays.clone(), request.peers.clone());
-        if let Some(agent) = agent.filter(|_| relays.is_empty()) {
-            relays = agent.relays.into_iter().map(|link| link.relay).take(RELAYS_MAX).collect();
-            // With a relay, members need not know or stay connected to this agent.
-            tickets.extend(agent.ticket.filter(|_| relays.is_empty() && request.peers.is_empty()));
+        if relays.is_empty() {
+            relays = for_token(&ledger, &secret.public());
+        }
+        if relays.is_empty() {
+            relays = self.relays_of(&ledger).await?;
+        }
+        // With a relay, members need not know or stay connected to this agent.
+        if relays.is_empty() && tickets.is_empty() {
+            tickets.extend(agent.and_then(|agent| agent.ticket));
         }
         if relays.len() > RELAYS_MAX || tickets.len() > TOKEN_PEERS_MAX {
             let message =
@@ -74,14 +80,24 @@ impl Admin<'_> {
         }
         let peers = tickets.iter().map(|text| ticket(text)).collect::<Result<Vec<_>, _>>()?;
         let described = view::invitation(&ledger, &invitation);
-        self.keyring.sign(&mut ledger, |_| Body::Invitation(invitation))?;
+        // Members on a relay that is not listed would be cut off from the others. Only `add_relay`
+        // changes a pin, because a script may pass an old one.
+        let (mut new, listed) = (request.relays.clone(), ledger.relays());
+        new.retain(|relay| listed.iter().all(|other| other.authority() != relay.authority()));
+        let added_relays = if new.is_empty() { new } else { self.additions(&ledger, &new).await? };
+        self.keyring.edit(&mut ledger, |signer| {
+            if !added_relays.is_empty() {
+                signer.sign(|ledger| ledger.relay_change(&added_relays, &[]))?;
+            }
+            signer.sign(|_| Body::Invitation(invitation))
+        })?;
         let invalid = |error| problem::of_signing(ledger.name(), &error);
         let mut token = Token::new(&ledger, secret).map_err(invalid)?;
         (token.relays, token.peers) = (relays, peers);
         let token = token.to_string();
         self.publish(&ledger).await?;
         let invited = Invited { schema: Schema::new(), token, invitation: described };
-        Ok(FullInvited { invited, lasting: period.lasting })
+        Ok(FullInvited { invited, lasting: period.lasting, added_relays })
     }
 
     /// Makes an invitation last longer, or its members stay. It never shortens one.
@@ -106,7 +122,9 @@ impl Admin<'_> {
         let refresh = |old: Token| {
             // An unchanged invitation may be missing from the ledger.
             let Ok(mut new) = Token::new(&ledger, old.secret().clone()) else { return old };
-            (new.relays, new.peers) = (old.relays, old.peers);
+            let listed = for_token(&ledger, &new.invitation().key);
+            new.relays = if listed.is_empty() { old.relays } else { listed };
+            new.peers = old.peers;
             new
         };
         Ok(ExtendedInvitation {

@@ -57,6 +57,7 @@ pub(super) fn between(before: &Ledger, after: &Ledger, roster: &[RosterEntry]) -
         .collect();
     let policy = before.policy().filter(|_| counts.policy);
     descriptions.extend(policy.map(|(version, _)| format!("version {version} of the policy")));
+    descriptions.extend(counts.relays.then(|| "changes to the list of relays".to_owned()));
     FleetLosses {
         schema: Schema::new(),
         descriptions,
@@ -111,7 +112,7 @@ pub(super) fn is_dismissed(ledger: &Ledger, delegate: PublicKey) -> bool {
     ledger.authority().map(Notice::body).any(ends)
 }
 
-/// Returns the notices that give `after` back what it has lost, except for the policy.
+/// Returns the notices that give `after` back what it has lost, except for the policy and relays.
 fn lost_bodies(before: &Ledger, after: &Ledger) -> Vec<Body> {
     if before.losses(after).is_empty() {
         return Vec::new();
@@ -160,6 +161,9 @@ impl Signer<'_> {
             self.sign_all(self.ledger.retention(ids))?;
         }
         self.sign_all(lost_bodies(before, self.ledger))?;
+        if before.losses(self.ledger).relays {
+            self.sign_all(before.relay_history())?;
+        }
         match before.policy().filter(|_| before.losses(self.ledger).policy) {
             Some((_, policy)) => self.sign(|ledger| ledger.next_policy(policy.clone())),
             None => Ok(()),

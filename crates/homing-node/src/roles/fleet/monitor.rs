@@ -13,8 +13,8 @@ use tracing::{info, warn};
 
 use super::keyring::{Keyring, may_administer};
 use super::policy_conflict::describe_conflict;
+use super::view;
 use super::warnings::{self, Reminders, Warning};
-use super::{routes, view};
 use crate::handles::dialer::Dialer;
 use crate::handles::problem::fleet::is_untimely;
 use crate::resources::events::Events;
@@ -126,12 +126,6 @@ impl Monitor {
         report("fleet_unreachable", &|fleet| {
             valid_membership(fleet).filter(|_| fleet.peers == 0 && !fleet.administered)?;
             Some("removals and policy changes cannot arrive".to_owned())
-        });
-        report("fleet_relay_unused", &|fleet| {
-            let route = routes::read(&self.home).remove(&fleet.ledger.id().to_string())?;
-            let relay =
-                route.relays.first().filter(|_| self.dialer.transport.relays().is_empty())?;
-            Some(format!("members behind a NAT need {}", relay.authority()))
         });
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use homing_api::ApiError;
 use homing_base::fleet::{FleetId, Token};
-use homing_base::limits::RELAYS_MAX;
-use homing_base::{Name, RelayRef};
+use homing_base::{Name, RelayRef, Wall};
+use homing_core::io::TokenRelays;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -64,16 +64,16 @@ impl Route {
         self.source.as_ref().is_none_or(|source| source.invitation == invitation)
     }
 
-    /// Adds the route after the user's own settings.
+    /// Adds the name and the peers after the user's own settings.
     pub(super) fn apply(&self, config: &mut Config) {
         config.name = config.name.take().or_else(|| self.name.clone());
         config.peers.extend(self.peers.iter().filter_map(|text| peer_hint(text).ok()));
-        for relay in self.relays.iter().filter(|_| !config.relay.enabled) {
-            let known = config.relays.iter().any(|other| other.authority() == relay.authority());
-            if !known && config.relays.len() < RELAYS_MAX {
-                config.relays.push(relay.clone());
-            }
-        }
+    }
+
+    /// Returns the relays in the form that the core takes.
+    pub(super) fn token_relays(&self) -> TokenRelays {
+        let signed = Wall(self.source.as_ref().map_or(0, |source| source.dates_ms.1));
+        TokenRelays { signed, relays: self.relays.clone() }
     }
 }
 

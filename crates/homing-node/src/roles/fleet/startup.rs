@@ -9,7 +9,7 @@ use homing_api::{ApiError, Code};
 use homing_base::fleet::{FleetId, Notice, Token};
 use homing_base::{IdentityKey, Now, PublicKey, RelayRef};
 use homing_core::fleets::Fleets;
-use homing_core::io::{FleetCommand, FleetView};
+use homing_core::io::{FleetCommand, FleetView, TokenRelays};
 use homing_core::{Answer, Command};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
@@ -202,11 +202,13 @@ pub(crate) struct Startup {
     has_identity: bool,
     /// The token file that the environment names.
     environment_file: Option<PathBuf>,
+    /// The relays from this token and earlier ones.
+    pub(crate) token_relays: BTreeMap<FleetId, TokenRelays>,
 }
 
 impl Startup {
     /// Takes the staged token or, with `environment`, the one from the environment. Adds the
-    /// relays, peers and name from this and earlier tokens to `config`.
+    /// peers and name from this and earlier tokens to `config`.
     pub(crate) fn prepare(
         home: &Home,
         layers: &Layers,
@@ -230,8 +232,8 @@ impl Startup {
         };
         unstage(home);
         let token = token?;
-        apply_routes(home, token.as_ref(), config);
         Ok(Self {
+            token_relays: apply_routes(home, token.as_ref(), config),
             ephemeral: layers.ephemeral(),
             is_member: false,
             is_superseded: token.as_ref().is_some_and(|token| is_superseded(home, token)),
@@ -338,11 +340,33 @@ pub(crate) fn rehearse(
     fleets.views(now).pop().ok_or_else(|| problem::fleet::unknown(None))
 }
 
-/// Adds the relays, peers and name from `token` and from earlier tokens to `config`.
-pub(crate) fn apply_routes(home: &Home, token: Option<&Token>, config: &mut Config) {
-    let given = token.filter(|token| !is_superseded(home, token)).map(Route::of);
-    let stored = routes::read(home).into_values().filter(|route| Some(route) != given.as_ref());
-    given.clone().into_iter().chain(stored).for_each(|route| route.apply(config));
+/// Adds the peers and name from `token` and from earlier tokens to `config`, and returns their
+/// relays.
+pub(crate) fn apply_routes(
+    home: &Home,
+    token: Option<&Token>,
+    config: &mut Config,
+) -> BTreeMap<FleetId, TokenRelays> {
+    let given = token.filter(|token| !is_superseded(home, token));
+    let given = given.map(|token| (token.ledger().id(), Route::of(token)));
+    let stored = routes::read(home).into_iter();
+    let stored = stored.filter_map(|(id, route)| Some((id.parse::<FleetId>().ok()?, route)));
+    let stored = stored.filter(|entry| Some(entry) != given.as_ref());
+    let mut all = BTreeMap::<FleetId, TokenRelays>::new();
+    for (id, route) in given.clone().into_iter().chain(stored) {
+        route.apply(config);
+        if route.relays.is_empty() {
+            continue;
+        }
+        // The earlier token's relays stay until the core has accepted the new one.
+        let known = &mut all.entry(id).or_insert_with(|| route.token_relays()).relays;
+        for relay in route.relays {
+            if known.iter().all(|other| other.authority() != relay.authority()) {
+                known.push(relay);
+            }
+        }
+    }
+    all
 }
 
 /// Returns whether a start ignores an outdated `token` from the environment, because the agent has
@@ -395,12 +419,7 @@ pub(crate) async fn join(
     token: &Token,
     ephemeral: bool,
 ) -> Result<Join, ApiError> {
-    let mut offered = token.clone();
-    if is_superseded(home, token) {
-        // The core contacts a token's relays even if it ignores the token.
-        offered.relays.clear();
-    }
-    let answer = agent.command(SUBJECT, command(&offered, ephemeral)).await?;
+    let answer = agent.command(SUBJECT, command(token, ephemeral)).await?;
     let join = Join::record(agent, home, token, &answer).await?;
     for hint in join.route.peers.iter().filter_map(|ticket| peer_hint(ticket).ok()) {
         // This fails for the agent's own ticket.

@@ -1,28 +1,83 @@
-//! Admits the members of certain fleets to a relay.
+//! Admits the members of certain fleets to a relay, and the nodes of those fleets' other relays.
 //!
 //! The relay's own agent follows the ledgers of its clients' fleets, so it knows about removals.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
 use homing_base::fleet::{FleetError, FleetId, Ledger};
-use homing_base::{NodeId, Now};
+use homing_base::{NodeId, Now, RelayRef};
 use homing_core::Agent;
+use parking_lot::Mutex;
 
 use super::fleet_pass::FleetPass;
 use crate::handles::agent::AgentHandle;
+use crate::resources::transport::relay_node;
+
+/// The interval at which the lists are read, and relays with an unknown node are asked for it.
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which all listed relays are asked, because one may have a new identity.
+const NODE_REFRESH: Duration = Duration::from_secs(60);
 
 /// The fleets whose members may use a relay.
 #[derive(Clone, Debug)]
 pub(crate) struct FleetAccess {
     pub(crate) fleets: Vec<FleetId>,
     pub(crate) agent: AgentHandle,
+    /// The node of each listed relay that has answered.
+    relay_nodes: Arc<Mutex<BTreeMap<RelayRef, NodeId>>>,
 }
 
 impl FleetAccess {
+    /// Starts to follow the fleets' lists of relays, until the agent stops.
+    pub(crate) fn start(fleets: &[FleetId], agent: &AgentHandle) -> Self {
+        let access =
+            Self { fleets: fleets.to_vec(), agent: agent.clone(), relay_nodes: Arc::default() };
+        agent.spawn(access.clone().follow_relays());
+        access
+    }
+
+    async fn follow_relays(self) {
+        let mut refreshed = self.agent.now().mono;
+        while let Some(mut relays) = self.listed_relays().await {
+            self.relay_nodes.lock().retain(|relay, _| relays.contains(relay));
+            let now = self.agent.now().mono;
+            if now.since(refreshed) < NODE_REFRESH {
+                relays.retain(|relay| !self.relay_nodes.lock().contains_key(relay));
+            } else {
+                refreshed = now;
+            }
+            join_all(relays.into_iter().map(|relay| self.learn_node(relay))).await;
+            tokio::time::sleep(LIST_INTERVAL).await;
+        }
+    }
+
+    async fn listed_relays(&self) -> Option<Vec<RelayRef>> {
+        let fleets = self.fleets.clone();
+        let listed = self.agent.query(move |agent| {
+            let ledgers = fleets.iter().filter_map(|fleet| agent.fleet_ledger(*fleet));
+            ledgers.flat_map(Ledger::relays).collect::<Vec<_>>()
+        });
+        listed.await.ok()
+    }
+
+    async fn learn_node(&self, relay: RelayRef) {
+        if let Ok(node) = relay_node::fetch(&relay).await {
+            self.relay_nodes.lock().insert(relay, node);
+        }
+    }
+
     /// Checks a client. The denial lists the fleet IDs, which prompts members to send their proof.
     pub(super) async fn check(
         &self,
         client: NodeId,
         pass: Option<FleetPass>,
     ) -> Result<(), String> {
+        if self.relay_nodes.lock().values().any(|node| *node == client) {
+            return Ok(());
+        }
         let (now, fleets) = (self.agent.now(), self.fleets.clone());
         let pass = pass.filter(|FleetPass { membership, .. }| {
             membership.node_id() == client && fleets.contains(&membership.fleet())

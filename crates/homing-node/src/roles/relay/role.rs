@@ -60,7 +60,7 @@ impl RelayRole {
     /// Admits the members of these fleets in addition to the allow-list.
     pub(crate) fn admit_fleets(&self, fleets: &[FleetId], agent: &AgentHandle) {
         if let Some(server) = self.server().as_ref().filter(|_| !fleets.is_empty()) {
-            server.admit_fleets(FleetAccess { fleets: fleets.to_vec(), agent: agent.clone() });
+            server.admit_fleets(FleetAccess::start(fleets, agent));
         }
     }
 

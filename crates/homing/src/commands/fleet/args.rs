@@ -60,7 +60,7 @@ pub(super) enum FleetCommand {
     /// List this agent's fleets
     #[command(alias = "ls", after_help = help_text!("fleet-list"))]
     List,
-    /// Show a fleet's ID, invitations, delegates, removals and size
+    /// Show a fleet's ID, relays, invitations, delegates, removals and size
     #[command(alias = "invitations", after_help = help_text!("fleet-show"))]
     Show(Selection),
     /// List members with their tags, location and version
@@ -78,6 +78,9 @@ pub(super) enum FleetCommand {
     /// Show, change or test the access policy
     #[command(subcommand, arg_required_else_help = true)]
     Policy(PolicyCommand),
+    /// List, add or remove the fleet's relays
+    #[command(subcommand, alias = "relays", arg_required_else_help = true)]
+    Relay(RelayCommand),
     /// Remove members and close their streams
     #[command(alias = "rm", after_help = help_text!("fleet-remove"))]
     Remove {
@@ -177,6 +180,29 @@ pub(super) enum PolicyCommand {
         /// Test this file instead of the current policy
         #[arg(long, value_name = "FILE", alias = "file")]
         policy: Option<PathBuf>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum RelayCommand {
+    /// List the relays with their state at this agent
+    #[command(alias = "ls", after_help = help_text!("fleet-relay-list"))]
+    List(Selection),
+    /// Add a relay, or replace the pin of a listed one
+    #[command(after_help = help_text!("fleet-relay-add"))]
+    Add {
+        /// The URL that the relay prints when it starts
+        #[arg(value_name = "URL")]
+        relay: RelayRef,
+        /// Do not check that the relay answers
+        #[arg(long)]
+        no_check: bool,
+    },
+    /// Remove a relay, so that members move to the others
+    #[command(alias = "rm", after_help = help_text!("fleet-relay-remove"))]
+    Remove {
+        /// Its URL, or its host and port
+        relay: String,
     },
 }
 
@@ -288,7 +314,7 @@ pub(super) struct InviteArgs {
     /// How long a membership lasts between renewals [default: 24h; with --uses, as the invitation]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     pub(super) lifetime: Option<Duration>,
-    /// A relay for new members; may be repeated [default: this agent's]
+    /// A relay for the token, which the fleet then lists; may be repeated [default: the fleet's]
     #[arg(long, value_name = "URL")]
     pub(super) relay: Vec<RelayRef>,
     /// A member to join through; may be repeated [default: this agent, if there is no relay]
@@ -307,6 +333,7 @@ impl FleetCommand {
             | Self::Rotate { selection, .. }
             | Self::Compact { selection, .. }
             | Self::Export(selection)
+            | Self::Relay(RelayCommand::List(selection))
             | Self::Policy(
                 PolicyCommand::Show { selection, .. } | PolicyCommand::Edit(selection),
             ) => selection.selected.clone(),

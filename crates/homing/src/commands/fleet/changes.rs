@@ -33,6 +33,8 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
         ("key", context.admin.keyring().key_file(name).display().to_string()),
         ("policy", policy),
     ];
+    let relays = context.admin.ledger(Some(&fleet.id)).await?.relays();
+    pairs.extend(relays.iter().map(|relay| ("relay", relay.authority().to_owned())));
     pairs.extend(fleet.membership.iter().map(|own| ("this agent", join_flags::describe(own))));
     let text = || format!("{} created fleet {name}\n{}", out.good("✓"), fields(&pairs));
     out.result(&fleet, || vec![fleet.id.clone()], text);

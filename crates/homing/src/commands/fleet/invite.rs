@@ -14,14 +14,10 @@ use homing_node::fleet::startup;
 use super::Context;
 use super::args::InviteArgs;
 use super::periods::terms;
-use crate::commands::{OK, Outcome, config};
+use crate::commands::{OK, Outcome};
 use crate::output;
 
 pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
-    let relays = match context.daemon {
-        None if args.relay.is_empty() => config::resolved(context.session, &Vec::new())?.relays,
-        _ => args.relay,
-    };
     let counter = match &args.counter {
         Some(agent) => Some(counter_key(context, agent).await?),
         None => None,
@@ -37,7 +33,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         may_offer: args.may_offer,
         membership_lifetime_s: args.lifetime.map(|duration| duration.as_secs()),
         counter,
-        relays,
+        relays: args.relay,
         peers: args.peer,
     });
     request.window_s = args.period.window_s();
@@ -53,6 +49,11 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         invitation.fleet,
         terms(invitation, full.lasting)
     ));
+    for relay in &full.added_relays {
+        let (relay, fleet) = (relay.authority(), &invitation.fleet);
+        context
+            .advise(&format!("note: added relay {relay} to fleet {fleet}; all members may use it"));
+    }
     let token = startup::parse_token(&invited.token)?;
     if full.lasting && !(context.daemon.is_some() && context.has_own_keys) {
         context.advise(&who_confirms(&token));

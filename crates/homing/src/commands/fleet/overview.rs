@@ -76,6 +76,7 @@ fn text(details: &FullFleetDetails) -> String {
         let folded = if usage.folded == 0 { "" } else { &folded };
         ("ledger", format!("{}% full: {size}, {notices}{folded}", usage.percent))
     }));
+    pairs.extend(details.relays.iter().map(|relay| ("relay", relay.authority().to_owned())));
     pairs.extend(details.delegates.iter().map(|full| ("delegate", delegate(full))));
     let mut removals: Vec<_> = details.removals.iter().collect();
     removals.sort_by_key(|removal| Reverse(removal.at));

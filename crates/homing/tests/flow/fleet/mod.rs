@@ -9,6 +9,7 @@ mod losses;
 mod members;
 mod names;
 mod policy;
+mod relays;
 mod removals;
 mod scale;
 mod token_files;

@@ -59,7 +59,7 @@ fn of_two_tokens_the_one_issued_later_is_newer_even_if_it_expires_first() {
     let mut admin = Home::new();
     admin.json(&["fleet", "create", "research"]);
     admin.start(&[&["--hostname", "laptop"], &LOOPBACK[..]].concat());
-    let old = invite(&admin, &["--tag", "old", "--relay", "https://127.0.0.1:9/"]);
+    let old = invite(&admin, &["--tag", "old"]);
     let (worker, new) = (Home::new(), invite(&admin, &["--tag", "new", "--expires", "1d"]));
     worker.json(&[&["up", "--join", &new], &LOOPBACK[..]].concat());
     let tags = || worker.json(&["fleet", "list"])["fleets"][0]["membership"]["tags"].clone();

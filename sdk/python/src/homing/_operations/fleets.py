@@ -120,6 +120,24 @@ class FleetOperations(Operations):
         request = post("/v1/fleets/revoke", invitation=invitation, fleet=fleet)
         return await self._call(models.FleetChange, request)
 
+    async def fleet_relays(self, fleet: str | None = None) -> models.FleetRelays:
+        """Lists a fleet's relays with their state at this agent."""
+        return await self._call(models.FleetRelays, get("/v1/fleets/relays", fleet=fleet))
+
+    async def add_fleet_relay(
+        self, relay: str, *, fleet: str | None = None, no_check: bool = False
+    ) -> models.FleetChange:
+        """Adds a relay by its URL, or replaces the one with the same host and port."""
+        request = post("/v1/fleets/relays", relay=relay, fleet=fleet, no_check=no_check)
+        return await self._call(models.FleetChange, request)
+
+    async def remove_fleet_relay(
+        self, relay: str, *, fleet: str | None = None
+    ) -> models.FleetChange:
+        """Removes a relay by its URL or its host and port, unless it is the last one."""
+        request = post("/v1/fleets/relays/remove", relay=relay, fleet=fleet)
+        return await self._call(models.FleetChange, request)
+
     async def compact_fleet(
         self, fleet: str | None = None, *, forget_before: float | None = None, force: bool = False
     ) -> models.FleetChange:

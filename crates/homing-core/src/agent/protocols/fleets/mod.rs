@@ -8,6 +8,7 @@ mod lookups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
+use homing_base::fleet::{Ledger, Notice};
 use homing_base::{Mono, NodeId, Record};
 
 use super::{Budget, Protocol, gossip};
@@ -16,10 +17,10 @@ use crate::agent::context::{Context, Part};
 use crate::agent::state::Setup;
 use crate::audit::entry::{Fact, FleetFact};
 use crate::fleets::limits::{MEMBERS_CACHED_MAX, STARTUP};
-use crate::fleets::wire::FleetMessage;
+use crate::fleets::wire::{Exchange, FleetMessage};
 use crate::fleets::{Fleets, FleetsOutput, Interest, PeerInfo};
 use crate::io::{
-    Answer, Batch, Event, FleetChange, FleetCommand, FleetEvent, LinkId, RequestId, Write,
+    Answer, Batch, Event, Failure, FleetChange, FleetCommand, FleetEvent, LinkId, RequestId, Write,
 };
 use crate::message::Message;
 pub(crate) use contacts::wanted_members;
@@ -42,6 +43,7 @@ impl FleetState {
         let mut machine =
             Fleets::new(*now, key.clone(), settings.public, settings.software.clone());
         machine.restore(*now, &stored.fleets);
+        machine.set_token_relays(settings.token_relays.clone());
         machine.handle_wakeup(*now);
         Self {
             machine,
@@ -133,6 +135,11 @@ impl Protocol for Context<'_, FleetState> {
             self.emit(Change::PromoteLink(link));
             return self.emit(Change::Redeliver { link, peer, message });
         }
+        let has_notices = matches!(&message,
+            FleetMessage::About(_, Exchange::Notices { notices, .. }) if !notices.is_empty());
+        if has_notices || self.dialer.unaware_relays().next().is_some() {
+            self.emit(Change::LedgersCompared);
+        }
         self.update_peer(peer);
         self.own().machine.handle_message(now, peer, message);
         self.pump();
@@ -150,16 +157,10 @@ impl Context<'_, FleetState> {
         let changed = match command {
             FleetCommand::Join { token, ephemeral } => {
                 *startup_ends = now.mono.after(STARTUP);
-                let joined = active.and_then(|()| machine.join(now, &token, name, ephemeral));
-                if joined.is_ok() {
-                    for relay in token.relays {
-                        self.emit(Change::AddRelay(relay));
-                    }
-                }
-                joined
+                active.and_then(|()| machine.join(now, &token, name, ephemeral))
             }
             FleetCommand::Leave(fleet) => active.map(|()| machine.leave(fleet)),
-            FleetCommand::Publish(notices) => active.and_then(|()| machine.publish(now, notices)),
+            FleetCommand::Publish(notices) => active.and_then(|()| self.publish(notices)),
             FleetCommand::Confirm(notices) => active.map(|()| machine.confirm(now, notices)),
             FleetCommand::Roster { fleet, after } => match machine.list(now, request, fleet, after)
             {
@@ -177,6 +178,22 @@ impl Context<'_, FleetState> {
         };
         self.tick();
         self.finish(request, changed.map(|changed| Answer::Done { changed }));
+    }
+
+    /// Publishes notices, and has the relays that they add told about the fleet.
+    fn publish(&mut self, notices: Vec<Notice>) -> Result<bool, Failure> {
+        let (now, id) = (self.now, notices.first().map(Notice::fleet));
+        let machine = &mut self.own().machine;
+        let listed = |machine: &Fleets| {
+            id.and_then(|id| machine.ledger(id)).map(Ledger::relays).unwrap_or_default()
+        };
+        let before = listed(machine);
+        let changed = machine.publish(now, notices)?;
+        let added = listed(machine).into_iter().filter(|relay| !before.contains(relay));
+        for (id, relay) in added.filter_map(|relay| Some((id?, relay))) {
+            self.emit(Change::RelayListed(id, relay));
+        }
+        Ok(changed)
     }
 
     /// Reports a peer's link to the protocol, staying on the same link for as long as it works.

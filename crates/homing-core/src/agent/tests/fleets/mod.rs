@@ -5,6 +5,7 @@ mod handshakes;
 mod lifecycle;
 mod link_changes;
 mod names;
+mod relays;
 mod years;
 
 use homing_base::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};

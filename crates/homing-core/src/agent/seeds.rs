@@ -1,0 +1,69 @@
+//! Chooses the relays whose nodes this agent stays linked to because of its fleets.
+//!
+//! A member links to one relay of a fleet with a list, and such a relay links to all the others.
+//! The relays themselves are chosen in `crate::fleets`, and `dialer` keeps up the links.
+
+use homing_base::RelayRef;
+
+use super::dialer::{Purpose, is_reached};
+use super::state::State;
+use crate::fleets::RelayCandidates;
+use crate::links::redial::Goal;
+
+/// The failed attempts after which a member also links to the next relay.
+const FAILURES_MAX: u32 = 2;
+/// The number of a fleet's relays that the transport uses.
+const RELAYS_USED: usize = 2;
+
+/// The relays to link to.
+#[derive(Default)]
+pub(super) struct Choice {
+    pub relays: Vec<(RelayRef, Purpose)>,
+    /// Whether some fleet has no link to a chosen relay yet, so that an earlier one must stay.
+    pub is_moving: bool,
+}
+
+pub(super) fn choose(state: &State, fleets: &[RelayCandidates]) -> Choice {
+    let mut choice = Choice::default();
+    if let Some(own) = &state.settings.own_relay {
+        let joined = fleets.iter().flat_map(|fleet| &fleet.relays).cloned();
+        let others = state.fleets.machine.peered_relays(own).into_iter().chain(joined);
+        let others = others.filter(|relay| relay.authority() != own.authority());
+        choice.relays.extend(others.map(|relay| (relay, Purpose::Peering)));
+        return choice;
+    }
+    for fleet in fleets {
+        let chosen = for_member(state, fleet);
+        choice.is_moving |= !chosen.iter().any(|relay| is_linked(state, relay));
+        choice.relays.extend(chosen.into_iter().map(|relay| (relay.clone(), Purpose::Home)));
+    }
+    choice
+}
+
+fn for_member<'a>(state: &State, fleet: &'a RelayCandidates) -> Vec<&'a RelayRef> {
+    let in_use = state.instance.relays();
+    let is_in_use = |relay: &&RelayRef| in_use.iter().any(|r| r.authority() == relay.authority());
+    // While no relay is connected, as at the start, a dial need not wait for one.
+    let (mut relays, others): (Vec<_>, Vec<_>) = fleet.relays.iter().partition(is_in_use);
+    let used = relays.len();
+    relays.extend(others);
+    let count = if fleet.peered {
+        1 + relays.iter().take_while(|relay| is_failing(state, relay)).count()
+    } else if used == 0 {
+        RELAYS_USED
+    } else {
+        used
+    };
+    relays.truncate(count);
+    relays
+}
+
+fn is_linked(state: &State, relay: &RelayRef) -> bool {
+    state.dialer.seed_at(relay).is_some_and(|seed| is_reached(state, Goal::Seed(seed.id)))
+}
+
+fn is_failing(state: &State, relay: &RelayRef) -> bool {
+    let goal = state.dialer.seed_at(relay).map(|seed| Goal::Seed(seed.id));
+    let redial = goal.and_then(|goal| state.dialer.goals.get(&goal));
+    redial.is_some_and(|redial| redial.failures() >= FAILURES_MAX) && !is_linked(state, relay)
+}

@@ -1,0 +1,109 @@
+//! Chooses the relays that this node uses for each fleet, and those that its own relay peers with.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use homing_base::fleet::{FleetId, Ledger, Token, rank_relays};
+use homing_base::{NodeId, RelayRef};
+
+use super::Fleets;
+use super::limits::PEERED_RELAYS_MAX;
+use super::rows::involved_ledgers;
+use crate::io::TokenRelays;
+
+/// Returns what [`Fleets::relay_candidates`] will, for a transport that starts before the agent.
+#[must_use]
+pub fn stored_relay_candidates(
+    me: NodeId,
+    rows: &BTreeMap<Vec<u8>, Vec<u8>>,
+    tokens: &BTreeMap<FleetId, TokenRelays>,
+) -> Vec<Vec<RelayRef>> {
+    let all = candidates(me, involved_ledgers(rows).iter(), tokens);
+    all.into_iter().map(|fleet| fleet.relays).collect()
+}
+
+/// The relays that a node may use for one fleet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RelayCandidates {
+    /// The relays, in this node's order of preference.
+    pub relays: Vec<RelayRef>,
+    /// Whether the fleet has a signed list, so that its relays peer with each other.
+    pub peered: bool,
+}
+
+impl Fleets {
+    /// Sets the relays of the tokens that this agent has joined with, or is about to.
+    pub fn set_token_relays(&mut self, tokens: BTreeMap<FleetId, TokenRelays>) {
+        self.token_relays = tokens;
+    }
+
+    /// Takes the relays of a token that has been accepted, unless a later one has named others.
+    pub(super) fn adopt_relays(&mut self, token: &Token, is_in_force: bool) {
+        let (id, new) = (token.ledger().id(), TokenRelays::of(token));
+        let is_latest = self.token_relays.get(&id).is_none_or(|old| old.signed <= new.signed);
+        if !new.relays.is_empty() && (is_in_force || is_latest) {
+            self.token_relays.insert(id, new);
+        }
+    }
+
+    /// Lists the candidates of each fleet that this agent has joined, is joining or administers.
+    #[must_use]
+    pub fn relay_candidates(&self) -> Vec<RelayCandidates> {
+        let ledgers = self.involved().map(|(_, fleet)| &fleet.directory.ledger);
+        candidates(self.me, ledgers, &self.token_relays)
+    }
+
+    /// Lists the other relays of the fleets that list `own`. Larger fleets come first.
+    #[must_use]
+    pub fn peered_relays(&self, own: &RelayRef) -> Vec<RelayRef> {
+        let mut fleets: Vec<_> = self.fleets.values().map(|fleet| &fleet.directory).collect();
+        fleets.sort_by_key(|directory| Reverse(directory.len()));
+        let is_own = |relay: &RelayRef| relay.authority() == own.authority();
+        let lists = fleets.into_iter().map(|directory| directory.ledger.relays());
+        let mut peers = Vec::new();
+        for relay in lists.filter(|list| list.iter().any(is_own)).flatten() {
+            if !is_own(&relay) && !peers.contains(&relay) && peers.len() < PEERED_RELAYS_MAX {
+                peers.push(relay);
+            }
+        }
+        peers
+    }
+
+    /// Returns whether a connected peer has confirmed that it has this node's ledger of a fleet.
+    #[must_use]
+    pub fn is_in_sync(&self, peer: NodeId, id: FleetId) -> bool {
+        let theirs = self.peers.get(&peer).and_then(|peer| peer.follows.get(&id));
+        theirs.zip(self.ledger(id)).is_some_and(|(digest, ledger)| *digest == ledger.digest())
+    }
+}
+
+fn candidates<'a>(
+    me: NodeId,
+    ledgers: impl Iterator<Item = &'a Ledger>,
+    tokens: &BTreeMap<FleetId, TokenRelays>,
+) -> Vec<RelayCandidates> {
+    let mut known: BTreeMap<_, _> = tokens.keys().map(|id| (*id, None)).collect();
+    known.extend(ledgers.map(|ledger| (ledger.id(), Some(ledger))));
+    let all = known.into_iter().map(|(id, ledger)| of_fleet(me, ledger, tokens.get(&id)));
+    all.filter(|fleet| !fleet.relays.is_empty()).collect()
+}
+
+/// Ranks the list, and appends the token's relays unless the list has newer news of them. A member
+/// that was away while all its relays were replaced therefore recovers with a new token.
+fn of_fleet(me: NodeId, ledger: Option<&Ledger>, token: Option<&TokenRelays>) -> RelayCandidates {
+    let mut relays = ledger.map(Ledger::relays).unwrap_or_default();
+    let peered = !relays.is_empty();
+    rank_relays(&me.0, &mut relays);
+    let Some(token) = token else { return RelayCandidates { relays, peered } };
+    for relay in &token.relays {
+        let changed = ledger.and_then(|ledger| ledger.relay_changed(relay));
+        if changed.is_some_and(|at| at >= token.signed) {
+            continue;
+        }
+        match relays.iter().position(|known| known.authority() == relay.authority()) {
+            Some(index) => relays[index].clone_from(relay),
+            None => relays.push(relay.clone()),
+        }
+    }
+    RelayCandidates { relays, peered }
+}

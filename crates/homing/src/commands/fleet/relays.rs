@@ -1,0 +1,53 @@
+//! `homing fleet relay`: shows and changes a fleet's list of relays.
+
+use homing_api::HOMING;
+use homing_api::fleet_relays::{AddFleetRelay, RemoveFleetRelay};
+
+use super::Context;
+use super::args::RelayCommand;
+use super::changes::report;
+use crate::commands::{OK, Outcome};
+use crate::render::{Table, words};
+
+pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome {
+    let fleet = context.fleet.clone();
+    match command {
+        RelayCommand::List(_) => return list(context).await,
+        RelayCommand::Add { relay, no_check } => {
+            let label = relay.authority().to_owned();
+            let change = context.admin.add_relay(&AddFleetRelay { fleet, relay, no_check }).await?;
+            let what = if change.changed { "added relay" } else { "already has relay" };
+            report(context, &change, &format!("{what} {label}"));
+        }
+        RelayCommand::Remove { relay } => {
+            let request = RemoveFleetRelay { fleet, relay };
+            let change = context.admin.remove_relay(&request).await?;
+            report(context, &change, &format!("removed relay {}", request.relay));
+            context.advise(
+                "A host whose token names only this relay needs it to join, or to return after an \
+                 absence. Keep it running for them, or give them a new token.",
+            );
+        }
+    }
+    Ok(OK)
+}
+
+async fn list(context: &Context<'_>) -> Outcome {
+    let list = context.admin.relays(context.fleet.as_deref()).await?;
+    if !list.signed && !list.relays.is_empty() {
+        context.advise(&format!(
+            "note: fleet {} has no signed list, so these are this agent's relays; to sign one: \
+             {HOMING} fleet relay add URL",
+            list.fleet
+        ));
+    }
+    let urls = || list.relays.iter().map(|relay| relay.relay.to_string()).collect();
+    context.session.finish(&list, urls, || {
+        Table::of(&list.relays)
+            .column("RELAY", |r| &r.label)
+            .column("STATE", |r| &r.state)
+            .list("RTT", |r| r.latency_ms.map(words::millis))
+            .notes(|r| r.error.clone())
+            .render_or(&format!("no relays yet; to add one: {HOMING} fleet relay add URL\n"))
+    })
+}

@@ -1,0 +1,57 @@
+//! The signed list of relays.
+
+use serde_json::{Value, json};
+
+use super::{LOOPBACK, invite, member, ping};
+use crate::support::{Home, agent, relay};
+
+/// Returns one field of each relay in the output of `info` or `fleet relay list`.
+fn each(output: &Value, field: &str) -> Value {
+    output["relays"].as_array().unwrap().iter().map(|relay| relay[field].clone()).collect()
+}
+
+#[test]
+fn members_move_to_a_new_relay_without_a_restart_or_a_new_token() {
+    let ((mut first, old), (_second, new)) = (relay(), relay());
+    let admin = agent("laptop", &old);
+    admin.json(&["fleet", "create", "research"]);
+    let token = invite(&admin, &[]);
+    let (a, mut b) = (member("a", &token), member("b", &token));
+
+    admin.until_ok(&["fleet", "relay", "add", &new]);
+    a.until_json(&["fleet", "relay", "list"], |list| {
+        each(list, "state") == json!(["connected", "connected"])
+    });
+    admin.json(&["fleet", "relay", "remove", &old]);
+    for home in [&a, &b] {
+        home.until_json(&["info"], |info| each(info, "relay") == json!([new]));
+    }
+    first.kill();
+    ping(&a, "b.research");
+
+    b.kill();
+    b.start(&[&["--hostname", "b", "--join", &token], &LOOPBACK[..]].concat());
+    ping(&b, "a.research");
+    assert_eq!(each(&b.json(&["info"]), "relay"), json!([new]));
+}
+
+#[test]
+fn the_list_can_be_changed_without_a_daemon() {
+    let (first, second) = ("https://127.0.0.1:1/", "https://127.0.0.1:2/");
+    let home = Home::new();
+    home.json(&["fleet", "create", "research"]);
+    let invited = home.json(&["fleet", "invite", "--relay", first]);
+    assert_eq!(invited["added_relays"], json!([first]));
+    assert_eq!(home.failure(&["fleet", "relay", "remove", first])["code"], "usage");
+    assert_eq!(home.failure(&["fleet", "relay", "remove", second])["code"], "not_found");
+    assert_eq!(home.failure(&["fleet", "relay", "add", second])["code"], "relay_unavailable");
+
+    let add =
+        |url: &str| home.json(&["fleet", "relay", "add", url, "--no-check"])["changed"].take();
+    let pinned = format!("{second}#sha256={}", "ab".repeat(32));
+    assert_eq!(json!([add(second), add(second), add(&pinned)]), json!([true, false, true]));
+    assert_eq!(home.json(&["fleet", "show"])["relays"], json!([first, pinned]));
+    home.json(&["fleet", "relay", "remove", "127.0.0.1:1"]);
+    let list = home.json(&["fleet", "relay", "list"]);
+    assert_eq!((each(&list, "relay"), each(&list, "state")), (json!([pinned]), json!(["unknown"])));
+}
