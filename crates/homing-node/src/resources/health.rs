@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use crate::primitives::clock;
 use crate::primitives::disk::Disk;
 use crate::resources::home::Home;
-use crate::resources::transport::relay_status::{NetworkState, RelayHealth};
+use crate::resources::transport::health::{NetworkState, RelayHealth};
 
 /// The definition of a health condition.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use homing_base::{AgentRecord, IdentityKey, RelayRef, Seq};
-use homing_core::io::{DialId, DialTarget, Door};
+use homing_core::io::{DialId, DialTarget, Door, Input};
+use homing_core::message::Message;
 use homing_node::clock;
 use homing_node::relay::RelayAccess;
 use homing_node::transport::{TransportConfig, TransportEvent, Via, WellKnown};
@@ -155,23 +156,33 @@ async fn freezable(relay: &Relay) -> (RelayRef, tokio::sync::watch::Sender<bool>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unresponsive_home_relay_is_replaced() {
+async fn a_link_outlives_a_relay_that_hangs() {
     let (relay, other) = (Relay::start().await, Relay::start().await);
     let (hanging, freeze) = freezable(&relay).await;
-    let both = vec![hanging.clone(), other.known.clone()];
-    let config = TransportConfig { relays: both, ..TransportConfig::default() };
-    // Either relay can become the home relay, depending on timing.
-    let mut peer = loop {
-        let mut peer = Peer::start(config.clone()).await;
-        if peer.online().await.relays[0] == hanging {
-            break peer;
-        }
-        peer.transport.close().await;
+    let config = |relays| TransportConfig { relays, ..TransportConfig::default() };
+    let mut a = Peer::start(config(vec![hanging.clone(), other.known.clone()])).await;
+    let mut b = Peer::start(config(vec![hanging.clone(), other.known.clone()])).await;
+    homing_testing::until_async("four clients", || async { other.server.counts().clients == 4 })
+        .await;
+    b.online().await;
+    let target = DialTarget::Endpoint {
+        endpoint: b.transport.instance(),
+        from: Door::Front,
+        relays: vec![hanging.clone()],
+        direct: Vec::new(),
     };
+    let (at_a, _) = connect(&mut a, &mut b, 1, target).await;
     freeze.send_replace(true);
-    let start = Instant::now();
-    peer.facts("a new home", |f| f.online && f.relays[0] == other.known).await;
-    eprintln!("left a hanging relay in {:?}", start.elapsed());
+    a.transport.send(at_a.link, &Message::Ping(7));
+    b.until("the message", |event| match event {
+        TransportEvent::Input(Input::Message { message, .. }) => {
+            (*message == Message::Ping(7)).then_some(())
+        }
+        _ => None,
+    })
+    .await;
+    a.facts("a new home", |f| f.online && f.relays == [other.known.clone()]).await;
+    assert_eq!(a.transport.path(at_a.link).unwrap().via, Via::Relay(other.known.clone()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -79,10 +79,6 @@ async fn handle_incoming(
 /// Decides before the handshake whether a node with two doors accepts a connection.
 async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
     let IncomingAddr::Relay { endpoint_id, .. } = incoming.remote_addr() else { return true };
-    if [shared.doors.front_id, shared.doors.main_id].contains(&endpoint_id) {
-        // The self check expects this refusal.
-        return false;
-    }
     if door == Door::Front {
         return true;
     }

@@ -13,9 +13,10 @@ use iroh::endpoint::Connection;
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 
 use super::links::NewLink;
+use super::relays::loopback;
 use super::shared::Shared;
 use super::types::{ALPN_MESH, TransportEvent};
-use super::{https, limits, path, whois};
+use super::{https, limits, whois};
 
 /// Performs one dial and reports the result.
 pub(super) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
@@ -25,26 +26,7 @@ pub(super) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
         Ok(Err(error)) => error,
         Err(_) => DialError::Unreachable("no answer".into()),
     };
-    forget_back_off(&shared, &target);
     shared.emit(TransportEvent::Input(Input::DialFailed { dial, error })).await;
-}
-
-/// Resets iroh's backoff (up to 16 s) for a failed target's relays. Skips relays in use, because a
-/// second connection would divert packets. Configured relays are left to the health check.
-fn forget_back_off(shared: &Shared, target: &DialTarget) {
-    let DialTarget::Endpoint { relays, .. } = target else { return };
-    let busy: Vec<RelayRef> = shared
-        .links
-        .connections()
-        .into_iter()
-        .chain(shared.streams.connections())
-        .flat_map(|connection| path::relays(&connection, &shared.book))
-        .collect();
-    for relay in relays.iter().map(|r| shared.book.as_configured(r)) {
-        if !shared.book.configured().contains(&relay) && !busy.contains(&relay) {
-            shared.book.renew(&relay);
-        }
-    }
 }
 
 async fn link(shared: &Arc<Shared>, dial: DialId, target: &DialTarget) -> Result<(), DialError> {
@@ -80,8 +62,11 @@ pub(super) async fn reach(
     let id = EndpointId::from_bytes(&endpoint.0)
         .map_err(|_| DialError::Unreachable("the instance ID is not a valid key".into()))?;
     let (ours, door) = shared.doors.dialler(from).ok_or(DialError::NoAddress)?;
-    let mut addrs: Vec<TransportAddr> =
-        relays.iter().filter_map(|r| shared.book.url(r)).map(TransportAddr::Relay).collect();
+    let mut addrs = Vec::new();
+    if !relays.is_empty() {
+        shared.relays.expect(door, id, relays);
+        addrs.push(TransportAddr::Relay(loopback::url()));
+    }
     if door == Door::Main {
         let entries = shared.ports.entries(endpoint);
         addrs.extend(direct.iter().copied().chain(entries).map(TransportAddr::Ip));

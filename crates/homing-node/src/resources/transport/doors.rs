@@ -6,6 +6,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use homing_base::sign1::{self, Domain};
 use homing_base::{InstanceId, RelayRef};
@@ -14,16 +15,14 @@ use homing_core::message::EndpointProof;
 use iroh::dns::DnsResolver;
 use iroh::endpoint::{BindOpts, Builder, Connection, QuicTransportConfig, presets};
 use iroh::tls::CaTlsConfig;
-use iroh::{
-    Endpoint, EndpointId, NetReportConfig, RelayConfig, RelayMap, RelayMode, RelayUrl, SecretKey,
-};
+use iroh::{Endpoint, EndpointId, NetReportConfig, RelayConfig, RelayMap, RelayMode, SecretKey};
 use iroh_relay::RelayQuicConfig;
 use parking_lot::RwLock;
 
 use super::error::TransportError;
-use super::fleet_passes::FleetPasses;
 use super::limits;
 use super::relay_book::{BookResolver, RelayBook};
+use super::relays::loopback::{self, Loopback};
 use super::types::{ALPN_MESH, ALPN_STREAM, TransportConfig};
 use crate::primitives::task;
 use crate::resources::transport::relay_pass::RelayPass;
@@ -35,8 +34,8 @@ pub(super) struct Doors {
     /// The main door's key.
     pub(super) main_id: EndpointId,
     open: RwLock<Option<Pair>>,
-    passes: Passes,
-    pub(super) fleet_passes: FleetPasses,
+    /// Whether iroh has the local relay as its home. A node without relays uses it only to dial.
+    has_home: AtomicBool,
 }
 
 /// Both doors while they are open.
@@ -48,38 +47,69 @@ pub(super) struct Pair {
     pub(super) main: Endpoint,
 }
 
-/// Each door's credential for relays with an allow-list.
-#[derive(Clone, Default)]
-struct Passes {
-    front: Option<String>,
-    main: Option<String>,
+/// What a door is known by.
+#[derive(Clone)]
+pub(super) struct DoorKey {
+    pub(super) door: Door,
+    pub(super) secret: SecretKey,
+    /// The credential for relays with an allow-list.
+    pub(super) pass: Option<String>,
+    /// A key that no endpoint has. Packets for it only make iroh connect to the local relay.
+    pub(super) nobody: EndpointId,
+}
+
+impl DoorKey {
+    /// Generates the main door's key, and then the front door's if the node needs two doors.
+    pub(super) fn generate(config: &TransportConfig, has_relays: bool) -> Vec<Self> {
+        let two = has_relays && !config.publish_addresses && !config.public;
+        let doors = [Door::Main, Door::Front].into_iter().take(1 + usize::from(two));
+        let secrets: Vec<_> = doors.map(|door| (door, SecretKey::generate())).collect();
+        let instance = instance_of(secrets[secrets.len() - 1].1.public());
+        let pass = |endpoint: EndpointId| {
+            let identity = config.identity.as_ref()?;
+            let proof = EndpointProof { instance, endpoint: instance_of(endpoint) };
+            let payload = homing_base::cbor::encode(&proof);
+            let proof = sign1::sign(identity, Domain::EndpointProof, &payload);
+            Some(RelayPass { key: identity.public(), proof }.to_string())
+        };
+        let nobody = SecretKey::generate().public();
+        let key = |(door, secret): (Door, SecretKey)| Self {
+            door,
+            pass: pass(secret.public()),
+            secret,
+            nobody,
+        };
+        secrets.into_iter().map(key).collect()
+    }
 }
 
 impl Doors {
-    /// Binds the endpoints.
+    /// Binds an endpoint for each of the keys from [`DoorKey::generate`].
     pub(super) async fn open(
         config: &TransportConfig,
         book: &Arc<RelayBook>,
-        local_proxy: Option<&url::Url>,
-        fleet_passes: FleetPasses,
+        loopback: &Loopback,
+        keys: &[DoorKey],
     ) -> Result<Self, TransportError> {
-        let base = |key, relays| base(config, book, local_proxy, key, relays);
-        let two = !config.relays.is_empty() && !config.publish_addresses && !config.public;
-        let (front_key, main_key) = (SecretKey::generate(), SecretKey::generate());
-        let front_id = if two { front_key.public() } else { main_key.public() };
-        let passes = Passes::sign(config, front_id, main_key.public());
-        let main = base(main_key, relay_map(book, &fleet_passes, passes.main.as_deref()));
+        let in_use = book.in_use();
+        let discovery = in_use.iter().find(|relay| relay.url.starts_with("https://"));
+        book.set_discovery(discovery.cloned());
+        let relays = |discovery| match in_use.is_empty() {
+            true => RelayMap::empty(),
+            false => RelayMap::from_iter([local_relay(discovery)]),
+        };
+        let main = base(config, book, loopback, &keys[0], relays(discovery));
         let main = bind_main(config, main).await?;
-        let front = if two {
-            let relays = relay_map(book, &fleet_passes, passes.front.as_deref());
-            let builder = base(front_key, relays).clear_ip_transports();
-            builder.alpns(vec![ALPN_MESH.to_vec()]).bind().await.map_err(endpoint_error)?
-        } else {
-            main.clone()
+        let front = match keys.get(1) {
+            Some(key) => {
+                let builder = base(config, book, loopback, key, relays(None)).clear_ip_transports();
+                builder.alpns(vec![ALPN_MESH.to_vec()]).bind().await.map_err(endpoint_error)?
+            }
+            None => main.clone(),
         };
         let (front_id, main_id) = (front.id(), main.id());
         let open = RwLock::new(Some(Pair { front, main }));
-        Ok(Self { front_id, main_id, open, passes, fleet_passes })
+        Ok(Self { front_id, main_id, open, has_home: AtomicBool::new(!in_use.is_empty()) })
     }
 
     /// Returns the endpoints, or `None` once they are closed.
@@ -101,26 +131,18 @@ impl Doors {
         })
     }
 
-    /// Starts using a relay (again).
-    pub(super) async fn insert_relay(&self, book: &RelayBook, relay: &RelayRef) {
-        let (Some(url), Some(pair)) = (book.url(relay), self.pair()) else { return };
-        let pass = |pass: &Option<String>| self.fleet_passes.extend(relay, pass.as_deref());
-        pair.main
-            .insert_relay(url.clone(), entry(relay, &url, pass(&self.passes.main).as_deref()))
-            .await;
-        if !self.single() {
-            let config = entry(relay, &url, pass(&self.passes.front).as_deref());
-            pair.front.insert_relay(url, config).await;
+    /// Makes the local relay the home of a node that started without relays, and so with one door.
+    pub(super) async fn add_local_relay(&self) {
+        if let Some(pair) = self.pair().filter(|_| !self.has_home.swap(true, Ordering::Relaxed)) {
+            pair.main.insert_relay(loopback::url(), local_relay(None)).await;
         }
     }
 
-    /// Stops using a relay.
-    pub(super) async fn remove_relay(&self, url: &RelayUrl) {
+    /// Has the main door ask a relay for its external address, now and from time to time.
+    pub(super) async fn discover_at(&self, book: &RelayBook, relay: &RelayRef) {
         let Some(pair) = self.pair() else { return };
-        pair.main.remove_relay(url).await;
-        if !self.single() {
-            pair.front.remove_relay(url).await;
-        }
+        book.set_discovery(Some(relay.clone()));
+        pair.main.insert_relay(loopback::url(), local_relay(Some(relay))).await;
     }
 
     /// Closes both doors, notifying peers, and frees the UDP ports. Each step is limited to
@@ -146,20 +168,6 @@ impl Doors {
         if tokio::time::timeout(limits::DOOR_CLOSE_TIMEOUT, free).await.is_err() {
             tracing::debug!("an open stream is keeping the UDP port bound");
         }
-    }
-}
-
-impl Passes {
-    fn sign(config: &TransportConfig, front: EndpointId, main: EndpointId) -> Self {
-        let Some(identity) = &config.identity else { return Self::default() };
-        let instance = InstanceId(*front.as_bytes());
-        let pass = |endpoint: EndpointId| {
-            let proof = EndpointProof { instance, endpoint: InstanceId(*endpoint.as_bytes()) };
-            let payload = homing_base::cbor::encode(&proof);
-            let proof = sign1::sign(identity, Domain::EndpointProof, &payload);
-            Some(RelayPass { key: identity.public(), proof }.to_string())
-        };
-        Self { front: pass(front), main: pass(main) }
     }
 }
 
@@ -218,23 +226,19 @@ fn check_free(listen: &[SocketAddr]) -> Result<(), TransportError> {
 fn base(
     config: &TransportConfig,
     book: &Arc<RelayBook>,
-    local_proxy: Option<&url::Url>,
-    key: SecretKey,
+    loopback: &Loopback,
+    key: &DoorKey,
     relays: RelayMap,
 ) -> Builder {
     let verifier = book.verifier();
     let tls = CaTlsConfig::custom_server_cert_verifier(Arc::new(move |_| Ok(verifier.clone())));
     let mut probes = NetReportConfig::default();
     probes.captive_portal_check = false;
-    // Unlike `Disabled`, an empty map still allows dialling a peer through the peer's own relay.
+    // Unlike `Disabled`, an empty map still allows dialling through the local relay.
     let mode = RelayMode::Custom(relays);
-    let builder = Endpoint::builder(presets::Minimal);
-    let builder = match local_proxy {
-        Some(local_proxy) => builder.proxy_url(local_proxy.clone()),
-        None => builder,
-    };
-    builder
-        .secret_key(key)
+    Endpoint::builder(presets::Minimal)
+        .proxy_url(loopback.proxy(key.door))
+        .secret_key(key.secret.clone())
         .relay_mode(mode)
         .ca_tls_config(tls)
         .dns_resolver(DnsResolver::custom(BookResolver(book.clone())))
@@ -250,21 +254,10 @@ fn base(
         )
 }
 
-fn relay_map(book: &RelayBook, fleet_passes: &FleetPasses, pass: Option<&str>) -> RelayMap {
-    let relays = book.configured().iter();
-    relays
-        .filter_map(|r| Some(entry(r, &book.url(r)?, fleet_passes.extend(r, pass).as_deref())))
-        .collect()
-}
-
-fn entry(relay: &RelayRef, url: &RelayUrl, pass: Option<&str>) -> Arc<RelayConfig> {
-    let port = relay.quic_port.unwrap_or(homing_base::relay::QUIC_PORT_DEFAULT);
-    let quic = (url.scheme() == "https").then(|| RelayQuicConfig::new(port));
-    let config = RelayConfig::new(url.clone(), quic);
-    Arc::new(match pass {
-        Some(pass) => config.with_auth_token(pass),
-        None => config,
-    })
+/// Describes the local relay, with the UDP port of the real one that answers address discovery.
+fn local_relay(discovery: Option<&RelayRef>) -> Arc<RelayConfig> {
+    let port = |relay: &RelayRef| relay.quic_port.unwrap_or(homing_base::relay::QUIC_PORT_DEFAULT);
+    Arc::new(RelayConfig::new(loopback::url(), discovery.map(port).map(RelayQuicConfig::new)))
 }
 
 #[allow(clippy::needless_pass_by_value)] // the shape that `map_err` wants

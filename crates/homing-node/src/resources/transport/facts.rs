@@ -1,48 +1,43 @@
 //! Reports this node's relays, addresses and NAT behaviour to the core whenever they change.
 //!
-//! The node is online if the front door is connected to a relay, if the self check has succeeded
-//! while iroh is still choosing one, or if no relay is configured.
+//! The node is online if it is connected to a relay, or has none.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
+use homing_base::Address;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RELAYS_MAX};
-use homing_base::{Address, RelayRef};
 use homing_core::io::{EndpointFacts, Input};
 use homing_core::ip::is_public;
 use homing_core::message::Network;
 use iroh::Watcher;
-use iroh::endpoint::RelayStatus;
 
 use super::doors::{Doors, Pair};
 use super::mapping;
 use super::network_watch::own_v4;
+use super::relays::Relays;
 use super::shared::Shared;
 use super::tasks::Tasks;
 use super::types::{TransportConfig, TransportEvent};
 use crate::primitives::task;
 
 /// Returns the facts available before any measurement.
-pub(super) fn at_start(doors: &Doors, config: &TransportConfig) -> EndpointFacts {
+pub(super) fn at_start(doors: &Doors, relays: &Relays, config: &TransportConfig) -> EndpointFacts {
+    let relays: Vec<_> = relays.usable().into_iter().take(RELAYS_MAX).collect();
     let main = doors.pair().map(|pair| pair.main.addr());
     let direct = main.iter().flat_map(|addr| addr.ip_addrs().copied()).collect();
     EndpointFacts {
-        relays: config.relays.iter().take(RELAYS_MAX).cloned().collect(),
         direct: useful(direct, own(config), own_v4()),
-        publish_direct: publishes(config),
-        online: config.relays.is_empty(),
+        publish_direct: doors.single(),
+        online: relays.is_empty(),
+        relays,
         network: Network::default(),
     }
 }
 
 /// Starts reporting the facts.
 pub(super) fn spawn(shared: &Arc<Shared>, config: &TransportConfig, tasks: &Tasks) {
-    tasks.spawn(watch(shared.clone(), publishes(config), own(config)));
-}
-
-fn publishes(config: &TransportConfig) -> bool {
-    config.publish_addresses || config.public || config.relays.is_empty()
+    tasks.spawn(watch(shared.clone(), own(config)));
 }
 
 /// Returns the agent's overlay address, which must not be advertised because it routes through this
@@ -51,13 +46,11 @@ fn own(config: &TransportConfig) -> Option<IpAddr> {
     config.identity.as_ref().map(|key| Address::of(&key.node_id()).ip().into())
 }
 
-async fn watch(shared: Arc<Shared>, publish_direct: bool, own: Option<IpAddr>) {
-    let Some(Pair { main, front }) = shared.doors.pair() else { return };
+async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
+    let Some(Pair { main, .. }) = shared.doors.pair() else { return };
     let mut addrs = main.watch_addr();
     let mut report = main.net_report();
-    let mut homes = front.home_relay_status();
-    let mut health = shared.health.changes();
-    let mut reached = shared.reached.subscribe();
+    let mut relay_states = shared.relays.changed.subscribe();
     let mut mapping = MappingWatch::default();
     let first = shared.facts.borrow().clone();
     if !shared.emit(TransportEvent::Input(Input::Endpoint(Box::new(first)))).await {
@@ -69,18 +62,16 @@ async fn watch(shared: Arc<Shared>, publish_direct: bool, own: Option<IpAddr>) {
         direct.retain(|addr| !shown.contains(addr));
         let measured = report.get();
         mapping.check(&shared, measured.as_ref().and_then(|r| r.global_v4.map(SocketAddr::V4)));
-        let at_home = homes.get().iter().any(RelayStatus::is_connected);
-        if at_home && *reached.borrow() {
-            shared.reached.send_replace(false);
-        }
-        // A failed UDP probe proves nothing unless a relay with address discovery is up.
-        let testable = at_home && has_discovery(&shared);
-        let measured = measured.filter(|report| report.udp_v4 || report.udp_v6 || testable);
+        let connected = shared.relays.connected();
+        // A failed UDP probe proves nothing unless the relay that was asked is up.
+        let testable = shared.book.discovery().is_some_and(|relay| connected.contains(&relay));
+        let measured = measured.filter(|report| report.has_udp() || testable);
+        let relays: Vec<_> = shared.relays.usable().into_iter().take(RELAYS_MAX).collect();
         let facts = EndpointFacts {
-            relays: relays(&shared, &homes.get()),
             direct: useful(direct, own, own_v4()),
-            publish_direct,
-            online: shared.book.configured().is_empty() || at_home || *reached.borrow(),
+            publish_direct: shared.doors.single(),
+            online: relays.is_empty() || !connected.is_empty(),
+            relays,
             network: measured.map(|r| network(&r, mapping.varies)).unwrap_or_default(),
         };
         if facts != *shared.facts.borrow() {
@@ -92,59 +83,14 @@ async fn watch(shared: Arc<Shared>, publish_direct: bool, own: Option<IpAddr>) {
         tokio::select! {
             changed = addrs.updated() => if changed.is_err() { return },
             changed = report.updated() => if changed.is_err() { return },
-            changed = homes.updated() => if changed.is_err() { return },
-            changed = reached.changed() => if changed.is_err() { return },
-            changed = health.changed() => if changed.is_err() { return },
+            changed = relay_states.changed() => if changed.is_err() { return },
             varies = mapping.answer() => mapping.varies = varies,
         }
     }
 }
 
-/// Returns whether a healthy relay offers address discovery, which requires TLS.
-fn has_discovery(shared: &Shared) -> bool {
-    let relays = shared.health.all(shared.book.configured());
-    relays.iter().any(|health| health.error.is_none() && health.relay.url.starts_with("https://"))
-}
-
 fn network(report: &iroh::unstable_net_report::NetReport, varies: Option<bool>) -> Network {
-    Network {
-        udp_v4: Some(report.udp_v4),
-        udp_v6: Some(report.udp_v6),
-        mapping_varies: match report.mapping_varies_by_dest_ipv4 {
-            Some(true) => Some(true),
-            other => varies.or(other),
-        },
-    }
-}
-
-/// The shortest round trip measured to each relay, over UDP or HTTPS.
-pub(super) fn relay_latencies(shared: &Shared) -> Vec<(RelayRef, Duration)> {
-    let mut found: Vec<(RelayRef, Duration)> = Vec::new();
-    let doors = shared.doors.pair();
-    for door in doors.iter().flat_map(|pair| [&pair.main, &pair.front]) {
-        let Some(report) = door.net_report().get() else { continue };
-        for (_, url, latency) in report.relay_latency.iter() {
-            let relay = shared.book.relay(url);
-            match found.iter_mut().find(|(known, _)| *known == relay) {
-                Some((_, least)) => *least = latency.min(*least),
-                None => found.push((relay, latency)),
-            }
-        }
-    }
-    found
-}
-
-/// Lists the home relay, then the healthy relays. If none is healthy, lists them all.
-fn relays(shared: &Shared, homes: &[RelayStatus]) -> Vec<RelayRef> {
-    let connected = homes.iter().filter(|h| h.is_connected()).map(|h| shared.book.relay(h.url()));
-    let mut relays: Vec<RelayRef> = connected.collect();
-    for relay in shared.health.usable(shared.book.configured()) {
-        if !relays.contains(&relay) {
-            relays.push(relay);
-        }
-    }
-    relays.truncate(RELAYS_MAX);
-    relays
+    Network { udp_v4: Some(report.udp_v4), udp_v6: Some(report.udp_v6), mapping_varies: varies }
 }
 
 /// Selects the addresses to advertise, best first, because a DHT contact carries only the first.

@@ -22,22 +22,21 @@ impl FleetPasses {
         self.available.send_if_modified(|old| std::mem::replace(old, passes) != *old);
     }
 
-    /// Chooses the proof for a fleet listed in `denial`, and returns whether the choice changed.
-    pub(super) fn choose(&self, relay: &RelayRef, denial: &str) -> bool {
+    /// Chooses the proof for a fleet listed in `denial`.
+    pub(super) fn choose(&self, relay: &RelayRef, denial: &str) {
         let available = self.available.borrow();
         let wanted = available.iter().find(|(fleet, _)| denial.contains(&fleet.to_string()));
         let mut chosen = self.chosen.lock();
         match wanted {
-            Some((_, pass)) => chosen.insert(relay.clone(), pass.clone()).as_ref() != Some(pass),
+            Some((_, pass)) => chosen.insert(relay.clone(), pass.clone()),
             // A relay that predates fleets rejects a pass that carries a proof.
-            None => chosen.remove(relay).is_some(),
-        }
+            None => chosen.remove(relay),
+        };
     }
 
-    /// Waits until [`FleetPasses::choose`] finds a new proof.
-    pub(super) async fn choose_next(&self, relay: &RelayRef, denial: &str) {
-        let mut available = self.available.subscribe();
-        while !self.choose(relay, denial) && available.changed().await.is_ok() {}
+    /// Wakes when the proofs have changed.
+    pub(super) fn changes(&self) -> watch::Receiver<Vec<(FleetId, String)>> {
+        self.available.subscribe()
     }
 
     /// Appends the chosen proof, if any, to a door's pass.

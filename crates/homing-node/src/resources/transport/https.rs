@@ -1,4 +1,4 @@
-//! A minimal HTTP/1.1 client for probing relays and fetching their node's record.
+//! A minimal HTTP/1.1 client for checking relays and fetching their node's record.
 //!
 //! TLS is verified by the [`RelayBook`]. Requests are sequential and response sizes are limited.
 
@@ -33,7 +33,7 @@ pub(super) struct Http {
 impl Http {
     /// Connects to a relay. Errors are messages for the user.
     pub(super) async fn connect(book: &Arc<RelayBook>, relay: &RelayRef) -> Result<Self, String> {
-        let url = book.url(relay).ok_or("its URL is invalid")?;
+        let url = book.url_to_connect(relay).ok_or("its URL is invalid")?;
         let port = url.port_or_known_default().ok_or("its URL has no port")?;
         let host = url.host().map(|h| bare_host(&h)).unwrap_or_default();
         let mut stream = proxy::reach(book, &host, port).await?;

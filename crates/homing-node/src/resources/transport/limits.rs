@@ -28,11 +28,11 @@ pub const WELL_KNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 pub const WELL_KNOWN_BYTES_MAX: usize = 4_096;
 /// The total timeout for connecting to a relay through a proxy.
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum request header size at the local proxy adapter.
+/// The maximum request header size at the local relay.
 pub const PROXY_HEAD_BYTES_MAX: usize = 4_096;
-/// Concurrent connections through the local proxy adapter. Further ones wait.
+/// Concurrent connections to the local relay. Further ones wait.
 pub const PROXY_CONNECTIONS_MAX: usize = 64;
-/// The delay after the local proxy adapter fails to accept a connection.
+/// The delay after the local relay fails to accept a connection.
 pub const PROXY_ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The timeout for establishing a stream connection.
 pub const STREAM_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,21 +70,48 @@ pub const DOOR_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 pub const PORT_FREE_POLL: Duration = Duration::from_millis(2);
 /// The number of relays cached from other agents' records.
 pub const LEARNT_RELAYS_MAX: usize = 1_024;
-/// The interval between health probes to the home relay and to any relay that is down.
+/// The relays of each fleet that a member stays connected to.
+pub(super) const FLEET_RELAYS_USED: usize = 2;
+/// The relays that one door is connected to, its own and its peers' together.
+pub(super) const UPLINKS_MAX: usize = 128;
+/// The packets, or batches of packets, that may wait for one relay.
+pub(super) const UPLINK_QUEUE_MAX: usize = 256;
+/// The packets from all relays that may wait for iroh.
+pub(super) const INBOUND_QUEUE_MAX: usize = 1_024;
+/// The frames that are written at once.
+pub(super) const UPLINK_BATCH_MAX: usize = 32;
+/// The timeout for connecting to a relay.
+pub(super) const UPLINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the first connection to a relay may take before the relay counts as down.
+pub(super) const UPLINK_SLOW: Duration = Duration::from_secs(3);
+/// How long a relay may be silent before it is pinged. It pings an idle client every 16 to 20 s.
+pub(super) const UPLINK_SILENCE_MAX: Duration = Duration::from_secs(25);
+/// How long a connection to another node's relay outlasts its last packet.
+pub(super) const UPLINK_IDLE: Duration = Duration::from_secs(30);
+/// The endpoints whose relay is remembered. Packets for further ones go to all our relays.
+pub(super) const ROUTES_MAX: usize = 65_536;
+/// How long a route outlasts its last packet. QUIC sends one every 5 s.
+pub(super) const ROUTE_IDLE: Duration = Duration::from_secs(60);
+/// The packets that may go unanswered before a route is doubted.
+pub(super) const ROUTE_UNANSWERED_MAX: u8 = 3;
+/// How long a doubted route has to answer before other relays are tried as well.
+pub(super) const ROUTE_PATIENCE: Duration = Duration::from_millis(300);
+/// How long a route must be silent to be replaced by another on which the endpoint is heard.
+pub(super) const ROUTE_SWITCH_AFTER: Duration = Duration::from_millis(100);
+/// The parsed endpoint keys that the local relay keeps for each door.
+pub(super) const KEYS_CACHED: usize = 1_024;
+/// The longest pause before a peer's relay is tried again. It is twice as long for a server that
+/// answers but does not let us in, while no other relay works.
 pub const PROBE_PERIOD: Duration = Duration::from_secs(1);
-/// The interval between health probes to the other relays.
+/// The longest pause before a relay is tried again while another one works.
 pub const PROBE_PERIOD_IDLE: Duration = Duration::from_secs(5);
-/// The timeout of a health probe.
+/// The shortest time that a relay has to answer a ping, and then to accept a new connection.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// Connections that one eager health probe tries.
+/// The TCP connections to a silent relay that are tried at once while another relay works.
 pub const PROBES_STAGGERED: u32 = 3;
 /// The delay between those connections.
 pub const PROBE_STAGGER: Duration = Duration::from_millis(300);
-/// The number of eager probes after a relay goes down. They last about a minute.
-pub const PROBES_EAGER_DOWN: u32 = 60;
-/// Eager probes after our own addresses changed.
-pub const PROBES_EAGER_MOVED: u32 = 8;
-/// The delay before a failed probe is retried and the relay is considered down.
+/// The first pause before a relay is tried again. It doubles with each failure.
 pub const PROBE_AGAIN: Duration = Duration::from_millis(250);
 /// The delay between a network change notification and reading the new state.
 pub const NETWORK_DEBOUNCE: Duration = Duration::from_millis(20);
@@ -100,21 +127,8 @@ pub const RTT_FIRST_GUESS: Duration = Duration::from_millis(100);
 pub const SUSPEND_CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// The shortest pause that counts as a suspend. NAT mappings survive anything shorter.
 pub const SLEEP_MIN: Duration = Duration::from_secs(1);
-/// The retry delay after the only relay denies access.
+/// The longest pause before a relay that denies access is asked again with the same proof.
 pub const PROBE_DENIED: Duration = Duration::from_secs(30);
-/// The retry delay after a denial while another relay works, since retrying switches the home
-/// relay.
-pub const PROBE_DENIED_REPLACED: Duration = Duration::from_secs(600);
-/// The initial delay between self-check attempts, which doubles each time.
-pub const SELF_CHECK_FIRST: Duration = Duration::from_millis(8);
-/// The number of self-check attempts. The last comes after half a second.
-pub const SELF_CHECK_KNOCKS: u32 = 7;
-/// The total timeout of the self-check, by which time iroh has measured its relays.
-pub const SELF_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a door may lack a home relay before iroh measures again. A measurement takes up to 3 s.
-pub(super) const HOME_RELAY_RETRY: Duration = Duration::from_secs(4);
-/// How long a health probe's connection is kept; a relay cuts it off after 30 s.
-pub const PROBE_CONNECTION_LIFE: Duration = Duration::from_secs(20);
 /// The timeout for each address discovery port during NAT classification.
 pub const MAPPING_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The interval between batches of ten port prediction probes.
@@ -154,4 +168,22 @@ former_names! {
     SLEEP_LOOK: Duration = SUSPEND_CHECK_PERIOD;
     STACK_MOVES: Duration = REBIND_DELAY;
     UDP_OPEN_AGAIN: Duration = OPENING_PERIOD;
+}
+
+macro_rules! former_limits {
+    ($($name:ident: $type:ty = $value:expr;)*) => {$(
+        /// A limit that the transport no longer has.
+        #[deprecated(note = "it has no effect")]
+        pub const $name: $type = $value;
+    )*};
+}
+
+former_limits! {
+    PROBES_EAGER_DOWN: u32 = 60;
+    PROBES_EAGER_MOVED: u32 = 8;
+    PROBE_CONNECTION_LIFE: Duration = Duration::from_secs(20);
+    PROBE_DENIED_REPLACED: Duration = Duration::from_secs(600);
+    SELF_CHECK_FIRST: Duration = Duration::from_millis(8);
+    SELF_CHECK_KNOCKS: u32 = 7;
+    SELF_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 }

@@ -3,7 +3,7 @@
 //! A reader task reports the link, its messages and its end, in that order. A writer task drains a
 //! bounded queue and flushes it before closing. An oversized frame closes the link.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,12 +12,14 @@ use homing_base::InstanceId;
 use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_core::io::{DialId, Door, Input, LinkId, LinkUp};
 use homing_core::message::{ByeReason, Message};
+use iroh::EndpointId;
 use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 use super::doors::remote_of;
 use super::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
+use super::path;
 use super::shared::Shared;
 use super::tasks::Tasks;
 use super::types::TransportEvent;
@@ -141,8 +143,11 @@ impl Links {
         self.table().get(&link).map(|l| l.connection.clone())
     }
 
-    pub(super) fn connections(&self) -> Vec<Connection> {
-        self.table().values().map(|l| l.connection.clone()).collect()
+    /// Returns the links to these endpoints that go through a relay.
+    pub(super) fn relayed_to(&self, endpoints: &HashSet<EndpointId>) -> Vec<LinkId> {
+        let table = self.table();
+        let to_them = table.iter().filter(|(_, l)| endpoints.contains(&l.connection.remote_id()));
+        to_them.filter(|(_, link)| path::is_relayed(&link.connection)).map(|(id, _)| *id).collect()
     }
 
     fn queue(&self, link: LinkId, job: Job) {

@@ -32,12 +32,12 @@ pub(super) async fn varies(book: &Arc<RelayBook>) -> Option<bool> {
     (!others.is_empty()).then(|| others.iter().any(|other| *other != first))
 }
 
-/// Returns the address discovery servers of the configured relays.
-pub(super) fn servers(book: &RelayBook) -> Vec<(&RelayRef, u16)> {
-    let secure = book.configured().iter().filter(|r| r.url.starts_with("https://"));
+/// Returns the address discovery servers of the relays in use.
+pub(super) fn servers(book: &RelayBook) -> Vec<(RelayRef, u16)> {
+    let secure = book.in_use().into_iter().filter(|r| r.url.starts_with("https://"));
     let both = secure.flat_map(|relay| {
         let first = relay.quic_port.unwrap_or(QUIC_PORT_DEFAULT);
-        [(relay, first), (relay, first.saturating_add(1))]
+        [(relay.clone(), first), (relay, first.saturating_add(1))]
     });
     both.collect()
 }

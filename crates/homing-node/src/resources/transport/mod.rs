@@ -7,7 +7,7 @@
 //! ```
 //! `homing/mesh/1` carries control messages and `homing/stream/1` application streams ([`stream`]).
 //! Untrusted peers reach a relay-only endpoint and trusted ones the endpoint with UDP (`doors`).
-//! Relays are verified in [`relay_book`] and monitored in [`health`]. Identities are handled by the
+//! Relays are verified in [`relay_book`] and connected in `relays`. Identities are handled by the
 //! core, and the relay server is in [`crate::roles::relay`].
 
 mod accept;
@@ -19,7 +19,6 @@ mod error;
 mod facts;
 mod fleet_passes;
 pub mod health;
-mod home_relay;
 mod https;
 pub mod limits;
 mod links;
@@ -33,8 +32,7 @@ mod proxy;
 pub mod relay_book;
 pub(crate) mod relay_node;
 pub mod relay_pass;
-pub(crate) mod relay_status;
-mod self_check;
+mod relays;
 mod shared;
 pub mod stream;
 mod streams;
@@ -60,14 +58,16 @@ pub use proxy::Proxy;
 pub use stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
 
 use admission::Admission;
-use doors::Doors;
+use doors::{DoorKey, Doors};
 pub use error::TransportError;
 use fleet_passes::FleetPasses;
+use health::NetworkState;
 use links::Links;
 use pool::Streams;
 use ports::Ports;
 use relay_book::RelayBook;
-use relay_status::{Health, NetworkState};
+use relays::Relays;
+use relays::loopback::Loopback;
 use shared::Shared;
 use tasks::Tasks;
 pub use types::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportEvent};
@@ -79,6 +79,8 @@ pub(crate) use types::{OwnRelay, RelayPlan};
 pub struct Transport {
     shared: Arc<Shared>,
     tasks: Arc<Tasks>,
+    /// The tasks that carry relayed packets, which stop last.
+    carriers: Arc<Tasks>,
 }
 
 impl Transport {
@@ -99,28 +101,27 @@ impl Transport {
         plan: RelayPlan,
     ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
         let RelayPlan { fleet_passes, fleet_relays, own } = plan;
-        drop((fleet_relays, own.map(|own| (own.public, own.local))));
         let (events, receiver) = mpsc::channel(limits::EVENTS_MAX);
         let mut book = RelayBook::new(&config.relays)?;
-        book.proxy = config.proxy.clone();
+        (book.proxy, book.own) = (config.proxy.clone(), own);
         let book = Arc::new(book);
-        let tasks = Arc::new(Tasks::default());
-        let local_proxy = match &config.proxy {
-            Some(_) => Some(proxy::local_proxy(&book, &tasks).await?),
-            None => None,
-        };
-        let doors =
-            Doors::open(&config, &book, local_proxy.as_ref(), FleetPasses::new(fleet_passes))
-                .await?;
+        let has_relays = config.relays.iter().chain(fleet_relays.iter().flatten()).next().is_some();
+        let keys = DoorKey::generate(&config, has_relays);
+        let passes = FleetPasses::new(fleet_passes);
+        let relays = Arc::new(Relays::new(book.clone(), &keys, fleet_relays, passes));
+        let (loopback, listener) = Loopback::bind().await?;
+        let doors = Doors::open(&config, &book, &loopback, &keys).await?;
+        let (tasks, carriers) = (Arc::new(Tasks::default()), Arc::new(Tasks::default()));
+        carriers.spawn(loopback.clone().serve(listener, relays.clone()));
         let shared = Arc::new(Shared {
             book,
             admission: Admission::default(),
             links: Links::default(),
             streams: Streams::default(),
             ports: Ports::default(),
-            health: Health::new(),
-            reached: watch::Sender::new(false),
-            facts: watch::Sender::new(facts::at_start(&doors, &config)),
+            facts: watch::Sender::new(facts::at_start(&doors, &relays, &config)),
+            relays,
+            loopback,
             events,
             doors,
         });
@@ -128,10 +129,8 @@ impl Transport {
         facts::spawn(&shared, &config, &tasks);
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
-        health::spawn(&shared, &changes, &tasks);
-        tasks.spawn(home_relay::ensure(shared.clone()));
-        tasks.spawn(self_check::run(shared.clone()));
-        Ok((Self { shared, tasks }, receiver))
+        relays::spawn(&shared, changes, &carriers, &tasks);
+        Ok((Self { shared, tasks, carriers }, receiver))
     }
 
     /// Returns the front door's key: the instance listed in the agent record.
@@ -175,13 +174,13 @@ impl Transport {
 
     /// Replaces the proofs of membership for relays that admit by fleet.
     pub(crate) fn set_fleet_passes(&self, passes: Vec<(homing_base::fleet::FleetId, String)>) {
-        self.shared.doors.fleet_passes.set(passes);
+        self.shared.relays.passes.set(passes);
     }
 
     /// Replaces each fleet's relays; see [`RelayPlan::fleet_relays`].
     #[allow(clippy::unused_self)]
     pub(crate) fn set_fleet_relays(&self, relays: Vec<Vec<RelayRef>>) {
-        drop(relays);
+        self.shared.relays.set_fleets(relays);
     }
 
     /// Allows an endpoint to use the main door.
@@ -251,16 +250,16 @@ impl Transport {
         self.shared.facts.borrow().clone()
     }
 
-    /// Returns the state of the relays, in configured order.
+    /// Returns the state of the relays in use, most preferred first.
     #[must_use]
     pub fn relays(&self) -> Vec<health::RelayHealth> {
-        self.shared.health.all(self.shared.book.configured())
+        self.shared.relays.health()
     }
 
     /// Returns the round-trip time to each relay that has been measured.
     #[must_use]
     pub fn relay_latencies(&self) -> Vec<(RelayRef, std::time::Duration)> {
-        facts::relay_latencies(&self.shared)
+        self.shared.relays.latencies()
     }
 
     pub(crate) fn network_state(&self) -> NetworkState {
@@ -310,5 +309,6 @@ impl Transport {
         self.shared.links.forget_all();
         self.shared.streams.forget_all();
         self.shared.doors.close().await;
+        self.carriers.stop().await;
     }
 }

@@ -2,7 +2,7 @@
 //! with `CLOCK_MONOTONIC`.
 //!
 //! iroh migrates its sockets a quarter of a second after a change and does not notice a suspend.
-//! This module notifies the relay monitors ([`super::health`]) immediately, and the core once iroh
+//! This module notifies the [relays](super::relays) immediately, and the core once iroh
 //! has migrated. A change is a new source address or an interface coming back up. The source
 //! address is found by connecting a UDP socket, which sends nothing.
 

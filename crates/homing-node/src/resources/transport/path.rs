@@ -7,7 +7,6 @@ use homing_base::RelayRef;
 use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 
-use super::relay_book::RelayBook;
 use super::shared::Shared;
 
 /// A route to a peer.
@@ -43,31 +42,26 @@ pub(super) fn view(connection: &Connection, shared: &Shared) -> Option<PathView>
     let stats = used.stats();
     let others = paths.iter().filter(|p| p.id() != used.id());
     Some(PathView {
-        via: via(&used, shared)?,
+        via: via(&used, connection, shared)?,
         rtt: used.rtt(),
         bytes_sent: stats.udp_tx.bytes,
         bytes_received: stats.udp_rx.bytes,
-        others: others.filter_map(|p| Some((via(&p, shared)?, p.rtt()))).collect(),
+        others: others.filter_map(|p| Some((via(&p, connection, shared)?, p.rtt()))).collect(),
     })
 }
 
-/// Returns the relays that a connection has paths through, in use or standing by.
-pub(super) fn relays(connection: &Connection, book: &RelayBook) -> Vec<RelayRef> {
-    let paths = connection.paths();
-    let relay = |p: Path<'_>| match p.remote_addr() {
-        TransportAddr::Relay(url) => Some(book.relay(url)),
-        _ => None,
-    };
-    paths.iter().filter_map(relay).collect()
+/// Returns whether a connection has no direct path in use.
+pub(super) fn is_relayed(connection: &Connection) -> bool {
+    !connection.paths().iter().any(|path| path.is_selected() && path.is_ip())
 }
 
-fn via(path: &Path<'_>, shared: &Shared) -> Option<Via> {
+fn via(path: &Path<'_>, connection: &Connection, shared: &Shared) -> Option<Via> {
     match path.remote_addr() {
         TransportAddr::Ip(addr) => Some(match shared.ports.behind(*addr) {
             Some(peer) => Via::Predicted(peer),
             None => Via::Direct(*addr),
         }),
-        TransportAddr::Relay(url) => Some(Via::Relay(shared.book.relay(url))),
+        TransportAddr::Relay(_) => shared.relays.carrying(connection.remote_id()).map(Via::Relay),
         _ => None,
     }
 }

@@ -43,11 +43,6 @@ impl Streams {
         self.live().clear();
     }
 
-    /// Returns the open connections.
-    pub(super) fn connections(&self) -> Vec<Connection> {
-        self.live().values().filter(|c| alive(c)).cloned().collect()
-    }
-
     pub(super) fn slot(&self, endpoint: InstanceId) -> Slot {
         let mut pool = self.pool.lock();
         // Evict unused slots whose connection has closed.

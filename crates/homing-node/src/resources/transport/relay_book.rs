@@ -8,8 +8,8 @@
 //!
 //! A configured relay is always used as configured, whatever pin another node's record claims for
 //! the same `host:port`. Learnt relays are bounded ([`super::limits::LEARNT_RELAYS_MAX`], oldest first).
-//! The query `?g=<n>` distinguishes successive connections to one relay, so that a fresh attempt does
-//! not inherit the long back-off of a dead one.
+//! A relay that this node serves is reached at its listener, because its public URL may not work from
+//! its own host.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -29,8 +29,11 @@ use sha2::{Digest, Sha256};
 use super::error::TransportError;
 use super::limits::LEARNT_RELAYS_MAX;
 use super::proxy::Proxy;
+use super::types::OwnRelay;
 
 const ALIAS_SUFFIX: &str = ".homing.invalid";
+/// The host of the relay that iroh knows. For UDP, it is an alias of [`RelayBook::discovery`].
+pub(super) const LOCAL_RELAY_HOST: &str = "local.homing.invalid";
 
 /// The relays that this node knows.
 pub struct RelayBook {
@@ -38,6 +41,7 @@ pub struct RelayBook {
     pub(super) roots: Arc<Authorities>,
     /// The proxy for relay connections, if any.
     pub(super) proxy: Option<Proxy>,
+    pub(super) own: Option<OwnRelay>,
     table: Mutex<Table>,
 }
 
@@ -49,6 +53,7 @@ struct Table {
     known: BTreeMap<String, RelayRef>,
     learnt: VecDeque<RelayRef>,
     generations: BTreeMap<RelayRef, u64>,
+    in_use: Vec<RelayRef>,
 }
 
 impl RelayBook {
@@ -73,7 +78,7 @@ impl RelayBook {
             _ => {}
         }
         let (proxy, table) = (None, Mutex::default());
-        let book = Self { configured: configured.to_vec(), roots, proxy, table };
+        let book = Self { configured: configured.to_vec(), roots, proxy, own: None, table };
         for relay in configured {
             if !relay.is_well_formed() || book.url(relay).is_none() {
                 return Err(TransportError::Relay { relay: relay.to_string() });
@@ -98,7 +103,45 @@ impl RelayBook {
     /// Returns the URL that iroh uses for a relay, or `None` if the relay's URL is invalid.
     #[must_use]
     pub fn url(&self, relay: &RelayRef) -> Option<RelayUrl> {
-        let relay = self.as_configured(relay);
+        self.url_as_given(self.as_configured(relay))
+    }
+
+    /// Returns the URL to open a TCP connection to, which for this node's own relay is its listener.
+    pub(super) fn url_to_connect(&self, relay: &RelayRef) -> Option<RelayUrl> {
+        match self.own.as_ref().filter(|own| own.public.authority() == relay.authority()) {
+            Some(own) => self.url_as_given(own.local.clone()),
+            None => self.url(relay),
+        }
+    }
+
+    /// Returns whether a host and port are the listener of this node's own relay.
+    pub(super) fn is_own_listener(&self, host: &str, port: u16) -> bool {
+        let url = self.own.as_ref().and_then(|own| own.local.url.parse().ok());
+        url.is_some_and(|url: url::Url| {
+            url.host().is_some_and(|own| bare_host(&own) == host)
+                && url.port_or_known_default() == Some(port)
+        })
+    }
+
+    /// Returns the relays that the node stays connected to, most preferred first.
+    pub(super) fn in_use(&self) -> Vec<RelayRef> {
+        self.table().in_use.clone()
+    }
+
+    pub(super) fn set_in_use(&self, relays: Vec<RelayRef>) {
+        self.table().in_use = relays;
+    }
+
+    /// Returns the relay that the main door asks for its external address.
+    pub(super) fn discovery(&self) -> Option<RelayRef> {
+        self.table().aliases.get(LOCAL_RELAY_HOST).cloned()
+    }
+
+    pub(super) fn set_discovery(&self, relay: Option<RelayRef>) {
+        self.table().aliases.extend(relay.map(|relay| (LOCAL_RELAY_HOST.to_owned(), relay)));
+    }
+
+    fn url_as_given(&self, relay: RelayRef) -> Option<RelayUrl> {
         let mut url: url::Url = relay.url.parse().ok()?;
         let mut table = self.table();
         if let Some(pin) = relay.pin.filter(|_| url.scheme() == "https") {
@@ -124,7 +167,7 @@ impl RelayBook {
         known.unwrap_or_else(|| RelayRef { url: plain.to_string(), pin: None, quic_port: None })
     }
 
-    /// Gives the relay a new URL to force a fresh connection, and returns the old one.
+    /// Gives the relay a new URL, with the query `?g=<n>`, and returns the old one.
     pub fn renew(&self, relay: &RelayRef) -> Option<RelayUrl> {
         let old = self.url(relay)?;
         let relay = self.as_configured(relay);
@@ -139,18 +182,6 @@ impl RelayBook {
         let Some(relay) = table.aliases.get(host) else { return host.to_owned() };
         let url: Option<url::Url> = relay.url.parse().ok();
         url.and_then(|u| u.host().map(|h| bare_host(&h))).unwrap_or_else(|| host.to_owned())
-    }
-
-    /// Returns whether a host or alias and port belong to a known relay.
-    pub(super) fn knows(&self, host: &str, port: u16) -> bool {
-        let is_it = |url: &String| {
-            let url: Option<url::Url> = url.parse().ok();
-            url.is_some_and(|u| {
-                u.host().is_some_and(|h| bare_host(&h) == host)
-                    && u.port_or_known_default() == Some(port)
-            })
-        };
-        self.table().known.keys().any(is_it)
     }
 
     /// Resolves a relay's host and combines each address with `port`.
@@ -181,7 +212,7 @@ impl RelayBook {
         if table.learnt.len() > LEARNT_RELAYS_MAX
             && let Some(oldest) = table.learnt.pop_front()
         {
-            table.aliases.retain(|_, r| *r != oldest);
+            table.aliases.retain(|alias, r| *r != oldest || alias == LOCAL_RELAY_HOST);
             table.known.retain(|_, r| *r != oldest);
             table.generations.remove(&oldest);
         }
@@ -284,8 +315,9 @@ impl ServerCertVerifier for RelayVerifier {
         now: rustls::pki_types::UnixTime,
     ) -> Result<rustls::client::danger::ServerCertVerified, rustls::Error> {
         let Some(pin) = self.pin_of(server_name) else {
-            let roots = &self.0.roots;
-            return roots.verify_server_cert(end_entity, intermediates, server_name, ocsp, now);
+            let real = ServerName::try_from(self.0.real_host(&server_name.to_str()));
+            let name = real.as_ref().unwrap_or(server_name);
+            return self.0.roots.verify_server_cert(end_entity, intermediates, name, ocsp, now);
         };
         if <[u8; 32]>::from(Sha256::digest(end_entity)) == pin {
             return Ok(rustls::client::danger::ServerCertVerified::assertion());

@@ -11,7 +11,8 @@ use super::links::Links;
 use super::pool::Streams;
 use super::ports::Ports;
 use super::relay_book::RelayBook;
-use super::relay_status::Health;
+use super::relays::Relays;
+use super::relays::loopback::Loopback;
 use super::types::TransportEvent;
 
 /// Shared by every task of one transport.
@@ -22,9 +23,8 @@ pub(super) struct Shared {
     pub(super) links: Links,
     pub(super) streams: Streams,
     pub(super) ports: Ports,
-    pub(super) health: Health,
-    /// The self check was answered; see [`super::self_check`].
-    pub(super) reached: watch::Sender<bool>,
+    pub(super) relays: Arc<Relays>,
+    pub(super) loopback: Loopback,
     pub(super) facts: watch::Sender<EndpointFacts>,
     pub(super) events: mpsc::Sender<TransportEvent>,
 }
