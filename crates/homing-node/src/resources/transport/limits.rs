@@ -100,8 +100,8 @@ pub(super) const ROUTE_PATIENCE: Duration = Duration::from_millis(300);
 pub(super) const ROUTE_SWITCH_AFTER: Duration = Duration::from_millis(100);
 /// The parsed endpoint keys that the local relay keeps for each door.
 pub(super) const KEYS_CACHED: usize = 1_024;
-/// The longest pause before a peer's relay is tried again. It is twice as long for a server that
-/// answers but does not let us in, while no other relay works.
+/// The longest pause before a relay is tried again while no other works. It is twice as long for a
+/// server that answers but does not let us in.
 pub const PROBE_PERIOD: Duration = Duration::from_secs(1);
 /// The longest pause before a relay is tried again while another one works.
 pub const PROBE_PERIOD_IDLE: Duration = Duration::from_secs(5);
@@ -111,6 +111,8 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
 pub const PROBES_STAGGERED: u32 = 3;
 /// The delay between those connections.
 pub const PROBE_STAGGER: Duration = Duration::from_millis(300);
+/// The quick attempts to reach a relay while no other works.
+pub const PROBES_EAGER_DOWN: u32 = 60;
 /// The first pause before a relay is tried again. It doubles with each failure.
 pub const PROBE_AGAIN: Duration = Duration::from_millis(250);
 /// The delay between a network change notification and reading the new state.
@@ -179,7 +181,6 @@ macro_rules! former_limits {
 }
 
 former_limits! {
-    PROBES_EAGER_DOWN: u32 = 60;
     PROBES_EAGER_MOVED: u32 = 8;
     PROBE_CONNECTION_LIFE: Duration = Duration::from_secs(20);
     PROBE_DENIED_REPLACED: Duration = Duration::from_secs(600);

@@ -27,8 +27,8 @@ use super::{Relays, diagnosis};
 use crate::primitives::clock;
 use crate::resources::transport::limits::{
     PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_STAGGER, PROBE_TIMEOUT,
-    PROBES_STAGGERED, UPLINK_BATCH_MAX, UPLINK_CONNECT_TIMEOUT, UPLINK_IDLE, UPLINK_SILENCE_MAX,
-    UPLINK_SLOW,
+    PROBES_EAGER_DOWN, PROBES_STAGGERED, UPLINK_BATCH_MAX, UPLINK_CONNECT_TIMEOUT, UPLINK_IDLE,
+    UPLINK_SILENCE_MAX, UPLINK_SLOW,
 };
 use crate::resources::transport::network_watch::Change;
 use crate::resources::transport::proxy;
@@ -284,7 +284,8 @@ impl Connection {
             _ if !self.uplink.is_kept() => PROBE_PERIOD,
             Failure::Denied(_) => PROBE_DENIED,
             _ if self.has_other_relay() => PROBE_PERIOD_IDLE,
-            Failure::Unreachable(_) => PROBE_AGAIN * 2,
+            Failure::Unreachable(_) if failures < PROBES_EAGER_DOWN => PROBE_AGAIN,
+            Failure::Unreachable(_) => PROBE_PERIOD,
             Failure::Handshake(_) => PROBE_PERIOD * 2,
         };
         let pause = (PROBE_AGAIN * 2_u32.pow(failures.min(8))).min(longest);
