@@ -2,7 +2,7 @@
 //!
 //! glibc's allocator keeps what a burst of streams has used, and musl's makes all threads share one
 //! lock. mimalloc returns free memory, but only while a thread allocates or when that thread asks
-//! it to. So a daemon's threads ask regularly, even when they are idle.
+//! it to. So a daemon's threads ask regularly, until they have been idle for a while.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -17,6 +17,11 @@ const RELEASE_PERIOD: Duration = Duration::from_secs(10);
 /// How long a worker is kept busy, so that the runtime has to wake another.
 const WAKE_TIME: Duration = Duration::from_millis(1);
 
+/// The work after which memory is released. An idle daemon takes a minute or more to do as much.
+const WORK_MIN: Duration = Duration::from_millis(20);
+/// The releases that follow such work. Memory that one thread frees may belong to another.
+const ROUNDS: u8 = 2;
+
 /// Counts the periods.
 static PERIOD: AtomicU64 = AtomicU64::new(0);
 /// How many workers have released their memory in this period.
@@ -30,15 +35,27 @@ thread_local! {
 /// Builds a multi-threaded runtime whose workers release free memory.
 pub(crate) fn releasing_runtime() -> std::io::Result<Runtime> {
     let runtime = Builder::new_multi_thread().enable_all().on_thread_park(release).build()?;
-    let workers = runtime.metrics().num_workers();
+    let metrics = runtime.metrics();
+    let workers = metrics.num_workers();
     runtime.spawn(async move {
+        let (mut accounted, mut rounds) = (Duration::ZERO, ROUNDS);
         loop {
-            tokio::time::sleep(RELEASE_PERIOD / 2).await;
+            tokio::time::sleep(if rounds > 0 { RELEASE_PERIOD / 2 } else { RELEASE_PERIOD }).await;
+            let work: Duration = (0..workers).map(|n| metrics.worker_total_busy_duration(n)).sum();
+            if work >= accounted + WORK_MIN {
+                (accounted, rounds) = (work, ROUNDS);
+            }
+            if rounds == 0 {
+                continue;
+            }
+            rounds -= 1;
             RELEASES.store(0, Ordering::Relaxed);
             PERIOD.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(RELEASE_PERIOD / 2).await;
             // An idle runtime uses the same worker every time, and the others would never wake.
             if RELEASES.load(Ordering::Relaxed) < workers {
+                // Waking them does not count as work; a sleep may take longer than asked.
+                accounted += WAKE_TIME * 2 * workers as u32;
                 for _ in 0..workers {
                     tokio::spawn(async { std::thread::sleep(WAKE_TIME) });
                 }

@@ -14,8 +14,8 @@ use homing_core::io::{
     AttestationRequest, Event, FleetCommand, LinkId, LogEvent, MessageCommand, PortEvent,
     RequestId, StorageFault,
 };
-use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Output};
-use tokio::sync::{broadcast, mpsc, oneshot};
+use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Message, Output, Write};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::{debug, error, info, warn};
 
 use crate::composers::node::Shared;
@@ -65,6 +65,7 @@ pub(crate) struct Driver {
     references: ReferenceWatch,
     /// Broadcasts the records received through gossip.
     gossiped: broadcast::Sender<Record>,
+    fleet_activity: watch::Sender<()>,
 }
 
 /// How many records a subscriber may fall behind before it must reread the table.
@@ -94,6 +95,7 @@ impl Driver {
             dht: DhtWatch::default(),
             references: ReferenceWatch::default(),
             gossiped: node.gossiped.clone(),
+            fleet_activity: node.dialer.fleet_activity.clone(),
         };
         driver.on_log(driver.audit.opened());
         driver
@@ -216,6 +218,10 @@ impl Driver {
         let request = RequestId(self.next_request);
         self.next_request += 1;
         self.stopping |= matches!(command, Command::Stop);
+        // The monitor reports the peers that have streams.
+        if matches!(command, Command::Connect { .. } | Command::Authorize { .. }) {
+            self.fleet_activity.send_replace(());
+        }
         if let Some(reply) = reply {
             self.replies.insert(request, reply);
         }
@@ -233,6 +239,9 @@ impl Driver {
             TransportEvent::Input(input) => {
                 let reachability = matches!(input, Input::Endpoint(_));
                 let link = if let Input::LinkUp(up) = &input { Some(up.link) } else { None };
+                if may_change_fleets(&input) {
+                    self.fleet_activity.send_replace(());
+                }
                 self.agent.handle(self.clock.now(), input);
                 if let Some(link) = link {
                     self.report_path(link);
@@ -296,6 +305,9 @@ impl Driver {
         let Some(output) = self.unless_held(output) else { return Ok(()) };
         match output {
             Output::Persist(batch) => {
+                if batch.iter().any(|write| matches!(write, Write::Fleet(_))) {
+                    self.fleet_activity.send_replace(());
+                }
                 let batch = self.deferred.sort(batch, self.clock.mono());
                 self.store_all(batch).await?;
             }
@@ -430,10 +442,22 @@ impl Driver {
         if !matches!(event, Event::Message(_)) {
             debug!(target: "homing::event", ?event, "notice");
         }
+        if matches!(event, Event::Fleet(_) | Event::Published { .. }) {
+            self.fleet_activity.send_replace(());
+        }
         self.health.on_notice(&event);
         if let Event::Message(event) = &event {
             self.message_state.on_event(event);
         }
         self.events.notice(&event, &self.agent, self.clock.now());
+    }
+}
+
+/// Returns whether an input can change a fleet's state without a write or an event.
+fn may_change_fleets(input: &Input) -> bool {
+    match input {
+        Input::Message { message, .. } => matches!(**message, Message::Fleet(..)),
+        Input::LinkUp(_) | Input::LinkDown { .. } | Input::Endpoint(_) => true,
+        _ => false,
     }
 }

@@ -8,7 +8,7 @@ use homing_base::{Name, NodeId, Service};
 use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::handles::agent::{AgentHandle, expect_answer, peer_ref};
 use crate::handles::attestation::wait::Exchanges;
@@ -38,6 +38,8 @@ pub(crate) struct Dialer {
     pub(crate) fleet_names: Arc<RwLock<Vec<Name>>>,
     /// Wakes the task that confirms members whenever those names have been read again.
     pub(crate) fleets_refreshed: Arc<Notify>,
+    /// Changes whenever the state of a fleet may have changed, so that nothing has to poll for it.
+    pub(crate) fleet_activity: watch::Sender<()>,
     pub(crate) exchanges: Exchanges,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
@@ -47,8 +49,17 @@ pub(crate) struct Dialer {
 impl Dialer {
     pub(crate) fn new(agent: AgentHandle, transport: Transport, health: Arc<Health>) -> Self {
         let (exchanges, streams) = (Exchanges::new(agent.clone()), Streams::new(agent.clone()));
-        let (fleet_names, fleets_refreshed) = Default::default();
-        Self { agent, fleet_names, fleets_refreshed, exchanges, transport, streams, health }
+        let (fleet_names, fleets_refreshed, fleet_activity) = Default::default();
+        Self {
+            agent,
+            fleet_names,
+            fleets_refreshed,
+            fleet_activity,
+            exchanges,
+            transport,
+            streams,
+            health,
+        }
     }
 
     /// Opens a stream, retrying once in case the peer has moved.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::primitives::clock;
 use crate::resources::health::Health;
@@ -16,6 +17,8 @@ use crate::resources::store::{self, StoreError};
 
 /// The shortest time between two looks at the files.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// The time between two looks while nobody asks for the health conditions.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause after reading a file is this multiple of the time that it took.
 const PAUSE_FACTOR: u32 = 500;
 
@@ -23,6 +26,7 @@ const PAUSE_FACTOR: u32 = 500;
 pub(crate) struct DatabaseWatch {
     databases: Mutex<Vec<Database>>,
     health: Arc<Health>,
+    asked: Notify,
 }
 
 struct Database {
@@ -49,11 +53,13 @@ impl DatabaseWatch {
                 damage: None,
             })
         };
-        Arc::new(Self { databases: Mutex::new(paths.filter_map(database).collect()), health })
+        let databases = Mutex::new(paths.filter_map(database).collect());
+        Arc::new(Self { databases, health, asked: Notify::new() })
     }
 
-    /// Updates the health condition without reading the files.
+    /// Updates the health condition without reading the files, and has them read soon.
     pub(crate) fn check_files(&self) {
+        self.asked.notify_one();
         let problems: Vec<_> = self.databases().iter_mut().filter_map(Database::problem).collect();
         self.health.set("database_damaged", !problems.is_empty(), || problems.join("; "));
     }
@@ -63,6 +69,7 @@ impl DatabaseWatch {
         let mut pause = INTERVAL;
         loop {
             tokio::time::sleep(pause).await;
+            let _ = tokio::time::timeout(IDLE_INTERVAL, self.asked.notified()).await;
             let (watch, started) = (self.clone(), clock::awake_since_boot());
             if self.databases().iter().any(Database::has_changed) {
                 let _ = tokio::task::spawn_blocking(move || watch.check_pages()).await;

@@ -15,7 +15,7 @@ use crate::resources::health::Health;
 const FREE_MIN: usize = 16;
 /// The descriptors kept back for `homing status`, `doctor` and `down`.
 const SPARES: usize = 4;
-const CHECK_PERIOD: Duration = Duration::from_secs(2);
+const CHECK_PERIOD: Duration = Duration::from_secs(30);
 const HEALTH_ITEM: &str = "descriptors_exhausted";
 
 /// Returns whether an error means that the process or the machine has no descriptor left.

@@ -22,12 +22,14 @@ use crate::handles::problem::fleet as problem;
 
 /// Lists this key's confirmations, one per line, so that a rotation can retain them offline.
 const FILE: &str = "confirmations";
-/// The interval between passes; short, because an administrator may be online only briefly.
+/// The shortest interval between passes; short, because an administrator may be online only briefly.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until the agent stops.
 pub(super) async fn run(dialer: Dialer, keyring: Keyring) {
+    let mut activity = dialer.fleet_activity.subscribe();
     loop {
+        activity.mark_unchanged();
         let names = dialer.fleet_names.read().clone();
         let (mut has_key, mut problems) = (false, Vec::new());
         for name in names.into_iter().filter(|name| keyring.key_file(name).exists()) {
@@ -36,10 +38,18 @@ pub(super) async fn run(dialer: Dialer, keyring: Keyring) {
                 problems.push(format!("{name}: {error}"));
             }
         }
+        let has_failed = !problems.is_empty();
         dialer.health.set_all("fleet_confirmation_failed", problems.into_iter());
+        let news = async {
+            tokio::time::sleep(INTERVAL).await;
+            if !has_failed {
+                let _ = activity.changed().await;
+            }
+        };
+        // The monitor's updates cover new keys, and confirmations that fall due with time.
         tokio::select! {
             () = dialer.fleets_refreshed.notified() => {}
-            () = tokio::time::sleep(INTERVAL), if has_key => {}
+            () = news, if has_key => {}
         }
     }
 }

@@ -24,6 +24,10 @@ use crate::roles::relay::fleet_pass;
 
 /// The interval between updates; well below the time after which the core closes an idle link.
 const INTERVAL: Duration = Duration::from_secs(3);
+/// The time between updates while nothing happens and nothing is about to end.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// How close to an end the updates stay frequent, before and after it.
+const END_IS_NEAR: Duration = Duration::from_secs(3_600);
 
 /// The background task of a node's fleets.
 #[derive(Clone)]
@@ -37,14 +41,36 @@ impl Monitor {
     /// Runs until the agent stops.
     pub(crate) async fn run(self) {
         let mut reminders = Reminders::default();
+        let mut activity = self.dialer.fleet_activity.subscribe();
         while let Ok(fleets) = self.refresh().await {
             self.announce(&fleets, &mut reminders);
             if !fleets.is_empty() {
                 let busy = Command::Fleet(FleetCommand::InUse(self.dialer.streams.peers()));
                 let _ = self.dialer.agent.raw_command(busy).await;
             }
+            let was_settled = self.is_settled(&fleets);
             tokio::time::sleep(INTERVAL).await;
+            // A stream may have opened in the meantime.
+            if was_settled && self.is_settled(&fleets) {
+                let _ = tokio::time::timeout(IDLE_INTERVAL - INTERVAL, activity.changed()).await;
+            }
+            activity.mark_unchanged();
         }
+    }
+
+    /// Returns whether the passing of time alone changes nothing soon.
+    fn is_settled(&self, fleets: &[FleetView]) -> bool {
+        let (now, health) = (self.dialer.agent.now().wall, &self.dialer.health);
+        let mut ends =
+            fleets.iter().flat_map(|f| f.endings.iter().map(|ending| ending.at).chain(f.ends));
+        let is_far = |end: Wall| u128::from(end.0.abs_diff(now.0)) > END_IS_NEAR.as_millis();
+        let visible = health.visible();
+        let awaits_announcement =
+            |code: &&str| health.holds(code) && !visible.iter().any(|item| item.code == *code);
+        ends.all(is_far)
+            && self.dialer.streams.peers().is_empty()
+            && !warnings::CODES.iter().any(awaits_announcement)
+            && !fleets.iter().any(|fleet| matches!(fleet.validity, Some(Err(_))))
     }
 
     /// Reads the fleets from the core and updates everything that depends on them.

@@ -302,7 +302,9 @@ impl Startup {
         agent.spawn(super::confirmations::run(monitor.dialer.clone(), Keyring::of(home)));
         let (environment, ephemeral) = (self.environment_file, self.ephemeral);
         let watcher = Watcher { agent: agent.clone(), home: home.clone(), environment, ephemeral };
-        agent.spawn(watcher.run());
+        agent.spawn(
+            watcher.run(monitor.dialer.health.clone(), monitor.dialer.fleet_activity.subscribe()),
+        );
         Ok(join)
     }
 

@@ -4,26 +4,39 @@
 //! watching them. A file is read by its path each time, which follows renames and symlink swaps.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_base::Mono;
 use homing_base::fleet::{FleetId, Token};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
-use super::{routes, startup};
+use super::{routes, startup, warnings};
 use crate::handles::agent::AgentHandle;
 use crate::primitives::{task, text_file};
+use crate::resources::health::Health;
 use crate::resources::home::Home;
 
 const FILE: &str = "token-files.json";
 const FILE_BYTES_MAX: u64 = 256 * 1_024;
 /// The most files to watch; the one that was used longest ago is dropped.
 const FILES_MAX: usize = 16;
-const INTERVAL: Duration = Duration::from_secs(2);
+/// The time between looks at the files' metadata while a token may be needed, and otherwise.
+const INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// The quick looks that follow news of a fleet. They last until the monitor has seen a lockout.
+const LOOKS_AFTER_NEWS: u8 = 5;
+/// The conditions of a member that is locked out. Its relay may be all that it hears from.
+const LOCKED_OUT: [&str; 4] =
+    [warnings::MEMBERSHIP_ENDED, "fleet_unreachable", "relay_unreachable", "relay_degraded"];
+/// The files are read this often even if they look the same, because a read may have failed.
+const REREAD: Duration = Duration::from_secs(300);
 /// The time after which a refused token is tried again, because the clock or the ledger may change.
 const RETRY: Duration = Duration::from_secs(60);
 
@@ -96,17 +109,40 @@ struct Seen {
     retry: Option<Mono>,
 }
 
+/// A file's inode, size and time of change; `None` if it is missing.
+type Version = Option<(u64, u64, i64, i64)>;
+
+/// The result of reading the watched files.
+#[derive(Default)]
+struct Contents {
+    texts: BTreeMap<PathBuf, Zeroizing<String>>,
+    /// The version of each file, and of the list of files.
+    versions: Vec<(Version, PathBuf)>,
+}
+
 impl Watcher {
     /// Runs until the agent stops.
-    pub(super) async fn run(self) {
+    pub(super) async fn run(self, health: Arc<Health>, mut activity: watch::Receiver<()>) {
         let mut seen = BTreeMap::<PathBuf, Seen>::new();
+        let mut versions = Vec::<(Version, PathBuf)>::new();
+        let (mut next_read, mut quick_looks) = (self.agent.now().mono, LOOKS_AFTER_NEWS);
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            if quick_looks > 0 || LOCKED_OUT.iter().any(|code| health.holds(code)) {
+                quick_looks = quick_looks.saturating_sub(1);
+                tokio::time::sleep(INTERVAL).await;
+            } else if tokio::time::timeout(IDLE_INTERVAL, activity.changed()).await.is_ok() {
+                quick_looks = LOOKS_AFTER_NEWS;
+            }
+            let now = self.agent.now().mono;
+            if now < next_read && versions.iter().all(|(old, path)| *old == version(path)) {
+                continue;
+            }
             let (home, environment) = (self.home.clone(), self.environment.clone());
             let files = task::blocking(move || Ok(contents(&home, environment))).await;
+            let files = files.unwrap_or_default();
+            (versions, next_read) = (files.versions, now.after(REREAD));
             let mut before = std::mem::take(&mut seen);
-            for (path, text) in files.into_iter().flatten() {
-                let now = self.agent.now().mono;
+            for (path, text) in files.texts {
                 let old = before.remove(&path).filter(|old| old.text == text);
                 let mut retry = old.as_ref().and_then(|old| old.retry);
                 if old.is_none() || retry.is_some_and(|at| at <= now) {
@@ -117,6 +153,7 @@ impl Watcher {
                     }
                     retry = outcome.is_err().then(|| now.after(RETRY));
                 }
+                next_read = retry.map_or(next_read, |at| at.min(next_read));
                 seen.insert(path, Seen { text, retry });
             }
         }
@@ -148,11 +185,21 @@ impl Watcher {
 }
 
 /// Reads the watched files that exist and are not empty.
-fn contents(home: &Home, environment: Option<PathBuf>) -> BTreeMap<PathBuf, Zeroizing<String>> {
+fn contents(home: &Home, environment: Option<PathBuf>) -> Contents {
+    let list = home.dir().join(FILE);
+    // Each version is taken before the read, so that a write in between shows at the next look.
+    let mut versions = vec![(version(&list), list)];
     let paths = read(home).into_iter().map(|entry| entry.path).chain(environment);
     let texts = paths.filter_map(|path| {
+        versions.push((version(&path), path.clone()));
         let text = startup::read_secret(&watchable(&path)?).ok()?;
         Some((path, text))
     });
-    texts.filter(|(_, text)| !text.trim().is_empty()).collect()
+    let texts = texts.filter(|(_, text)| !text.trim().is_empty()).collect();
+    Contents { texts, versions }
+}
+
+fn version(path: &Path) -> Version {
+    let file = path.metadata().ok()?;
+    Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
 }
