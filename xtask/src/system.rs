@@ -21,6 +21,9 @@ const DIG: (&str, &str) = ("dig", "bind9-dnsutils");
 const POSTGRES_PACKAGE: &str = "postgresql";
 /// The connection pooler that the registry is tested behind, and its package.
 const PGBOUNCER: (&str, &str) = ("/usr/sbin/pgbouncer", "pgbouncer");
+/// The proxies that a relay is tested behind, with their packages.
+const PROXIES: [(&str, &str); 3] =
+    [("/usr/sbin/nginx", "nginx"), ("/usr/bin/caddy", "caddy"), ("/usr/sbin/haproxy", "haproxy")];
 
 /// Installs what is missing, if possible. Each stage reports the tools that it still lacks.
 pub fn install(root: &Path, is_full: bool) {
@@ -49,7 +52,7 @@ fn missing_packages(is_full: bool) -> Vec<&'static str> {
     let absent = tools.into_iter().filter(|(tool, _)| !run::is_installed(tool));
     let mut packages: Vec<_> = absent.map(|(_, package)| package).collect();
     packages.extend((!has_postgres()).then_some(POSTGRES_PACKAGE));
-    for (program, package) in [SSHD, PGBOUNCER] {
+    for (program, package) in [SSHD, PGBOUNCER].into_iter().chain(PROXIES) {
         packages.extend((!Path::new(program).is_file()).then_some(package));
     }
     packages

@@ -76,10 +76,10 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
         store::verify(&home.database(), Some(key.node_id()), now)?;
     }
     if config.relay.enabled {
-        relay::certificate::check(&relay::role::tls(&config.relay, &home))?;
+        relay::role::check(&config.relay, &start.layers.relay_front()?, &home)?;
     }
     registry::check(&config.registry, &home).await?;
-    let ports = Ports::new(&start.predecessor).bind_required(&config)?;
+    let ports = Ports::new(&start.predecessor).bind_required(&config, start.layers)?;
     if !start.predecessor.has_interface {
         match open_interface(&config.tun, &key) {
             Err(StartError::Tun { source, .. }) if start.predecessor.excuses(&source) => {}
@@ -198,12 +198,14 @@ impl<'a> Ports<'a> {
     }
 
     /// Binds the ports without which a daemon does not start.
-    fn bind_required(mut self, config: &Config) -> Result<Self, StartError> {
+    fn bind_required(mut self, config: &Config, layers: &Layers) -> Result<Self, StartError> {
         if config.relay.enabled {
             let addr = config.relay.listen;
             self.tcp(addr).map_err(|error| relay::bind_error(addr, &error))?;
-            let addr = SocketAddr::new(addr.ip(), config.relay.quic_port);
-            self.udp(addr).map_err(|error| relay::bind_error(addr, &error))?;
+            if config.relay.cert.is_some() || !layers.relay_front()?.plain_http {
+                let addr = SocketAddr::new(addr.ip(), config.relay.quic_port);
+                self.udp(addr).map_err(|error| relay::bind_error(addr, &error))?;
+            }
         }
         if config.registry.enabled {
             let addr = config.registry.listen;

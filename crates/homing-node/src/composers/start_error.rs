@@ -107,6 +107,10 @@ impl From<&RelayError> for homing_api::ApiError {
             RelayError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string()).hint(
                 format!("use an address of this machine: {HOMING} config set relay.listen IP:PORT"),
             ),
+            RelayError::Pin => ApiError::new(Code::ConfigInvalid, error.to_string()).hint(
+                "remove sha256=… from --public-url (relay.public_url), or restore the certificate; \
+                 if a proxy ends TLS, add --plain-http",
+            ),
             _ => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint(format!("check relay.cert and relay.key: {HOMING} config list")),
         }

@@ -196,7 +196,8 @@ impl Builder {
         let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
         health.set_all("store_damaged", losses.into_iter().chain(rows));
         let relay = if config.relay.enabled {
-            Some(Arc::new(RelayRole::start(&config.relay, &home, key.node_id()).await?))
+            let front = layers.relay_front()?;
+            Some(Arc::new(RelayRole::start(&config.relay, &front, &home, key.node_id())?))
         } else {
             None
         };
@@ -394,7 +395,7 @@ impl Resources {
         let plan = crate::resources::transport::RelayPlan {
             fleet_passes: passes.unwrap_or_default(),
             fleet_relays: self.fleet_relays(),
-            own: None,
+            own: self.relay.as_ref().map(|role| role.own()),
         };
         let bind = |listen| Transport::bind_with(config(listen), plan.clone());
         if let Some(addr) = self.config.listen {

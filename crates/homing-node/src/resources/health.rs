@@ -82,6 +82,12 @@ items! {
         "no relay is reachable", "check the connection: " HOMING " netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),
         "one of the relays is unreachable", "check the connection: " HOMING " netcheck";
+    "relay_overloaded" Warning after 0, None,
+        "this relay is short of processor time and refuses some new connections",
+        "give it more CPU, or add a relay on a machine with the fleet key: homing fleet relay add URL";
+    "relay_discovery_off" Info after 0, None,
+        "this relay cannot tell agents their addresses, so those behind a NAT stay relayed",
+        "give it the proxy's certificate with --cert and --key, and forward its UDP ports (default: 7842, 7843)";
     "mtu_too_small" Warning after 0, None,
         "the network's MTU is too small for direct connections",
         "raise the MTU of the interface or VPN to 1280; until then, traffic uses the relay";

@@ -40,6 +40,12 @@ pub(crate) struct ServeArgs {
     /// The host name or IP that agents connect to [default: the first public address found]
     #[arg(long, value_name = "HOST", alias = "host")]
     hostname: Option<String>,
+    /// The URL that agents use, if a proxy or a mapped port is in front of the relay
+    #[arg(long, value_name = "URL")]
+    public_url: Option<RelayRef>,
+    /// Serve plain HTTP, for a proxy that ends TLS; --cert is then used only for address discovery
+    #[arg(long)]
+    plain_http: bool,
     /// PEM certificate chain, reloaded when renewed [default: self-signed, pinned in the URL]
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
@@ -98,6 +104,8 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
         ("relay.listen", args.listen.map(|l| l.to_string())),
         ("relay.quic_port", args.quic_port.map(|p| p.to_string())),
         ("relay.hostname", args.hostname.clone()),
+        ("relay.public_url", args.public_url.as_ref().map(ToString::to_string)),
+        ("relay.plain_http", args.plain_http.then(|| "true".to_owned())),
         ("relay.cert", args.cert.as_ref().map(text)),
         ("relay.key", args.key.as_ref().map(text)),
         ("relay.access", limited.then(|| "allow".to_owned())),
@@ -123,6 +131,13 @@ fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> 
         return Ok(());
     }
     output::show(&format!("✓ relay running (pid {})\n{}", ready.pid, block(&ready)));
+    let is_set = |key: &str| {
+        let setting = config.values.iter().find(|setting| setting.key == key);
+        setting.is_some_and(|s| s.value == true || s.value.as_str().is_some_and(|v| !v.is_empty()))
+    };
+    if is_set("relay.public_url") {
+        output::inform(&forwarding(&ready, is_set("relay.plain_http")));
+    }
     output::inform(&format!("\nagents use it with:\n  {}\n", ready.command));
     Ok(())
 }
@@ -165,6 +180,22 @@ fn admits(ready: &Ready) -> String {
         groups.push(format!("{} on the allow-list", words::count(ready.allowed.len(), "agent")));
     }
     groups.join(" and ")
+}
+
+/// Says what a proxy or router has to forward to the relay.
+fn forwarding(ready: &Ready, plain_http: bool) -> String {
+    let how =
+        if plain_http { "as plain HTTP, with WebSocket upgrades" } else { "without ending TLS" };
+    let tcp = format!("tcp {} to {}, {how}", ready.relay.authority(), ready.listen);
+    let udp = match ready.relay.quic_port.zip(ready.quic_listen) {
+        Some((public, own)) => format!(
+            "udp ports {public} and {} to {own} and {}, keeping the source address",
+            public.saturating_add(1),
+            own.port().saturating_add(1)
+        ),
+        None => "no udp: without address discovery, agents behind a NAT stay relayed".to_owned(),
+    };
+    format!("\nforward:\n  {tcp}\n  {udp}\n")
 }
 
 fn block(ready: &Ready) -> String {

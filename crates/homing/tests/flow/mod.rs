@@ -33,6 +33,7 @@ mod proxies;
 mod python;
 mod references;
 mod registry;
+mod relay_fronts;
 mod restart;
 mod service;
 mod settings;

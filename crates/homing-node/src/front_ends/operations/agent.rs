@@ -125,6 +125,9 @@ impl Node {
         health.check_backup(home);
         health.on_network(&self.shared.transport.network_state());
         self.shared.databases.check_files();
+        if let Some(relay) = &self.shared.relay {
+            relay.update_health(health);
+        }
         health.visible()
     }
 

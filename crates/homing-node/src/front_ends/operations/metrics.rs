@@ -285,6 +285,9 @@ impl Node {
         text.counter("relay_bytes_received_total", "From clients.", counts.bytes_received);
         text.counter("relay_bytes_sent_total", "To clients.", counts.bytes_sent);
         text.counter("relay_bytes_limited_total", "Bytes throttled.", counts.bytes_limited);
+        let load = role.load();
+        text.counter("relay_refused_total", "Connections refused for lack of CPU.", load.refused);
+        text.gauge("relay_lag_seconds", "How long ready work waits.", load.lag.as_secs_f64());
     }
 }
 

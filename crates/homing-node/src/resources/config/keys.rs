@@ -55,6 +55,8 @@ keys! {
     "relay.cert" Text "" "PEM certificate chain; unset: a self-signed certificate";
     "relay.key" Text "" "PEM private key of relay.cert";
     "relay.hostname" Text "" "public host name or IP address of the relay";
+    "relay.public_url" Text "" "URL of the relay behind a proxy or a mapped port";
+    "relay.plain_http" Bool "false" "serve the relay without TLS, for a proxy that ends TLS";
     "relay.access" Text "open" "who may use the relay: open (anyone) or allow (only relay.allow)";
     "relay.allow" List "" "node IDs that may use the relay";
     "relay.fleets" List "" "IDs of fleets whose members may use the relay; if set, others need relay.allow";

@@ -23,6 +23,7 @@ mod model;
 pub mod outbound;
 mod reader;
 pub(crate) mod registry;
+mod relay_front;
 mod resolve;
 mod saved;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use gateway::GatewayConfig;
 pub use layers::Layers;
 pub(crate) use layers::peer_hint;
 pub use registry::{RegistryConfig, RegistryDatabase};
+pub(crate) use relay_front::RelayFront;
 pub use saved::SavedFlags;
 pub use tun::TunConfig;
 pub use value::{Origin, Setting, Value};

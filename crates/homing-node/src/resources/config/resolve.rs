@@ -81,7 +81,7 @@ impl Layers {
         match (&relay.cert, &relay.key) {
             (Some(_), None) => Err(self.refuse("relay.cert", "it needs relay.key too")),
             (None, Some(_)) => Err(self.refuse("relay.key", "it needs relay.cert too")),
-            _ => Ok(relay),
+            _ => self.check_relay_front(&relay).map(|()| relay),
         }
     }
 }

@@ -71,7 +71,6 @@ use relays::loopback::Loopback;
 use shared::Shared;
 use tasks::Tasks;
 pub use types::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportEvent};
-#[allow(unused_imports)]
 pub(crate) use types::{OwnRelay, RelayPlan};
 
 /// One node's connections. Cheap to clone; all clones are the same transport.

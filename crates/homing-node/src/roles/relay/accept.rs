@@ -1,6 +1,7 @@
 //! Takes a connection from TCP to an authenticated client of iroh's forwarder.
 //!
 //! A connection counts as a handshake until it has authenticated, and as a client from then on.
+//! No limit depends on the source address, which all clients of a proxy or a NAT share.
 
 use std::convert::Infallible;
 use std::io;
@@ -18,6 +19,7 @@ use hyper_util::rt::TokioIo;
 use iroh_relay::KeyCache;
 use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion};
 use iroh_relay::protos::handshake;
+use iroh_relay::protos::relay::PER_CLIENT_SEND_QUEUE_DEPTH;
 use iroh_relay::server::client::Config;
 use iroh_relay::server::clients::Clients;
 use iroh_relay::server::streams::{MaybeTlsStream, RelayedStream};
@@ -28,6 +30,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
+use super::access::Gate;
+use super::load::Load;
 use super::routes;
 use super::socket::ClientSocket;
 use super::throttle::Throttle;
@@ -36,6 +40,13 @@ use crate::primitives::task::SpawnBoxed;
 /// The maximum size of a request's headers.
 const HEADER_BYTES_MAX: usize = 16 * 1_024;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long a client may leave the relay's data unread; iroh-relay allows packets the same time.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for the relay's own node, which is slow whenever the relay is. Its one connection
+/// carries a link to every member.
+const OWN_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The packets that may wait for that node.
+const OWN_QUEUE_PACKETS: usize = 2_048;
 
 /// The connection limits of a relay.
 #[derive(Clone, Copy, Debug)]
@@ -46,33 +57,61 @@ pub(super) struct Limits {
     pub(super) handshakes: usize,
     /// The time from TCP connect to authentication.
     pub(super) handshake_timeout: Duration,
+    /// How long a client may leave data unread before it is disconnected.
+    pub(super) write_timeout: Duration,
+    /// Packets that wait for one client. Further ones are dropped.
+    pub(super) queue_packets: usize,
 }
 
 impl Limits {
-    pub(super) const DEFAULT: Self =
-        Self { clients: 16_384, handshakes: 16_384, handshake_timeout: Duration::from_secs(30) };
+    pub(super) const DEFAULT: Self = Self {
+        clients: 16_384,
+        handshakes: 16_384,
+        handshake_timeout: Duration::from_secs(30),
+        write_timeout: WRITE_TIMEOUT,
+        queue_packets: PER_CLIENT_SEND_QUEUE_DEPTH,
+    };
 }
 
-/// What all connections of a relay share.
+/// What all connections of a listener share.
+#[derive(Clone)]
 pub(super) struct Acceptor {
     pub(super) tls: Option<TlsAcceptor>,
     pub(super) well_known: watch::Receiver<Vec<u8>>,
     /// Bytes per second that one client may send.
     pub(super) rate: Option<NonZeroU32>,
-    pub(super) access: Arc<dyn DynAccessControl>,
+    pub(super) gate: Gate,
+    /// `None` if this listener never refuses a connection for lack of processor time.
+    pub(super) load: Option<Arc<Load>>,
+    pub(super) limits: Limits,
     pub(super) clients: Clients,
     pub(super) keys: KeyCache,
     pub(super) metrics: Arc<Metrics>,
 }
 
 impl Acceptor {
-    pub(super) async fn run(self, listener: TcpListener, limits: Limits) {
+    /// Returns an acceptor for the relay's own node. Only the access rule applies to it.
+    pub(super) fn for_own_node(&self) -> Self {
+        let limits = Limits {
+            write_timeout: OWN_WRITE_TIMEOUT,
+            queue_packets: OWN_QUEUE_PACKETS,
+            ..self.limits
+        };
+        let gate = self.gate.unlimited();
+        Self { tls: None, rate: None, load: None, gate, limits, ..self.clone() }
+    }
+
+    pub(super) async fn run(self, listener: TcpListener) {
+        let limits = self.limits;
         let (shared, mut handshakes) = (Arc::new(self), JoinSet::new());
         let acceptor = server::Acceptor::new(limits.handshakes, ACCEPT_RETRY_DELAY);
         let warn =
             |error: &io::Error| tracing::warn!(%error, "the relay could not accept a connection");
         loop {
             let ((stream, _), permit) = acceptor.next(|| listener.accept().inspect_err(warn)).await;
+            if shared.load.as_ref().is_some_and(|load| !load.admits()) {
+                continue;
+            }
             let (shared, time) = (shared.clone(), limits.handshake_timeout);
             handshakes.spawn_boxed(async move {
                 let served = timeout(time, shared.serve(stream, time));
@@ -88,6 +127,12 @@ impl Acceptor {
     /// Answers requests until the connection closes or becomes a client.
     async fn serve(&self, stream: TcpStream, head_timeout: Duration) -> io::Result<()> {
         stream.set_nodelay(true)?;
+        if let Some(load) = &self.load {
+            stream.readable().await?;
+            if !load.take_turn().await {
+                return Err(io::Error::other("too many handshakes are waiting"));
+            }
+        }
         let stream = match &self.tls {
             Some(tls) => MaybeTlsStream::Tls(tls.accept(stream).await?),
             None => MaybeTlsStream::Plain(stream),
@@ -124,17 +169,22 @@ impl Acceptor {
         request: Parts,
         protocol: ProtocolVersion,
     ) -> Result<(), handshake::Error> {
-        let mut socket = ClientSocket::new(Throttle::new(stream, self.rate, self.metrics.clone()));
+        let stream = Throttle::new(stream, self.rate, self.metrics.clone());
+        let mut socket = ClientSocket::new(stream, self.limits.write_timeout);
         let proof = request.headers.get(CLIENT_AUTH_HEADER).cloned();
         let client = handshake::serverside(&mut socket, proof).await?;
         let request = ClientRequest::new(client.client_key, protocol, request);
-        let admission = client.authorize_with(&request, &self.access, &mut socket).await?;
+        let access: Arc<dyn DynAccessControl> = Arc::new(self.gate.clone());
+        let admission = client.authorize_with(&request, &access, &mut socket).await?;
         // The first version of the protocol has no status frame.
         if protocol != ProtocolVersion::V1 {
             socket.report_throttling();
         }
         let frames = RelayedStream::new(socket, self.keys.clone());
-        self.clients.register(Config::new(admission, frames, protocol), self.metrics.clone());
+        let mut config = Config::new(admission, frames, protocol);
+        config.write_timeout = self.limits.write_timeout;
+        config.channel_capacity = self.limits.queue_packets;
+        self.clients.register(config, self.metrics.clone());
         Ok(())
     }
 }

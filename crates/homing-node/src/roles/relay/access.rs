@@ -14,7 +14,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::fleet_access::FleetAccess;
 use super::fleet_pass::{FleetPass, SEPARATOR};
-use super::pass::RelayPass;
+use crate::resources::transport::relay_pass::RelayPass;
 
 /// The relay's access policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,52 +28,69 @@ pub enum RelayAccess {
 
 /// Enforces the access rule and the client limit for iroh's relay.
 #[derive(Clone, Debug)]
-pub(super) struct Gate(Arc<GateState>);
+pub(super) struct Gate {
+    state: Arc<GateState>,
+    clients_max: usize,
+}
 
 #[derive(Debug)]
 struct GateState {
     access: RwLock<RelayAccess>,
     clients: Mutex<HashMap<ConnectionId, Client>>,
-    clients_max: usize,
     fleets: OnceLock<FleetAccess>,
 }
 
-/// A connected client's endpoint and, if it sent a pass, its identity and proof of membership.
-type Client = (EndpointId, Option<NodeId>, Option<FleetPass>);
+/// A connected client.
+#[derive(Clone, Debug)]
+struct Client {
+    endpoint: EndpointId,
+    /// Its identity, if it sent a pass.
+    holder: Option<NodeId>,
+    pass: Option<Arc<FleetPass>>,
+}
 
 impl Gate {
     pub(super) fn new(access: RelayAccess, clients_max: usize) -> Self {
-        Self(Arc::new(GateState {
-            access: access.into(),
-            clients: Mutex::default(),
-            clients_max,
-            fleets: OnceLock::new(),
-        }))
+        let state =
+            GateState { access: access.into(), clients: Mutex::default(), fleets: OnceLock::new() };
+        Self { state: Arc::new(state), clients_max }
+    }
+
+    /// Returns a gate with the same rule and the same clients that is never full.
+    pub(super) fn unlimited(&self) -> Self {
+        Self { state: self.state.clone(), clients_max: usize::MAX }
     }
 
     /// Replaces the rule and returns the connected endpoints that it excludes.
     pub(super) fn set(&self, access: RelayAccess) -> Vec<EndpointId> {
         let clients = self.clients();
-        let out = clients.values().filter(|(_, holder, _)| !allows(&access, *holder));
-        let out = out.map(|(endpoint, ..)| *endpoint).collect();
-        *self.0.access.write() = access;
+        let out = clients.values().filter(|client| !allows(&access, client.holder));
+        let out = out.map(|client| client.endpoint).collect();
+        *self.state.access.write() = access;
         out
     }
 
     pub(super) fn set_fleets(&self, fleets: FleetAccess) {
-        self.0.fleets.get_or_init(|| fleets);
+        self.state.fleets.get_or_init(|| fleets);
     }
 
-    /// Lists the connected endpoints that would no longer be admitted.
-    pub(super) async fn former_members(&self) -> Vec<EndpointId> {
-        let clients: Vec<Client> = self.clients().values().cloned().collect();
-        let mut former = Vec::new();
-        for (endpoint, holder, pass) in clients {
-            if self.check(holder.ok_or_else(String::new), pass).await.is_err() {
-                former.push(endpoint);
+    /// Lists the identities that are connected.
+    pub(super) fn holders(&self) -> Vec<NodeId> {
+        let holders: BTreeSet<_> = self.clients().values().filter_map(|c| c.holder).collect();
+        holders.into_iter().collect()
+    }
+
+    /// Lists the connected endpoints of an identity that would no longer be admitted.
+    pub(super) async fn denied_endpoints(&self, holder: NodeId) -> Vec<EndpointId> {
+        let clients: Vec<_> =
+            self.clients().values().filter(|c| c.holder == Some(holder)).cloned().collect();
+        let mut denied = Vec::new();
+        for client in clients {
+            if self.check(Ok(holder), client.pass.as_deref().cloned()).await.is_err() {
+                denied.push(client.endpoint);
             }
         }
-        former
+        denied
     }
 
     /// Returns the number of connected clients.
@@ -93,10 +110,14 @@ impl Gate {
                 .map_err(|e| e.to_string()),
             None => Err("this relay requires a pass".to_owned()),
         };
-        let token = self.0.fleets.get().and(request.auth_token());
+        let token = self.state.fleets.get().and(request.auth_token());
         let pass = token.and_then(|token| FleetPass::parse(&token));
         self.check(holder.clone(), pass.clone()).await?;
-        Ok((request.endpoint_id(), holder.ok(), pass))
+        Ok(Client {
+            endpoint: request.endpoint_id(),
+            holder: holder.ok(),
+            pass: pass.map(Arc::new),
+        })
     }
 
     async fn check(
@@ -105,17 +126,17 @@ impl Gate {
         pass: Option<FleetPass>,
     ) -> Result<(), String> {
         let known = holder.as_ref().ok().copied();
-        if allows(&self.0.access.read(), known) {
+        if allows(&self.state.access.read(), known) {
             return Ok(());
         }
-        match (holder?, self.0.fleets.get()) {
+        match (holder?, self.state.fleets.get()) {
             (holder, Some(fleets)) => fleets.check(holder, pass).await,
             (_, None) => Err("this identity is not on the relay's list".to_owned()),
         }
     }
 
     fn clients(&self) -> parking_lot::MutexGuard<'_, HashMap<ConnectionId, Client>> {
-        self.0.clients.lock()
+        self.state.clients.lock()
     }
 }
 
@@ -131,7 +152,7 @@ impl AccessControl for Gate {
         match self.decide(request).await {
             Ok(client) => {
                 let mut clients = self.clients();
-                if clients.len() >= self.0.clients_max {
+                if clients.len() >= self.clients_max {
                     return Access::Deny {
                         reason: Some("the relay has too many clients".to_owned()),
                     };

@@ -71,21 +71,38 @@ impl Certificate {
                 if !path.exists() {
                     make(&path)?;
                 }
-                check_private(&path)?;
-                let certified = certified_key(&path, &path)?;
-                let pin = Some(Sha256::digest(&certified.cert[0]).into());
+                let certified = self_made(&path)?;
+                let pin = Some(pin_of(&certified));
                 Ok(Some(Self { config: server_config(SingleCertAndKey::from(certified)), pin }))
             }
         }
     }
 }
 
-/// Checks that a relay could load its certificate, without generating one.
-pub(crate) fn check(tls: &RelayTls) -> Result<(), RelayError> {
-    match tls {
-        RelayTls::SelfMade { dir } if !dir.join(CERTIFICATE_FILE).exists() => Ok(()),
-        tls => Certificate::load(tls).map(drop),
+/// Checks, without generating anything, that a relay could load its certificate and that `pin`
+/// belongs to it. Without a certificate, the pin is a proxy's.
+pub(super) fn check(tls: &RelayTls, pin: Option<[u8; 32]>) -> Result<(), RelayError> {
+    let certified = match tls {
+        RelayTls::None => return Ok(()),
+        RelayTls::Given { certificate, key } => Some(certified_key(certificate, key)?),
+        RelayTls::SelfMade { dir } => {
+            let path = dir.join(CERTIFICATE_FILE);
+            path.exists().then(|| self_made(&path)).transpose()?
+        }
+    };
+    if pin.is_some() && pin != certified.as_deref().map(pin_of) {
+        return Err(RelayError::Pin);
     }
+    Ok(())
+}
+
+fn self_made(path: &Path) -> Result<Arc<CertifiedKey>, RelayError> {
+    check_private(path)?;
+    certified_key(path, path)
+}
+
+fn pin_of(certified: &CertifiedKey) -> [u8; 32] {
+    Sha256::digest(&certified.cert[0]).into()
 }
 
 /// Serves the operator's certificate and reloads it, so that a renewal needs no restart.
@@ -182,6 +199,8 @@ mod tests {
         let second = Certificate::load(&tls).unwrap().unwrap().pin;
         assert!(first.is_some());
         assert_eq!(first, second);
+        assert!(check(&tls, first).is_ok());
+        assert!(matches!(check(&tls, Some([0; 32])), Err(RelayError::Pin)));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use noq::crypto::rustls::QuicServerConfig;
 use noq::{Endpoint, ServerConfig, TransportConfig};
 use tokio::task::JoinSet;
 
+use super::load::Load;
 use crate::primitives::task::SpawnBoxed;
 
 /// Attempts to find two adjacent free UDP ports when no port is specified.
@@ -27,29 +28,34 @@ pub(super) struct Discovery {
 
 impl Discovery {
     /// Serves on `port` and the next one. Port 0 picks a free pair.
-    pub(super) fn start(ip: IpAddr, port: u16, tls: &rustls::ServerConfig) -> io::Result<Self> {
+    pub(super) fn start(
+        ip: IpAddr,
+        port: u16,
+        tls: &rustls::ServerConfig,
+        load: &Arc<Load>,
+    ) -> io::Result<Self> {
         let config = config(tls.clone())?;
         let bind = |port| Endpoint::server(config.clone(), SocketAddr::new(ip, port));
         for _ in 0..PORT_PAIR_ATTEMPTS {
             let first = bind(port)?;
             let next = first.local_addr()?.port().checked_add(1);
             if let Some(Ok(second)) = next.map(bind) {
-                return Ok(Self::serve(vec![first, second]));
+                return Ok(Self::serve(vec![first, second], load));
             }
             if port != 0 {
                 // Discovery still works, but this relay alone cannot detect a symmetric NAT.
                 let port = next;
                 tracing::warn!(port, "address discovery uses one port because the next is in use");
-                return Ok(Self::serve(vec![first]));
+                return Ok(Self::serve(vec![first], load));
             }
         }
         Err(io::Error::other("no two adjacent UDP ports are free"))
     }
 
-    fn serve(endpoints: Vec<Endpoint>) -> Self {
+    fn serve(endpoints: Vec<Endpoint>, load: &Arc<Load>) -> Self {
         let mut tasks = JoinSet::new();
         for endpoint in &endpoints {
-            tasks.spawn_boxed(accept(endpoint.clone()));
+            tasks.spawn_boxed(accept(endpoint.clone(), load.clone()));
         }
         Self { endpoints, tasks }
     }
@@ -84,11 +90,15 @@ fn config(mut tls: rustls::ServerConfig) -> io::Result<ServerConfig> {
 }
 
 /// Keeps each connection open until its client closes it; QUIC itself sends the reports.
-async fn accept(endpoint: Endpoint) {
+async fn accept(endpoint: Endpoint, load: Arc<Load>) {
     let mut connections = JoinSet::new();
     while let Some(incoming) = endpoint.accept().await {
+        let load = load.clone();
         connections.spawn_boxed(async move {
-            if let Ok(connection) = incoming.await {
+            // To the client this is a lost packet, which it sends again.
+            if load.is_overloaded() || !load.take_turn().await {
+                incoming.ignore();
+            } else if let Ok(connection) = incoming.await {
                 connection.closed().await;
             }
         });

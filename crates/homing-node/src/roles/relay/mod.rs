@@ -4,6 +4,7 @@
 //! TCP listen       HTTPS: /relay (WebSocket, iroh's protocol) · /ping · /generate_204 · /.well-known/homing
 //! UDP quic_port    QUIC address discovery: "I see you as …"
 //! UDP quic_port+1  the same again, so that a client can tell whether its NAT varies by destination
+//! TCP loopback     plain HTTP on a free port, for the node that runs the relay
 //! ```
 //! iroh authenticates and forwards. This module adds the sockets, the [`certificate`], [`access`]
 //! control and the limits. The relay sees only endpoint keys and ciphertext.
@@ -16,6 +17,8 @@ pub mod certificate;
 mod discovery;
 pub(crate) mod fleet_access;
 pub(crate) mod fleet_pass;
+mod former_members;
+pub(crate) mod load;
 pub(crate) mod role;
 mod routes;
 mod socket;
@@ -24,18 +27,17 @@ mod tests;
 mod throttle;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_base::RelayRef;
 use iroh_relay::KeyCache;
-use iroh_relay::server::Metrics;
 use iroh_relay::server::clients::Clients;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 pub use access::RelayAccess;
 pub use certificate::RelayTls;
@@ -46,15 +48,14 @@ use accept::{Acceptor, Limits};
 use access::Gate;
 use certificate::Certificate;
 use discovery::Discovery;
+use load::Load;
 
-use crate::primitives::task;
+use crate::primitives::task::SpawnBoxed;
 
 /// The size of the cache of decoded public keys.
 const KEY_CACHE: usize = 16_384;
 /// Connections that wait to be accepted. All clients reconnect at once when a relay restarts.
 const LISTEN_BACKLOG: u32 = 4_096;
-/// How often connected clients are checked against their fleet.
-const FLEET_RECHECK: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The relay's configuration.
 #[derive(Clone, Debug)]
@@ -99,6 +100,9 @@ pub enum RelayError {
         /// The problem with the file.
         reason: String,
     },
+    /// The public URL pins another certificate than the relay has.
+    #[error("the pin in the public URL is not that of the relay's certificate")]
+    Pin,
 }
 
 /// The relay's traffic counters.
@@ -120,11 +124,9 @@ pub struct RelayCounts {
 pub struct RelayServer {
     addr: SocketAddr,
     pin: Option<[u8; 32]>,
-    secure: bool,
-    clients: Clients,
-    metrics: Arc<Metrics>,
-    gate: Gate,
-    accepting: JoinHandle<()>,
+    acceptor: Acceptor,
+    load: Arc<Load>,
+    tasks: JoinSet<()>,
     discovery: Discovery,
 }
 
@@ -134,37 +136,54 @@ impl RelayServer {
     /// # Errors
     /// See [`RelayError`]; nothing is left bound.
     pub async fn start(config: RelayConfig) -> Result<Self, RelayError> {
-        Self::start_with(config, Limits::DEFAULT)
+        Self::open(config, false)
     }
 
-    fn start_with(config: RelayConfig, limits: Limits) -> Result<Self, RelayError> {
-        let certificate = Certificate::load(&config.tls)?;
+    /// Works like [`Self::start`]. With `plain_http`, only address discovery uses the certificate.
+    fn open(config: RelayConfig, plain_http: bool) -> Result<Self, RelayError> {
+        let mut server = Self::start_with(config, plain_http, Limits::DEFAULT)?;
+        server.tasks.spawn_boxed(server.load.clone().measure());
+        Ok(server)
+    }
+
+    fn start_with(
+        config: RelayConfig,
+        plain_http: bool,
+        limits: Limits,
+    ) -> Result<Self, RelayError> {
+        let (certificate, load) = (Certificate::load(&config.tls)?, Arc::new(Load::new()));
         let (listener, addr) = listen(config.listen).map_err(|e| bind_error(config.listen, &e))?;
         let discovery = match &certificate {
-            Some(certificate) => Discovery::start(addr.ip(), config.quic_port, &certificate.config)
+            Some(tls) => Discovery::start(addr.ip(), config.quic_port, &tls.config, &load)
                 .map_err(|e| bind_error(SocketAddr::new(addr.ip(), config.quic_port), &e))?,
             None => Discovery::default(),
         };
-        let gate = Gate::new(config.access, limits.clients);
+        let certificate = certificate.filter(|_| !plain_http);
         let acceptor = Acceptor {
             tls: certificate.as_ref().map(|c| c.config.clone().into()),
             well_known: config.well_known,
             rate: config.rate_limit_bytes_per_second,
-            access: Arc::new(gate.clone()),
+            gate: Gate::new(config.access, limits.clients),
+            load: Some(load.clone()),
+            limits,
             clients: Clients::default(),
             keys: KeyCache::new(KEY_CACHE),
             metrics: Arc::default(),
         };
-        Ok(Self {
-            addr,
-            pin: certificate.as_ref().and_then(|c| c.pin),
-            secure: certificate.is_some(),
-            clients: acceptor.clients.clone(),
-            metrics: acceptor.metrics.clone(),
-            accepting: task::spawn(acceptor.run(listener, limits)),
-            gate,
-            discovery,
-        })
+        let mut tasks = JoinSet::new();
+        tasks.spawn_boxed(acceptor.clone().run(listener));
+        Ok(Self { addr, pin: certificate.and_then(|c| c.pin), acceptor, load, tasks, discovery })
+    }
+
+    /// Opens a listener on loopback for this process's own node, and returns its URL.
+    ///
+    /// The source address cannot tell that node from the clients of a proxy on the same host. This
+    /// listener also has a queue of its own, and no certificate that a renewal could change.
+    fn listen_locally(&mut self) -> io::Result<RelayRef> {
+        let (listener, addr) = listen((Ipv4Addr::LOCALHOST, 0).into())
+            .or_else(|_| listen((Ipv6Addr::LOCALHOST, 0).into()))?;
+        self.tasks.spawn_boxed(self.acceptor.for_own_node().run(listener));
+        Ok(RelayRef { url: format!("http://{addr}/"), pin: None, quic_port: None })
     }
 
     /// Returns the relay's TCP listen address.
@@ -176,7 +195,7 @@ impl RelayServer {
     /// Returns the relay URL and pin for clients that reach it as `host`.
     #[must_use]
     pub fn relay_ref(&self, host: &str) -> RelayRef {
-        let scheme = if self.secure { "https" } else { "http" };
+        let scheme = if self.acceptor.tls.is_some() { "https" } else { "http" };
         let host = match host.parse::<IpAddr>() {
             Ok(IpAddr::V6(ip)) => format!("[{ip}]"),
             _ => host.to_ascii_lowercase(),
@@ -187,49 +206,36 @@ impl RelayServer {
 
     /// Replaces the access rule. Clients that are no longer allowed are disconnected.
     pub fn set_access(&self, access: RelayAccess) {
-        for endpoint in self.gate.set(access) {
-            self.clients.disconnect(endpoint, None);
+        for endpoint in self.acceptor.gate.set(access) {
+            self.acceptor.clients.disconnect(endpoint, None);
         }
     }
 
     /// Also admits the members of certain fleets, and disconnects those that are removed later.
     pub(crate) fn admit_fleets(&self, access: fleet_access::FleetAccess) {
-        let (gate, clients, agent) =
-            (self.gate.clone(), self.clients.clone(), access.agent.clone());
-        gate.set_fleets(access);
-        agent.spawn(async move {
-            loop {
-                tokio::time::sleep(FLEET_RECHECK).await;
-                for endpoint in gate.former_members().await {
-                    clients.disconnect(endpoint, None);
-                }
-            }
-        });
+        let (gate, clients) = (self.acceptor.gate.clone(), self.acceptor.clients.clone());
+        gate.set_fleets(access.clone());
+        access.agent.spawn(former_members::disconnect(gate, clients, access.clone()));
     }
 
     /// Returns the current counters.
     #[must_use]
     pub fn counts(&self) -> RelayCounts {
+        let Acceptor { gate, metrics, .. } = &self.acceptor;
         RelayCounts {
-            clients: self.gate.count(),
-            accepted: self.metrics.accepts.get(),
-            bytes_received: self.metrics.bytes_recv.get(),
-            bytes_sent: self.metrics.bytes_sent.get(),
-            bytes_limited: self.metrics.bytes_rx_ratelimited_total.get(),
+            clients: gate.count(),
+            accepted: metrics.accepts.get(),
+            bytes_received: metrics.bytes_recv.get(),
+            bytes_sent: metrics.bytes_sent.get(),
+            bytes_limited: metrics.bytes_rx_ratelimited_total.get(),
         }
     }
 
     /// Disconnects the clients and frees the ports.
     pub async fn stop(mut self) {
-        self.accepting.abort();
-        self.clients.shutdown().await;
+        self.tasks.shutdown().await;
+        self.acceptor.clients.shutdown().await;
         std::mem::take(&mut self.discovery).stop().await;
-    }
-}
-
-impl Drop for RelayServer {
-    fn drop(&mut self) {
-        self.accepting.abort();
     }
 }
 

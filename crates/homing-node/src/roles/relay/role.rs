@@ -11,19 +11,25 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::handles::agent::AgentHandle;
-use crate::resources::config::{RelayAccess as Access, RelayConfig as RelaySettings};
+use crate::resources::config::{RelayAccess as Access, RelayConfig as RelaySettings, RelayFront};
+use crate::resources::health::Health;
 use crate::resources::home::Home;
-use crate::resources::transport::WellKnown;
+use crate::resources::transport::{OwnRelay, WellKnown};
 use crate::roles::relay::fleet_access::FleetAccess;
+use crate::roles::relay::load::LoadReport;
 use crate::roles::relay::{
-    RelayAccess, RelayConfig, RelayCounts, RelayError, RelayServer, RelayTls,
+    RelayAccess, RelayConfig, RelayCounts, RelayError, RelayServer, RelayTls, certificate,
 };
 
 /// A relay that this daemon serves.
 pub(crate) struct RelayRole {
     server: Mutex<Option<RelayServer>>,
     listen: SocketAddr,
+    /// The first UDP port that address discovery listens on; clients may know another.
+    discovery_port: Option<u16>,
     reference: RelayRef,
+    /// The URL that this node uses.
+    local: RelayRef,
     /// The allow-list, which is empty for an open relay.
     allowed: Vec<NodeId>,
     well_known: watch::Sender<Vec<u8>>,
@@ -31,30 +37,46 @@ pub(crate) struct RelayRole {
 
 impl RelayRole {
     /// Starts the relay of `owner`.
-    pub(crate) async fn start(
+    pub(crate) fn start(
         settings: &RelaySettings,
+        front: &RelayFront,
         home: &Home,
         owner: NodeId,
     ) -> Result<Self, RelayError> {
+        check(settings, front, home)?;
         let (well_known, document) = watch::channel(Vec::new());
         let allowed = match settings.access {
             Access::Open => Vec::new(),
             // The operator's own node uses the relay too.
             Access::Allow => settings.allow.iter().copied().chain([owner]).collect(),
         };
-        let server = RelayServer::start(RelayConfig {
+        let config = RelayConfig {
             listen: settings.listen,
             quic_port: settings.quic_port,
-            tls: tls(settings, home),
+            tls: tls(settings, front, home),
             access: access(settings, &allowed),
             rate_limit_bytes_per_second: NonZeroU32::new(settings.rate_limit_bytes_per_second),
             well_known: document,
-        })
-        .await?;
-        let listen = server.addr();
-        let host = settings.hostname.clone().unwrap_or_else(|| own_host(listen).to_string());
-        let reference = server.relay_ref(&host);
-        Ok(Self { server: Mutex::new(Some(server)), listen, reference, allowed, well_known })
+        };
+        let mut server = RelayServer::open(config, front.plain_http)?;
+        let (listen, discovery_port) = (server.addr(), server.discovery.port());
+        let reference = match &front.public_url {
+            Some(url) => RelayRef {
+                url: url.url.clone(),
+                pin: url.pin.or(server.pin),
+                quic_port: url.quic_port.or(discovery_port),
+            },
+            None => {
+                let guess = || own_host(listen).to_string();
+                server.relay_ref(&settings.hostname.clone().unwrap_or_else(guess))
+            }
+        };
+        let local = server.listen_locally().unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot listen on loopback, so the node uses the relay's URL");
+            reference.clone()
+        });
+        let server = Mutex::new(Some(server));
+        Ok(Self { server, listen, discovery_port, reference, local, allowed, well_known })
     }
 
     /// Admits the members of these fleets in addition to the allow-list.
@@ -69,15 +91,17 @@ impl RelayRole {
         &self.reference
     }
 
+    /// Returns both URLs of the relay, for this node's transport.
+    pub(crate) fn own(&self) -> OwnRelay {
+        OwnRelay { public: self.reference.clone(), local: self.local.clone() }
+    }
+
     /// Describes the relay for `homing info`.
     pub(crate) fn facts(&self) -> ServedRelay {
         ServedRelay {
             relay: self.reference.clone(),
             listen: self.listen,
-            quic_listen: self
-                .reference
-                .quic_port
-                .map(|port| SocketAddr::new(self.listen.ip(), port)),
+            quic_listen: self.discovery_port.map(|port| SocketAddr::new(self.listen.ip(), port)),
             clients: self.counts().clients as u64,
             allowed: self.allowed.clone(),
         }
@@ -85,6 +109,19 @@ impl RelayRole {
 
     pub(crate) fn counts(&self) -> RelayCounts {
         self.server().as_ref().map(RelayServer::counts).unwrap_or_default()
+    }
+
+    pub(crate) fn load(&self) -> LoadReport {
+        self.server().as_ref().map(|server| server.load.report()).unwrap_or_default()
+    }
+
+    pub(crate) fn update_health(&self, health: &Health) {
+        let load = self.load();
+        let refused = || format!("{} refused since the start", load.refused);
+        health.set("relay_overloaded", load.is_refusing, refused);
+        // Clients of an http:// relay do not ask for their address.
+        let is_missed = self.discovery_port.is_none() && self.reference.url.starts_with("https:");
+        health.set("relay_discovery_off", is_missed, String::new);
     }
 
     /// Updates the document served at `/.well-known/homing`.
@@ -111,11 +148,24 @@ impl RelayRole {
     }
 }
 
-pub(crate) fn tls(settings: &RelaySettings, home: &Home) -> RelayTls {
+/// Checks the certificate, and the pin in the public URL, without changing anything.
+pub(crate) fn check(
+    settings: &RelaySettings,
+    front: &RelayFront,
+    home: &Home,
+) -> Result<(), RelayError> {
+    let pin = front.public_url.as_ref().and_then(|url| url.pin);
+    certificate::check(&tls(settings, front, home), pin)
+}
+
+/// Returns the relay's certificate. With plain HTTP, only address discovery presents it.
+fn tls(settings: &RelaySettings, front: &RelayFront, home: &Home) -> RelayTls {
     match (&settings.cert, &settings.key) {
         (Some(certificate), Some(key)) => {
             RelayTls::Given { certificate: certificate.clone(), key: key.clone() }
         }
+        // Clients would expect the certificate of the proxy.
+        _ if front.plain_http => RelayTls::None,
         _ => RelayTls::SelfMade { dir: home.dir().to_owned() },
     }
 }

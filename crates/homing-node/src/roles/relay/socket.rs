@@ -23,8 +23,6 @@ use tokio_websockets::{Limits, Message, ServerBuilder, WebSocketStream};
 
 use super::throttle::Throttle;
 
-/// How long a client may leave the relay's data unread; iroh-relay allows packets the same time.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The frame that tells a client that it is being throttled: `Status(RateLimited)`.
 const RATE_LIMITED: [u8; 2] = [FrameType::Status as u8, 2];
 
@@ -35,19 +33,21 @@ pub(super) struct ClientSocket {
     reports_throttling: bool,
     /// Whether a pong or a status waits to be written. Nothing is read until it is.
     owes_reply: bool,
+    write_timeout: Duration,
     /// Runs while a write is blocked.
     write_deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl ClientSocket {
     /// Wraps a connection that has been upgraded.
-    pub(super) fn new(io: Throttle) -> Self {
+    pub(super) fn new(io: Throttle, write_timeout: Duration) -> Self {
         // A forwarded frame is as long as the one that was received.
         let limits = Limits::default().max_payload_len(Some(MAX_PACKET_SIZE));
         Self {
             socket: ServerBuilder::new().limits(limits).serve(io),
             reports_throttling: false,
             owes_reply: false,
+            write_timeout,
             write_deadline: None,
         }
     }
@@ -57,7 +57,7 @@ impl ClientSocket {
         self.reports_throttling = true;
     }
 
-    /// Turns a write that stays blocked for [`WRITE_TIMEOUT`] into an error.
+    /// Turns a write that stays blocked for too long into an error.
     fn with_deadline(
         &mut self,
         cx: &mut Context<'_>,
@@ -67,7 +67,8 @@ impl ClientSocket {
             self.write_deadline = None;
             return write.map_err(StreamError::from_std);
         }
-        let deadline = self.write_deadline.get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));
+        let limit = self.write_timeout;
+        let deadline = self.write_deadline.get_or_insert_with(|| Box::pin(sleep(limit)));
         deadline.poll_unpin(cx).map(|()| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
     }
 }

@@ -1,6 +1,7 @@
 //! Tests connection limits and certificate renewal with iroh's own relay client.
 
 mod hostile;
+mod overload;
 
 use std::time::{Duration, Instant};
 
@@ -123,7 +124,7 @@ fn config(tls: RelayTls) -> RelayConfig {
 }
 
 async fn start(tls: RelayTls, limits: Limits) -> RelayServer {
-    RelayServer::start_with(config(tls), limits).unwrap()
+    RelayServer::start_with(config(tls), false, limits).unwrap()
 }
 
 async fn until_connected(relay: &RelayServer, clients: usize) {
