@@ -129,7 +129,8 @@ fn listed_relays_link_to_each_other_until_one_is_removed() {
     let (mut fleet, _) = Fleet::with_relays();
     assert_eq!(fleet.world.links(FIRST, SECOND), 0);
     fleet.list(&[SECOND], &[]);
-    assert_eq!(fleet.world.agent(SECOND).fleet_ledger(fleet.ledger.id()), Some(&fleet.ledger));
+    let carried = fleet.world.agent(SECOND).fleet_ledger(fleet.ledger.id());
+    assert_eq!(carried.map(Ledger::digest), Some(fleet.ledger.digest()));
     assert!(fleet.world.agent(ADMIN).unaware_relays().is_empty());
     assert_ne!(fleet.world.links(FIRST, SECOND), 0);
 
