@@ -177,7 +177,6 @@ impl Transport {
     }
 
     /// Replaces each fleet's relays; see [`RelayPlan::fleet_relays`].
-    #[allow(clippy::unused_self)]
     pub(crate) fn set_fleet_relays(&self, relays: Vec<Vec<RelayRef>>) {
         self.shared.relays.set_fleets(relays);
     }
