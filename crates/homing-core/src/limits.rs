@@ -3,8 +3,12 @@
 
 use std::time::Duration;
 
-/// Links per agent; relay nodes need the most.
+/// Links of a private node.
 pub const LINKS_MAX: usize = 1_024;
+/// Links of a public node. Its relay accepts as many members, at two connections each.
+pub const LINKS_PUBLIC_MAX: usize = 8_192;
+/// The share of a limit from which a node reports that it is near.
+pub const NEAR_LIMIT_PERCENT: usize = 80;
 /// Unauthenticated inbound links; further ones are closed with `Overload`.
 pub const LINKS_UNPROVEN_MAX: usize = 64;
 /// Links with one peer: two doors in both directions, and as many again that may be dead. Dials

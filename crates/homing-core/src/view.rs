@@ -9,6 +9,7 @@ use homing_base::{InstanceId, Mono, Name, NodeId, Record, Wall};
 use crate::agent::access::Relation;
 pub use crate::io::{Convergence, DhtContactView, DhtView, GossipView, PortCounts};
 use crate::io::{Door, LinkId, TrustState};
+use crate::limits::NEAR_LIMIT_PERCENT;
 use crate::message::Network;
 
 /// Everything known about one peer.
@@ -85,6 +86,25 @@ pub struct LinkView {
     pub last_heard: Mono,
     /// Last measured round trip of a liveness probe.
     pub rtt: Option<Duration>,
+}
+
+/// How much of a limit is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Usage {
+    /// What is counted, in the plural.
+    pub what: &'static str,
+    /// The current number.
+    pub used: usize,
+    /// The limit.
+    pub max: usize,
+}
+
+impl Usage {
+    /// Returns whether the limit is near enough to tell the operator.
+    #[must_use]
+    pub fn is_near(&self) -> bool {
+        self.used.saturating_mul(100) >= self.max.saturating_mul(NEAR_LIMIT_PERCENT)
+    }
 }
 
 /// Monotonic counters since the start of this run.

@@ -115,6 +115,15 @@ impl Dialer {
         self.seed_peers().any(|seed| seed == peer)
     }
 
+    /// Returns the URLs of a peer that is a seed only because fleets list it beside this node's relay.
+    pub(crate) fn listed_as(&self, peer: NodeId) -> Option<Vec<RelayRef>> {
+        let listed = |seed: &Seed| match (&seed.target, seed.purpose) {
+            (SeedTarget::Relay(relay), Purpose::Peering) => Some(relay.clone()),
+            _ => None,
+        };
+        self.seeds.iter().filter(|seed| seed.peer == Some(peer)).map(listed).collect()
+    }
+
     /// Returns whether anything but the DHT needs a link to the peer.
     pub(crate) fn needs(&self, peer: NodeId) -> bool {
         self.goals.contains_key(&Goal::Peer(peer)) || self.is_seed(peer)

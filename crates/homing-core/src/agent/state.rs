@@ -16,6 +16,7 @@ use super::protocols::{self, with_protocols};
 use super::requests::Requests;
 use super::statements::Statements;
 use crate::io::{Failure, Settings, Stored};
+use crate::limits::{LINKS_MAX, LINKS_PUBLIC_MAX};
 use crate::rng::SeededRng;
 
 /// What the parts are created from. Each takes its share of `stored`.
@@ -108,6 +109,11 @@ impl State {
     /// Returns whether the settings or a fleet name a relay for this agent.
     pub(crate) fn has_relay(&self) -> bool {
         !self.settings.relays.is_empty() || !self.dialer.fleet_relays.is_empty()
+    }
+
+    /// Returns the number of links beyond which new ones are refused.
+    pub(crate) fn links_max(&self) -> usize {
+        if self.settings.public { LINKS_PUBLIC_MAX } else { LINKS_MAX }
     }
 
     /// Collects what decides a peer's access.

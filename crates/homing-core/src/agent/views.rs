@@ -12,15 +12,18 @@ use super::access::{Access, Relation};
 use super::protocols::{dht, gossip};
 use super::{Agent, authorization, naming, statements};
 use crate::audit::NoteKey;
+use crate::fleets::limits::{CARRIED_MAX, CONTACTS_MAX, MEMBERS_MAX};
+use crate::gossip::limits::{ENTRY_BYTES_PUBLIC_MAX, PEERS_MAX};
 use crate::io::{
     AttestationView, Challenge, DhtView, Failure, FleetView, GossipView, Incoming, LinkId,
     Outgoing, OutgoingState, PeerRef, ReferenceKey, ReferenceView, RosterEntry, Subscription,
     TrustState,
 };
+use crate::limits::RECORDS_PUBLIC_MAX;
 use crate::links::Link;
 use crate::trust::access::{open_request, services_of};
 use crate::trust::is_undelivered;
-use crate::view::{Counters, LinkView, Namesake, PeerView, TrustView};
+use crate::view::{Counters, LinkView, Namesake, PeerView, TrustView, Usage};
 
 impl Agent {
     /// Returns this agent's node ID.
@@ -51,6 +54,25 @@ impl Agent {
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.effects.counters
+    }
+
+    /// Lists the limits that this node approaches as its fleets grow.
+    #[must_use]
+    pub fn usage(&self) -> Vec<Usage> {
+        let (state, usage) = (&self.state, |what, used, max| Usage { what, used, max });
+        let mut all = vec![usage("links", state.connections.links.len(), state.links_max())];
+        if !state.settings.public {
+            all.push(usage("members in contact", state.fleets.contacts().count(), CONTACTS_MAX));
+            return all;
+        }
+        all.push(usage("memberships", state.fleets.machine.membership_count(), MEMBERS_MAX));
+        all.push(usage("fleets", state.fleets.machine.fleet_count(), CARRIED_MAX));
+        all.push(usage("records", state.directory.known.len(), RECORDS_PUBLIC_MAX));
+        if let Some(gossip) = state.gossip.view() {
+            all.push(usage("gossip peers", gossip.peers, PEERS_MAX));
+            all.push(usage("bytes of gossip", gossip.entry_bytes, ENTRY_BYTES_PUBLIC_MAX));
+        }
+        all
     }
 
     /// Returns whether a peer's clock has disagreed with ours recently, and not agreed since.

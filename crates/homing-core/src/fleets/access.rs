@@ -36,7 +36,36 @@ impl Fleets {
     /// Returns whether a configured relay or peer is connected and follows the fleet.
     #[must_use]
     pub fn has_seed(&self, id: FleetId) -> bool {
-        self.followers(id).any(|(_, peer)| peer.info.seed)
+        self.seeds_of(id).next().is_some()
+    }
+
+    /// Returns whether a seed follows the fleet, or the last one went so recently that the next is
+    /// probably connecting.
+    #[must_use]
+    pub fn expects_seed(&self, now: Now, id: FleetId) -> bool {
+        self.has_seed(id)
+            || self.fleets.get(&id).is_some_and(|f| f.had_seed || now.mono < f.handover_ends)
+    }
+
+    /// Lists the connected peers that count as seeds.
+    pub fn seeds(&self) -> impl Iterator<Item = NodeId> {
+        self.hubs.iter().copied().filter(|node| self.peers.get(node).is_some_and(|p| p.info.seed))
+    }
+
+    pub(super) fn seeds_of(&self, id: FleetId) -> impl Iterator<Item = NodeId> {
+        self.following_hubs(id).map(|(node, _)| node).filter(move |node| self.is_seed(id, *node))
+    }
+
+    /// Counts the fleets that this node knows.
+    #[must_use]
+    pub fn fleet_count(&self) -> usize {
+        self.fleets.len()
+    }
+
+    /// Counts the memberships that this node holds, in all fleets.
+    #[must_use]
+    pub fn membership_count(&self) -> usize {
+        self.fleets.values().map(|fleet| fleet.directory.len()).sum()
     }
 
     /// Lists this agent's valid memberships.
@@ -88,6 +117,7 @@ impl Fleets {
     /// Replaces the ports behind this agent's services, to which rules about ports apply.
     pub fn set_exposed_ports(&mut self, ports: ExposedPorts) {
         self.exposed_ports = ports;
+        self.affected.everyone = true;
     }
 
     fn ports_behind(&self, service: &Service) -> &[u16] {
@@ -178,6 +208,8 @@ impl Fleets {
             (presence.online, presence.software) = (true, Some(self.software.clone()));
         } else if let Some(peer) = self.peers.get(&membership.node_id()) {
             (presence.online, presence.software) = (true, peer.info.software.clone());
+        } else {
+            presence.online = self.is_online(membership.fleet(), membership.node_id());
         }
         RosterEntry {
             holds_name: directory.holds_name(now.wall, &membership),

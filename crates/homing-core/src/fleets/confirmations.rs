@@ -17,7 +17,7 @@ use minicbor::bytes::ByteVec;
 use super::directory::{Directory, Member};
 use super::limits::{PAGE_MEMBERS_MAX, ROUND, SYNC_BYTES_MAX, UNCONFIRMED_MAX};
 use super::rows::Row;
-use super::wire::Exchange;
+use super::wire::{Exchange, Listing};
 use super::{Fleet, Fleets, Interest};
 use crate::io::Ending;
 
@@ -64,10 +64,11 @@ impl Fleets {
                 self.adopt_confirmation(now, &notice);
                 continue;
             }
-            let recipients = self.followers(id).filter(|(other, peer)| {
-                *other != from && (*other == node || peer.info.seed || peer.info.public)
-            });
-            for (other, _) in recipients {
+            let hubs = self
+                .following_hubs(id)
+                .filter(|(other, peer)| *other != node && (peer.info.seed || peer.info.public));
+            let member = self.follows(node, id).then_some(node);
+            for other in hubs.map(|(other, _)| other).chain(member).filter(|other| *other != from) {
                 outgoing.entry((other, id)).or_default().push(notice.clone());
             }
             self.set_pending(id, node, Some(notice));
@@ -113,12 +114,25 @@ impl Fleets {
         self.send_confirmations(to, id, pending.as_slice());
     }
 
+    /// Gives a carrier the confirmations that it lacks for the members that are linked to it.
+    pub(super) fn forward_confirmations(&mut self, to: NodeId, id: FleetId, listings: &[Listing]) {
+        let directory = &self.fleets[&id].directory;
+        let lacking =
+            listings.iter().filter(|listing| listing.presence.online).filter_map(|listing| {
+                let pending = directory.member(listing.member)?.pending.as_ref()?;
+                (listing.pending != Some(pending.id())).then(|| pending.clone())
+            });
+        let lacking: Vec<_> = lacking.collect();
+        self.send_confirmations(to, id, &lacking);
+    }
+
     /// Tells the connected signers of a new membership that needs a confirmation.
     pub(super) fn report_unconfirmed(&mut self, now: Now, membership: &Membership) {
         let (id, node) = (membership.fleet(), membership.node_id());
         let directory = &self.fleets[&id].directory;
         if self.public && directory.member(node).is_some_and(|m| directory.is_due(now.wall, m)) {
-            let signers = self.followers(id).filter(|(peer, _)| self.takes_unconfirmed(*peer, id));
+            let signers =
+                self.following_hubs(id).filter(|(peer, _)| self.takes_unconfirmed(*peer, id));
             for signer in signers.map(|(peer, _)| peer).collect::<Vec<_>>() {
                 self.send_unconfirmed(signer, id, std::slice::from_ref(membership));
             }

@@ -3,13 +3,15 @@
 //! The invitation with the closest pattern reserves a name. Among the members that are left,
 //! it belongs to one set of tags: the set that it is named after (`db-1` for `db`), or else the
 //! set that claimed it first. Among members with those tags, the last to join holds it. The order of
-//! claims is observed locally, because a token holder can put any past date in its membership.
+//! claims is observed locally or by a seed, because a token holder can put any past date in its
+//! membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use homing_base::fleet::{FleetError, Ledger, Membership, NamePattern, Notice, Party, Verdict};
 use homing_base::{Mono, Name, NodeId, Service, Wall};
+use minicbor::bytes::ByteVec;
 
 use crate::io::Presence;
 use crate::message::LookupKey;
@@ -21,6 +23,8 @@ pub(super) struct Member {
     /// The rank of its tags among the claims to its name; the lowest came first.
     pub seniority: i64,
     pub left: bool,
+    /// Its signature for `left`, if that has arrived in this run.
+    pub departure: Option<ByteVec>,
     pub presence: Presence,
     /// A confirmation that it has not used yet.
     pub pending: Option<Notice>,
@@ -97,11 +101,13 @@ impl Directory {
     }
 
     /// Gives a new claim the rank of earlier claims with the same tags, or else the last rank.
-    pub(super) fn seniority(&self, claim: &Membership) -> i64 {
+    /// That is at least the time, so that the ranks of different carriers can be compared.
+    pub(super) fn seniority(&self, now: Wall, claim: &Membership) -> i64 {
         let Some(name) = &claim.name else { return 0 };
         let same = self.claimants(name).filter(|other| other.membership.has_tags(&claim.tags));
         let last = self.claimants(name).map(|other| other.seniority + 1).max();
-        same.map(|other| other.seniority).min().or(last).unwrap_or(0)
+        let new = last.unwrap_or(0).max(now.0.try_into().unwrap_or(0));
+        same.map(|other| other.seniority).min().unwrap_or(new)
     }
 
     pub(super) fn holder(&self, now: Wall, name: &Name) -> Option<&Member> {

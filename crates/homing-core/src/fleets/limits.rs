@@ -33,6 +33,21 @@ pub const SOURCES_MAX: usize = 4;
 pub const FIND_TIMEOUT: Duration = Duration::from_millis(700);
 /// Time allowed for a page of the roster.
 pub const ROSTER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a member that has lost its last seed waits for the next one, before it fails a query or
+/// connects to other members instead.
+pub const HANDOVER: Duration = Duration::from_secs(4);
+/// Queries that are repeated at a new seed at one time; well below the length of a link's queue.
+pub const REPEATS_MAX: usize = 64;
+/// Minimum interval between reports to one carrier, which keeps them within its budget of messages.
+pub const REPORT_INTERVAL: Duration = Duration::from_millis(20);
+/// Reports after which a carrier sends a receipt.
+pub const REPORTS_PER_RECEIPT: u64 = 8;
+/// Reports that may await a receipt; further changes wait.
+pub const REPORTS_IN_FLIGHT_MAX: u64 = 32;
+/// Carriers per fleet beyond which reports are exchanged only with seeds.
+pub const PEERED_STRANGERS_MAX: usize = 64;
+/// Size of a signed departure; an honest one has 116 bytes.
+pub const DEPARTURE_BYTES_MAX: usize = 128;
 /// Interval at which ledgers are compared and old memberships are dropped.
 pub const ROUND: Duration = Duration::from_secs(60);
 /// Interval at which an application is repeated until the counter answers.
@@ -45,6 +60,8 @@ pub const STARTUP: Duration = Duration::from_secs(3);
 pub const CONTACTS_MAX: usize = 900;
 /// How long a member stays admitted without a link or a stream.
 pub const CONTACT_IDLE: Duration = Duration::from_secs(600);
+/// Minimum interval between checks of the contacts for which nothing is known to have changed.
+pub const CONTACT_REVIEW: Duration = Duration::from_secs(5);
 /// Distinct local services that one member may use; beyond this, one service's streams are closed.
 pub const CONTACT_SERVICES_MAX: usize = 1_024;
 /// Members to stay connected to while no relay or seed follows the fleet.
@@ -59,4 +76,6 @@ const _: () =
 const _: () = assert!(
     2 * FLEETS_MAX * MEMBERSHIP_BYTES_MAX + (CARRIED_MAX + FLEETS_MAX) * 128 < MESSAGE_BYTES_MAX
 );
+const _: () = assert!(2 * REPORTS_PER_RECEIPT <= REPORTS_IN_FLIGHT_MAX);
+const _: () = assert!(HANDOVER.as_millis() < EPHEMERAL_GRACE.as_millis());
 const _: () = assert!(CONTACTS_MAX < crate::limits::LINKS_MAX);

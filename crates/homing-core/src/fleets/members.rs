@@ -2,6 +2,8 @@
 //!
 //! Memberships from hellos, records and answers all pass through [`Fleets::learn`].
 
+use std::collections::BTreeSet;
+
 use homing_base::fleet::{FleetError, FleetId, Membership};
 use homing_base::{NodeId, Now, Record};
 
@@ -19,10 +21,40 @@ pub enum Interest {
     Incidental,
 }
 
+/// The peers whose access may have changed, for another reason than the passing of time.
+#[derive(Debug, Default)]
+pub struct Affected {
+    /// Whether the ledger or this agent's own standing has changed.
+    pub everyone: bool,
+    /// The connected or pinned members whose membership or name has changed.
+    pub members: BTreeSet<NodeId>,
+}
+
 impl Fleets {
+    /// Returns whose access may have changed since the last call.
+    pub fn take_affected(&mut self) -> Affected {
+        std::mem::take(&mut self.affected)
+    }
+
+    /// Notes a change to a member, which can also take its name from another.
+    pub(super) fn note_affected(&mut self, id: FleetId, node: NodeId) {
+        let Some(directory) = self.fleets.get(&id).map(|fleet| &fleet.directory) else { return };
+        let name = directory.member(node).and_then(|member| member.membership.name.as_ref());
+        let claimants = name.into_iter().flat_map(|name| directory.claimants(name));
+        for node in claimants.map(|member| member.membership.node_id()).chain([node]) {
+            self.affected.everyone |= node == self.me;
+            if self.pinned.contains(&node) || self.peers.contains_key(&node) {
+                self.affected.members.insert(node);
+            }
+        }
+    }
+
     /// Takes the memberships from a verified record.
     pub fn handle_record(&mut self, now: Now, record: &Record, interest: Interest) {
         let node = record.node_id();
+        if interest == Interest::Needed && self.peers.contains_key(&node) {
+            self.report(node);
+        }
         let is_wanted = |(id, fleet): (FleetId, &super::Fleet)| {
             let contested =
                 record.name.iter().any(|name| fleet.directory.claimants(name).next().is_some());
@@ -130,19 +162,24 @@ impl Fleets {
         let is_newly_confirmed =
             membership.is_confirmed() && old.is_some_and(|old| !old.membership.is_confirmed());
         let presence = old.map(|old| old.presence.clone()).unwrap_or_default();
-        let seniority = directory.seniority(&membership);
+        let seniority = directory.seniority(now.wall, &membership);
         let previous_holder = directory.holder_for(now.wall, &membership);
         let previous = directory.insert(Member {
             membership: membership.clone(),
             seniority,
             left: false,
+            departure: None,
             presence,
             pending: None,
             used: now.mono,
         });
         let is_valid = directory.valid(now.wall, node).is_some();
         let is_contested = previous_holder.is_some_and(|holder| holder != node);
+        let has_new_holder = directory.holder_for(now.wall, &membership) != previous_holder;
         self.write_member(id, node);
+        if self.peers.contains_key(&node) {
+            self.report(node);
+        }
         if let Some(previous) = previous {
             self.carry_over(now, &previous);
         }
@@ -157,7 +194,8 @@ impl Fleets {
         if is_valid && is_newly_confirmed && (node == self.me || self.fleets[&id].administered) {
             self.notify(id, FleetChange::Confirmed { member: node });
         }
-        if let Some(name) = membership.name.as_ref().filter(|_| is_contested && !is_renewal) {
+        let is_news = has_new_holder || (is_contested && !is_renewal);
+        if let Some(name) = membership.name.as_ref().filter(|_| is_news) {
             self.announce_holder(now, id, name);
         }
         if is_valid && !is_renewal {
@@ -165,23 +203,10 @@ impl Fleets {
         }
     }
 
-    pub(super) fn on_leave(&mut self, from: NodeId, id: FleetId) {
-        if let Some(peer) = self.peers.get_mut(&from) {
-            peer.follows.remove(&id);
-        }
-        if let Some(member) =
-            self.fleet_mut(id).directory.member_mut(from).filter(|member| !member.left)
-        {
-            member.left = true;
-            self.write_member(id, from);
-            self.notify(id, FleetChange::Left { member: from });
-        }
-    }
-
     fn is_full(&self, id: FleetId) -> bool {
         let fleet = &self.fleets[&id];
-        let total: usize = self.fleets.values().map(|fleet| fleet.directory.len()).sum();
-        let keeps_all = (self.public || fleet.administered) && total < MEMBERS_MAX;
+        let keeps_all =
+            (self.public || fleet.administered) && self.membership_count() < MEMBERS_MAX;
         !keeps_all && fleet.directory.len() >= MEMBERS_CACHED_MAX + self.pinned.len()
     }
 

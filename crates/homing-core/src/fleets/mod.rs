@@ -6,7 +6,9 @@
 //! | `own` | joining, renewing, leaving, and counting an invitation's uses |
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `members`, `directory` | the known memberships and their names |
-//! | `queries` | lookups and the roster |
+//! | `queries`, `watches` | lookups and the roster, and the later changes of a name |
+//! | `peering` | what carriers tell each other about members |
+//! | `departures` | members that leave |
 //! | `relays` | the relays to use and to peer with |
 //! | `access` | read-only questions, such as who may use what |
 //! | `rows`, [`wire`] | the stored and the transmitted form |
@@ -15,27 +17,31 @@
 
 mod access;
 mod confirmations;
+mod departures;
 mod directory;
 pub mod limits;
 mod members;
 mod own;
+mod peering;
 mod queries;
 mod relays;
 mod rows;
 mod sync;
+mod watches;
 pub mod wire;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId};
-use homing_base::{IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record};
+use homing_base::{IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef};
 
 use crate::io::{
     Failure, FleetCause, FleetChange, FleetEvent, FleetFailure, FleetWrite, RequestId, Roster,
 };
 use directory::Directory;
 use limits::ROUND;
-pub use members::Interest;
+pub use members::{Affected, Interest};
+pub use queries::Need;
 pub use relays::{RelayCandidates, stored_relay_candidates};
 pub use rows::stored_memberships;
 use wire::{Exchange, FleetMessage};
@@ -56,10 +62,17 @@ pub struct Fleets {
     peers: BTreeMap<NodeId, Peer>,
     /// The relays in each fleet's token. The fleet may not be known yet.
     token_relays: BTreeMap<FleetId, crate::io::TokenRelays>,
+    /// The peers that are seeds, public nodes or administrators. A carrier has thousands of others,
+    /// which it must not go through for each join.
+    hubs: BTreeSet<NodeId>,
+    /// The entries of every [`Peer::watches`], by name.
+    watchers: BTreeSet<(FleetId, Name, NodeId)>,
+    affected: Affected,
     /// Members that are exempt from eviction.
     pinned: BTreeSet<NodeId>,
     queries: BTreeMap<RequestId, queries::Query>,
     next_round: Mono,
+    next_report: Mono,
     outputs: VecDeque<FleetsOutput>,
 }
 
@@ -70,6 +83,12 @@ struct Fleet {
     administered: bool,
     /// Names that need no lookup, each with the peer that will announce a new holder.
     watched: BTreeMap<Name, NodeId>,
+    /// The carriers that this one exchanges reports with.
+    peerings: BTreeMap<NodeId, peering::Peering>,
+    /// Whether a seed followed the fleet at the last wakeup.
+    had_seed: bool,
+    /// The time until which another seed is expected to replace the last one.
+    handover_ends: Mono,
 }
 
 /// A membership that is waiting for the counter's signature.
@@ -93,6 +112,8 @@ pub struct PeerInfo {
 #[derive(Default)]
 struct Peer {
     info: PeerInfo,
+    /// If set, it counts as a seed only of the fleets that list one of these relays.
+    listed_as: Option<Vec<RelayRef>>,
     /// Whether it has sent a hello. Older versions do not, and tolerate few unknown messages.
     hello_received: bool,
     hello_sent: bool,
@@ -135,6 +156,9 @@ impl Fleet {
             application: None,
             administered: false,
             watched: BTreeMap::new(),
+            peerings: BTreeMap::new(),
+            had_seed: false,
+            handover_ends: Mono::default(),
         }
     }
 
@@ -165,9 +189,13 @@ impl Fleets {
             uses: BTreeSet::new(),
             peers: BTreeMap::new(),
             token_relays: BTreeMap::new(),
+            hubs: BTreeSet::new(),
+            watchers: BTreeSet::new(),
+            affected: Affected::default(),
             pinned: BTreeSet::new(),
             queries: BTreeMap::new(),
             next_round: now.mono.after(ROUND),
+            next_report: now.mono,
             outputs: VecDeque::new(),
         }
     }
@@ -208,9 +236,13 @@ impl Fleets {
                 self.on_decision(now, from, id, Some(certificate.into()))
             }
             Exchange::UsedUp => self.on_decision(now, from, id, None),
-            Exchange::Leave => self.on_leave(from, id),
+            Exchange::Leave => self.on_leave(now, from, id, None),
+            Exchange::Departure(proof) => self.on_leave(now, from, id, Some(proof)),
             Exchange::Unconfirmed(memberships) => self.on_unconfirmed(now, from, id, &memberships),
             Exchange::Confirm(notices) => self.on_confirmations(now, from, &notices),
+            Exchange::Report(number, listings) => self.on_report(now, from, id, number, &listings),
+            Exchange::Received(number) => self.on_receipt(from, id, number),
+            Exchange::Resend => self.on_resend(from, id),
         }
     }
 
@@ -219,13 +251,16 @@ impl Fleets {
         for id in self.involved().map(|(id, _)| id).collect::<Vec<_>>() {
             self.renew(now, id);
             self.apply(now, id);
+            self.track_seed(now, id);
         }
         self.finish_queries(now);
         if self.next_round <= now.mono {
             self.next_round = now.mono.after(ROUND);
             self.sweep(now);
             self.compare_ledgers();
+            self.check_reports();
         }
+        self.send_reports(now);
     }
 
     /// Returns when [`Fleets::handle_wakeup`] is next needed.
@@ -234,10 +269,13 @@ impl Fleets {
         let own = self.involved().flat_map(|(_, fleet)| {
             let renewal =
                 self.renewal(now, fleet).map(|due| now.mono.after(due.at.since(now.wall)));
-            renewal.into_iter().chain(fleet.application.as_ref().and_then(|open| open.retry))
+            let retry = fleet.application.as_ref().and_then(|open| open.retry);
+            let handover = Some(fleet.handover_ends).filter(|at| *at > now.mono);
+            renewal.into_iter().chain(retry).chain(handover)
         });
         let round = (!self.fleets.is_empty()).then_some(self.next_round);
-        own.chain(round).chain(self.queries.values().map(|query| query.deadline)).min()
+        let queries = self.queries.values().map(|query| query.next_wakeup(now));
+        own.chain(round).chain(queries).chain(self.report_deadline()).min()
     }
 
     /// Estimates the memory in use. Signed objects are held both encoded and parsed, and tree nodes
@@ -270,6 +308,12 @@ impl Fleets {
     fn followers(&self, id: FleetId) -> impl Iterator<Item = (NodeId, &Peer)> {
         let following = self.peers.iter().filter(move |(_, peer)| peer.follows.contains_key(&id));
         following.map(|(node, peer)| (*node, peer))
+    }
+
+    /// Lists the followers that are seeds, public nodes or administrators.
+    fn following_hubs(&self, id: FleetId) -> impl Iterator<Item = (NodeId, &Peer)> {
+        let hubs = self.hubs.iter().filter_map(|node| Some((*node, self.peers.get(node)?)));
+        hubs.filter(move |(_, peer)| peer.follows.contains_key(&id))
     }
 
     fn open(&mut self, id: FleetId, name: &Name) -> &mut Fleet {

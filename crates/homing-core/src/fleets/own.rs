@@ -132,13 +132,12 @@ impl Fleets {
             return false;
         }
         self.notify(id, FleetChange::Left { member: self.me });
+        let proof = self.sign_departure(id);
         self.forget(id);
         self.token_relays.remove(&id);
         self.left.insert(id);
         self.write(id, Row::Left, Some(&[1]));
-        for node in self.followers(id).map(|(node, _)| node).collect::<Vec<_>>() {
-            self.send(node, id, Exchange::Leave);
-        }
+        self.send_departure(id, proof.as_ref());
         true
     }
 

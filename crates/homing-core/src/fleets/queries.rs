@@ -1,7 +1,7 @@
 //! Looks up members and lists them, so that a member need not store the whole fleet.
 //!
 //! Answers are verified like any other membership. Only seeds are trusted to report which tags
-//! claimed a name first.
+//! claimed a name first. A query that no seed has answered is repeated at the next seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
 
 use super::directory::{Directory, Member};
 use super::limits::{
-    EPHEMERAL_GRACE, FIND_TIMEOUT, PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX, WATCHES_MAX,
+    EPHEMERAL_GRACE, FIND_TIMEOUT, HANDOVER, PAGE_MEMBERS_MAX, REPEATS_MAX, ROSTER_TIMEOUT,
+    SOURCES_MAX, WATCHES_MAX,
 };
 use super::wire::{Exchange, Listing};
 use super::{Fleets, FleetsOutput, Interest, failure};
@@ -18,12 +19,41 @@ use crate::io::{Failure, FleetCause, RequestId, Roster, RosterEntry};
 use crate::limits::SOFTWARE_CHARS_MAX;
 use crate::message::LookupKey;
 
+/// What depends on the answer to a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// The caller can go on with what it knows, so the query does not wait for a seed.
+    Refresh,
+    /// The caller would fail without it, so the query waits while one seed replaces another.
+    Answer,
+}
+
 /// A lookup or a request for a page of the roster.
 pub(super) struct Query {
-    pub deadline: Mono,
+    question: Exchange,
+    need: Need,
+    /// When the peers in `open` must have answered.
+    deadline: Mono,
+    /// When it stops waiting for a seed.
+    ends: Mono,
     open: BTreeSet<(FleetId, NodeId)>,
+    /// The fleets in which it has found nothing, and no seed has answered.
+    unanswered: BTreeSet<FleetId>,
+    is_repeated: bool,
     /// `None` for a lookup.
     page: Option<Page>,
+}
+
+impl Query {
+    fn new(now: Now, question: Exchange, need: Need, page: Option<Page>) -> Self {
+        let (deadline, ends) = (now.mono, now.mono.after(HANDOVER));
+        let (open, unanswered) = Default::default();
+        Self { question, need, deadline, ends, open, unanswered, is_repeated: false, page }
+    }
+
+    pub(super) fn next_wakeup(&self, now: Now) -> Mono {
+        if self.deadline > now.mono { self.deadline } else { self.ends }
+    }
 }
 
 /// The merged answers for one page.
@@ -50,10 +80,17 @@ impl Fleets {
     }
 
     /// Looks up a member in one or all of this agent's fleets; [`FleetsOutput::Found`] follows.
-    pub fn find(&mut self, now: Now, request: RequestId, fleet: Option<&Name>, key: &LookupKey) {
-        let open = self.named(fleet).flat_map(|(id, _)| self.sources(now, id)).collect();
-        let query = Query { deadline: now.mono.after(FIND_TIMEOUT), open, page: None };
-        self.start(now, request, query, &Exchange::Find(request.0, key.clone()));
+    pub fn find(
+        &mut self,
+        now: Now,
+        request: RequestId,
+        fleet: Option<&Name>,
+        key: &LookupKey,
+        need: Need,
+    ) {
+        let query = Query::new(now, Exchange::Find(request.0, key.clone()), need, None);
+        let fleets = self.ids(fleet).collect();
+        self.start(now, request, query, fleets);
     }
 
     /// Requests a page of members; [`FleetsOutput::Roster`] follows.
@@ -75,57 +112,97 @@ impl Fleets {
         let mut page =
             Page { after, entries: BTreeMap::new(), left: Vec::new(), next: None, sources: 0 };
         self.extend_page(now, self.me, id, &mut page, self.listings_after(now, id, after, true));
-        let open = self.sources(now, id).into_iter().collect();
-        let query = Query { deadline: now.mono.after(ROSTER_TIMEOUT), open, page: Some(page) };
-        self.start(now, request, query, &Exchange::List(request.0, after));
+        let query = Query::new(now, Exchange::List(request.0, after), Need::Answer, Some(page));
+        self.start(now, request, query, BTreeSet::from([id]));
         Ok(())
     }
 
-    fn start(&mut self, now: Now, request: RequestId, query: Query, question: &Exchange) {
-        query.open.iter().for_each(|(id, node)| self.send(*node, *id, question.clone()));
+    fn start(&mut self, now: Now, request: RequestId, mut query: Query, fleets: BTreeSet<FleetId>) {
+        for id in &fleets {
+            self.ask(now, *id, &mut query);
+        }
+        query.unanswered = fleets;
         self.queries.insert(request, query);
         self.finish_queries(now);
     }
 
+    /// Sends a query to the sources that do not have it, and returns whether there were any.
+    fn ask(&mut self, now: Now, id: FleetId, query: &mut Query) -> bool {
+        let mut sources = self.sources(now, id);
+        sources.retain(|node| query.open.insert((id, *node)));
+        for node in &sources {
+            let timeout = if query.page.is_some() { ROSTER_TIMEOUT } else { FIND_TIMEOUT };
+            query.deadline = now.mono.after(timeout);
+            self.send(*node, id, query.question.clone());
+        }
+        !sources.is_empty()
+    }
+
     /// Chooses the peers to ask: seeds if any follows the fleet, otherwise members.
-    fn sources(&self, now: Now, id: FleetId) -> Vec<(FleetId, NodeId)> {
-        let has_seed = self.has_seed(id);
-        let suitable = self.followers(id).filter(|(node, peer)| {
-            if has_seed {
-                peer.info.seed
-            } else {
-                self.fleets[&id].directory.valid(now.wall, *node).is_some()
+    fn sources(&self, now: Now, id: FleetId) -> Vec<NodeId> {
+        if self.has_seed(id) {
+            return self.seeds_of(id).take(SOURCES_MAX).collect();
+        }
+        let is_member = |node: &NodeId| self.fleets[&id].directory.valid(now.wall, *node).is_some();
+        self.followers(id).map(|(node, _)| node).filter(is_member).take(SOURCES_MAX).collect()
+    }
+
+    /// Forgets that a seed was asked, because that was on its previous link.
+    pub(super) fn reopen_queries(&mut self, node: NodeId) {
+        if self.peers.get(&node).is_some_and(|peer| peer.info.seed) {
+            for query in self.queries.values_mut() {
+                query.open.retain(|(_, source)| *source != node);
             }
-        });
-        suitable.take(SOURCES_MAX).map(|(node, _)| (id, node)).collect()
-    }
-
-    fn is_seed(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.info.seed)
-    }
-
-    pub(super) fn finish_queries(&mut self, now: Now) {
-        let ended = self.queries.iter().filter(|(_, query)| {
-            query.deadline <= now.mono
-                || !query.open.iter().any(|(id, node)| self.follows(*node, *id))
-        });
-        for request in ended.map(|(request, _)| *request).collect::<Vec<_>>() {
-            self.outputs.push_back(
-                match self.queries.remove(&request).and_then(|query| query.page) {
-                    Some(page) => FleetsOutput::Roster(request, page.finish(now)),
-                    None => FleetsOutput::Found(request),
-                },
-            );
         }
     }
 
-    fn listing(&self, now: Now, directory: &Directory, member: &Member) -> Listing {
+    /// Repeats the queries that have a new seed to ask, and ends those with nothing to wait for.
+    pub(super) fn finish_queries(&mut self, now: Now) {
+        let mut queries = std::mem::take(&mut self.queries);
+        for query in queries.values_mut() {
+            query.open.retain(|(id, node)| self.follows(*node, *id));
+            query.is_repeated &= !query.open.is_empty();
+        }
+        let mut repeats = queries.values().filter(|query| query.is_repeated).count();
+        for (request, mut query) in queries {
+            let mut awaits_seed = false;
+            if query.ends <= now.mono {
+                query.unanswered.clear();
+            }
+            for id in query.unanswered.clone() {
+                awaits_seed |= query.need == Need::Answer && self.expects_seed(now, id);
+                if repeats < REPEATS_MAX && self.has_seed(id) && self.ask(now, id, &mut query) {
+                    (repeats, query.is_repeated) = (repeats + 1, true);
+                }
+            }
+            if awaits_seed || (now.mono < query.deadline && !query.open.is_empty()) {
+                self.queries.insert(request, query);
+            } else {
+                self.outputs.push_back(match query.page {
+                    Some(page) => FleetsOutput::Roster(request, page.finish(now)),
+                    None => FleetsOutput::Found(request),
+                });
+            }
+        }
+    }
+
+    pub(super) fn listing(&self, now: Now, directory: &Directory, member: &Member) -> Listing {
         let RosterEntry { membership, holds_name, presence, .. } =
             self.entry(now, directory, member);
         let (node, membership) = (membership.node_id(), membership.bytes().to_vec().into());
         let (left, pending) =
             (member.left, directory.usable_pending(now.wall, member).map(Notice::id));
-        Listing { member: node, membership, record: None, holds_name, left, presence, pending }
+        Listing {
+            member: node,
+            membership,
+            record: None,
+            holds_name,
+            left,
+            presence,
+            pending,
+            seniority: None,
+            departure: None,
+        }
     }
 
     /// Lists the valid members and, with `absent`, those that can return.
@@ -171,13 +248,10 @@ impl Fleets {
             .find(now.wall, &key)
             .map(|member| (member, self.listing(now, directory, member)));
         let name = found.as_ref().and_then(|(member, _)| member.membership.name.clone());
-        if let (Some(name), Some(peer)) = (name, self.peers.get_mut(&from)) {
-            let watch = (id, name);
-            peer.watches.retain(|other| *other != watch);
-            peer.watches.push_front(watch);
-            peer.watches.truncate(WATCHES_MAX);
-        }
         let listings = found.into_iter().map(|(_, listing)| listing).collect();
+        if let Some(name) = name {
+            self.watch(from, id, name);
+        }
         self.send(from, id, Exchange::Members(query, listings));
     }
 
@@ -188,7 +262,7 @@ impl Fleets {
         let is_relevant = directory.ledger.policy().is_some_and(|(_, p)| p.names_caller(name))
             || directory.claimants(name).any(|other| !other.membership.has_tags(&claim.tags));
         if is_relevant && self.has_seed(id) && !self.public {
-            for (_, seed) in self.sources(now, id) {
+            for seed in self.sources(now, id) {
                 self.send(seed, id, Exchange::Find(u64::MAX, LookupKey::Name(name.clone())));
             }
         }
@@ -205,23 +279,9 @@ impl Fleets {
         }
     }
 
-    /// Announces a name's holder to its watchers and other claimants.
-    pub(super) fn announce_holder(&mut self, now: Now, id: FleetId, name: &Name) {
-        let directory = &self.fleets[&id].directory;
-        let Some(holder) = directory.holder(now.wall, name) else { return };
-        let (listing, watch) = (self.listing(now, directory, holder), (id, name.clone()));
-        let claimants: BTreeSet<_> =
-            directory.claimants(name).map(|member| member.membership.node_id()).collect();
-        let concerned = self.followers(id).filter(|(node, peer)| {
-            *node != listing.member && (claimants.contains(node) || peer.watches.contains(&watch))
-        });
-        for node in concerned.map(|(node, _)| node).collect::<Vec<_>>() {
-            self.send(node, id, Exchange::Holder(listing.clone()));
-        }
-    }
-
     pub(super) fn on_holder(&mut self, now: Now, from: NodeId, id: FleetId, listing: &Listing) {
-        if self.is_seed(from) || self.fleets[&id].watched.values().any(|source| *source == from) {
+        if self.is_seed(id, from) || self.fleets[&id].watched.values().any(|source| *source == from)
+        {
             self.accept_found(now, from, id, listing);
         }
     }
@@ -241,7 +301,11 @@ impl Fleets {
                 .take(1)
                 .for_each(|listing| self.on_holder(now, from, id, listing));
         };
-        match (query.open.remove(&(id, from)), &mut query.page) {
+        let was_asked = query.open.remove(&(id, from));
+        if was_asked && self.is_seed(id, from) {
+            query.unanswered.remove(&id);
+        }
+        match (was_asked, &mut query.page) {
             (false, _) => {}
             (true, Some(page)) => {
                 page.sources += 1;
@@ -252,6 +316,8 @@ impl Fleets {
                     listings.first().and_then(|first| self.accept_found(now, from, id, first))
                 {
                     query.open.retain(|(other, _)| *other != id);
+                    query.unanswered.remove(&id);
+                    query.need = Need::Refresh;
                     let watched = &mut self.fleet_mut(id).watched;
                     let name = found
                         .name
@@ -266,7 +332,7 @@ impl Fleets {
     }
 
     /// Returns a listing's membership, which is correctly signed but may not be valid.
-    fn verify(
+    pub(super) fn verify(
         &mut self,
         now: Now,
         id: FleetId,
@@ -291,7 +357,7 @@ impl Fleets {
         let membership = self.verify(now, id, listing, Interest::Needed)?;
         self.ledger(id)?.check(now.wall, &membership).ok()?;
         self.outputs.extend(record_in(now, listing).map(Box::new).map(FleetsOutput::Record));
-        let (is_seed, me) = (self.is_seed(from), self.me);
+        let (is_seed, me) = (self.is_seed(id, from), self.me);
         let directory = &mut self.fleet_mut(id).directory;
         let claimants = membership.name.iter().flat_map(|name| directory.claimants(name));
         let rival = claimants
@@ -300,15 +366,16 @@ impl Fleets {
             .min();
         let member = directory.member_mut(listing.member)?;
         member.used = now.mono;
-        let before = (member.seniority, member.left);
         if is_seed && member.membership == membership {
-            member.left |= listing.left && listing.member != me;
-            if let Some(rival) = rival.filter(|_| listing.holds_name) {
-                member.seniority = member.seniority.min(rival - 1);
+            if let Some(rival) =
+                rival.filter(|rival| listing.holds_name && *rival <= member.seniority)
+            {
+                member.seniority = rival - 1;
+                self.write_member(id, listing.member);
             }
-        }
-        if before != (member.seniority, member.left) {
-            self.write_member(id, listing.member);
+            if listing.left && listing.member != me {
+                self.mark_left(now, id, listing.member, None);
+            }
         }
         Some(membership)
     }
@@ -339,7 +406,7 @@ impl Fleets {
             let confirmation =
                 pending.or(membership.is_confirmed().then(|| membership.notice().id()));
             let entry = RosterEntry { membership, confirmation, holds_name, record, presence };
-            page.add(entry, self.is_seed(from));
+            page.add(entry, self.is_seed(id, from));
         }
         page.next = page.next.into_iter().chain(last.filter(|_| is_full)).min();
     }
@@ -347,10 +414,7 @@ impl Fleets {
 
 impl Page {
     fn add(&mut self, mut new: RosterEntry, from_seed: bool) {
-        let printable = |text: String| {
-            text.chars().filter(|c| !c.is_control()).take(SOFTWARE_CHARS_MAX).collect()
-        };
-        new.presence.software = new.presence.software.map(printable);
+        new.presence.software = new.presence.software.as_deref().map(printable);
         if let Some(old) = self.entries.remove(&new.membership.node_id()) {
             if old.membership.from > new.membership.from || new.confirmation.is_none() {
                 new.confirmation = old.confirmation.or(new.confirmation);
@@ -396,6 +460,11 @@ pub(super) fn is_long_offline(now: Now, entry: &RosterEntry) -> bool {
     entry.membership.is_ephemeral()
         && !entry.presence.online
         && last_sign.is_some_and(|at| now.wall.since(at) > EPHEMERAL_GRACE)
+}
+
+/// Sanitises a reported program version for display.
+pub(super) fn printable(software: &str) -> String {
+    software.chars().filter(|c| !c.is_control()).take(SOFTWARE_CHARS_MAX).collect()
 }
 
 fn record_in(now: Now, listing: &Listing) -> Option<Record> {

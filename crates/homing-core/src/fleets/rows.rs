@@ -61,7 +61,8 @@ impl Row {
 fn parse_member(value: &[u8]) -> Option<Member> {
     let (bytes, seniority, left, presence): StoredMember = minicbor::decode(value).ok()?;
     let membership = Membership::parse(&bytes).ok()?;
-    Some(Member { membership, seniority, left, presence, pending: None, used: Default::default() })
+    let used = Default::default();
+    Some(Member { membership, seniority, left, departure: None, presence, pending: None, used })
 }
 
 /// Returns this agent's stored memberships and applications, which may need renewing.
@@ -131,6 +132,11 @@ impl Fleets {
     }
 
     pub(super) fn write(&mut self, id: FleetId, row: Row, value: Option<&[u8]>) {
+        match row {
+            Row::Member(node) => self.note_affected(id, node),
+            Row::Confirmation(_) | Row::Use(..) => {}
+            _ => self.affected.everyone = true,
+        }
         let write = FleetWrite { key: row.key(id), value: value.map(<[u8]>::to_vec) };
         self.outputs.push_back(FleetsOutput::Persist(write));
     }

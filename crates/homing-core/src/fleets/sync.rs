@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::{Body, FleetError, FleetId, Membership, Notice, NoticeId};
-use homing_base::{Name, NodeId, Now};
+use homing_base::fleet::{Body, FleetError, FleetId, Ledger, Membership, Notice, NoticeId};
+use homing_base::{Name, NodeId, Now, RelayRef};
 use minicbor::bytes::ByteVec;
 
-use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, SYNC_BYTES_MAX};
+use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, HANDOVER, SYNC_BYTES_MAX};
 use super::rows::Row;
 use super::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
 use super::{Fleets, FleetsOutput, Interest, Peer, PeerInfo};
@@ -31,19 +31,71 @@ impl Fleets {
     pub fn handle_peer_up(&mut self, node: NodeId, info: PeerInfo) {
         let peer = self.peers.entry(node).or_default();
         (peer.info, peer.hello_sent, peer.hello_answered) = (info, false, false);
+        self.update_hub(node);
         self.unwatch(node);
         self.send_hello(node, HelloKind::Open);
+        self.reopen_queries(node);
+        self.restart_reports(node);
+        self.report(node);
     }
 
     /// Forgets a peer whose last link has closed.
     pub fn handle_peer_down(&mut self, now: Now, node: NodeId) {
         let Some(peer) = self.peers.remove(&node) else { return };
+        self.update_hub(node);
         self.unwatch(node);
+        self.update_peerings(now, node);
+        self.report(node);
+        if !self.pinned.contains(&node) {
+            self.affected.members.remove(&node);
+        }
+        for (id, name) in peer.watches {
+            self.watchers.remove(&(id, name, node));
+        }
         for member in self.fleets.values_mut().filter_map(|fleet| fleet.directory.member_mut(node))
         {
             member.presence.last_seen = Some(now.wall);
             member.presence.software.clone_from(&peer.info.software);
             member.used = now.mono;
+        }
+    }
+
+    /// Limits a seed to the fleets that list it. Anyone can make a carrier connect to a relay, by
+    /// listing both in a fleet of their own.
+    pub fn set_listed_as(&mut self, node: NodeId, relays: Option<Vec<RelayRef>>) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.listed_as = relays;
+        }
+        self.repeat_distrusted_reports(node);
+    }
+
+    /// Returns whether a peer is trusted to answer for a fleet.
+    pub(super) fn is_seed(&self, id: FleetId, node: NodeId) -> bool {
+        self.peers.get(&node).filter(|peer| peer.info.seed).is_some_and(|peer| {
+            peer.listed_as.as_ref().is_none_or(|urls| {
+                let listed = self.ledger(id).map(Ledger::relays).unwrap_or_default();
+                let in_token = self.token_relays.get(&id).into_iter().flat_map(|t| &t.relays);
+                listed.iter().chain(in_token).any(|relay| urls.contains(relay))
+            })
+        })
+    }
+
+    fn update_hub(&mut self, node: NodeId) {
+        let is_hub =
+            |peer: &Peer| peer.info.seed || peer.info.public || !peer.administers.is_empty();
+        if self.peers.get(&node).is_some_and(is_hub) {
+            self.hubs.insert(node);
+        } else {
+            self.hubs.remove(&node);
+        }
+    }
+
+    /// Starts the wait for another seed when a fleet has lost its last one.
+    pub(super) fn track_seed(&mut self, now: Now, id: FleetId) {
+        let has_seed = self.has_seed(id);
+        let fleet = self.fleet_mut(id);
+        if std::mem::replace(&mut fleet.had_seed, has_seed) && !has_seed {
+            fleet.handover_ends = now.mono.after(HANDOVER);
         }
     }
 
@@ -126,6 +178,8 @@ impl Fleets {
         for summary in hello.fleets.iter().take(allowance) {
             self.carry(summary.fleet, &summary.name);
         }
+        self.update_hub(from);
+        self.update_peerings(now, from);
         for bytes in &hello.memberships {
             self.on_presented(now, from, bytes);
         }
@@ -307,6 +361,7 @@ impl Fleets {
         for membership in waiting {
             self.on_presented(now, membership.node_id(), membership.bytes());
         }
+        self.complete_reports(id);
         true
     }
 }

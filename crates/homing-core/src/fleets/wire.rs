@@ -12,7 +12,8 @@ use crate::io::Presence;
 use crate::message::LookupKey;
 
 /// The revision of this protocol. Revision 1 added confirmations, and absent members in lists.
-pub const REVISION: u8 = 1;
+/// Revision 2 added reports between carriers, and signed departures.
+pub const REVISION: u8 = 2;
 
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
@@ -114,6 +115,18 @@ pub enum Exchange {
     /// Delivers confirmations to their members, or to a node that holds them for the members.
     #[n(12)]
     Confirm(#[n(0)] Vec<ByteVec>),
+    /// Tells another carrier about members. Reports are numbered from 1.
+    #[n(13)]
+    Report(#[n(0)] u64, #[n(1)] Vec<Listing>),
+    /// Acknowledges the report with this number.
+    #[n(14)]
+    Received(#[n(0)] u64),
+    /// Asks a carrier to report every member again.
+    #[n(15)]
+    Resend,
+    /// Announces, with its signature, that the sender has left the fleet.
+    #[n(16)]
+    Departure(#[n(0)] ByteVec),
 }
 
 /// One member in an answer.
@@ -141,6 +154,12 @@ pub struct Listing {
     /// The ID of a confirmation that the sender holds for the member.
     #[n(7)]
     pub pending: Option<NoticeId>,
+    /// In a report, the rank of its claim to its name; the lowest came first.
+    #[n(8)]
+    pub seniority: Option<i64>,
+    /// In a report, its signed departure.
+    #[n(9)]
+    pub departure: Option<ByteVec>,
 }
 
 impl FleetMessage {
@@ -160,7 +179,9 @@ impl FleetMessage {
             Self::FleetHello(FleetHello { fleets, memberships, .. }) => {
                 fleets.len() <= CARRIED_MAX + FLEETS_MAX && memberships.len() <= 2 * FLEETS_MAX
             }
-            Self::About(_, Exchange::Members(_, listings)) => listings.len() <= PAGE_MEMBERS_MAX,
+            Self::About(_, Exchange::Members(_, listings) | Exchange::Report(_, listings)) => {
+                listings.len() <= PAGE_MEMBERS_MAX
+            }
             Self::About(_, Exchange::Unconfirmed(page) | Exchange::Confirm(page)) => {
                 page.len() <= PAGE_MEMBERS_MAX
             }
@@ -172,7 +193,9 @@ impl FleetMessage {
     /// Returns the members that the message lists.
     pub fn listings_mut(&mut self) -> &mut [Listing] {
         match self {
-            Self::About(_, Exchange::Members(_, listings)) => listings,
+            Self::About(_, Exchange::Members(_, listings) | Exchange::Report(_, listings)) => {
+                listings
+            }
             Self::About(_, Exchange::Holder(listing)) => std::slice::from_mut(listing),
             _ => &mut [],
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use homing_base::{InstanceId, Mono, NodeId};
 
-use crate::limits::{DRAIN, LINKS_MAX};
+use crate::limits::{DRAIN, LINKS_PUBLIC_MAX};
 
 #[derive(Clone, Copy, Debug)]
 struct ProvenEndpoint {
@@ -31,7 +31,7 @@ impl Admission {
     /// Records a proven endpoint and returns whether it should be admitted now.
     pub(crate) fn note(&mut self, endpoint: InstanceId, peer: NodeId, trusted: bool) -> bool {
         // Honest peers need at most two endpoints per link.
-        if self.endpoints.len() >= 2 * LINKS_MAX && !self.endpoints.contains_key(&endpoint) {
+        if self.endpoints.len() >= 2 * LINKS_PUBLIC_MAX && !self.endpoints.contains_key(&endpoint) {
             return false;
         }
         let entry = self.endpoints.entry(endpoint).or_insert(ProvenEndpoint {

@@ -221,7 +221,11 @@ fn fleet_messages_match_their_vectors() {
         left: false,
         presence: Default::default(),
         pending: None,
+        seniority: None,
+        departure: None,
     };
+    let reported =
+        Listing { left: true, seniority: Some(5), departure: Some(opaque()), ..listing.clone() };
     let about = |exchange| FleetMessage::About(fleet, exchange);
     let valid = [
         (
@@ -245,6 +249,10 @@ fn fleet_messages_match_their_vectors() {
         ("leave", about(Exchange::Leave)),
         ("unconfirmed", about(Exchange::Unconfirmed(vec![opaque()]))),
         ("confirm", about(Exchange::Confirm(vec![opaque()]))),
+        ("report", about(Exchange::Report(1, vec![reported]))),
+        ("received", about(Exchange::Received(8))),
+        ("resend", about(Exchange::Resend)),
+        ("departure", about(Exchange::Departure(opaque()))),
     ]
     .map(|(name, message)| {
         let bytes = message.encode();

@@ -491,6 +491,8 @@ impl Resources {
 fn start_services(node: &Node) {
     let shared @ Shared { agent, dialer, config, .. } = &*node.shared;
     agent.spawn(crate::roles::descriptors::watch(shared.health.clone()));
+    let (relay, health) = (shared.relay.clone(), shared.health.clone());
+    agent.spawn(crate::roles::capacity::watch(agent.clone(), relay, health));
     agent.spawn(shared.databases.clone().run());
     task::spawn(shared.cards.clone().serve(shared.streams.clone()));
     let files = Files {

@@ -134,6 +134,10 @@ items! {
     "fleet_confirmation_failed" Warning after 5, None,
         "this agent cannot confirm new members of its fleet",
         "check that the fleet's key directory is readable and writable: " HOMING " fleet show";
+    "limit_near" Warning after 0, None,
+        "this node has reached 80 % of a limit",
+        "share a busy member's work among several; to relieve a relay, start another and run on the machine \
+            with the fleet key: homing fleet relay add URL";
     "dht_slow" Warning after 30, None,
         "the DHT is converging slowly around this node",
         "check for churn or packet loss: " HOMING " dht stats";

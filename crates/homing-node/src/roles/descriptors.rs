@@ -46,10 +46,15 @@ pub(crate) async fn watch(health: Arc<Health>) {
     }
 }
 
+/// Returns the number of descriptors that the process may have open.
+pub(crate) fn limit() -> usize {
+    let soft = getrlimit(Resource::RLIMIT_NOFILE).ok().and_then(|(soft, _)| soft.try_into().ok());
+    soft.unwrap_or(usize::MAX)
+}
+
 /// States the limit that has been reached.
 pub(crate) fn describe() -> String {
-    let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default();
-    format!("the daemon has reached its limit of {limit} open files")
+    format!("the daemon has reached its limit of {} open files", limit())
 }
 
 /// Descriptors that can be given up to accept a connection.

@@ -8,6 +8,7 @@ pub mod anchoring;
 pub mod attestation;
 pub(crate) mod attestation_file;
 pub(crate) mod audit;
+pub(crate) mod capacity;
 pub(crate) mod cards;
 #[cfg_attr(not(feature = "console"), path = "absent/console.rs")]
 pub(crate) mod console;

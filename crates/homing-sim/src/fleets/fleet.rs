@@ -6,7 +6,7 @@ use homing_base::fleet::{
     Action, Body, FleetId, Invitation, Ledger, Membership, Policy, Rule, Selector, Token,
 };
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Seq};
-use homing_core::fleets::Interest;
+use homing_core::fleets::{Interest, Need};
 use homing_core::io::RequestId;
 use homing_core::message::LookupKey;
 
@@ -192,7 +192,7 @@ impl Fleet {
         let key = LookupKey::Name(self.slots[target].membership.name.clone()?);
         self.network.call(self.node(caller), |fleets, now| {
             if !fleets.is_settled(now, None, &key) {
-                fleets.find(now, RequestId(1), None, &key);
+                fleets.find(now, RequestId(1), None, &key, Need::Refresh);
             }
         });
         self.network.call(self.node(caller), |fleets, now| fleets.resolve(now, None, &key)).ok()?

@@ -9,7 +9,7 @@ use crate::agent::context::Context;
 use crate::agent::dialer;
 use crate::agent::protocols::dht;
 use crate::io::{Door, Event, LinkId, LinkUp, Reach};
-use crate::limits::{LINKS_MAX, LINKS_PER_PEER_MAX, LINKS_STRANGERS_MAX, LINKS_UNPROVEN_MAX};
+use crate::limits::{LINKS_PER_PEER_MAX, LINKS_STRANGERS_MAX, LINKS_UNPROVEN_MAX};
 use crate::links::hello::{self, HelloError};
 use crate::links::{Link, PeerIdentity};
 use crate::message::{ByeReason, Hello, MESH_VERSION, Message};
@@ -18,7 +18,7 @@ use crate::records::cache::Freshness;
 impl Context<'_, Connections> {
     pub(crate) fn on_link_up(&mut self, up: LinkUp) {
         let links = &self.connections.links;
-        let crowded = links.len() >= LINKS_MAX
+        let crowded = links.len() >= self.links_max()
             || (up.dial.is_none() && links.unproven_inbound() >= LINKS_UNPROVEN_MAX);
         let link = Link::new(self.now.mono, up, !self.has_two_doors() || up.door == Door::Main);
         self.own().links.insert(link);

@@ -52,6 +52,8 @@ use load::Load;
 
 use crate::primitives::task::SpawnBoxed;
 
+/// The connections that a relay admits.
+pub(crate) const CLIENTS_MAX: usize = Limits::DEFAULT.clients;
 /// The size of the cache of decoded public keys.
 const KEY_CACHE: usize = 16_384;
 /// Connections that wait to be accepted. All clients reconnect at once when a relay restarts.

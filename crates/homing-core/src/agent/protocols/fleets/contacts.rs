@@ -4,8 +4,9 @@
 //! still be closed when it is removed or the policy changes.
 
 use std::collections::BTreeSet;
+use std::mem::take;
 
-use homing_base::{Mono, NodeId, Scope, Service};
+use homing_base::{Mono, NodeId, Scope, Service, Wall};
 
 use super::FleetState;
 use super::lookups::awaits_seed;
@@ -13,9 +14,10 @@ use crate::agent::access::built_in;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::state::State;
+use crate::fleets::Affected;
 use crate::fleets::limits::{
-    CONTACT_IDLE, CONTACT_SERVICES_MAX, CONTACTS_MAX, MAIL_LINKS_MAX, MEMBERS_CACHED_MAX,
-    RING_CANDIDATES_MAX, RING_LINKS,
+    CONTACT_IDLE, CONTACT_REVIEW, CONTACT_SERVICES_MAX, CONTACTS_MAX, MAIL_LINKS_MAX,
+    MEMBERS_CACHED_MAX, RING_CANDIDATES_MAX, RING_LINKS,
 };
 use crate::io::Output;
 use crate::links::redial::Goal;
@@ -34,6 +36,17 @@ pub(super) struct Contact {
     replaced: bool,
 }
 
+/// Which peers to check at the next tick. Checking all of them at every tick would make the cost of
+/// each contact grow with their number.
+#[derive(Default)]
+pub(super) struct Review {
+    peers: BTreeSet<NodeId>,
+    /// The time from which a tick checks them all.
+    all_at: Mono,
+    /// No contact's membership expires before this time.
+    expiry: Option<Wall>,
+}
+
 impl FleetState {
     pub(crate) fn is_contact(&self, peer: NodeId) -> bool {
         self.contacts.contains_key(&peer)
@@ -50,6 +63,19 @@ impl FleetState {
 }
 
 impl Context<'_, FleetState> {
+    /// Makes the next tick check a peer that is connected or a contact.
+    pub(super) fn review_soon(&mut self, peer: NodeId) {
+        if self.fleets.is_contact(peer) || self.fleets.up.contains_key(&peer) {
+            self.own().review.peers.insert(peer);
+        }
+    }
+
+    fn note_expiry(&mut self, peer: NodeId) {
+        let until = self.fleets.machine.shared_until(self.now, peer);
+        let review = &mut self.own().review;
+        review.expiry = review.expiry.into_iter().chain(until).min();
+    }
+
     /// Admits the peer if it is a fellow member.
     pub(super) fn add_contact(&mut self, peer: NodeId) {
         let now = self.now;
@@ -74,6 +100,8 @@ impl Context<'_, FleetState> {
         machine.set_pinned(peer, true);
         // This makes the peer repeat any candidates that were ignored until now.
         machine.refresh(peer);
+        self.review_soon(peer);
+        self.note_expiry(peer);
         self.emit(Change::ContactAdded(peer));
     }
 
@@ -115,11 +143,12 @@ impl Context<'_, FleetState> {
 
     /// Admits connected and wanted members, and applies removals, expiry and the policy.
     pub(super) fn review_contacts(&mut self) {
-        let FleetState { machine, up, contacts, in_use, .. } = &self.fleets;
+        let mut peers = self.take_due_peers();
+        let FleetState { machine, contacts, in_use, .. } = &self.fleets;
         if contacts.is_empty() && !self.fleets.has_joined() {
             return;
         }
-        let introduced = up.keys().filter(|peer| machine.has_hello_from(**peer));
+        let introduced = peers.iter().filter(|peer| machine.has_hello_from(**peer));
         let goals = self.dialer.goals.keys();
         let dialled =
             goals.filter_map(|goal| if let Goal::Peer(p) = goal { Some(p) } else { None });
@@ -128,8 +157,11 @@ impl Context<'_, FleetState> {
                 self.add_contact(peer);
             }
         }
-        for peer in self.fleets.contacts().collect::<Vec<_>>() {
+        peers.append(&mut self.own().review.peers);
+        peers.retain(|peer| self.fleets.is_contact(*peer));
+        for peer in peers {
             let is_lost = self.review_name(peer);
+            self.note_expiry(peer);
             let (access, contact) = (self.access(self.now, peer), &self.fleets.contacts[&peer]);
             if is_lost || !access.is_member() || self.now.mono.since(contact.used) >= CONTACT_IDLE {
                 self.drop_contact(peer);
@@ -140,6 +172,22 @@ impl Context<'_, FleetState> {
         }
     }
 
+    /// Returns the peers for which something has changed, or all of them if that is due.
+    fn take_due_peers(&mut self) -> BTreeSet<NodeId> {
+        let (now, has_joined) = (self.now, self.fleets.has_joined());
+        let FleetState { machine, up, contacts, review, .. } = self.own();
+        let Affected { everyone, members: mut peers } = machine.take_affected();
+        peers.extend(take(&mut review.peers));
+        if everyone || review.all_at <= now.mono || review.expiry.is_some_and(|at| at <= now.wall) {
+            (review.all_at, review.expiry) = (now.mono.after(CONTACT_REVIEW), None);
+            peers.extend(contacts.keys());
+            if has_joined {
+                peers.extend(up.keys());
+            }
+        }
+        peers
+    }
+
     /// Probes a contact that has just been replaced, and returns whether it has stopped answering.
     /// If so, dropping it makes the streams that are still opening fail, so that they are retried.
     fn review_name(&mut self, peer: NodeId) -> bool {
@@ -147,19 +195,19 @@ impl Context<'_, FleetState> {
         let Some(contact) = self.own().contacts.get_mut(&peer) else { return false };
         let just_replaced = std::mem::replace(&mut contact.named, named) && !named;
         contact.replaced = !named && (contact.replaced || just_replaced);
-        let is_lost = contact.replaced && !self.connections.links.carries(peer);
+        let is_replaced = contact.replaced;
+        if is_replaced {
+            self.review_soon(peer);
+        }
         if just_replaced {
             self.emit(Change::ProbePeer(peer));
         }
-        is_lost
+        is_replaced && !self.connections.links.carries(peer)
     }
 
     /// Returns when the next contact's membership expires.
     pub(super) fn contacts_deadline(&self) -> Option<Mono> {
-        let (now, fleets) = (self.now, &self.fleets);
-        let end =
-            fleets.contacts().filter_map(|peer| fleets.machine.shared_until(now, peer)).min()?;
-        Some(now.mono.after(end.since(now.wall)))
+        Some(self.now.mono.after(self.fleets.review.expiry?.since(self.now.wall)))
     }
 }
 
@@ -183,7 +231,7 @@ pub(crate) fn wanted_members(state: &State) -> Vec<NodeId> {
             let known = machine.successors(now, id).take(MEMBERS_CACHED_MAX);
             wanted.extend(known.filter(may_subscribe).take(MAIL_LINKS_MAX));
         }
-        if !machine.has_seed(id) && !awaits_seed(state) {
+        if !machine.expects_seed(now, id) && !awaits_seed(state) {
             wanted.extend(ring(state, machine.successors(now, id)));
         }
     }

@@ -10,6 +10,8 @@ use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::naming::{self, fleet_of, lookup_key};
 use crate::agent::state::State;
+use crate::fleets::Need;
+use crate::fleets::limits::REPEATS_MAX;
 use crate::io::{Command, PeerRef, RequestId};
 
 /// A command whose peer may be a member.
@@ -48,6 +50,16 @@ pub(super) fn awaits_seed(state: &State) -> bool {
         && state.dialer.seeds.iter().any(|seed| seed.peer != Some(state.me))
 }
 
+/// Returns whether a command can go on without an answer, because its peer and a route are known.
+fn is_located(state: &State, reference: &PeerRef) -> bool {
+    naming::resolve(state, state.now, reference, 0).is_ok_and(|found| {
+        let has_route = found.peer == state.me
+            || state.connections.links.is_connected(found.peer)
+            || state.directory.known.valid(state.now, found.peer).is_some();
+        found.settled && has_route
+    })
+}
+
 impl Context<'_, FleetState> {
     pub(super) fn track_command(
         &mut self,
@@ -80,6 +92,7 @@ impl Context<'_, FleetState> {
 
     fn find_member(&mut self, request: RequestId) {
         let (now, awaits_seed) = (self.now, awaits_seed(self));
+        let is_located = is_located(self, &self.fleets.commands[&request].reference);
         let FleetState { machine, commands, .. } = self.own();
         let Some(tracked) = commands.get_mut(&request) else { return };
         let (fleet, key) = (fleet_of(&tracked.reference), lookup_key(&tracked.reference));
@@ -90,11 +103,23 @@ impl Context<'_, FleetState> {
         if awaits_seed && now.mono < tracked.seed_deadline && !machine.ids(fleet).any(is_ready) {
             return;
         }
-        if machine.is_settled(now, fleet, &key) {
+        if is_located && machine.is_settled(now, fleet, &key) {
             return self.resume_command(request);
         }
         tracked.stage = Stage::Resolving;
-        machine.find(now, request, fleet, &key);
+        let need = if is_located { Need::Refresh } else { Need::Answer };
+        machine.find(now, request, fleet, &key, need);
+    }
+
+    /// Asks a new seed about the peers of running commands, which may have moved or been replaced
+    /// while no seed could say so.
+    pub(super) fn refresh_commands(&mut self) {
+        let now = self.now;
+        let FleetState { machine, commands, .. } = self.own();
+        let running = commands.iter().filter(|(_, tracked)| tracked.stage == Stage::Running);
+        for (request, MemberCommand { reference, .. }) in running.take(REPEATS_MAX) {
+            machine.find(now, *request, fleet_of(reference), &lookup_key(reference), Need::Refresh);
+        }
     }
 
     pub(super) fn resume_command(&mut self, request: RequestId) {

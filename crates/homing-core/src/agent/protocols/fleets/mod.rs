@@ -30,7 +30,14 @@ pub(crate) struct FleetState {
     pub machine: Fleets,
     /// The peers that the protocol considers connected, with their link and whether they are seeds.
     up: BTreeMap<NodeId, (LinkId, bool)>,
+    /// The peers whose entry in `up` may be outdated. A relay has too many to check them all.
+    unsettled: BTreeSet<NodeId>,
+    /// Whether `up` covers every link, which it does only while a fleet is known.
+    is_tracking: bool,
+    /// Whether a message has arrived that the other parts may have to act on.
+    needs_tick: bool,
     contacts: BTreeMap<NodeId, contacts::Contact>,
+    review: contacts::Review,
     /// The peers with open streams.
     in_use: BTreeSet<NodeId>,
     commands: BTreeMap<RequestId, lookups::MemberCommand>,
@@ -48,7 +55,11 @@ impl FleetState {
         Self {
             machine,
             up: BTreeMap::new(),
+            unsettled: BTreeSet::new(),
+            is_tracking: false,
+            needs_tick: false,
             contacts: BTreeMap::new(),
+            review: contacts::Review::default(),
             in_use: BTreeSet::new(),
             commands: BTreeMap::new(),
             startup_ends: now.mono.after(STARTUP),
@@ -80,10 +91,23 @@ impl Part for Context<'_, FleetState> {
             }
             Change::PeerMoved(record) => {
                 self.own().up.remove(&record.node_id());
+                self.own().unsettled.insert(record.node_id());
                 self.own().machine.handle_move(now, record.node_id());
             }
-            Change::LinkPromoted { .. } => self.update_peers(),
-            Change::TrustChanged { peer, .. } => self.look_up_namesake(*peer),
+            Change::LinkUp { peer, .. }
+            | Change::LinkDown { peer, .. }
+            | Change::PeerChanged(peer) => {
+                self.own().unsettled.insert(*peer);
+            }
+            Change::LinkPromoted { peer, .. } => {
+                self.own().unsettled.insert(*peer);
+                self.update_peers();
+            }
+            Change::StatementsChanged(peer) => self.review_soon(*peer),
+            Change::TrustChanged { peer, .. } => {
+                self.review_soon(*peer);
+                self.look_up_namesake(*peer);
+            }
             Change::PeerNeeded(peer) => self.add_contact(*peer),
             Change::StreamPermitted { peer, service } => self.note_stream(*peer, service),
             Change::FindMember { request, reference, command, ends } => {
@@ -98,8 +122,9 @@ impl Part for Context<'_, FleetState> {
 
     fn tick(&mut self) {
         let now = self.now;
-        self.own().machine.handle_wakeup(now);
+        self.own().needs_tick = false;
         self.update_peers();
+        self.own().machine.handle_wakeup(now);
         self.review_contacts();
         self.advance_commands();
         self.pump();
@@ -110,7 +135,7 @@ impl Part for Context<'_, FleetState> {
         let (now, state) = (self.now, &self.fleets);
         let is_waiting = !state.machine.is_empty() || !state.commands.is_empty();
         let all = [
-            state.machine.has_output().then_some(now.mono),
+            (state.needs_tick || state.machine.has_output()).then_some(now.mono),
             state.machine.next_wakeup(now),
             Some(state.startup_ends).filter(|at| is_waiting && *at > now.mono),
             state.commands.values().map(lookups::MemberCommand::deadline).min(),
@@ -123,9 +148,10 @@ impl Part for Context<'_, FleetState> {
 impl Protocol for Context<'_, FleetState> {
     const BUDGET: Option<Budget> =
         Some(Budget { per_second: 64, burst: 1_024, shed: |c| c.messages_shed += 1 });
+    const HIGH_VOLUME: bool = true;
 
     fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
-        let Ok(message) = FleetMessage::decode(bytes) else {
+        let Ok(mut message) = FleetMessage::decode(bytes) else {
             return self.emit(Change::GarbageReceived(link));
         };
         let (now, is_hello) = (self.now, matches!(message, FleetMessage::FleetHello(_)));
@@ -135,13 +161,29 @@ impl Protocol for Context<'_, FleetState> {
             self.emit(Change::PromoteLink(link));
             return self.emit(Change::Redeliver { link, peer, message });
         }
+        if self.take_reported_records(link, &mut message) {
+            // A member that is told of a name's new holder must get its record with the news.
+            let message = Box::new(Message::Fleet(message.encode()));
+            return self.emit(Change::Redeliver { link, peer, message });
+        }
         let has_notices = matches!(&message,
             FleetMessage::About(_, Exchange::Notices { notices, .. }) if !notices.is_empty());
         if has_notices || self.dialer.unaware_relays().next().is_some() {
             self.emit(Change::LedgersCompared);
         }
         self.update_peer(peer);
+        let (is_new, is_seed) =
+            (!self.fleets.machine.has_hello_from(peer), self.dialer.is_seed(peer));
+        if !self.settings.public || is_new || is_seed || !is_routine(&message) {
+            self.own().needs_tick = true;
+        }
         self.own().machine.handle_message(now, peer, message);
+        if is_hello {
+            self.review_soon(peer);
+            if is_new && is_seed {
+                self.refresh_commands();
+            }
+        }
         self.pump();
         if is_hello && self.fleets.is_contact(peer) {
             // The peer ignored candidates that were sent before it accepted our membership.
@@ -196,6 +238,21 @@ impl Context<'_, FleetState> {
         Ok(changed)
     }
 
+    /// Moves the records out of a carrier's report, and returns whether any was new.
+    fn take_reported_records(&mut self, link: LinkId, message: &mut FleetMessage) -> bool {
+        let FleetMessage::About(_, Exchange::Report(_, listings)) = message else { return false };
+        let mut has_new = false;
+        for bytes in listings.iter_mut().filter_map(|listing| listing.record.take()) {
+            if self.settings.public
+                && let Ok(Some(record)) = self.read_record(link, &bytes)
+            {
+                self.emit(Change::RecordFound { record: Box::new(record), from: Some(link) });
+                has_new = true;
+            }
+        }
+        has_new
+    }
+
     /// Reports a peer's link to the protocol, staying on the same link for as long as it works.
     fn update_peer(&mut self, peer: NodeId) {
         let (now, before) = (self.now, self.fleets.up.get(&peer).copied());
@@ -213,16 +270,29 @@ impl Context<'_, FleetState> {
             self.own().up.insert(peer, (id, seed));
             self.own().machine.handle_peer_up(peer, PeerInfo { seed, public, software });
         }
+        if seed {
+            let listed_as = self.dialer.listed_as(peer);
+            self.own().machine.set_listed_as(peer, listed_as);
+        }
     }
 
     /// Sends a hello to the peers whose links are new.
     fn update_peers(&mut self) {
-        let mut peers: BTreeSet<NodeId> = self.fleets.up.keys().copied().collect();
-        if !self.fleets.machine.is_empty() {
+        let (mut peers, is_tracking) =
+            (take(&mut self.own().unsettled), !self.fleets.machine.is_empty());
+        let was_tracking = std::mem::replace(&mut self.own().is_tracking, is_tracking);
+        if is_tracking && !was_tracking {
             peers.extend(self.connections.links.peers());
         }
+        // No change announces that a peer has become a seed, or that one of its links is suspect.
+        peers.extend(self.dialer.seed_peers().chain(self.fleets.machine.seeds()));
         for peer in peers {
-            self.update_peer(peer);
+            if is_tracking || self.fleets.up.contains_key(&peer) {
+                self.update_peer(peer);
+            }
+            if self.connections.links.of(peer).count() > 1 {
+                self.own().unsettled.insert(peer);
+            }
         }
         self.pump();
     }
@@ -305,5 +375,17 @@ impl Context<'_, FleetState> {
             }
         }
         self.notify(Event::Fleet(event));
+    }
+}
+
+/// Returns whether a carrier can handle a message without a tick, whose cost grows with its links.
+/// Every member sends these regularly.
+fn is_routine(message: &FleetMessage) -> bool {
+    match message {
+        FleetMessage::FleetHello(hello) => !hello.reply && hello.memberships.is_empty(),
+        FleetMessage::About(_, Exchange::Notices { notices, .. }) => notices.is_empty(),
+        FleetMessage::About(_, exchange) => {
+            matches!(exchange, Exchange::Find(..) | Exchange::List(..) | Exchange::Received(_))
+        }
     }
 }

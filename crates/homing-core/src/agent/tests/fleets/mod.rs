@@ -5,6 +5,7 @@ mod handshakes;
 mod lifecycle;
 mod link_changes;
 mod names;
+mod peering;
 mod relays;
 mod years;
 

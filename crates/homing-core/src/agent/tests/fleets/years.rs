@@ -21,7 +21,7 @@ impl Fleet {
     }
 
     /// Confirms members as the administrator's shell does, and returns the confirmations.
-    fn confirm(&mut self) -> Vec<Notice> {
+    pub(super) fn confirm(&mut self) -> Vec<Notice> {
         let now = self.world.clock(ADMIN);
         let due =
             self.world.agent(ADMIN).unconfirmed(now, self.ledger.name(), &self.signer.public());

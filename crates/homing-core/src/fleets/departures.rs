@@ -1,0 +1,68 @@
+//! Announces and records that a member has left.
+//!
+//! The member signs its departure, so that carriers need not trust the one that passes it on.
+
+use homing_base::fleet::{FleetId, Membership};
+use homing_base::{NodeId, Now, sign1};
+use minicbor::bytes::ByteVec;
+
+use super::Fleets;
+use super::limits::DEPARTURE_BYTES_MAX;
+use super::wire::Exchange;
+use crate::io::FleetChange;
+
+const DOMAIN: &[u8] = b"homing fleet departure v1";
+
+impl Fleets {
+    /// Signs the end of this agent's membership, if it has one.
+    pub(super) fn sign_departure(&self, id: FleetId) -> Option<ByteVec> {
+        let own = self.fleets.get(&id)?.directory.member(self.me)?;
+        Some(sign1::sign_with_aad(&self.key, DOMAIN, &payload(&own.membership)).into())
+    }
+
+    pub(super) fn send_departure(&mut self, id: FleetId, proof: Option<&ByteVec>) {
+        for node in self.followers(id).map(|(node, _)| node).collect::<Vec<_>>() {
+            let proof = proof.filter(|_| self.knows_reports(node)).cloned();
+            self.send(node, id, proof.map_or(Exchange::Leave, Exchange::Departure));
+        }
+    }
+
+    pub(super) fn on_leave(&mut self, now: Now, from: NodeId, id: FleetId, proof: Option<ByteVec>) {
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.follows.remove(&id);
+        }
+        let Some(member) = self.fleets[&id].directory.member(from) else { return };
+        let proof = proof.filter(|proof| proves(&member.membership, proof));
+        self.mark_left(now, id, from, proof);
+        self.report(from);
+    }
+
+    /// Ends a known membership, and tells those who have looked up its name.
+    pub(super) fn mark_left(
+        &mut self,
+        now: Now,
+        id: FleetId,
+        node: NodeId,
+        proof: Option<ByteVec>,
+    ) {
+        let Some(member) = self.fleet_mut(id).directory.member_mut(node) else { return };
+        member.departure = member.departure.take().or(proof);
+        if !std::mem::replace(&mut member.left, true) {
+            self.write_member(id, node);
+            self.notify(id, FleetChange::Left { member: node });
+            self.announce_departure(now, id, node);
+        }
+    }
+}
+
+/// Returns whether the member has signed the end of exactly this membership.
+pub(super) fn proves(membership: &Membership, proof: &[u8]) -> bool {
+    sign1::parse(proof, DEPARTURE_BYTES_MAX).is_ok_and(|(signed, signature)| {
+        signed == payload(membership)
+            && sign1::verify_with_aad(&membership.member, DOMAIN, signed, &signature)
+    })
+}
+
+fn payload(membership: &Membership) -> Vec<u8> {
+    [&membership.fleet().0.0[..], &membership.from.0.to_be_bytes()].concat()
+}
