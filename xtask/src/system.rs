@@ -74,7 +74,8 @@ pub fn raise_priority(root: &Path) -> bool {
     is_root() && thread.file_name().is_some_and(|id| renice.arg(id).succeeds())
 }
 
-fn is_root() -> bool {
+/// Returns whether this process runs as root.
+pub fn is_root() -> bool {
     use std::os::unix::fs::MetadataExt;
     std::fs::metadata("/proc/self").is_ok_and(|m| m.uid() == 0)
 }

@@ -1,5 +1,7 @@
 //! Runs a release daemon with its own home directory for benchmarks.
 
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -7,10 +9,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
+/// How long the local API may take to answer.
+const API_LIMIT: Duration = Duration::from_secs(30);
+
 /// A home directory and, while it runs, its daemon. Dropping it kills the daemon by its pid.
 pub struct Daemon {
     binary: PathBuf,
     home: PathBuf,
+    namespace: Option<PathBuf>,
     child: Option<Child>,
 }
 
@@ -36,7 +42,22 @@ impl Daemon {
     pub fn new(binary: &Path, scratch: &Path, name: &str) -> Result<Self> {
         let home = scratch.join(name);
         std::fs::create_dir_all(&home)?;
-        Ok(Self { binary: binary.to_owned(), home, child: None })
+        Ok(Self { binary: binary.to_owned(), home, namespace: None, child: None })
+    }
+
+    /// Makes the daemon run in the network namespace that is mounted at `path`.
+    pub fn in_namespace(mut self, path: PathBuf) -> Self {
+        self.namespace = Some(path);
+        self
+    }
+
+    pub fn pid(&self) -> Result<u32> {
+        Ok(self.child.as_ref().context("the daemon is not running")?.id())
+    }
+
+    /// Returns what the daemon has printed since its start.
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.home.join("run.log")).unwrap_or_default()
     }
 
     pub fn configure(&self, text: &str) -> Result<()> {
@@ -47,6 +68,12 @@ impl Daemon {
     pub fn spawn(&mut self, args: &[&str]) -> Result<()> {
         let log = std::fs::File::create(self.home.join("run.log"))?;
         let mut command = self.command(args);
+        if let Some(path) = &self.namespace {
+            // `nsenter` replaces itself with the daemon, so the pid stays the same.
+            command = Command::new("nsenter");
+            command.arg(format!("--net={}", path.display())).arg(&self.binary);
+            command.args(args).env("HOMING_HOME", &self.home);
+        }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.child = Some(command.spawn().context("starting the daemon")?);
         Ok(())
@@ -79,6 +106,13 @@ impl Daemon {
         Ok(())
     }
 
+    /// Sends a signal such as `TERM` to the daemon.
+    pub fn signal(&self, name: &str) -> Result<()> {
+        let script = format!("kill -s {name} {}", self.pid()?);
+        ensure!(Command::new("sh").args(["-c", &script]).status()?.success(), "`{script}` failed");
+        Ok(())
+    }
+
     /// Copies the identity into a new home, as when moving to another host.
     pub fn replace_agent(&self, scratch: &Path, name: &str) -> Result<Self> {
         let next = Self::new(&self.binary, scratch, name)?;
@@ -88,7 +122,7 @@ impl Daemon {
 
     /// Returns resident memory in bytes (`VmRSS` of the daemon).
     pub fn memory_bytes(&self) -> Result<u64> {
-        let pid = self.child.as_ref().context("the daemon is not running")?.id();
+        let pid = self.pid()?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let line = status.lines().find(|l| l.starts_with("VmRSS:")).context("no VmRSS")?;
         let kib: u64 = line.split_whitespace().nth(1).context("expected a number")?.parse()?;
@@ -97,7 +131,7 @@ impl Daemon {
 
     /// Returns the CPU time used in seconds (`utime` and `stime`; Linux counts in hundredths).
     pub fn cpu_seconds(&self) -> Result<f64> {
-        let pid = self.child.as_ref().context("the daemon is not running")?.id();
+        let pid = self.pid()?;
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let fields = stat.rsplit_once(") ").context("no stat")?.1.split_whitespace();
         let ticks: u64 = fields.skip(11).take(2).filter_map(|f| f.parse::<u64>().ok()).sum();
@@ -107,6 +141,27 @@ impl Daemon {
     /// Runs a command that must succeed and returns its JSON.
     pub fn json(&self, args: &[&str]) -> Result<Value> {
         self.try_json(args)
+    }
+
+    /// Calls the local API, which is far cheaper than a command. With a body, the method is POST.
+    pub fn request(&self, path: &str, body: Option<&Value>) -> Result<String> {
+        let mut socket = UnixStream::connect(self.home.join("homing.sock"))?;
+        socket.set_read_timeout(Some(API_LIMIT))?;
+        let (method, body) = body.map_or(("GET", String::new()), |body| ("POST", body.to_string()));
+        let headers = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+        // With HTTP/1.0, the answer has no chunks and ends with the connection.
+        socket
+            .write_all(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes())?;
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer)?;
+        let (head, body) = answer.split_once("\r\n\r\n").context("the answer is incomplete")?;
+        ensure!(head.split(' ').nth(1) == Some("200"), "{path}: {body}");
+        Ok(body.to_owned())
+    }
+
+    /// Reads JSON from the local API.
+    pub fn read(&self, path: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.request(path, None)?)?)
     }
 
     /// Retries a command until it succeeds and returns the elapsed time.
@@ -133,7 +188,8 @@ impl Daemon {
         Ok(serde_json::from_str(&text).or_else(|_| serde_json::from_str(first))?)
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    /// Prepares `homing ARGS…` for this home.
+    pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.binary);
         command.args(args).env("HOMING_HOME", &self.home);
         command

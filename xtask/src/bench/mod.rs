@@ -1,13 +1,14 @@
 //! `cargo xtask bench [NAME…]` runs benchmarks and prints their results.
 //!
 //! Benchmarks of whole daemons measure `$HOMING_BIN` if it is set, so that two builds can be
-//! compared. Results are never asserted, because they depend on machine load.
+//! compared. Results depend on machine load, so only `fleet` compares them with limits.
 
 mod agent;
 mod clusters;
 mod congestion;
 mod daemon;
 mod dht;
+mod fleet;
 mod forecast;
 mod swarm;
 
@@ -55,10 +56,11 @@ const OPTIONAL: &[Benchmark] = &[
     }),
 ];
 
-/// Runs the named benchmarks; `dht [ARGS]` and `congestion [SECONDS [ROUNDS]]` take arguments.
+/// Runs the named benchmarks; `fleet`, `dht` and `congestion [SECONDS [ROUNDS]]` take arguments.
 pub fn all(root: &Path, args: &[String]) -> Result<bool> {
     let selected = match args {
         [] => DEFAULT.to_vec(),
+        [name, rest @ ..] if name == "fleet" => return fleet::measure(root, rest),
         [name, rest @ ..] if name == "dht" => {
             println!("== dht: ours, libp2p-kad and mainline in one process, interleaved rounds");
             return dht::measure(root, rest);
@@ -81,7 +83,10 @@ fn find(name: &str) -> Result<Benchmark> {
     let all = || DEFAULT.iter().chain(OPTIONAL).copied();
     all().find(|(known, ..)| *known == name).with_context(|| {
         let names: Vec<_> = all().map(|(name, ..)| name).collect();
-        format!("unknown benchmark `{name}`; expected {}, dht or congestion", names.join(", "))
+        format!(
+            "unknown benchmark `{name}`; expected {}, fleet, dht or congestion",
+            names.join(", ")
+        )
     })
 }
 

@@ -1,0 +1,174 @@
+//! Starts the relays and members of a fleet, each on a host of its own.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use super::network::{Host, Network};
+use crate::bench::daemon::Daemon;
+
+const FLEET: &str = "bench";
+/// How long any step of the set-up may take.
+const SETUP_LIMIT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(20);
+/// How many members start at once.
+const BATCH: usize = 4;
+
+pub struct Fleet<'a> {
+    network: &'a Network,
+    binary: PathBuf,
+    token: String,
+    pub relays: Vec<Relay>,
+    /// The member with the fleet's key, which is not one of `members`.
+    pub admin: Member,
+    pub members: Vec<Member>,
+}
+
+pub struct Member {
+    pub daemon: Daemon,
+    pub host: Host,
+    name: String,
+}
+
+pub struct Relay {
+    pub daemon: Daemon,
+    pub host: Host,
+    pub url: String,
+}
+
+impl<'a> Fleet<'a> {
+    /// Starts the relays and the key holder, and creates the fleet.
+    pub fn create(network: &'a Network, binary: &Path, relays: usize) -> Result<Self> {
+        let relays: Vec<_> =
+            (0..relays).map(|_| Relay::new(network, binary)).collect::<Result<_>>()?;
+        let mut admin = Member::new(network, binary)?;
+        let flags: Vec<&str> = relays.iter().flat_map(|relay| ["--relay", &relay.url]).collect();
+        admin.spawn(&flags)?;
+        admin.wait_online()?;
+        admin.daemon.json(&["fleet", "create", FLEET])?;
+        let invited = admin.daemon.json(&["fleet", "invite", FLEET, "--tag", "worker"])?;
+        let token = invited["token"].as_str().context("the invitation has no token")?.to_owned();
+        Ok(Self { network, binary: binary.to_owned(), token, relays, admin, members: Vec::new() })
+    }
+
+    /// Adds members until there are `size`.
+    pub fn grow(&mut self, size: usize) -> Result<()> {
+        while self.members.len() < size {
+            let first = self.members.len();
+            for index in first..size.min(first + BATCH) {
+                self.members.push(Member::new(self.network, &self.binary)?);
+                self.start(index)?;
+            }
+            self.members[first..].iter().try_for_each(Member::wait_online)?;
+            if first / 50 != self.members.len() / 50 {
+                eprintln!("         {} of {size} members are online", self.members.len());
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a member's daemon without waiting for it.
+    pub fn start(&mut self, index: usize) -> Result<()> {
+        self.members[index].spawn(&["--join", &self.token])
+    }
+
+    /// Kills a member and starts it on `host` with only its key and the token. Returns the
+    /// time of that start.
+    pub fn relocate(&mut self, index: usize, host: Host) -> Result<Instant> {
+        let member = &mut self.members[index];
+        let next = member.daemon.replace_agent(self.network.scratch(), &host.name)?;
+        member.daemon.kill()?;
+        (member.daemon, member.host) = (next.in_namespace(host.namespace()), host);
+        let started = Instant::now();
+        self.start(index)?;
+        Ok(started)
+    }
+
+    /// Starts a relay that the fleet does not know yet.
+    pub fn spare_relay(&self) -> Result<Relay> {
+        Relay::new(self.network, &self.binary)
+    }
+}
+
+impl Member {
+    fn new(network: &Network, binary: &Path) -> Result<Self> {
+        let (daemon, host) = place(network, binary)?;
+        Ok(Self { daemon, name: host.name.clone(), host })
+    }
+
+    fn spawn(&mut self, flags: &[&str]) -> Result<()> {
+        self.daemon.spawn(&[&["daemon", "run", "--hostname", &self.name], flags].concat())
+    }
+
+    pub fn wait_online(&self) -> Result<()> {
+        let online = until(|| {
+            ensure!(self.daemon.read("/v1/info")?["online"] == true, "it is offline");
+            Ok(())
+        });
+        online.with_context(|| format!("starting {}\n{}", self.host.name, self.daemon.log()))
+    }
+
+    /// Returns the name by which other members call this one.
+    pub fn full_name(&self) -> String {
+        format!("{}.{FLEET}", self.name)
+    }
+
+    pub fn node_id(&self) -> Result<String> {
+        let info = self.daemon.read("/v1/info")?;
+        Ok(info["node_id"].as_str().context("the daemon reports no node ID")?.to_owned())
+    }
+
+    /// Pings another member by name.
+    pub fn call(&self, peer: &Self, timeout: Duration) -> Result<()> {
+        let request = json!({ "peer": peer.full_name(), "timeout_ms": timeout.as_millis() });
+        self.daemon.request("/v1/ping", Some(&request)).map(drop)
+    }
+}
+
+impl Relay {
+    fn new(network: &Network, binary: &Path) -> Result<Self> {
+        let (daemon, host) = place(network, binary)?;
+        let mut relay = Self { daemon, host, url: String::new() };
+        relay.start()?;
+        Ok(relay)
+    }
+
+    /// Starts the relay and waits until it prints its URL.
+    pub fn start(&mut self) -> Result<()> {
+        let address = self.host.address.to_string();
+        self.daemon.spawn(&["relay", "serve", "--hostname", &address, "-o", "jsonl"])?;
+        self.url = until(|| {
+            let log = self.daemon.log();
+            let mut objects =
+                log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            let url = objects.find_map(|object| object["relay"].as_str().map(str::to_owned));
+            url.with_context(|| format!("the relay printed no URL\n{log}"))
+        })?;
+        Ok(())
+    }
+
+    /// Returns the number of links of the relay's node.
+    pub fn links(&self) -> Result<usize> {
+        let metrics = self.daemon.request("/v1/metrics", None)?;
+        let links = metrics.lines().find_map(|line| line.strip_prefix("homing_links "));
+        Ok(links.context("the relay reports no links")?.parse()?)
+    }
+}
+
+fn place(network: &Network, binary: &Path) -> Result<(Daemon, Host)> {
+    let host = network.host()?;
+    Ok((Daemon::new(binary, network.scratch(), &host.name)?.in_namespace(host.namespace()), host))
+}
+
+/// Repeats a step of the set-up until it succeeds, or returns its last error.
+pub fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if began.elapsed() < SETUP_LIMIT => std::thread::sleep(POLL),
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! A router with one veth pair and one network namespace for each host.
+//!
+//! Hosts are routed rather than bridged, have permanent neighbour entries and no IPv6. Their
+//! counters therefore show only the daemon's own traffic, and a thousand hosts do not overflow the
+//! neighbour table that all namespaces share.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
+
+use anyhow::{Context, Result, ensure};
+
+/// Each link has only two ends, so all links can use the same hardware addresses.
+const ROUTER_MAC: &str = "02:00:00:00:00:01";
+const HOST_MAC: &str = "02:00:00:00:00:02";
+/// The number of /30 networks in a /16.
+const HOSTS_MAX: u16 = 16_384;
+const NO_IPV6: &str = "f=/proc/sys/net/ipv6/conf/default/disable_ipv6; [ ! -e $f ] || echo 1 > $f";
+
+/// The namespace of this process, as a router.
+pub struct Network {
+    scratch: PathBuf,
+    hosts: AtomicU16,
+}
+
+pub struct Host {
+    /// The name of its namespace, its port on the router and its home.
+    pub name: String,
+    pub address: Ipv4Addr,
+}
+
+/// Bytes on a host's interface, including Ethernet headers.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Traffic {
+    pub received: u64,
+    pub sent: u64,
+}
+
+impl Network {
+    /// Sets up the router. The process must have network and mount namespaces of its own.
+    pub fn new(scratch: PathBuf) -> Result<Self> {
+        let forward = "echo 1 > /proc/sys/net/ipv4/ip_forward";
+        shell(&format!("mount -t tmpfs none /run; ip link set lo up; {NO_IPV6}; {forward}"))?;
+        Ok(Self { scratch, hosts: AtomicU16::new(0) })
+    }
+
+    /// Returns the directory for the hosts' homes.
+    pub fn scratch(&self) -> &Path {
+        &self.scratch
+    }
+
+    /// Adds a host with an address that has never been used.
+    pub fn host(&self) -> Result<Host> {
+        let number = self.hosts.fetch_add(1, Ordering::Relaxed);
+        ensure!(number < HOSTS_MAX, "the network is limited to {HOSTS_MAX} hosts");
+        // Consecutive hosts are in different /24 networks, because the DHT limits each of those.
+        let [high, low] = number.to_be_bytes();
+        let [gateway, address] = [1, 2].map(|end| Ipv4Addr::new(198, 18, low, 4 * high + end));
+        let name = format!("host{number}");
+        let host = Host { name: name.clone(), address };
+        // Showing a link makes recent kernels notice its carrier at once, not within a second.
+        shell(&format!(
+            "ip -batch - <<END
+netns add {name}
+link add {name} address {ROUTER_MAC} type veth peer name eth0 address {HOST_MAC} netns {name}
+address add {gateway}/30 dev {name}
+link set {name} up
+neighbour add {address} lladdr {HOST_MAC} dev {name} nud permanent
+END
+nsenter --net={} sh -ec '{NO_IPV6}; [ ! -e $f ] || echo 1 > ${{f%default/*}}eth0/disable_ipv6
+exec ip -batch -' <<END
+link set lo up
+address add {address}/30 dev eth0
+link set eth0 up
+neighbour add {gateway} lladdr {ROUTER_MAC} dev eth0 nud permanent
+route add default via {gateway}
+link show dev eth0
+END
+ip link show dev {name}",
+            host.namespace().display()
+        ))?;
+        Ok(host)
+    }
+}
+
+impl Host {
+    pub fn namespace(&self) -> PathBuf {
+        Path::new("/run/netns").join(&self.name)
+    }
+}
+
+/// Returns the traffic of every host, by its name.
+pub fn traffic() -> Result<BTreeMap<String, Traffic>> {
+    Ok(std::fs::read_to_string("/proc/net/dev")?.lines().filter_map(parse_port).collect())
+}
+
+/// Parses a line of the router's `/proc/net/dev`. What the port receives, the host has sent.
+fn parse_port(line: &str) -> Option<(String, Traffic)> {
+    let (name, counters) = line.split_once(':')?;
+    let counter = |index| counters.split_whitespace().nth(index)?.parse().ok();
+    Some((name.trim().to_owned(), Traffic { sent: counter(0)?, received: counter(8)? }))
+}
+
+fn shell(script: &str) -> Result<()> {
+    let output = Command::new("sh").args(["-ec", script]).stdin(Stdio::null()).output();
+    let output = output.context("starting a shell")?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "setting up the network failed: {error}");
+    Ok(())
+}

@@ -1,0 +1,121 @@
+//! Reads from the kernel what daemons have used, without waking them.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+
+use super::network::{self, Host, Traffic};
+use crate::bench::daemon::Daemon;
+
+/// The most by which a process's CPU time in ticks is rounded down: one user and one system tick.
+const ROUNDING_SECONDS: f64 = 0.02;
+
+/// A daemon's counters at one moment.
+pub struct Counters {
+    at: Instant,
+    traffic: Traffic,
+    thread_ns: BTreeMap<OsString, u64>,
+    process_seconds: f64,
+    written_bytes: u64,
+}
+
+/// What a daemon used between two readings.
+pub struct Usage {
+    pub seconds: f64,
+    pub received_kb: f64,
+    pub sent_kb: f64,
+    pub cpu_seconds: f64,
+    pub written_kb: f64,
+}
+
+/// Reads the counters of several daemons.
+pub fn read(daemons: &[(&Daemon, &Host)]) -> Result<Vec<Counters>> {
+    let (at, traffic) = (Instant::now(), network::traffic()?);
+    let counters = |daemon: &Daemon, host: &Host| -> Result<Counters> {
+        let pid = daemon.pid()?;
+        let mut thread_ns = BTreeMap::new();
+        for thread in fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
+            // The thread may have ended since it was listed.
+            let Ok(text) = fs::read_to_string(thread.path().join("schedstat")) else { continue };
+            thread_ns.insert(thread.file_name(), field(&text, "")?);
+        }
+        Ok(Counters {
+            at,
+            traffic: *traffic.get(&host.name).context("its interface is missing")?,
+            thread_ns,
+            process_seconds: daemon.cpu_seconds()?,
+            written_bytes: field(&fs::read_to_string(format!("/proc/{pid}/io"))?, "write_bytes:")?,
+        })
+    };
+    let each = daemons.iter().map(|(daemon, host)| {
+        counters(daemon, host).with_context(|| format!("measuring {}", host.name))
+    });
+    each.collect()
+}
+
+/// Returns what each daemon has used since `before` was read.
+pub fn since(daemons: &[(&Daemon, &Host)], before: &[Counters]) -> Result<Vec<Usage>> {
+    Ok(read(daemons)?.iter().zip(before).map(|(now, before)| now.since(before)).collect())
+}
+
+/// Returns the resident memory that a daemon shares with no other process.
+pub fn private_mb(daemon: &Daemon) -> Result<f64> {
+    let text = fs::read_to_string(format!("/proc/{}/smaps_rollup", daemon.pid()?));
+    let text = text.with_context(|| format!("a daemon has exited\n{}", daemon.log()))?;
+    let kib = field(&text, "Private_Clean:")? + field(&text, "Private_Dirty:")?;
+    Ok(kib as f64 * 1_024.0 / 1e6)
+}
+
+impl Counters {
+    fn since(&self, before: &Self) -> Usage {
+        let earlier = |id| before.thread_ns.get(id).copied().unwrap_or_default();
+        let ns: u64 = self.thread_ns.iter().map(|(id, ns)| ns.saturating_sub(earlier(id))).sum();
+        // Threads that have ended are counted only in the coarser time of the process.
+        let at_least = self.process_seconds - before.process_seconds - ROUNDING_SECONDS;
+        Usage {
+            seconds: (self.at - before.at).as_secs_f64(),
+            received_kb: (self.traffic.received - before.traffic.received) as f64 / 1e3,
+            sent_kb: (self.traffic.sent - before.traffic.sent) as f64 / 1e3,
+            cpu_seconds: (ns as f64 / 1e9).max(at_least),
+            written_kb: (self.written_bytes - before.written_bytes) as f64 / 1e3,
+        }
+    }
+}
+
+impl Usage {
+    pub fn wire_kb(&self) -> f64 {
+        self.received_kb + self.sent_kb
+    }
+}
+
+/// Returns the first number on the first line that starts with `label`.
+fn field(text: &str, label: &str) -> Result<u64> {
+    let number = text.lines().find_map(|line| line.strip_prefix(label)?.split_whitespace().next());
+    Ok(number.with_context(|| format!("expected `{label}` and a number in {text}"))?.parse()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn counters(threads: &[(&str, u64)], process_seconds: f64) -> Counters {
+        Counters {
+            at: Instant::now(),
+            traffic: Traffic { received: 0, sent: 0 },
+            thread_ns: threads.iter().map(|(id, ms)| (id.into(), ms * 1_000_000)).collect(),
+            process_seconds,
+            written_bytes: 0,
+        }
+    }
+
+    #[test]
+    fn a_thread_that_ends_neither_cancels_nor_hides_cpu_time() {
+        let before = counters(&[("1", 100), ("2", 900)], 1.0);
+        let ms = |after: Counters| (after.since(&before).cpu_seconds * 1e3).round();
+        assert_eq!(ms(counters(&[("1", 103), ("3", 1)], 1.0)), 4.0);
+        assert_eq!(ms(counters(&[("1", 103)], 1.5)), 480.0);
+    }
+}
