@@ -137,10 +137,7 @@ impl Agent {
 
     /// Suspends (`true`) or resumes the daemon. Fails if it is not running.
     pub fn suspend(&self, asleep: bool) -> Result<()> {
-        let child = self.daemon.as_ref().context("no daemon to suspend")?;
-        let mut kill = Command::new("kill");
-        kill.args([if asleep { "-STOP" } else { "-CONT" }, &child.id().to_string()]);
-        exec::must(kill, "").map(drop)
+        suspend(self.daemon.as_ref().context("no daemon to suspend")?, asleep)
     }
 
     /// Stops the daemon as a user would.
@@ -247,13 +244,19 @@ impl Drop for Agent {
     }
 }
 
+fn suspend(child: &Child, asleep: bool) -> Result<()> {
+    let mut kill = Command::new("kill");
+    kill.args([if asleep { "-STOP" } else { "-CONT" }, &child.id().to_string()]);
+    exec::must(kill, "").map(drop)
+}
+
 /// A relay on a public host. Dropping it kills it.
 #[derive(Debug)]
 pub struct Relay {
     url: String,
     process: Lines,
     namespace: Namespace,
-    hostname: String,
+    flags: Vec<String>,
     home: TempDir,
 }
 
@@ -268,10 +271,20 @@ impl Relay {
 
     /// Like [`Self::start`], but with a host name that the agents can resolve.
     pub fn start_as(host: &Host, hostname: &str) -> Result<Self> {
+        Self::start_with(host, &["--hostname", hostname])
+    }
+
+    /// Like [`Self::start`], but admits only the members of the fleet with this ID.
+    pub fn start_for(host: &Host, fleet: &str) -> Result<Self> {
+        Self::start_with(host, &["--hostname", &host.address().to_string(), "--fleet", fleet])
+    }
+
+    fn start_with(host: &Host, flags: &[&str]) -> Result<Self> {
         let home = tempfile::Builder::new().prefix("hl-").tempdir()?;
-        let (namespace, hostname) = (host.namespace().clone(), hostname.to_owned());
-        let (url, process) = Self::run(&namespace, &hostname, home.path())?;
-        Ok(Self { url, process, namespace, hostname, home })
+        let namespace = host.namespace().clone();
+        let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        let (url, process) = Self::run(&namespace, &flags, home.path())?;
+        Ok(Self { url, process, namespace, flags, home })
     }
 
     /// Restarts the relay after [`Self::kill`] with the same port and certificate.
@@ -279,15 +292,15 @@ impl Relay {
     /// # Errors
     /// When it does not start, or its URL has changed.
     pub fn restart(&mut self) -> Result<()> {
-        let (url, process) = Self::run(&self.namespace, &self.hostname, self.home.path())?;
+        let (url, process) = Self::run(&self.namespace, &self.flags, self.home.path())?;
         ensure!(url == self.url, "the relay came back as {url}, not {}", self.url);
         self.process = process;
         Ok(())
     }
 
-    fn run(namespace: &Namespace, hostname: &str, home: &Path) -> Result<(String, Lines)> {
+    fn run(namespace: &Namespace, flags: &[String], home: &Path) -> Result<(String, Lines)> {
         let mut command = namespace.command(binary().map_err(anyhow::Error::msg)?);
-        command.args(["relay", "serve", "--hostname", hostname, "-o", "jsonl"]);
+        command.args(["relay", "serve", "-o", "jsonl"]).args(flags);
         command.env("HOMING_HOME", home);
         let log = fs::File::create(home.join("lab.log"))?;
         command.stderr(log);
@@ -305,6 +318,11 @@ impl Relay {
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Suspends the relay, so that its connections stay open but nothing answers on them.
+    pub fn freeze(&self) -> Result<()> {
+        suspend(&self.process.child, true)
     }
 
     /// Kills the relay with SIGKILL.

@@ -7,6 +7,7 @@ mod containers;
 mod families;
 mod faults;
 mod flavours;
+mod fleets;
 mod harness;
 mod matrix;
 mod moves;
@@ -35,6 +36,7 @@ fn main() -> ExitCode {
         moves::SCENARIOS,
         relays::SCENARIOS,
         faults::SCENARIOS,
+        fleets::SCENARIOS,
         strangers::SCENARIOS,
         tun::SCENARIOS,
         sessions::SCENARIOS,
