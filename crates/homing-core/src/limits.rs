@@ -20,10 +20,22 @@ pub const LINKS_STRANGERS_MAX: usize = 256;
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Characters kept of a peer's reported program version.
 pub const SOFTWARE_CHARS_MAX: usize = 64;
-/// Silence after which a link is probed.
+/// Silence after which a link in use is probed.
 pub const SILENCE_PROBE: Duration = Duration::from_millis(800);
 /// Time from the probe until the link is declared dead, for 2 s of silence in total.
 pub const SILENCE_GRACE: Duration = Duration::from_millis(1_200);
+/// Silence after which a link that is not in use is probed. The transport's own keep-alives end a
+/// broken connection sooner, so this only finds a peer whose agent no longer answers.
+pub const SILENCE_QUIET: Duration = Duration::from_secs(60);
+/// The longest wait for the answer to a probe: on a quiet link, or from a slow public node.
+pub const SILENCE_GRACE_MAX: Duration = Duration::from_secs(10);
+/// How long a link stays in use after a request to an untrusted peer, or after a reason to doubt it.
+pub const IN_USE_BRIEFLY: Duration = Duration::from_secs(2);
+/// How long a link to a trusted peer stays in use after its last stream, command or message.
+pub const IN_USE_TRUSTED: Duration = Duration::from_secs(30);
+/// How long a member waits for its relay before it serves the DHT and gossips. It outlasts a
+/// relay's restart or upgrade, during which all members would otherwise dial each other.
+pub const RELAY_OUTAGE_MAX: Duration = Duration::from_secs(300);
 /// The probe timeout after a local network change, or three round trips if that is longer. A second
 /// link is then dialled, so that the outage lasts under a second.
 pub const TRIAL: Duration = Duration::from_millis(250);
@@ -34,7 +46,7 @@ pub const CROSSING: Duration = Duration::from_secs(2);
 /// Two duplicate links both stay open if either has been silent this long. This is shorter than
 /// [`TRIAL`], after which a second link is dialled.
 pub const SILENCE_SUSPECT: Duration = Duration::from_millis(200);
-/// Liveness probes per second, across all links.
+/// Liveness probes per second, across all links in use.
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
 /// A wakeup this late means that this host was suspended, so peers are not blamed for the silence.
 pub const LATE_MAX: Duration = Duration::from_millis(500);
@@ -105,6 +117,8 @@ pub const WATCHES_MAX: usize = 1_024;
 pub const ANSWER_RECORDS_MAX: usize = 8;
 /// Content changes are published at most this often.
 pub const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest lifetime of an ephemeral member's record, which is renewed halfway.
+pub const EPHEMERAL_RECORD_LIFETIME: Duration = Duration::from_secs(20 * 60);
 /// How far the clock may jump back before this agent's record is signed again.
 pub const CLOCK_BACK_MAX: Duration = Duration::from_secs(60);
 /// A higher sequence of this identity seen this early in a run is attributed to an earlier run.

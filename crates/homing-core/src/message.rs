@@ -124,6 +124,10 @@ pub struct Hello {
     /// Marks a DHT-only link, which the sender does not probe and closes when idle.
     #[n(7)]
     pub brief: Option<bool>,
+    /// Whether the sender is a gossip leaf, which takes no gossip and leaves it to public nodes to
+    /// spread its record. Absent in versions that know no leaves.
+    #[n(8)]
+    pub leaf: Option<bool>,
 }
 
 /// The payload of [`Hello::proof`].

@@ -48,7 +48,7 @@ pub(crate) enum Change {
     HelloVerified { link: LinkId, identity: PeerIdentity },
     /// A link was authenticated.
     LinkUp { link: LinkId, peer: NodeId },
-    /// An authenticated peer announced its DHT role again.
+    /// An authenticated peer announced its roles again.
     HelloRepeated { link: LinkId, peer: NodeId, stopped_serving: bool },
     /// A DHT-only link became an ordinary one.
     LinkPromoted { link: LinkId, peer: NodeId },
@@ -56,6 +56,8 @@ pub(crate) enum Change {
     LinkDown { link: LinkId, peer: NodeId, was_stable: bool, was_last: bool },
     /// The main door, preferred link or membership of a peer may have changed.
     PeerChanged(NodeId),
+    /// A message that expects an answer was sent to the peer.
+    RequestSent(NodeId),
     /// A link carried a message that its protocol could not read.
     GarbageReceived(LinkId),
     /// A statement showed that a peer's clock differs from ours.
@@ -100,6 +102,8 @@ pub(crate) enum Change {
     RecordSaved(NodeId),
     /// A record, which may have memberships, passed through gossip.
     MembershipsSeen(Box<Record>),
+    /// This agent became a gossip leaf, or stopped being one.
+    GossipRoleChanged,
     /// Gossip brought a record that answers a running lookup.
     FoundInGossip(LookupKey),
     /// A lookup ended; `lookup` is `None` if it could not start.
@@ -132,6 +136,8 @@ pub(crate) enum Change {
     // The DHT.
     /// This agent started or stopped serving.
     DhtRoleChanged,
+    /// This client reached a server that may lack its values.
+    DhtRejoined,
     /// A dial for the DHT failed.
     DhtDialFailed(NodeId),
     /// A DHT command ended.

@@ -135,7 +135,7 @@ impl Context<'_, Lookups> {
         if *key != LookupKey::NodeId(peer)
             && let Some(ask) = self.own().resolver.question(key, link, peer)
         {
-            self.send(link, Message::Ask(ask));
+            self.send_request(link, Message::Ask(ask));
         }
     }
 
@@ -177,7 +177,7 @@ impl Context<'_, Lookups> {
         self.own().resolver.enter(now, key, Layer::Dht, LOOKUP_DHT_TIMEOUT);
         for link in dht::delegate_links(self).take(DHT_DELEGATES_MAX).collect::<Vec<_>>() {
             if let Some(ask) = self.own().resolver.delegated(key, link) {
-                self.send(link, Message::Ask(ask));
+                self.send_request(link, Message::Ask(ask));
             }
         }
         let find = DhtCommand::FindValue { slot: dht::slot(key) };

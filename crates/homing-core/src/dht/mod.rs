@@ -73,6 +73,8 @@ const OUTPUTS_KEPT: usize = 8;
 pub struct Dht<P: Locator, V: Value> {
     me: Contact<P>,
     server: bool,
+    /// Whether routine maintenance is off; see [`Dht::set_passive`].
+    passive: bool,
     config: Config,
     rng: ChaCha8Rng,
     table: Table<P>,
@@ -140,6 +142,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             stats: Stats::default(),
             me,
             server,
+            passive: false,
             config,
             rng,
         };
@@ -164,6 +167,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             DhtInput::Wakeup => self.on_wakeup(now),
         }
         self.arm_verification(now);
+        self.hasten_probe(now);
     }
 
     /// Returns the next output, in order.
@@ -191,6 +195,12 @@ impl<P: Locator, V: Value> Dht<P, V> {
     /// Sets whether this node serves requests.
     pub fn set_server(&mut self, server: bool) {
         self.server = server;
+    }
+
+    /// Turns routine maintenance off or on. A passive client relies on servers that it is linked
+    /// to, so it only republishes its values and checks contacts that have failed to answer.
+    pub fn set_passive(&mut self, passive: bool) {
+        self.passive = passive;
     }
 
     /// Changes the recovery strategy, for experiments.

@@ -27,6 +27,10 @@ const VERIFY_JOINING: Duration = Duration::from_millis(50);
 const VERIFY_STEADY: Duration = Duration::from_millis(500);
 /// How long after startup a node counts as joining.
 pub(super) const JOINING: Duration = Duration::from_secs(60);
+/// How soon a passive node checks a suspect contact, which may be its only server.
+const PROBE_PASSIVE: Duration = Duration::from_secs(2);
+/// How often a passive node looks at the timers whose work it skips.
+const SKIPPED: Duration = Duration::from_secs(120);
 /// Suspect contacts pinged per probe tick.
 const SUSPECTS_PER_TICK: usize = 2;
 /// The number of siblings probed per exchange is k divided by this value.
@@ -113,6 +117,13 @@ impl<P: Locator, V: Value> Dht<P, V> {
         }
     }
 
+    pub(super) fn hasten_probe(&mut self, now: Now) {
+        if self.passive && self.table.entries().iter().any(|e| e.failures > 0) {
+            let at = self.timers.0[Timer::Probe as usize];
+            self.timers.set(Timer::Probe, at.min(now.mono.after(PROBE_PASSIVE)));
+        }
+    }
+
     fn verify_interval(&self, now: Now) -> Duration {
         if now.mono.since(self.started) < JOINING { VERIFY_JOINING } else { VERIFY_STEADY }
     }
@@ -121,6 +132,11 @@ impl<P: Locator, V: Value> Dht<P, V> {
     fn tick(&mut self, timer: Timer, now: Now) -> Duration {
         let every = self.intervals();
         match timer {
+            Timer::Exchange | Timer::Refresh | Timer::Sync | Timer::Persist | Timer::Heal
+                if self.passive =>
+            {
+                SKIPPED
+            }
             Timer::Exchange => {
                 self.exchange(now);
                 every.exchange
@@ -327,6 +343,9 @@ impl<P: Locator, V: Value> Dht<P, V> {
             if left > 0 && self.ping(contact, Purpose::Probe, now) {
                 left -= 1;
             }
+        }
+        if self.passive {
+            return;
         }
         // The exchange already monitors cluster members.
         let members = self.sharing_members().unwrap_or(0);

@@ -31,6 +31,9 @@ impl<P: Locator, V: Value> Dht<P, V> {
         let rtt = now.mono.since(request.sent);
         if message.server {
             self.admit_responder(&from, &request, rtt, now);
+        } else {
+            // A server that has become a client answers pings, so it would never count as dead.
+            self.table.evict(&from.id);
         }
         match (message.body, request.purpose) {
             (Body::Busy, Purpose::Step { lookup, .. }) => {

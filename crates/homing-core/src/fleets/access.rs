@@ -33,6 +33,12 @@ impl Fleets {
         self.fleets.get(&id).map(|fleet| &fleet.directory.ledger)
     }
 
+    /// Returns whether this agent administers the fleet.
+    #[must_use]
+    pub fn administers(&self, id: FleetId) -> bool {
+        self.fleets.get(&id).is_some_and(|fleet| fleet.administered)
+    }
+
     /// Returns whether a configured relay or peer is connected and follows the fleet.
     #[must_use]
     pub fn has_seed(&self, id: FleetId) -> bool {

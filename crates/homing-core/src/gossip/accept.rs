@@ -6,7 +6,7 @@ use super::limits::{FORGED_MAX, MUTE, OFFENDERS_MAX, PASSING_MAX};
 use super::message::RecordInTransit;
 use super::table::{Freshness, Put};
 use super::value::{Claim, InvalidValue, Value, prefix};
-use super::{ForwardedRecord, Gossip, GossipOutput};
+use super::{ForwardedRecord, Gossip, GossipInput, GossipOutput};
 
 /// The result of receiving a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +33,18 @@ impl<V: Value> Gossip<V> {
             self.shed(now);
             self.finish_pull(prefix(&id), value.sequence());
             self.spread(now, &value, 0, None, false);
+        }
+    }
+
+    /// Stores and spreads the verified value of a neighbour that does not gossip itself.
+    pub fn adopt(&mut self, now: Now, value: V) {
+        let Ok((_, claim)) = V::parse(&value.wire()) else { return };
+        let freshness = self.freshness(&claim, now);
+        if matches!(freshness, Freshness::Fresh { .. } | Freshness::Disputed) {
+            let newcomer = freshness == Freshness::Fresh { newcomer: true };
+            self.finish_pull(prefix(&claim.id), claim.sequence);
+            self.take(now, value, claim.id, 1, false, newcomer);
+            self.handle(now, GossipInput::Wakeup);
         }
     }
 

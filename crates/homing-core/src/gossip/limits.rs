@@ -30,7 +30,7 @@ pub const AGED_LIFE_MIN: Duration = Duration::from_secs(11 * 3_600);
 /// The minimum remaining lifetime for reconciling a record, which allows for clock skew.
 pub const LIFE_MIN: Duration = Duration::from_secs(60);
 
-/// The maximum number of gossip peers.
+/// The maximum number of gossip peers; further ones are ignored. Leaves do not count.
 pub const PEERS_MAX: usize = 256;
 /// Entries announced in one `Have`, or listed in one `Ranges`.
 pub const ITEMS_MAX: usize = 1_024;

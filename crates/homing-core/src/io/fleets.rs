@@ -32,7 +32,7 @@ pub enum FleetCommand {
         /// The previous page's [`Roster::next`].
         after: Option<NodeId>,
     },
-    /// Reports the peers with open streams, so that their links stay up.
+    /// Reports the peers with open streams, members or not, so that their links stay up and in use.
     InUse(Vec<NodeId>),
     /// Reports the ports behind this agent's services, so that rules about ports apply to them.
     ExposedPorts(ExposedPorts),

@@ -39,6 +39,17 @@ pub(crate) fn redundant(
     closed
 }
 
+/// Returns whether one of the links would be closed if all were known to work.
+pub(crate) fn is_undecided(
+    links: &[&Link],
+    me: NodeId,
+    peer: NodeId,
+    remote_main: Option<InstanceId>,
+) -> bool {
+    let mut rest = links.iter().enumerate();
+    rest.any(|(i, a)| links[i + 1..].iter().any(|b| order(a, b, me < peer, remote_main).is_some()))
+}
+
 /// Returns `(winner, loser)`, or `None` when both may stay or the other side decides.
 fn order<'l>(
     a: &'l Link,

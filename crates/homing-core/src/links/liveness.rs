@@ -1,7 +1,11 @@
 //! Detects dead links by probing them after a period of silence.
 //!
-//! Any received message counts as activity. The interval grows with the number of links, to stay
-//! within [`PROBES_PER_SECOND_MAX`]. After a local network change, a link must answer a probe
+//! A link is *in use* until a time that its owner keeps extending, and then until it is next heard.
+//! Otherwise it is *quiet* and rarely probed. Any received message ends a silence, but does not put
+//! the link in use. Only a probe that stays unanswered makes a link dead.
+//!
+//! The interval grows with the number of links in use, to stay within
+//! [`PROBES_PER_SECOND_MAX`]. After a local network change, a link must answer a probe
 //! within [`TRIAL`], since inbound traffic does not prove that sending works. Otherwise it becomes
 //! suspect and a replacement is dialled. A completely silent link gets the same time again, because
 //! its streams survive a late migration. Timers restart after a suspend.
@@ -10,11 +14,16 @@ use std::time::Duration;
 
 use homing_base::Mono;
 
-use crate::limits::{PROBES_PER_SECOND_MAX, SILENCE_GRACE, SILENCE_PROBE, TRIAL, TRIAL_MAX};
+use crate::limits::{
+    IN_USE_BRIEFLY, PROBES_PER_SECOND_MAX, SILENCE_GRACE, SILENCE_GRACE_MAX, SILENCE_PROBE,
+    SILENCE_QUIET, TRIAL, TRIAL_MAX,
+};
 
 /// The extra time that the accepting side waits before probing. One probe proves liveness to both
 /// sides, but with equal timers both would often send one.
 const ACCEPTOR_DELAY: Duration = Duration::from_millis(100);
+/// The same for a quiet link.
+const ACCEPTOR_DELAY_QUIET: Duration = Duration::from_secs(15);
 
 /// The probe state of one link.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +33,10 @@ pub(crate) struct Liveness {
     /// The start of the current silence: `heard`, or a later time after a suspend.
     since: Mono,
     probe: Option<(u64, Mono)>,
-    probe_delay: Duration,
+    is_acceptor: bool,
+    in_use_until: Mono,
+    /// A public peer's slowest recent round trip, which halves with each faster one.
+    slowest: Option<Duration>,
     trial: Option<Trial>,
     /// The latest probe's round-trip time. Probes after a network change are excluded, because
     /// retransmissions inflate them.
@@ -55,7 +67,7 @@ pub(crate) enum Verdict {
     Dead,
 }
 
-/// Returns the idle time before a probe, given the number of links.
+/// Returns the idle time before a probe, given the number of links in use.
 pub(crate) fn probe_after(links: usize) -> Duration {
     let links = u64::try_from(links).unwrap_or(u64::MAX);
     SILENCE_PROBE.max(Duration::from_millis(links.saturating_mul(1_000) / PROBES_PER_SECOND_MAX))
@@ -67,7 +79,9 @@ impl Liveness {
             heard: now,
             since: now,
             probe: None,
-            probe_delay: Duration::ZERO,
+            is_acceptor: false,
+            in_use_until: now.after(IN_USE_BRIEFLY),
+            slowest: None,
             trial: None,
             rtt: None,
         }
@@ -75,7 +89,31 @@ impl Liveness {
 
     /// Creates the state for a link that the peer dialled.
     pub(crate) fn accepted(now: Mono) -> Self {
-        Self { probe_delay: ACCEPTOR_DELAY, ..Self::new(now) }
+        Self { is_acceptor: true, ..Self::new(now) }
+    }
+
+    /// Lets slow round trips, starting with this one, extend the time to answer a probe. An
+    /// overloaded public node would otherwise lose all its links at once.
+    pub(crate) fn tolerate_delays(&mut self, round_trip: Duration) {
+        self.slowest = Some(round_trip);
+    }
+
+    /// Keeps the link in use at least until then. If it has been silent, a probe is due at once.
+    pub(crate) fn use_until(&mut self, until: Mono) {
+        self.in_use_until = self.in_use_until.max(until);
+    }
+
+    pub(crate) fn is_used_until(&self, until: Mono) -> bool {
+        self.in_use_until >= until
+    }
+
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.since < self.in_use_until || self.trial.is_some()
+    }
+
+    /// Returns whether the link is neither in use nor waiting for the answer to a probe.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        !self.is_in_use() && self.unanswered_probe().is_none()
     }
 
     pub(crate) fn on_heard(&mut self, now: Mono) {
@@ -83,7 +121,7 @@ impl Liveness {
         self.since = now;
         // This message makes an old unanswered probe irrelevant.
         if let Some((_, sent)) = self.probe
-            && now.since(sent) > SILENCE_GRACE
+            && now.since(sent) > SILENCE_GRACE_MAX
         {
             self.probe = None;
         }
@@ -98,17 +136,20 @@ impl Liveness {
             && expected == token
         {
             if self.trial.take().is_none() {
-                self.rtt = Some(now.since(sent));
+                let took = now.since(sent);
+                self.slowest = self.slowest.map(|slowest| took.max(slowest / 2));
+                self.rtt = if took <= SILENCE_GRACE { Some(took) } else { self.rtt };
             }
             self.probe = None;
         }
     }
 
-    /// Restarts the timers, for example after a suspend.
+    /// Restarts the timers and checks the link soon, for example after a suspend.
     pub(crate) fn restart_timers(&mut self, now: Mono) {
         self.since = now;
         self.probe = None;
         self.trial = None;
+        self.use_until(now.after(IN_USE_BRIEFLY));
     }
 
     /// Requires a probe reply after a local network change. A slow link gets three round trips, up
@@ -132,15 +173,13 @@ impl Liveness {
         self.trial.is_some_and(|trial| trial.suspected)
     }
 
+    /// Returns the action that is due, given the number of `links` in use.
     pub(crate) fn verdict(&self, now: Mono, links: usize) -> Verdict {
-        let after = probe_after(links);
-        let silence = now.since(self.since);
-        let failed = self.given_up_at().is_some_and(|at| now >= at);
-        if failed || silence >= after + SILENCE_GRACE {
+        if self.given_up_at().into_iter().chain(self.dead_at(links)).any(|at| now >= at) {
             Verdict::Dead
         } else if self.trial.is_some_and(|trial| now >= trial.ends() && !trial.suspected) {
             Verdict::Suspect
-        } else if silence >= after + self.probe_delay && !self.has_probed_since_heard() {
+        } else if now >= self.probe_at(links) && self.unanswered_probe().is_none() {
             Verdict::Probe
         } else {
             Verdict::Healthy
@@ -149,15 +188,31 @@ impl Liveness {
 
     /// Returns the time when the verdict may change next.
     pub(crate) fn deadline(&self, links: usize) -> Mono {
-        let probe = self.since.after(probe_after(links));
-        let silence = probe.after(if self.has_probed_since_heard() {
-            SILENCE_GRACE
-        } else {
-            self.probe_delay
-        });
+        let silence = self.dead_at(links).unwrap_or_else(|| self.probe_at(links));
         let suspect = self.trial.filter(|trial| !trial.suspected).map(Trial::ends);
         let trial = suspect.or_else(|| self.given_up_at());
         trial.map_or(silence, |at| at.min(silence))
+    }
+
+    fn probe_at(&self, links: usize) -> Mono {
+        let (silence, delay) = if self.is_in_use() {
+            (probe_after(links), ACCEPTOR_DELAY)
+        } else {
+            (SILENCE_QUIET, ACCEPTOR_DELAY_QUIET)
+        };
+        self.since.after(if self.is_acceptor { silence + delay } else { silence })
+    }
+
+    /// Returns when the unanswered probe, if there is one, has had its time.
+    fn dead_at(&self, links: usize) -> Option<Mono> {
+        let (sent, due) = (self.unanswered_probe()?, self.since.after(probe_after(links)));
+        if !self.is_in_use() {
+            return Some(sent.after(SILENCE_GRACE_MAX));
+        }
+        // The acceptor's delay does not postpone its verdict.
+        let start = if sent.since(due) <= ACCEPTOR_DELAY * 2 { due } else { sent };
+        let grace = self.slowest.unwrap_or_default() * 3;
+        Some(start.after(grace.clamp(SILENCE_GRACE, SILENCE_GRACE_MAX)))
     }
 
     /// Returns when to close a suspect link that has been silent since the network change.
@@ -166,7 +221,8 @@ impl Liveness {
         Some(trial.ends().after(trial.timeout))
     }
 
-    fn has_probed_since_heard(&self) -> bool {
-        self.probe.is_some_and(|(_, sent)| sent > self.since)
+    /// Returns when a probe was sent during the current silence.
+    fn unanswered_probe(&self) -> Option<Mono> {
+        self.probe.map(|(_, sent)| sent).filter(|sent| *sent > self.since)
     }
 }

@@ -54,6 +54,8 @@ pub(crate) struct Link {
     pub brief: bool,
     /// The peer's DHT role: server (`true`), client (`false`) or none.
     pub dht: Option<bool>,
+    /// Whether the peer is a gossip leaf; `None` if its version knows no leaves.
+    pub leaf: Option<bool>,
     /// The location from the peer's record.
     pub place: Option<Reach>,
     /// The peer's sanitised software version.
@@ -109,6 +111,7 @@ impl Link {
             idle_since: None,
             brief: false,
             dht: None,
+            leaf: None,
             place: None,
             software: None,
             budgets: BTreeMap::new(),
@@ -224,9 +227,9 @@ impl Links {
         self.of(peer).any(|l| !l.brief)
     }
 
-    /// Links that are not only for the DHT.
-    pub(crate) fn persistent_count(&self) -> usize {
-        self.iter().filter(|l| !l.brief).count()
+    /// Counts the links that are probed at the fast rate.
+    pub(crate) fn in_use_count(&self) -> usize {
+        self.iter().filter(|l| !l.brief && l.liveness.is_in_use()).count()
     }
 
     pub(crate) fn unproven_inbound(&self) -> usize {

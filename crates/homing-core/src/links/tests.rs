@@ -250,8 +250,39 @@ fn a_peers_software_is_short_and_printable() {
 
 #[test]
 fn the_accepting_side_probes_later_but_detects_failure_as_fast() {
-    let (dialler, acceptor) = (Liveness::new(Mono(0)), Liveness::accepted(Mono(0)));
+    let (dialler, mut acceptor) = (Liveness::new(Mono(0)), Liveness::accepted(Mono(0)));
     assert_eq!(acceptor.verdict(dialler.deadline(1), 1), Verdict::Healthy);
     assert_eq!(acceptor.verdict(acceptor.deadline(1), 1), Verdict::Probe);
+    acceptor.on_probe(acceptor.deadline(1), 7);
     assert_eq!(acceptor.verdict(Mono(2_000_000), 1), Verdict::Dead);
+}
+
+#[test]
+fn a_quiet_link_is_probed_rarely_and_at_once_when_it_is_used() {
+    let mut liveness = Liveness::new(at(0));
+    liveness.on_heard(at(5_000));
+    assert_eq!(liveness.deadline(1), at(65_000));
+    liveness.use_until(at(32_000));
+    assert_eq!(liveness.verdict(at(30_000), 1), Verdict::Probe, "its silence so far is no fault");
+    liveness.on_probe(at(30_000), 7);
+    assert_eq!(liveness.verdict(at(31_199), 1), Verdict::Healthy);
+    assert_eq!(liveness.verdict(at(31_200), 1), Verdict::Dead);
+}
+
+#[test]
+fn a_slow_public_node_gets_more_time_until_it_is_fast_again() {
+    let mut liveness = Liveness::new(at(0));
+    liveness.tolerate_delays(Duration::ZERO);
+    liveness.use_until(at(100_000));
+    let mut answer_after = |sent: u64, took: u64| {
+        liveness.on_probe(at(sent), 7);
+        let allowed = liveness.deadline(1).since(at(sent));
+        liveness.on_heard(at(sent + took));
+        liveness.on_pong(at(sent + took), 7);
+        allowed.as_millis()
+    };
+    assert_eq!(answer_after(10_000, 1_000), 1_200);
+    assert_eq!(answer_after(20_000, 2_000), 3_000);
+    let later = [30_000, 40_000, 50_000, 60_000].map(|sent| answer_after(sent, 10));
+    assert_eq!(later, [6_000, 3_000, 1_500, 1_200]);
 }

@@ -17,7 +17,9 @@ use homing_base::record::CardRef;
 use homing_base::{AgentRecord, IdentityKey, Mono, Now, Record, RecordError, Seq, Service, Wall};
 
 use crate::io::{EndpointFacts, Settings};
-use crate::limits::{ADOPT_WINDOW, ADOPTIONS_MAX, CLOCK_BACK_MAX, PUBLISH_INTERVAL};
+use crate::limits::{
+    ADOPT_WINDOW, ADOPTIONS_MAX, CLOCK_BACK_MAX, EPHEMERAL_RECORD_LIFETIME, PUBLISH_INTERVAL,
+};
 
 /// The state of this agent's own record.
 #[derive(Debug)]
@@ -34,6 +36,8 @@ pub(crate) struct OwnRecord {
     pub memberships: Vec<Membership>,
     /// The memberships at the time of the current record.
     attached: Vec<Membership>,
+    /// Whether the current record has an ephemeral member's short lifetime.
+    is_short_lived: bool,
     pub services: Vec<Service>,
     pub card: Option<CardRef>,
     /// The digest of this instance's published evidence.
@@ -69,6 +73,7 @@ impl OwnRecord {
             wanted: None,
             memberships: Vec::new(),
             attached: Vec::new(),
+            is_short_lived: false,
             previous: stored.map_or(Seq(0), |r| r.sequence),
             floor: stored.and_then(|r| r.trust_floor),
             services: settings.services.clone(),
@@ -153,9 +158,9 @@ impl OwnRecord {
     }
 
     /// Returns the time when [`OwnRecord::due`] may next become true without an input.
-    pub(crate) fn deadline(&self, now: Now, settings: &Settings) -> Option<Mono> {
+    pub(crate) fn deadline(&self, now: Now) -> Option<Mono> {
         let record = self.record.as_ref().filter(|_| self.superseded.is_none())?;
-        let half = record.issued.after(half_life(settings));
+        let half = record.issued.after(half_life(record));
         Some(now.mono.after(half.since(now.wall).max(Duration::from_millis(1))))
     }
 
@@ -173,7 +178,7 @@ impl OwnRecord {
         facts: &EndpointFacts,
     ) -> bool {
         let Some(record) = &self.record else { return true };
-        let aged = now.wall.since(record.issued) >= half_life(settings);
+        let aged = now.wall.since(record.issued) >= half_life(record);
         let clock_went_back = record.issued.since(now.wall) > CLOCK_BACK_MAX;
         if self.outbid || aged || clock_went_back {
             return true;
@@ -230,7 +235,9 @@ impl OwnRecord {
             None => self.previous.next(now.wall),
         };
         record.issued = now.wall;
-        record.expires = now.wall.after(settings.record_lifetime.min(RECORD_LIFETIME_MAX));
+        let most =
+            if self.is_ephemeral() { EPHEMERAL_RECORD_LIFETIME } else { RECORD_LIFETIME_MAX };
+        record.expires = now.wall.after(settings.record_lifetime.min(most));
         loop {
             match record.clone().sign(key) {
                 Err(RecordError::Encoding(CborError::TooLong { .. })) if shrink(&mut record) => {}
@@ -243,12 +250,21 @@ impl OwnRecord {
         }
     }
 
+    /// Returns whether all memberships are ephemeral, or were when this run last had any.
+    fn is_ephemeral(&self) -> bool {
+        if self.memberships.is_empty() {
+            return self.is_short_lived;
+        }
+        self.memberships.iter().all(|membership| membership.is_ephemeral())
+    }
+
     /// Makes a signed record current once it has been persisted.
     pub(crate) fn keep(&mut self, now: Now, signed: PendingRecord) {
         self.previous = self.previous.max(signed.record.sequence);
         self.record = Some(signed.record);
         self.wanted = Some(signed.content);
         self.attached.clone_from(&self.memberships);
+        self.is_short_lived = self.is_ephemeral();
         self.published = Some(now.mono);
         self.outbid = false;
     }
@@ -266,6 +282,6 @@ fn shrink(record: &mut AgentRecord) -> bool {
     shorter || (record.relays.len() > 1 && record.relays.pop().is_some())
 }
 
-fn half_life(settings: &Settings) -> Duration {
-    settings.record_lifetime.min(RECORD_LIFETIME_MAX) / 2
+fn half_life(record: &Record) -> Duration {
+    record.expires.since(record.issued) / 2
 }

@@ -48,6 +48,7 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
         software,
         dht: Some(true),
         brief: Some(true),
+        leaf: None,
     })
 }
 
@@ -74,6 +75,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         software: None,
         dht: None,
         brief: None,
+        leaf: None,
     };
     let refused = Some(Refusal::ScopeDenied);
     let port = |word: PortMessage| Message::Port(word.encode());

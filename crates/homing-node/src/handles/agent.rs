@@ -1,8 +1,11 @@
 //! The handle through which roles send commands and queries to the agent's driver.
 
+use std::time::Duration;
+
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HomeFlag};
+use homing_base::fleet::MemberName;
 use homing_base::{NodeId, Now};
 use homing_core::io::PeerRef;
 use homing_core::{Agent, Answer, Command, Failure};
@@ -14,6 +17,8 @@ use crate::primitives::task;
 
 /// Requests queued for the driver before callers have to wait.
 const REQUESTS_MAX: usize = 256;
+/// The time allowed for looking up a member in one fleet.
+const MEMBER_LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 /// A request to the driver.
 pub(crate) enum Request {
@@ -84,6 +89,25 @@ impl AgentHandle {
     pub(crate) async fn holder(&self, peer: &str) -> Option<NodeId> {
         let (now, reference) = (self.now(), peer_ref(peer).ok()?);
         self.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
+    }
+
+    /// Looks for a member. A bare name gets each fleet's suffix, so that no stranger is pinned to it.
+    pub(crate) async fn ask_fleets(&self, reference: &PeerRef) -> Result<(), ApiError> {
+        let now = self.now();
+        let fleets = self.query(move |agent| agent.fleets(now)).await?;
+        let fleets = fleets.into_iter().map(|fleet| fleet.ledger.name().clone());
+        let candidates = match reference {
+            PeerRef::Name(name) => fleets
+                .map(|fleet| PeerRef::Member(MemberName { member: name.clone(), fleet }))
+                .collect(),
+            PeerRef::NodeId(_) | PeerRef::Address(_) if fleets.len() == 0 => Vec::new(),
+            other => vec![other.clone()],
+        };
+        for peer in candidates {
+            let lookup = Command::Resolve { peer, timeout: MEMBER_LOOKUP_MAX };
+            let _ = self.raw_command(lookup).await?;
+        }
+        Ok(())
     }
 
     /// Looks up a peer's name and address.

@@ -258,6 +258,7 @@ impl Mesh {
             (true, true) => *broken = None,
             (false, false) => {
                 *broken = Some(now);
+                self.world.later(Duration::from_millis(1), Event::Doubt(ix));
                 self.world.later(super::link::IDLE_TIMEOUT, Event::Idle(ix));
             }
             _ => {}

@@ -87,6 +87,7 @@ impl Hostile {
             software: None,
             dht: None,
             brief: None,
+            leaf: None,
         };
         Message::Hello(hello).encode()
     }

@@ -69,6 +69,8 @@ pub(crate) enum Event {
     LinkUp(LinkIx, usize),
     /// A side learns that its link is gone.
     LinkDown(LinkIx, usize, &'static str),
+    /// Tells both ends of a link that has broken to check it.
+    Doubt(LinkIx),
     /// Checks a link's idle timeout.
     Idle(LinkIx),
     /// A notification from a run's audit log.
@@ -177,6 +179,7 @@ impl Model for Mesh {
             Event::Deliver(link, side) => self.deliver(link, side),
             Event::LinkUp(link, side) => self.link_up(link, side),
             Event::LinkDown(link, side, why) => self.link_down(link, side, why),
+            Event::Doubt(link) => self.doubt(link),
             Event::Idle(link) => self.idle(link),
             Event::Punch(link) => self.punch(link),
             Event::Attempt(run, dial, number) => self.attempt(run, dial, number),
@@ -339,6 +342,17 @@ impl Mesh {
         for side in [0, 1] {
             if self.links[ix.0].ends[side].open {
                 self.link_down(ix, side, "timed out");
+            }
+        }
+    }
+
+    /// The real transport reports only relayed links. For a direct one this stands in for its next
+    /// use, so that scenarios need no traffic of their own.
+    fn doubt(&mut self, ix: LinkIx) {
+        for side in [0, 1] {
+            let end = self.links[ix.0].ends[side];
+            if end.open && self.runs[end.run.0].alive() {
+                self.feed(end.run, Input::LinkInDoubt { link: end.id });
             }
         }
     }

@@ -53,7 +53,7 @@ impl Context<'_, Connections> {
             if last_sent.trust.as_ref().map_or(!is_empty, |sent| *sent != sync) {
                 last_sent.trust = Some(sync.clone());
                 (last_sent.trust_at, last_sent.trust_repeats) = (now, 0);
-                self.send(id, Message::Trust(sync.clone()));
+                self.send_request(id, Message::Trust(sync.clone()));
             }
         }
     }
@@ -67,7 +67,7 @@ impl Context<'_, Connections> {
             last_sent.trust_at = now;
             last_sent.trust_repeats += 1;
             if let Some(sync) = last_sent.trust.clone() {
-                self.send(id, Message::Trust(sync));
+                self.send_request(id, Message::Trust(sync));
             }
         }
     }

@@ -7,7 +7,7 @@ use super::Connections;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::dialer;
-use crate::agent::protocols::dht;
+use crate::agent::protocols::{dht, gossip};
 use crate::io::{Door, Event, LinkId, LinkUp, Reach};
 use crate::limits::{LINKS_PER_PEER_MAX, LINKS_STRANGERS_MAX, LINKS_UNPROVEN_MAX};
 use crate::links::hello::{self, HelloError};
@@ -52,6 +52,7 @@ impl Context<'_, Connections> {
             software: Some(self.settings.software.clone()),
             dht: dht::announced_role(self),
             brief: (brief && link.dial.is_some()).then_some(true),
+            leaf: Some(gossip::is_leaf(self)),
         };
         let (sequence, peer) = (record.sequence, link.peer());
         if let Some(link) = self.link_mut(id) {
@@ -67,9 +68,9 @@ impl Context<'_, Connections> {
         let now = self.now;
         let Some(link) = self.link_mut(id) else { return };
         if let Some(peer) = link.peer() {
-            // A repeated `Hello` can carry a new record or DHT role.
+            // A repeated `Hello` can carry a new record, DHT role or gossip role.
             let stopped_serving = link.dht == Some(true) && hello.dht != Some(true);
-            link.dht = hello.dht;
+            (link.dht, link.leaf) = (hello.dht, hello.leaf);
             self.on_records(id, &[hello.record.clone().into()]);
             return self.emit(Change::HelloRepeated { link: id, peer, stopped_serving });
         }
@@ -103,7 +104,10 @@ impl Context<'_, Connections> {
         }
         if let Some(link) = self.link_mut(id) {
             link.brief |= link.dial.is_none() && hello.brief == Some(true);
-            link.dht = hello.dht;
+            (link.dht, link.leaf) = (hello.dht, hello.leaf);
+            if hello.public == Some(true) {
+                link.liveness.tolerate_delays(now.mono.since(link.up_at));
+            }
             link.place = Some(Reach::of(&record));
             link.software = hello.software.as_deref().map(hello::software);
         }
@@ -150,6 +154,8 @@ impl Context<'_, Connections> {
             return self.close(id, reason);
         }
         self.own().links.prove(id, identity);
+        // A peer that dials again may have lost the link that is quiet here.
+        self.use_links_of(peer);
         self.own().last_seen.insert(peer, now.wall);
         self.counters().links_proven += 1;
         if let Some(dial) = dial {

@@ -1,13 +1,15 @@
 //! The links to peers, and which endpoints the main door accepts.
 //!
 //! `hello` authenticates a link, `messages` takes what arrives on it, `announcements` keeps the peer
-//! up to date, and `upkeep` probes it. This file has the state and closes links.
+//! up to date, `usage` decides whether it is in use, and `upkeep` probes it. This file has the
+//! state and closes links.
 
 mod announcements;
 mod clock_skew;
 mod hello;
 mod messages;
 mod upkeep;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -104,16 +106,23 @@ impl Part for Context<'_, Connections> {
             Change::CloseLink(link, reason) => self.close(*link, *reason),
             Change::PromoteLink(link) => self.promote(*link),
             Change::GoalsReviewed => self.review_needs(),
+            Change::PeerNeeded(peer)
+            | Change::RequestSent(peer)
+            | Change::StreamPermitted { peer, .. } => self.use_links_of(*peer),
             Change::ProbePeer(peer) => self.put_on_trial(self.connections.links.ids_of(*peer)),
             Change::NetworkChanged => self.put_on_trial(self.connections.links.ids()),
             Change::EndpointChanged { moved, .. } => {
                 self.send_candidates_to_all();
+                // A relay that has gone or returned shows up as a change of the endpoint.
+                for seed in self.dialer.seed_peers().collect::<Vec<_>>() {
+                    self.doubt_links_of(seed);
+                }
                 if *moved {
                     self.put_on_trial(self.connections.links.ids());
                 }
             }
             Change::OwnRecordPublished => self.announce_record(),
-            Change::DhtRoleChanged => self.repeat_hellos(),
+            Change::DhtRoleChanged | Change::GossipRoleChanged => self.repeat_hellos(),
             // A grant can become a full one while trust stays mutual.
             Change::StatementsChanged(peer) if self.is_pairwise(*peer) => self.admit(*peer),
             Change::StatementsChanged(peer) => self.send_trust(*peer),
@@ -209,6 +218,10 @@ impl Context<'_, Connections> {
             let main = self.connections.doors.get(&peer).map(|door| door.endpoint);
             let redundant = duplicates::redundant(self.now.mono, &links, self.me, peer, main);
             self.close_all(redundant, ByeReason::Duplicate);
+            let left: Vec<&Link> = self.connections.links.of(peer).collect();
+            if duplicates::is_undecided(&left, self.me, peer, main) {
+                self.doubt_links_of(peer);
+            }
         }
     }
 
@@ -235,6 +248,7 @@ impl Context<'_, Connections> {
     }
 
     fn admit(&mut self, peer: NodeId) {
+        self.use_links_of(peer);
         for endpoint in self.own().admission.admit(peer) {
             self.output(Output::Admit { endpoint, peer });
         }

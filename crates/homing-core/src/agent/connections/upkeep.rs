@@ -15,7 +15,8 @@ use crate::message::{ByeReason, Message};
 
 impl Context<'_, Connections> {
     pub(super) fn tick_links(&mut self) {
-        let (now, count) = (self.now.mono, self.connections.links.persistent_count());
+        self.use_busy_links();
+        let (now, count) = (self.now.mono, self.connections.links.in_use_count());
         let (mut late, mut dead, mut silent, mut unneeded) = (vec![], vec![], vec![], vec![]);
         for link in self.own().links.iter_mut() {
             if link.proven.is_none() {
@@ -43,7 +44,7 @@ impl Context<'_, Connections> {
     }
 
     pub(super) fn links_deadline(&self) -> Option<Mono> {
-        let count = self.connections.links.persistent_count();
+        let count = self.connections.links.in_use_count();
         let deadlines = |link: &Link| match link.proven {
             None => [Some(link.up_at.after(HELLO_TIMEOUT)), None, None],
             Some(_) if link.brief => [self.trust_repeat_at(link), None, None],
@@ -66,10 +67,6 @@ impl Context<'_, Connections> {
         }
     }
 
-    pub(crate) fn on_doubt(&mut self, id: LinkId) {
-        self.probe(vec![id]);
-    }
-
     pub(crate) fn on_pong(&mut self, id: LinkId, token: u64) {
         let now = self.now.mono;
         let Some(link) = self.link_mut(id) else { return };
@@ -79,13 +76,17 @@ impl Context<'_, Connections> {
         }
     }
 
-    /// Probes every link, ignoring the silence so far.
+    /// Probes every link, ignoring the silence so far. A public node leaves out those at rest: it is
+    /// usually late because it is overloaded, and its neighbours probe it themselves.
     pub(crate) fn probe_after_suspend(&mut self) {
-        let now = self.now.mono;
-        for link in self.own().links.iter_mut() {
-            link.liveness.restart_timers(now);
+        let (now, is_public) = (self.now.mono, self.settings.public);
+        let ids = self.connections.links.select(|link| !(is_public && link.liveness.is_at_rest()));
+        for id in &ids {
+            if let Some(link) = self.link_mut(*id) {
+                link.liveness.restart_timers(now);
+            }
         }
-        self.probe(self.connections.links.ids());
+        self.probe(ids);
     }
 
     /// Probes links with a short deadline.
@@ -104,6 +105,8 @@ impl Context<'_, Connections> {
         let now = self.now.mono;
         if let Some(link) = self.link_mut(id).filter(|link| link.relayed != relayed) {
             (link.relayed, link.path_since) = (relayed, now);
+            // This also measures the new path's round trip.
+            self.on_doubt(id);
         }
     }
 

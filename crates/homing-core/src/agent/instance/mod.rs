@@ -98,7 +98,7 @@ impl Part for Context<'_, Instance> {
         let own = &self.instance.own;
         let publication = facts_to_publish(self).and_then(|facts| {
             let is_due = own.due(self.now, &self.key, &self.settings, facts);
-            if is_due { own.not_before() } else { own.deadline(self.now, &self.settings) }
+            if is_due { own.not_before() } else { own.deadline(self.now) }
         });
         [publication, self.drain_deadline(), self.standby_deadline()].into_iter().flatten().min()
     }

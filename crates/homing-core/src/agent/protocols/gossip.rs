@@ -3,6 +3,9 @@
 //! Two agents gossip when they trust each other or one of them is public. Records of related peers
 //! and of peers being looked up also go to the directory; the others stay in the gossip table until
 //! they are requested.
+//!
+//! An ordinary member of a fleet is a *leaf* while it has a relay. It gossips with nobody: the relay
+//! spreads its record, and it asks the relay for the records that it needs.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -11,6 +14,7 @@ use homing_base::{Address, Mono, NodeId, Record};
 use tracing::debug;
 
 use super::dht::{self, Purpose};
+use super::outage::Outage;
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
@@ -27,6 +31,8 @@ pub(crate) struct GossipState {
     machine: Option<Box<Gossip<Record>>>,
     /// The peers that the protocol considers connected.
     up: BTreeSet<NodeId>,
+    is_leaf: bool,
+    outage: Outage,
 }
 
 impl GossipState {
@@ -39,7 +45,7 @@ impl GossipState {
             gossip.restore(*now, entries.filter(|(record, _)| record.node_id() != *me));
             Box::new(gossip)
         });
-        Self { machine, up: BTreeSet::new() }
+        Self { machine, up: BTreeSet::new(), is_leaf: false, outage: Outage::default() }
     }
 
     pub(crate) fn view(&self) -> Option<GossipView> {
@@ -59,17 +65,29 @@ impl GossipState {
 
 impl Part for Context<'_, GossipState> {
     fn on_change(&mut self, change: &Change) {
-        if let Change::OwnRecordPublished = change
-            && let Some(record) = self.instance.own.record()
-        {
-            self.feed(GossipInput::Publish(record.clone()));
-            self.pump();
+        match change {
+            Change::OwnRecordPublished => {
+                if let Some(record) = self.instance.own.record() {
+                    self.feed(GossipInput::Publish(record.clone()));
+                    self.pump();
+                }
+            }
+            Change::LinkUp { peer, .. }
+            | Change::LinkPromoted { peer, .. }
+            | Change::HelloRepeated { peer, .. } => self.adopt_record_of(*peer),
+            Change::RecordAccepted { record, .. } => self.adopt_record_of(record.node_id()),
+            // The peers have been told by now, so they accept what follows.
+            Change::GossipRoleChanged => self.tick(),
+            _ => {}
         }
     }
 
     fn tick(&mut self) {
         if self.machine().is_none() {
             return;
+        }
+        if self.review_role() {
+            return self.emit(Change::GossipRoleChanged);
         }
         let peers = self.connections.links.peers();
         let up: BTreeSet<NodeId> = peers.filter(|peer| self.link(*peer).is_some()).collect();
@@ -127,11 +145,52 @@ impl Context<'_, GossipState> {
         }
     }
 
+    /// Decides whether this agent is a leaf, and returns whether that has changed.
+    fn review_role(&mut self) -> bool {
+        let outage = if is_ordinary_member(self) {
+            let fleets = &self.fleets.machine;
+            let is_linked = fleets.ids(None).all(|id| fleets.has_seed(id))
+                && self.dialer.seed_peers().any(|seed| self.connections.is_public(seed));
+            self.gossip.outage.observe(self, is_linked)
+        } else {
+            Outage::default()
+        };
+        let is_leaf = outage.is_tolerable(self.now.mono);
+        self.own().outage = outage;
+        std::mem::replace(&mut self.own().is_leaf, is_leaf) != is_leaf
+    }
+
+    /// Spreads the record of a peer that is a leaf of this public node.
+    fn adopt_record_of(&mut self, peer: NodeId) {
+        let (now, links) = (self.now, &self.connections.links);
+        if self.settings.public
+            && links.of(peer).any(|link| !link.brief && link.leaf == Some(true))
+            && let Some(record) = self.directory.known.valid(now, peer).cloned()
+            && let Some(machine) = self.machine()
+        {
+            machine.adopt(now, record);
+            self.pump();
+        }
+    }
+
+    /// Returns whether a public node must keep this peer's record current for its neighbours, which
+    /// may be leaves.
+    fn is_followed(&self, peer: NodeId) -> bool {
+        self.settings.public
+            && (self.directory.known.record(peer).is_some()
+                || self.connections.links.iter().any(|link| link.watches.contains(&peer)))
+    }
+
     /// Returns the link for gossip with `peer`, if the peer is eligible.
     fn link(&self, peer: NodeId) -> Option<LinkId> {
-        let link = self.connections.usable_link(peer)?;
-        let may =
-            self.settings.public || self.connections.is_public(peer) || self.is_admitted(peer);
+        let link = self.connections.usable_link(peer).filter(|link| link.leaf != Some(true))?;
+        let is_public = self.connections.is_public(peer);
+        let may = if self.gossip.is_leaf {
+            // A public node that knows no leaves spreads a record only if it arrives by gossip.
+            is_public && link.leaf.is_none()
+        } else {
+            self.settings.public || is_public || self.is_admitted(peer)
+        };
         may.then_some(link.id)
     }
 
@@ -231,7 +290,7 @@ impl Context<'_, GossipState> {
         let by_id = [LookupKey::NodeId(peer), LookupKey::Address(Address::of(&peer).prefix())];
         let mut keys: Vec<LookupKey> = by_id.into_iter().chain(by_name).collect();
         keys.retain(|key| self.lookups.resolver.is_in_flight(key) && is_answer(self, key, &record));
-        if self.is_related(peer) || !keys.is_empty() {
+        if self.is_related(peer) || !keys.is_empty() || self.is_followed(peer) {
             for key in keys {
                 self.emit(Change::FoundInGossip(key));
             }
@@ -244,6 +303,23 @@ impl Context<'_, GossipState> {
             self.emit(Change::MembershipsSeen(Box::new(record.clone())));
         }
     }
+}
+
+/// Returns whether this agent takes no part in gossip because its relay does.
+pub(crate) fn is_leaf(state: &State) -> bool {
+    state.gossip.is_leaf
+}
+
+/// Returns whether this agent is a member that needs only the records of those it works with. An
+/// administrator tracks all members, a subscriber connects to every new publisher, and a peer that
+/// is trusted pairwise may have no other source.
+fn is_ordinary_member(state: &State) -> bool {
+    let fleets = &state.fleets.machine;
+    !state.settings.public
+        && state.fleets.has_joined()
+        && !fleets.ids(None).any(|id| fleets.administers(id))
+        && state.mail.machine.subscriptions().is_empty()
+        && !state.handshakes().any(|peer| state.is_pairwise(peer))
 }
 
 /// Returns the unexpired record of `peer` in the gossip table.
@@ -259,7 +335,9 @@ pub(crate) fn records_after(state: &State, after: Option<NodeId>) -> impl Iterat
 
 /// Lists the records of other identities that match `key`, without tombstones.
 pub(crate) fn records_about<'a>(state: &'a State, key: &LookupKey) -> Vec<&'a Record> {
-    let Some(machine) = state.gossip.machine.as_deref().filter(|_| state.is_active()) else {
+    // What a leaf heard earlier is not kept up to date.
+    let is_current = state.is_active() && !(is_leaf(state) && state.gossip.up.is_empty());
+    let Some(machine) = state.gossip.machine.as_deref().filter(|_| is_current) else {
         return Vec::new();
     };
     let ids = match key {

@@ -221,7 +221,12 @@ impl Context<'_, MailState> {
                     if let Some((link, _)) = self.link(to)
                         && self.may_deliver(link, &mail)
                     {
-                        self.send(link, Message::Mail(wire::encode(&mail)));
+                        let message = Message::Mail(wire::encode(&mail));
+                        if matches!(mail, Mail::Deliver(_)) {
+                            self.send_request(link, message);
+                        } else {
+                            self.send(link, message);
+                        }
                     }
                 }
                 MessagesOutput::Notify(event) => {

@@ -8,6 +8,7 @@ pub(crate) mod dht;
 pub(crate) mod fleets;
 pub(crate) mod gossip;
 pub(crate) mod mail;
+mod outage;
 pub(crate) mod ports;
 pub(crate) mod references;
 pub(crate) mod witness;

@@ -100,7 +100,7 @@ impl Context<'_, PortState> {
                 PortsOutput::Send(peer, message) => {
                     let link = self.connections.main_link(peer).map(|link| link.id);
                     if let Some(link) = link.filter(|_| self.is_admitted(peer)) {
-                        self.send(link, Message::Port(message.encode()));
+                        self.send_request(link, Message::Port(message.encode()));
                     }
                 }
             }

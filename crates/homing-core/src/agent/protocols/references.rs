@@ -58,6 +58,10 @@ impl Part for Context<'_, ReferenceState> {
             | Change::ContactDropped(peer) => {
                 self.own().changed.insert(*peer);
             }
+            Change::DhtRejoined => {
+                let now = self.now;
+                self.own().machine.replicate_again(now);
+            }
             Change::DhtDone { purpose: Purpose::PutReference(slot), outcome, .. } => {
                 let (replicas, asked) = match **outcome {
                     crate::dht::Outcome::Stored { replicas, asked } => (replicas, asked),
@@ -165,8 +169,13 @@ impl Context<'_, ReferenceState> {
             match output {
                 ReferencesOutput::Persist(write) => self.persist(vec![Write::Reference(write)]),
                 ReferencesOutput::Send { to, note } => {
-                    if let Some(link) = self.connections.usable_link(to) {
-                        self.send(link.id, Message::Reference(wire::encode(&note)));
+                    use wire::ReferenceMessage::{Announce, Pull, Query};
+                    let Some(link) = self.connections.usable_link(to) else { continue };
+                    let (link, message) = (link.id, Message::Reference(wire::encode(&note)));
+                    if matches!(note, Announce(_) | Pull(_) | Query(_)) {
+                        self.send_request(link, message);
+                    } else {
+                        self.send(link, message);
                     }
                 }
                 ReferencesOutput::Put(reference) => self.put(*reference),

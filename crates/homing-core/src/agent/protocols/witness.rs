@@ -116,7 +116,12 @@ impl Context<'_, WitnessState> {
                 WitnessOutput::Send(peer, message) => {
                     let link = self.connections.usable_link(peer).map(|link| link.id);
                     if let Some(link) = link.filter(|_| self.is_admitted(peer)) {
-                        self.send(link, Message::Audit(message.encode()));
+                        let encoded = Message::Audit(message.encode());
+                        if matches!(message, WitnessMessage::Query(_) | WitnessMessage::Submit(_)) {
+                            self.send_request(link, encoded);
+                        } else {
+                            self.send(link, encoded);
+                        }
                     }
                 }
                 WitnessOutput::Forked(owner, fork) => self.on_forked(owner, &fork),

@@ -20,6 +20,7 @@ pub(super) fn hello(record: &Record) -> Message {
         software: None,
         dht: None,
         brief: None,
+        leaf: None,
     })
 }
 

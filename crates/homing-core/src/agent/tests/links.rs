@@ -245,3 +245,73 @@ fn back_online_everything_is_tried_at_once() {
     world.run_for(millis(500));
     assert!(world.links(1, 2) > 0);
 }
+
+/// Builds two friends that have had nothing to say for a while.
+fn idle_friends() -> World {
+    let mut world = World::friends();
+    world.run_for(secs(40));
+    world
+}
+
+fn probes_sent(world: &World, n: u8) -> usize {
+    let is_probe = |o: &Output| matches!(o, Output::Send { message: Message::Ping(_), .. });
+    world.log.iter().filter(|(who, output)| *who == n && is_probe(output)).count()
+}
+
+#[test]
+fn an_idle_link_is_probed_once_a_minute_even_if_the_peer_probes_it_often() {
+    let mut world = idle_friends();
+    world.log.clear();
+    world.run_for(secs(600));
+    assert!((9..=11).contains(&(probes_sent(&world, 1) + probes_sent(&world, 2))));
+
+    world.command(2, Command::Fleet(FleetCommand::InUse(vec![id(1)]))).unwrap();
+    world.run_for(secs(60));
+    assert!(probes_sent(&world, 2) > 60);
+    assert!(probes_sent(&world, 1) <= 11);
+}
+
+#[test]
+fn a_dead_peer_with_open_streams_is_noticed_in_two_seconds() {
+    let mut world = idle_friends();
+    world.command(1, Command::Fleet(FleetCommand::InUse(vec![id(2)]))).unwrap();
+    world.run_for(secs(100));
+    world.dark.insert(2);
+    world.run_for(millis(2_050));
+    assert_eq!(world.links(1, 2), 0);
+}
+
+#[test]
+fn a_quiet_link_is_checked_when_it_is_needed_or_in_doubt() {
+    let wakers: [fn(LinkId) -> Input; 3] = [
+        |link| Input::LinkInDoubt { link },
+        |_| Input::Command { request: RequestId(0), command: ping(2) },
+        |_| {
+            let (endpoint, service) = (instance(2, 1, 1), "8080".parse().unwrap());
+            let command = Command::Authorize { endpoint, service };
+            Input::Command { request: RequestId(0), command }
+        },
+    ];
+    for wake in wakers {
+        let mut world = idle_friends();
+        world.dark.insert(2);
+        world.run_for(secs(10));
+        let link = world.view(1, 2).unwrap().links[0].link;
+        world.input(1, wake(link));
+        world.run_for(millis(1_100));
+        assert_eq!(world.links(1, 2), 1);
+        world.run_for(millis(200));
+        assert_eq!(world.links(1, 2), 0);
+    }
+}
+
+#[test]
+fn a_quiet_link_that_only_one_side_has_lost_gives_way_to_a_new_one() {
+    let mut world = idle_friends();
+    let link = world.view(1, 2).unwrap().links[0].link;
+    world.block(1, 2);
+    world.input(1, Input::LinkDown { link, reason: "reset".into() });
+    world.run_for(secs(3));
+    assert_eq!((world.links(1, 2), world.links(2, 1)), (1, 1));
+    assert!(world.command(2, ping(1)).is_ok());
+}

@@ -8,18 +8,15 @@ use std::time::Duration;
 
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::NodeId;
-use homing_base::fleet::MemberName;
+use homing_core::Failure;
 use homing_core::io::PeerRef;
 use homing_core::view::PeerView;
-use homing_core::{Command, Failure};
 
 use crate::composers::node::Node;
 use crate::handles::agent::peer_ref;
 use crate::handles::problem;
 use crate::resources::events::known_peer;
 
-/// The time allowed for looking up a member in one fleet.
-const MEMBER_LOOKUP_MAX: Duration = Duration::from_secs(1);
 /// The time allowed for asking which members are running; any that remain count as offline.
 const PRESENCE_LOOKUP_MAX: Duration = Duration::from_secs(2);
 
@@ -53,7 +50,7 @@ impl Node {
         if matches!(reference, PeerRef::Member(_))
             || matches!(locally().await?, Err(Failure::NotFound { .. }))
         {
-            self.ask_fleets(&reference).await?;
+            self.shared.agent.ask_fleets(&reference).await?;
         }
         let error = match locally().await? {
             Ok(id) => return Ok(id),
@@ -63,25 +60,6 @@ impl Node {
             Code::NotFound => Err(self.shared.dialer.with_nearest_name(what, error).await?),
             _ => Err(error),
         }
-    }
-
-    /// Looks for a member. A bare name gets each fleet's suffix, so that no stranger is pinned to it.
-    pub(super) async fn ask_fleets(&self, reference: &PeerRef) -> Result<(), ApiError> {
-        let now = self.now();
-        let fleets = self.query(move |agent| agent.fleets(now)).await?;
-        let fleets = fleets.into_iter().map(|fleet| fleet.ledger.name().clone());
-        let candidates = match reference {
-            PeerRef::Name(name) => fleets
-                .map(|fleet| PeerRef::Member(MemberName { member: name.clone(), fleet }))
-                .collect(),
-            PeerRef::NodeId(_) | PeerRef::Address(_) if fleets.len() == 0 => Vec::new(),
-            other => vec![other.clone()],
-        };
-        for peer in candidates {
-            let lookup = Command::Resolve { peer, timeout: MEMBER_LOOKUP_MAX };
-            let _ = self.shared.agent.raw_command(lookup).await?;
-        }
-        Ok(())
     }
 
     /// Returns the members among `peers` that have no link here, but are connected to a neighbour.

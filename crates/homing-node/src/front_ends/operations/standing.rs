@@ -27,7 +27,7 @@ impl Node {
         let asking = views.into_iter().filter(|view| view.trust.state == TrustState::Pending);
         let names: BTreeSet<_> = asking.filter_map(|view| view.name).collect();
         let names: Vec<_> = names.into_iter().take(NAME_LOOKUPS_MAX).map(PeerRef::Name).collect();
-        let lookups = join_all(names.iter().map(|name| self.ask_fleets(name)));
+        let lookups = join_all(names.iter().map(|name| self.shared.agent.ask_fleets(name)));
         let _ = tokio::time::timeout(NAME_LOOKUPS_WAIT, lookups).await;
         Ok(())
     }
@@ -40,7 +40,7 @@ impl Node {
             let _ = self.identify(what).await;
             return Ok(());
         };
-        self.ask_fleets(&reference).await?;
+        self.shared.agent.ask_fleets(&reference).await?;
         let now = self.now();
         let claim = self.query(move |agent| {
             if agent.aliases().iter().any(|(alias, _)| *alias == name) {

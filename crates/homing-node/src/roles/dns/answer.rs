@@ -173,6 +173,11 @@ impl Responder {
             let command =
                 homing_core::Command::Resolve { peer: peer.clone(), timeout: RESOLVE_MAX };
             let _ = self.agent.raw_command(command).await;
+        } else if let PeerRef::Name(name) = &peer
+            && self.agent.holder(name.as_str()).await.is_none()
+        {
+            // A member knows only the members that it has needed.
+            let _ = self.agent.ask_fleets(&peer).await;
         }
         let now = self.agent.now();
         let scope = self.scope;

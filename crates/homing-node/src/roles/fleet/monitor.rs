@@ -40,12 +40,14 @@ pub(crate) struct Monitor {
 impl Monitor {
     /// Runs until the agent stops.
     pub(crate) async fn run(self) {
-        let mut reminders = Reminders::default();
+        let (mut reminders, mut reported) = (Reminders::default(), Vec::new());
         let mut activity = self.dialer.fleet_activity.subscribe();
         while let Ok(fleets) = self.refresh().await {
             self.announce(&fleets, &mut reminders);
-            if !fleets.is_empty() {
-                let busy = Command::Fleet(FleetCommand::InUse(self.dialer.streams.peers()));
+            let peers = self.dialer.streams.peers();
+            if peers != reported {
+                reported.clone_from(&peers);
+                let busy = Command::Fleet(FleetCommand::InUse(peers));
                 let _ = self.dialer.agent.raw_command(busy).await;
             }
             let was_settled = self.is_settled(&fleets);

@@ -294,13 +294,19 @@ impl FlowTask {
         None
     }
 
-    /// Opens the `tun` stream to a trusted peer. Unknown addresses are not looked up.
+    /// Opens the `tun` stream to a trusted peer. Only a fleet's member looks up unknown addresses.
     async fn open(&self) -> Result<Stream, ApiError> {
         let dialer = &self.dialer;
         let reference = PeerRef::Address(self.peer);
-        let now = dialer.agent.clock.now();
-        let id =
-            dialer.agent.query(move |agent| agent.resolve_locally(now, &reference).ok()).await?;
+        let locally = || {
+            let (now, reference) = (dialer.agent.now(), reference.clone());
+            dialer.agent.query(move |agent| agent.resolve_locally(now, &reference).ok())
+        };
+        let mut id = locally().await?;
+        if id.is_none() {
+            dialer.agent.ask_fleets(&reference).await?;
+            id = locally().await?;
+        }
         let id = id.ok_or_else(|| {
             ApiError::new(Code::PeerNotTrusted, format!("{} is not a trusted peer", self.peer))
         })?;

@@ -2,7 +2,8 @@
 //!
 //! The agent bootstraps through connected servers or its stored contacts until one responds. After
 //! that, each new server on a long-lived link or among the k closest is asked for its neighbours,
-//! which reveals whether it belongs to a different network.
+//! which reveals whether it belongs to a different network. A client joins again through each
+//! public server that it links to, because a restarted server has lost the client's values.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use tracing::debug;
 
 use super::DhtState;
 use super::Purpose;
+use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::dht::{Contact, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
 use crate::io::LinkId;
@@ -25,6 +27,8 @@ pub(super) struct Bootstrap {
     pub(super) stored: Vec<Contact<Reach>>,
     /// Servers that are not in the routing table yet.
     newcomers: Vec<Contact<Reach>>,
+    /// Whether to join through the newcomers even if the table has contacts.
+    rejoin: bool,
     /// Whether a join is in progress.
     pub(super) under_way: bool,
     /// The next time to try the stored contacts while the table is empty.
@@ -43,6 +47,7 @@ impl Bootstrap {
         Self {
             stored,
             newcomers: Vec::new(),
+            rejoin: false,
             under_way: false,
             retry_at: None,
             retry_after: DHT_REJOIN_FIRST,
@@ -71,6 +76,7 @@ impl Bootstrap {
 impl Context<'_, DhtState> {
     /// Queues a newly seen server; on a DHT-only link, only if it is among our k closest.
     pub(super) fn meet_server(&mut self, id: LinkId, peer: NodeId) {
+        self.rejoin_through(id, peer);
         let Some(link) = self.connections.links.link(id).filter(|l| l.dht == Some(true)) else {
             return;
         };
@@ -86,15 +92,38 @@ impl Context<'_, DhtState> {
         }
     }
 
+    /// Makes a client join through the peer, if it is a public server on a long-lived link.
+    pub(super) fn rejoin_through(&mut self, id: LinkId, peer: NodeId) {
+        let link = self.connections.links.link(id).filter(|l| l.dht == Some(true) && !l.brief);
+        let place = link.filter(|_| self.connections.is_public(peer)).and_then(|l| l.place.clone());
+        if let (Some(place), Some(dht)) = (place, self.node_mut().filter(|dht| !dht.serving)) {
+            dht.bootstrap.enqueue(Contact { id: peer, place });
+            dht.bootstrap.rejoin = true;
+        }
+    }
+
+    /// Starts a network of one when the first client uses a public server that knows no other.
+    pub(super) fn note_client(&mut self) {
+        let (now, is_public) = (self.now.mono, self.settings.public);
+        let Some(dht) = self.node_mut().filter(|dht| is_public && dht.serving) else { return };
+        let was_joined = dht.is_joined();
+        dht.has_clients = true;
+        if !was_joined {
+            // The join starts the timers that republish values and drop expired ones.
+            dht.start(Purpose::Nothing, DhtCommand::Join { seeds: Vec::new() });
+            dht.put_soon(now);
+        }
+    }
+
     pub(super) fn tick_bootstrap(&mut self) {
         let now = self.now;
         let Some(dht) = self.node_mut().filter(|f| !f.bootstrap.under_way) else { return };
-        let table = dht.machine.table();
-        if !table.is_empty() {
+        let is_alone = dht.machine.table().is_empty();
+        if !std::mem::take(&mut dht.bootstrap.rejoin) && !is_alone {
             return self.ask_newcomers();
         }
         let mut seeds = std::mem::take(&mut dht.bootstrap.newcomers);
-        if dht.bootstrap.retry_at.is_none_or(|at| at <= now.mono) {
+        if is_alone && dht.bootstrap.retry_at.is_none_or(|at| at <= now.mono) {
             dht.dial_queue.forget_unreachable();
             seeds.extend(dht.bootstrap.stored.iter().cloned());
         }
@@ -145,6 +174,9 @@ impl Context<'_, DhtState> {
         }
         for (purpose, command) in std::mem::take(&mut dht.held) {
             dht.start(purpose, command);
+        }
+        if contacts > 0 && !dht.serving {
+            self.emit(Change::DhtRejoined);
         }
         for peer in self.connections.links.peers().collect::<Vec<_>>() {
             self.queue_delegated_record(peer);

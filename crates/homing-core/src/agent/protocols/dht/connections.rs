@@ -113,6 +113,10 @@ impl Context<'_, DhtState> {
         let expects = !message.body.is_answer() && !matches!(message.body, Body::Leaving);
         let envelope = Message::Dht(wire::encode(message));
         if let Some(id) = self.link_to(to.id) {
+            // Maintenance must not keep a link in use.
+            if expects && class == Class::Command && !self.dht.brief_links.contains_key(&id) {
+                return self.send_request(id, envelope);
+            }
             return self.send_on(id, envelope, expects);
         }
         if !expects {

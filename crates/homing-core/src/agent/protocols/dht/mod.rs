@@ -27,6 +27,7 @@ use self::convergence::ConvergenceMeter;
 use self::delegated::DelegatedRecords;
 pub(crate) use self::delegated::{delegate_links, takes_delegated_lookup};
 pub(crate) use self::views::{describe_lookup, view};
+use super::outage::Outage;
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{self, Context, Part};
@@ -75,6 +76,11 @@ pub(crate) struct DhtNode {
     machine: Dht<Reach, Item>,
     settings: DhtSettings,
     serving: bool,
+    /// Whether this member leaves the DHT's upkeep to a public server.
+    passive: bool,
+    outage: Outage,
+    /// Whether this public server has been used by a client.
+    has_clients: bool,
     dial_queue: DialQueue,
     bootstrap: Bootstrap,
     convergence: ConvergenceMeter,
@@ -97,6 +103,9 @@ impl DhtState {
             machine: Dht::new(config(&chosen), Contact { id: *me, place }, false, seed, *now),
             settings: chosen,
             serving: false,
+            passive: false,
+            outage: Outage::default(),
+            has_clients: false,
             dial_queue: DialQueue::default(),
             bootstrap: Bootstrap::new(take(&mut stored.dht_contacts)),
             convergence: ConvergenceMeter::default(),
@@ -113,9 +122,9 @@ impl DhtState {
 }
 
 impl DhtNode {
-    /// Returns whether the routing table has any contact.
+    /// Returns whether the routing table has any contact, or this is its clients' only server.
     pub(crate) fn is_joined(&self) -> bool {
-        !self.machine.table().is_empty()
+        !self.machine.table().is_empty() || self.has_clients
     }
 
     fn enqueue(&mut self, input: DhtInput<Reach, Item>) {
@@ -171,7 +180,12 @@ impl Part for Context<'_, DhtState> {
                 self.note_reached(*link);
                 self.meet_server(*link, *peer);
             }
-            Change::LinkDown { link, .. } | Change::LinkPromoted { link, .. } => {
+            Change::LinkPromoted { link, peer } => {
+                self.own().brief_links.remove(link);
+                self.rejoin_through(*link, *peer);
+                return;
+            }
+            Change::LinkDown { link, .. } => {
                 self.own().brief_links.remove(link);
                 return;
             }
@@ -240,6 +254,9 @@ impl Protocol for Context<'_, DhtState> {
         };
         if let (Ok(message), Some(place)) = (wire::decode(bytes), link.place.clone()) {
             let from = Contact { id: peer, place };
+            if !message.server {
+                self.note_client();
+            }
             self.with_node(|node| node.enqueue(DhtInput::Message { from, message }));
             self.pump();
         } else {

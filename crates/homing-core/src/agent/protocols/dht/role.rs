@@ -4,6 +4,9 @@
 //! are all private and it knows public contacts but none has connected to it. A relay-only node
 //! serves while fewer than k directly reachable servers are known. A node starts serving
 //! immediately and stops only after being unsuitable for a minute.
+//!
+//! These rules do not apply to a fleet's member that is linked to a public server, or was a short
+//! while ago. It is a *passive* client, which does no routine maintenance.
 
 use std::net::SocketAddr;
 
@@ -12,6 +15,7 @@ use tracing::debug;
 use super::DhtState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::protocols::outage::Outage;
 use crate::audit::entry::{Fact, RoleChange};
 use crate::dht::contact::ip_group;
 use crate::io::{DhtRole, LinkId};
@@ -21,6 +25,7 @@ impl Context<'_, DhtState> {
     /// Switches between server and client as needed and announces the change on every link.
     pub(super) fn review_role(&mut self) {
         let now = self.now;
+        self.review_passivity();
         let fits = self.should_serve();
         let first = self.instance.own.record().is_none();
         let Some(dht) = self.node_mut() else { return };
@@ -29,7 +34,8 @@ impl Context<'_, DhtState> {
             return;
         }
         let since = *dht.bootstrap.unsuitable_since.get_or_insert(now.mono);
-        let deferred = dht.serving && !first && now.mono.since(since) < DHT_ROLE_DELAY;
+        let deferred =
+            dht.serving && !first && !dht.passive && now.mono.since(since) < DHT_ROLE_DELAY;
         if deferred {
             return;
         }
@@ -41,12 +47,31 @@ impl Context<'_, DhtState> {
         self.emit(Change::DhtRoleChanged);
     }
 
+    fn review_passivity(&mut self) {
+        let Some(dht) = self.dht.node.as_deref() else { return };
+        let is_member =
+            dht.settings.role == DhtRole::Auto && !self.settings.public && self.fleets.has_joined();
+        let outage = if is_member {
+            let mut links = self.connections.links.proven();
+            let is_linked = links.any(|(l, peer)| peer.public && !l.brief && l.dht == Some(true));
+            dht.outage.observe(self, is_linked)
+        } else {
+            Outage::default()
+        };
+        let passive = outage.is_tolerable(self.now.mono);
+        self.with_node(|dht| {
+            (dht.outage, dht.passive) = (outage, passive);
+            dht.machine.set_passive(passive);
+        });
+    }
+
     fn should_serve(&self) -> bool {
         let Some(dht) = self.dht.node.as_deref() else { return false };
         let Some(facts) = self.instance.facts.as_ref() else { return false };
         match dht.settings.role {
             DhtRole::Server => true,
             DhtRole::Client => false,
+            DhtRole::Auto if dht.passive => false,
             DhtRole::Auto if !facts.online => dht.serving,
             DhtRole::Auto => {
                 let addressed = facts.publish_direct && self.is_reachable(&facts.direct);

@@ -24,7 +24,7 @@ pub(crate) fn view(state: &State, now: Now) -> Option<DhtView> {
         role: dht.settings.role,
         mode: dht.machine.mode(),
         serving: dht.serving,
-        joined: !machine.table().is_empty(),
+        joined: dht.is_joined(),
         contacts: machine.table().entries().iter().map(contact).collect(),
         network_size: machine.estimates().size(),
         session: machine.estimates().session(),

@@ -1,9 +1,11 @@
 //! Connects [`crate::fleets`] to the agent.
 //!
 //! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
+//! `successors` finds members for the time without a relay.
 
 mod contacts;
 mod lookups;
+mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -43,6 +45,9 @@ pub(crate) struct FleetState {
     commands: BTreeMap<RequestId, lookups::MemberCommand>,
     /// The time until which a relay or seed is expected to connect.
     startup_ends: Mono,
+    successors_due: Mono,
+    /// Admissions that are audited only if this agent comes to work with the member.
+    unaudited: BTreeMap<NodeId, Vec<FleetFact>>,
 }
 
 impl FleetState {
@@ -63,7 +68,14 @@ impl FleetState {
             in_use: BTreeSet::new(),
             commands: BTreeMap::new(),
             startup_ends: now.mono.after(STARTUP),
+            successors_due: now.mono,
+            unaudited: BTreeMap::new(),
         }
+    }
+
+    /// Lists the peers that the shell has reported open streams with.
+    pub(crate) fn peers_with_streams(&self) -> impl Iterator<Item = NodeId> {
+        self.in_use.iter().copied()
     }
 
     /// Returns whether this agent has joined or administers any fleet.
@@ -108,6 +120,11 @@ impl Part for Context<'_, FleetState> {
                 self.review_soon(*peer);
                 self.look_up_namesake(*peer);
             }
+            Change::ContactAdded(peer) => {
+                for fact in self.own().unaudited.remove(peer).unwrap_or_default() {
+                    self.audit(Fact::Fleet(fact));
+                }
+            }
             Change::PeerNeeded(peer) => self.add_contact(*peer),
             Change::StreamPermitted { peer, service } => self.note_stream(*peer, service),
             Change::FindMember { request, reference, command, ends } => {
@@ -127,6 +144,7 @@ impl Part for Context<'_, FleetState> {
         self.own().machine.handle_wakeup(now);
         self.review_contacts();
         self.advance_commands();
+        self.request_successors();
         self.pump();
         self.update_own_memberships();
     }
@@ -319,6 +337,9 @@ impl Context<'_, FleetState> {
                     self.emit(Change::RecordFound { record, from: None })
                 }
                 FleetsOutput::Found(request) => self.resume_command(request),
+                FleetsOutput::Roster(request, roster) if successors::is_own_request(request) => {
+                    self.on_successors(roster)
+                }
                 FleetsOutput::Roster(request, mut roster) => {
                     for entry in &mut roster.entries {
                         let local = self.newest_record(entry.membership.node_id()).cloned();
@@ -337,7 +358,21 @@ impl Context<'_, FleetState> {
             listing.record =
                 self.newest_record(listing.member).map(|record| record.bytes().to_vec().into());
         }
-        if let Some(&(link, _)) = self.fleets.up.get(&to) {
+        let Some(&(link, _)) = self.fleets.up.get(&to) else { return };
+        let is_request = match &message {
+            FleetMessage::About(
+                _,
+                Exchange::Find(..) | Exchange::List(..) | Exchange::Apply(_),
+            ) => true,
+            // A relay would otherwise probe all its members after each notice.
+            FleetMessage::About(_, Exchange::Notices { notices, .. }) => {
+                !notices.is_empty() && !self.settings.public
+            }
+            _ => false,
+        };
+        if is_request {
+            self.send_request(link, Message::Fleet(message.encode()));
+        } else {
             self.send(link, Message::Fleet(message.encode()));
         }
     }
@@ -354,6 +389,17 @@ impl Context<'_, FleetState> {
             .max_by(|a, b| a.precedence(b))
     }
 
+    /// Keeps a member's latest admission to each fleet. At the limit, another member's is dropped.
+    fn defer_audit(&mut self, member: NodeId, fact: FleetFact) {
+        let unaudited = &mut self.own().unaudited;
+        if unaudited.len() >= MEMBERS_CACHED_MAX && !unaudited.contains_key(&member) {
+            unaudited.pop_first();
+        }
+        let facts = unaudited.entry(member).or_default();
+        facts.retain(|other| other.fleet != fact.fleet);
+        facts.push(fact);
+    }
+
     fn on_event(&mut self, event: FleetEvent) {
         let FleetEvent { fleet, name, change } = &event;
         let fact = FleetFact {
@@ -363,7 +409,16 @@ impl Context<'_, FleetState> {
             subject: change.subject(),
             detail: change.to_string(),
         };
-        self.audit(Fact::Fleet(fact));
+        match change {
+            FleetChange::Admitted { member, .. }
+                if *member != self.me
+                    && !self.fleets.is_contact(*member)
+                    && !self.fleets.machine.administers(*fleet) =>
+            {
+                self.defer_audit(*member, fact)
+            }
+            _ => self.audit(Fact::Fleet(fact)),
+        }
         let joined = matches!(change, FleetChange::Admitted { member, .. } if *member == self.me);
         if joined || matches!(change, FleetChange::Delegated { .. } | FleetChange::Rotated { .. }) {
             // The memberships in records that arrived earlier could not be checked then.

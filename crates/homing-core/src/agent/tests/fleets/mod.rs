@@ -2,6 +2,7 @@
 
 mod access;
 mod handshakes;
+mod idle;
 mod lifecycle;
 mod link_changes;
 mod names;

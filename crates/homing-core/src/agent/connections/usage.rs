@@ -1,0 +1,70 @@
+//! Decides which links are in use, and so are probed at the fast rate.
+//!
+//! Streams, commands and requests put a link in use. Probes, answers and periodic maintenance do
+//! not, so that two idle agents never keep each other awake.
+
+use std::time::Duration;
+
+use homing_base::NodeId;
+
+use super::Connections;
+use crate::agent::change::Change;
+use crate::agent::context::Context;
+use crate::agent::state::State;
+use crate::io::LinkId;
+use crate::limits::{IN_USE_BRIEFLY, IN_USE_TRUSTED};
+use crate::message::Message;
+
+/// Requests extend a link's use at most this often, because each extension makes the parts tick.
+const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
+
+impl<P> Context<'_, P> {
+    /// Sends a message that expects an answer, so that a dead link is noticed quickly.
+    pub(crate) fn send_request(&mut self, id: LinkId, message: Message) {
+        self.send(id, message);
+        let Some(link) = self.connections.links.link(id).filter(|link| !link.brief) else { return };
+        let Some(peer) = link.peer() else { return };
+        let until = self.now.mono.after(time_in_use(self, peer).saturating_sub(EXTENSION_INTERVAL));
+        if !link.liveness.is_used_until(until) {
+            self.emit(Change::RequestSent(peer));
+        }
+    }
+}
+
+impl Context<'_, Connections> {
+    /// Puts a peer's links in use.
+    pub(super) fn use_links_of(&mut self, peer: NodeId) {
+        let until = self.now.mono.after(time_in_use(self, peer));
+        for id in self.connections.links.ids_of(peer) {
+            if let Some(link) = self.link_mut(id) {
+                link.liveness.use_until(until);
+            }
+        }
+    }
+
+    /// Keeps the links with open streams or waiting commands in use.
+    pub(super) fn use_busy_links(&mut self) {
+        let busy = self.fleets.peers_with_streams().chain(self.requests.needed_links());
+        for peer in busy.collect::<Vec<_>>() {
+            self.use_links_of(peer);
+        }
+    }
+
+    /// Finds out within seconds whether a link still works.
+    pub(crate) fn on_doubt(&mut self, id: LinkId) {
+        let until = self.now.mono.after(IN_USE_BRIEFLY);
+        if let Some(link) = self.link_mut(id) {
+            link.liveness.use_until(until);
+        }
+    }
+
+    pub(super) fn doubt_links_of(&mut self, peer: NodeId) {
+        for id in self.connections.links.ids_of(peer) {
+            self.on_doubt(id);
+        }
+    }
+}
+
+fn time_in_use(state: &State, peer: NodeId) -> Duration {
+    if state.is_admitted(peer) { IN_USE_TRUSTED } else { IN_USE_BRIEFLY }
+}
