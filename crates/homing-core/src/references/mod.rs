@@ -188,7 +188,7 @@ impl References {
         self.due = self.soonest();
     }
 
-    /// Stores the own and the kept references in the DHT again, because a server may lack them.
+    /// Stores all published and kept references in the DHT again, because a server may lack them.
     pub fn replicate_again(&mut self, now: Now) {
         let own = self.own.values_mut().map(|own| &mut own.announce_at);
         let kept = self.known.values_mut().map(|entry| &mut entry.announce_at);
