@@ -8,24 +8,22 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use homing_base::sign1::{self, Domain};
 use homing_base::{InstanceId, RelayRef};
 use homing_core::io::Door;
-use homing_core::message::EndpointProof;
 use iroh::dns::DnsResolver;
 use iroh::endpoint::{BindOpts, Builder, Connection, QuicTransportConfig, presets};
 use iroh::tls::CaTlsConfig;
-use iroh::{Endpoint, EndpointId, NetReportConfig, RelayConfig, RelayMap, RelayMode, SecretKey};
+use iroh::{Endpoint, EndpointId, NetReportConfig, RelayConfig, RelayMap, RelayMode};
 use iroh_relay::RelayQuicConfig;
 use parking_lot::RwLock;
 
+use super::door_key::DoorKey;
 use super::error::TransportError;
 use super::limits;
 use super::relay_book::{BookResolver, RelayBook};
 use super::relays::loopback::{self, Loopback};
 use super::types::{ALPN_MESH, ALPN_STREAM, TransportConfig};
 use crate::primitives::task;
-use crate::resources::transport::relay_pass::RelayPass;
 
 /// The endpoints of this instance. Closing drops them, which releases the UDP sockets.
 pub(super) struct Doors {
@@ -45,42 +43,6 @@ pub(super) struct Pair {
     pub(super) front: Endpoint,
     /// The endpoint that trusted peers reach directly.
     pub(super) main: Endpoint,
-}
-
-/// What a door is known by.
-#[derive(Clone)]
-pub(super) struct DoorKey {
-    pub(super) door: Door,
-    pub(super) secret: SecretKey,
-    /// The credential for relays with an allow-list.
-    pub(super) pass: Option<String>,
-    /// A key that no endpoint has. Packets for it only make iroh connect to the local relay.
-    pub(super) nobody: EndpointId,
-}
-
-impl DoorKey {
-    /// Generates the main door's key, and then the front door's if the node needs two doors.
-    pub(super) fn generate(config: &TransportConfig, has_relays: bool) -> Vec<Self> {
-        let two = has_relays && !config.publish_addresses && !config.public;
-        let doors = [Door::Main, Door::Front].into_iter().take(1 + usize::from(two));
-        let secrets: Vec<_> = doors.map(|door| (door, SecretKey::generate())).collect();
-        let instance = instance_of(secrets[secrets.len() - 1].1.public());
-        let pass = |endpoint: EndpointId| {
-            let identity = config.identity.as_ref()?;
-            let proof = EndpointProof { instance, endpoint: instance_of(endpoint) };
-            let payload = homing_base::cbor::encode(&proof);
-            let proof = sign1::sign(identity, Domain::EndpointProof, &payload);
-            Some(RelayPass { key: identity.public(), proof }.to_string())
-        };
-        let nobody = SecretKey::generate().public();
-        let key = |(door, secret): (Door, SecretKey)| Self {
-            door,
-            pass: pass(secret.public()),
-            secret,
-            nobody,
-        };
-        secrets.into_iter().map(key).collect()
-    }
 }
 
 impl Doors {

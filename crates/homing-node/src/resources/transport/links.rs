@@ -19,7 +19,6 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 
 use super::doors::remote_of;
 use super::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
-use super::path;
 use super::shared::Shared;
 use super::tasks::Tasks;
 use super::types::TransportEvent;
@@ -145,9 +144,11 @@ impl Links {
 
     /// Returns the links to these endpoints that go through a relay.
     pub(super) fn relayed_to(&self, endpoints: &HashSet<EndpointId>) -> Vec<LinkId> {
+        let is_direct =
+            |l: &Link| l.connection.paths().iter().any(|p| p.is_selected() && p.is_ip());
         let table = self.table();
         let to_them = table.iter().filter(|(_, l)| endpoints.contains(&l.connection.remote_id()));
-        to_them.filter(|(_, link)| path::is_relayed(&link.connection)).map(|(id, _)| *id).collect()
+        to_them.filter(|(_, link)| !is_direct(link)).map(|(id, _)| *id).collect()
     }
 
     fn queue(&self, link: LinkId, job: Job) {

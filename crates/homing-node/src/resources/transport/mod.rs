@@ -14,6 +14,7 @@ mod accept;
 mod admission;
 mod congestion;
 mod dial;
+mod door_key;
 mod doors;
 mod error;
 mod facts;
@@ -58,7 +59,8 @@ pub use proxy::Proxy;
 pub use stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
 
 use admission::Admission;
-use doors::{DoorKey, Doors};
+use door_key::DoorKey;
+use doors::Doors;
 pub use error::TransportError;
 use fleet_passes::FleetPasses;
 use health::NetworkState;
@@ -120,7 +122,6 @@ impl Transport {
             ports: Ports::default(),
             facts: watch::Sender::new(facts::at_start(&doors, &relays, &config)),
             relays,
-            loopback,
             events,
             doors,
         });
@@ -128,7 +129,8 @@ impl Transport {
         facts::spawn(&shared, &config, &tasks);
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
-        relays::spawn(&shared, changes, &carriers, &tasks);
+        carriers.spawn(shared.relays.clone().connect(loopback.tunnel(), changes.clone()));
+        relays::report::spawn(&shared, changes, &tasks);
         Ok((Self { shared, tasks, carriers }, receiver))
     }
 

@@ -27,7 +27,7 @@ use super::limits::{
     NETLINK_RETRY_DELAY, NETWORK_DEBOUNCE, REBIND_DELAY, SLEEP_MIN, SUSPEND_CHECK_PERIOD,
 };
 use super::shared::Shared;
-use super::types::TransportEvent;
+use super::types::{Change, TransportEvent};
 use crate::primitives::clock;
 
 /// Multicast groups of rtnetlink(7): links, addresses and routes of both families.
@@ -39,15 +39,6 @@ const ROUTE_PROBES: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
     SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
 ];
-
-/// A change that may have broken connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Change {
-    /// The source address changed, or an interface came back up.
-    Network,
-    /// The machine was suspended.
-    Sleep,
-}
 
 /// Watches for changes and publishes the latest one.
 pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Change>>) {

@@ -50,11 +50,6 @@ pub(super) fn view(connection: &Connection, shared: &Shared) -> Option<PathView>
     })
 }
 
-/// Returns whether a connection has no direct path in use.
-pub(super) fn is_relayed(connection: &Connection) -> bool {
-    !connection.paths().iter().any(|path| path.is_selected() && path.is_ip())
-}
-
 fn via(path: &Path<'_>, connection: &Connection, shared: &Shared) -> Option<Via> {
     match path.remote_addr() {
         TransportAddr::Ip(addr) => Some(match shared.ports.behind(*addr) {

@@ -12,7 +12,6 @@ use super::pool::Streams;
 use super::ports::Ports;
 use super::relay_book::RelayBook;
 use super::relays::Relays;
-use super::relays::loopback::Loopback;
 use super::types::TransportEvent;
 
 /// Shared by every task of one transport.
@@ -24,7 +23,6 @@ pub(super) struct Shared {
     pub(super) streams: Streams,
     pub(super) ports: Ports,
     pub(super) relays: Arc<Relays>,
-    pub(super) loopback: Loopback,
     pub(super) facts: watch::Sender<EndpointFacts>,
     pub(super) events: mpsc::Sender<TransportEvent>,
 }

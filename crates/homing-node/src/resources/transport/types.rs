@@ -82,3 +82,12 @@ pub enum TransportEvent {
     /// The source address changed, or an interface came back up.
     NetworkChanged,
 }
+
+/// A change that may have broken connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    /// The source address changed, or an interface came back up.
+    Network,
+    /// The machine was suspended.
+    Sleep,
+}

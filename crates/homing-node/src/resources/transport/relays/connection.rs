@@ -30,9 +30,9 @@ use crate::resources::transport::limits::{
     PROBES_EAGER_DOWN, PROBES_STAGGERED, UPLINK_BATCH_MAX, UPLINK_CONNECT_TIMEOUT, UPLINK_IDLE,
     UPLINK_SILENCE_MAX, UPLINK_SLOW,
 };
-use crate::resources::transport::network_watch::Change;
 use crate::resources::transport::proxy;
 use crate::resources::transport::relay_book::{BookResolver, bare_host};
+use crate::resources::transport::types::Change;
 
 /// The task behind an [`Uplink`].
 pub(super) struct Connection {

@@ -14,7 +14,7 @@ use futures_util::{SinkExt, StreamExt};
 use homing_core::io::Door;
 use homing_http::server::Acceptor;
 use hyper::header::{HeaderValue, SEC_WEBSOCKET_PROTOCOL};
-use iroh::{Endpoint, EndpointAddr, RelayUrl, SecretKey};
+use iroh::{RelayUrl, SecretKey};
 use iroh_relay::KeyCache;
 use iroh_relay::http::ProtocolVersion;
 use iroh_relay::protos::common::FrameType;
@@ -30,8 +30,6 @@ use super::Relays;
 use super::switch::Switch;
 use crate::resources::transport::error::TransportError;
 use crate::resources::transport::relay_book::LOCAL_RELAY_HOST;
-use crate::resources::transport::shared::Shared;
-use crate::resources::transport::types::ALPN_MESH;
 use crate::resources::transport::{limits, proxy};
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
@@ -65,7 +63,7 @@ impl Loopback {
     }
 
     /// Returns the proxy URL for uplinks.
-    pub(super) fn tunnel(&self) -> url::Url {
+    pub(crate) fn tunnel(&self) -> url::Url {
         self.proxy(Door::Main)
     }
 
@@ -193,22 +191,6 @@ async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
         _ = replaced.changed() => {}
     }
     Ok(())
-}
-
-/// Makes both doors connect now and stay connected. On its own, iroh would measure the relay first.
-pub(super) async fn attach(shared: &Shared) {
-    let knock = |endpoint: Endpoint, switch: Arc<Switch>| async move {
-        let mut attached = switch.attached.subscribe();
-        let nobody = EndpointAddr::new(switch.key.nobody).with_relay_url(url());
-        tokio::select! {
-            _ = attached.wait_for(|count| *count > 0) => {}
-            _ = endpoint.connect(nobody, ALPN_MESH) => {}
-        }
-    };
-    let Some(doors) = shared.doors.pair() else { return };
-    shared.doors.add_local_relay().await;
-    let [front, main] = [Door::Front, Door::Main].map(|door| shared.relays.switch(door).clone());
-    tokio::join!(knock(doors.front, front), knock(doors.main, main));
 }
 
 #[cfg(test)]

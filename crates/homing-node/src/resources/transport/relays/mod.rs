@@ -14,7 +14,7 @@ mod choice;
 mod connection;
 mod diagnosis;
 pub(super) mod loopback;
-mod report;
+pub(super) mod report;
 mod routes;
 mod switch;
 mod uplink;
@@ -30,13 +30,12 @@ use tokio::sync::{mpsc, watch};
 
 use self::connection::Connection;
 use self::switch::{NewUplink, Switch};
-use super::doors::DoorKey;
+use super::door_key::DoorKey;
 use super::fleet_passes::FleetPasses;
 use super::health::RelayHealth;
-use super::network_watch::Change;
 use super::relay_book::RelayBook;
-use super::shared::Shared;
 use super::tasks::Tasks;
+use super::types::Change;
 
 /// The relays of one node.
 pub(super) struct Relays {
@@ -55,7 +54,7 @@ pub(super) struct Relays {
 }
 
 impl Relays {
-    /// Chooses the first relays. Nothing connects before [`spawn`].
+    /// Chooses the first relays. Nothing connects before [`Relays::connect`].
     pub(super) fn new(
         book: Arc<RelayBook>,
         keys: &[DoorKey],
@@ -76,6 +75,22 @@ impl Relays {
         };
         relays.review();
         relays
+    }
+
+    /// Connects to the relays in use, and to others as packets need them, until it is dropped.
+    pub(super) async fn connect(
+        self: Arc<Self>,
+        tunnel: url::Url,
+        changes: watch::Receiver<Option<Change>>,
+    ) {
+        let Some(mut new_uplinks) = self.new_uplinks.lock().take() else { return };
+        let connections = Tasks::default();
+        while let Some(NewUplink { door, uplink, queue }) = new_uplinks.recv().await {
+            let switch = self.switch(door).clone();
+            let connection =
+                Connection::new(self.clone(), switch, uplink, tunnel.clone(), changes.clone());
+            connections.spawn(connection.run(queue));
+        }
     }
 
     /// Replaces the relays that come from fleets.
@@ -153,28 +168,4 @@ impl Relays {
             self.doubted.send_modify(|doubted| doubted.extend(endpoints));
         }
     }
-}
-
-/// Connects to the relays in use, and to others as packets need them. `carriers` must outlive the
-/// doors, which say goodbye through them.
-pub(super) fn spawn(
-    shared: &Arc<Shared>,
-    changes: watch::Receiver<Option<Change>>,
-    carriers: &Tasks,
-    tasks: &Tasks,
-) {
-    tasks.spawn(report::states(shared.clone()));
-    tasks.spawn(report::doubts(shared.clone()));
-    tasks.spawn(report::discovery(shared.clone(), changes.clone()));
-    let Some(mut new_uplinks) = shared.relays.new_uplinks.lock().take() else { return };
-    let (relays, tunnel) = (shared.relays.clone(), shared.loopback.tunnel());
-    carriers.spawn(async move {
-        let connections = Tasks::default();
-        while let Some(NewUplink { door, uplink, queue }) = new_uplinks.recv().await {
-            let switch = relays.switch(door).clone();
-            let connection =
-                Connection::new(relays.clone(), switch, uplink, tunnel.clone(), changes.clone());
-            connections.spawn(connection.run(queue));
-        }
-    });
 }

@@ -4,18 +4,26 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use homing_base::RelayRef;
-use homing_core::io::Input;
-use iroh::Watcher;
+use homing_core::io::{Door, Input};
+use iroh::{Endpoint, EndpointAddr, Watcher};
 use tokio::sync::watch;
 
 use super::loopback;
+use super::switch::Switch;
 use crate::resources::transport::health::RelayHealth;
-use crate::resources::transport::network_watch::Change;
 use crate::resources::transport::shared::Shared;
-use crate::resources::transport::types::TransportEvent;
+use crate::resources::transport::tasks::Tasks;
+use crate::resources::transport::types::{ALPN_MESH, Change, TransportEvent};
+
+/// Starts reporting.
+pub(crate) fn spawn(shared: &Arc<Shared>, changes: watch::Receiver<Option<Change>>, tasks: &Tasks) {
+    tasks.spawn(states(shared.clone()));
+    tasks.spawn(doubts(shared.clone()));
+    tasks.spawn(discovery(shared.clone(), changes));
+}
 
 /// Reports each relay in use that goes down or comes back.
-pub(super) async fn states(shared: Arc<Shared>) {
+async fn states(shared: Arc<Shared>) {
     let mut changed = shared.relays.changed.subscribe();
     let mut down = BTreeSet::new();
     loop {
@@ -38,7 +46,7 @@ pub(super) async fn states(shared: Arc<Shared>) {
 }
 
 /// Tells the core which links depended on a relay connection that has ended.
-pub(super) async fn doubts(shared: Arc<Shared>) {
+async fn doubts(shared: Arc<Shared>) {
     let mut doubted = shared.relays.doubted.subscribe();
     while doubted.changed().await.is_ok() {
         let mut endpoints = HashSet::new();
@@ -53,7 +61,7 @@ pub(super) async fn doubts(shared: Arc<Shared>) {
 }
 
 /// Chooses the relay that tells the main door its external address: the first that answers by UDP.
-pub(super) async fn discovery(shared: Arc<Shared>, mut changes: watch::Receiver<Option<Change>>) {
+async fn discovery(shared: Arc<Shared>, mut changes: watch::Receiver<Option<Change>>) {
     let Some(mut reports) = shared.doors.pair().map(|pair| pair.main.net_report()) else { return };
     let mut changed = shared.relays.changed.subscribe();
     let mut silent: Vec<RelayRef> = Vec::new();
@@ -62,7 +70,7 @@ pub(super) async fn discovery(shared: Arc<Shared>, mut changes: watch::Receiver<
     loop {
         let mut health = shared.relays.health();
         if !health.is_empty() && !std::mem::replace(&mut attached, true) {
-            loopback::attach(&shared).await;
+            attach(&shared).await;
         }
         health.retain(|relay| relay.error.is_none() && relay.relay.url.starts_with("https://"));
         silent.retain(|relay| health.iter().any(|working| working.relay == *relay));
@@ -86,4 +94,20 @@ pub(super) async fn discovery(shared: Arc<Shared>, mut changes: watch::Receiver<
             Ok(()) = changed.changed() => {}
         }
     }
+}
+
+/// Makes both doors connect now and stay connected. On its own, iroh would measure the relay first.
+async fn attach(shared: &Shared) {
+    let knock = |endpoint: Endpoint, switch: Arc<Switch>| async move {
+        let mut attached = switch.attached.subscribe();
+        let nobody = EndpointAddr::new(switch.key.nobody).with_relay_url(loopback::url());
+        tokio::select! {
+            _ = attached.wait_for(|count| *count > 0) => {}
+            _ = endpoint.connect(nobody, ALPN_MESH) => {}
+        }
+    };
+    let Some(doors) = shared.doors.pair() else { return };
+    shared.doors.add_local_relay().await;
+    let [front, main] = [Door::Front, Door::Main].map(|door| shared.relays.switch(door).clone());
+    tokio::join!(knock(doors.front, front), knock(doors.main, main));
 }

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use super::routes::{Routes, Way};
 use super::uplink::Uplink;
 use crate::primitives::clock;
-use crate::resources::transport::doors::DoorKey;
+use crate::resources::transport::door_key::DoorKey;
 use crate::resources::transport::limits::{INBOUND_QUEUE_MAX, UPLINKS_MAX};
 
 /// An uplink that needs its task.
