@@ -81,7 +81,7 @@ pub enum Input {
         /// The link it arrived on.
         link: LinkId,
     },
-    /// The transport has lost the relay, or the peer's connection to it, that carried a link.
+    /// The relay through which a link's peer is reached has failed, or has lost that peer.
     LinkInDoubt {
         /// The link, which must now prove that it is alive.
         link: LinkId,

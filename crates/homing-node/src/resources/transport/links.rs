@@ -142,13 +142,11 @@ impl Links {
         self.table().get(&link).map(|l| l.connection.clone())
     }
 
-    /// Returns the links to these endpoints that go through a relay.
-    pub(super) fn relayed_to(&self, endpoints: &HashSet<EndpointId>) -> Vec<LinkId> {
-        let is_direct =
-            |l: &Link| l.connection.paths().iter().any(|p| p.is_selected() && p.is_ip());
+    /// Returns the links to these endpoints.
+    pub(super) fn to_any_of(&self, endpoints: &HashSet<EndpointId>) -> Vec<LinkId> {
         let table = self.table();
         let to_them = table.iter().filter(|(_, l)| endpoints.contains(&l.connection.remote_id()));
-        to_them.filter(|(_, link)| !is_direct(link)).map(|(id, _)| *id).collect()
+        to_them.map(|(id, _)| *id).collect()
     }
 
     fn queue(&self, link: LinkId, job: Job) {

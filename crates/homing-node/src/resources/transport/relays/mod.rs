@@ -48,7 +48,7 @@ pub(super) struct Relays {
     pub(super) changed: watch::Sender<()>,
     /// Fires when a relay in use is lost, so that those that are down are tried again at once.
     lost: watch::Sender<()>,
-    /// The endpoints whose relayed links may have broken.
+    /// The endpoints whose links may have broken.
     doubted: watch::Sender<Vec<EndpointId>>,
     new_uplinks: Mutex<Option<mpsc::UnboundedReceiver<NewUplink>>>,
 }

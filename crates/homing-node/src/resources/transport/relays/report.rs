@@ -45,7 +45,7 @@ async fn states(shared: Arc<Shared>) {
     }
 }
 
-/// Tells the core which links depended on a relay connection that has ended.
+/// Tells the core about peers that a relay has lost. Direct links count too: the peer may have died.
 async fn doubts(shared: Arc<Shared>) {
     let mut doubted = shared.relays.doubted.subscribe();
     while doubted.changed().await.is_ok() {
@@ -54,7 +54,7 @@ async fn doubts(shared: Arc<Shared>) {
             endpoints.extend(doubted.drain(..));
             false
         });
-        for link in shared.links.relayed_to(&endpoints) {
+        for link in shared.links.to_any_of(&endpoints) {
             shared.emit(TransportEvent::Input(Input::LinkInDoubt { link })).await;
         }
     }
