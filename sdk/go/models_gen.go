@@ -19,6 +19,16 @@ type AddContentRequest struct {
 	Path string `json:"path"`
 }
 
+// AddFleetRelay is the request body of POST /v1/fleets/relays.
+type AddFleetRelay struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The relay's URL and pin. It replaces a listed relay with the same host and port.
+	Relay string `json:"relay"`
+	// Whether to add the relay without checking that it answers.
+	NoCheck bool `json:"no_check,omitzero"`
+}
+
 // AddPeerRequest is the request body of POST /v1/peers.
 type AddPeerRequest struct {
 	// A ticket, ADDR@HOST:PORT, NODEID@HOST:PORT or HOST:PORT.
@@ -828,6 +838,8 @@ type FleetDetails struct {
 	ID string `json:"id"`
 	// The current fleet key, which differs from the ID after a rotation.
 	Key string `json:"key"`
+	// The signed list of relays.
+	Relays []string `json:"relays,omitzero"`
 	// The other keys that can sign.
 	Delegates []FleetDelegate `json:"delegates"`
 	// The known invitations.
@@ -947,6 +959,30 @@ type FleetPolicy struct {
 	Rules []PolicyRule `json:"rules"`
 	// The policy as TOML.
 	Text string `json:"text"`
+}
+
+// FleetRelay is a relay of a fleet, from this agent's view.
+type FleetRelay struct {
+	// The relay's URL and certificate pin.
+	Relay string `json:"relay"`
+	// Short form for tables: host and port.
+	Label string `json:"label"`
+	// connected, connecting, down, unused if this agent prefers others, or unknown.
+	State string `json:"state"`
+	// The measured round-trip time.
+	LatencyMs *float64 `json:"latency_ms,omitzero"`
+	// Why it is down.
+	Error string `json:"error,omitzero"`
+}
+
+// FleetRelays is the response to GET /v1/fleets/relays.
+type FleetRelays struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// Whether the fleet has a signed list. Without one, these are this agent's own relays.
+	Signed bool `json:"signed"`
+	// The relays, oldest first.
+	Relays []FleetRelay `json:"relays"`
 }
 
 // FleetRemoval is the removal of a member.
@@ -1305,6 +1341,8 @@ type Invited struct {
 	Ephemeral bool `json:"ephemeral"`
 	// Whether expires only ends joining, and confirmed members stay until they are removed.
 	Lasting bool `json:"lasting,omitzero"`
+	// The relays that this invitation has added to the fleet's list.
+	AddedRelays []string `json:"added_relays,omitzero"`
 }
 
 // JoinFleet is the request body of POST /v1/fleets/join.
@@ -1544,8 +1582,8 @@ type Path struct {
 	Kind PathKind `json:"kind"`
 	// The ip:port of a direct path, or the relay's host:port.
 	Remote string `json:"remote,omitzero"`
-	// The reason for this path, as a code from docs/paths.md such as punching; absent if no direct
-	// path is attempted.
+	// The reason for this path, as a code from docs/reference/paths.md such as punching; absent if
+	// no direct path is attempted.
 	Reason string `json:"reason,omitzero"`
 	// The human-readable form of reason.
 	ReasonText string `json:"reason_text,omitzero"`
@@ -1999,6 +2037,14 @@ type RelayLink struct {
 type RemoveContentRequest struct {
 	// The content identifier.
 	CID string `json:"cid"`
+}
+
+// RemoveFleetRelay is the request body of POST /v1/fleets/relays/remove.
+type RemoveFleetRelay struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The relay's URL, or its host and port.
+	Relay string `json:"relay"`
 }
 
 // RemoveMember is the request body of POST /v1/fleets/remove.

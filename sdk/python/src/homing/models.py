@@ -69,6 +69,8 @@ __all__ = [
     "FleetMember",
     "FleetMembers",
     "FleetPolicy",
+    "FleetRelay",
+    "FleetRelays",
     "FleetRemoval",
     "FleetStanding",
     "FollowReady",
@@ -1133,6 +1135,8 @@ class FleetDetails(Model):
     """The fleet's permanent ID."""
     key: str
     """The current fleet key, which differs from the ID after a rotation."""
+    relays: list[str] = dataclasses.field(default_factory=list)
+    """The signed list of relays."""
     delegates: list[FleetDelegate]
     """The other keys that can sign."""
     invitations: list[InvitationStatus]
@@ -1271,6 +1275,35 @@ class FleetPolicy(Model):
     """The rules, in order."""
     text: str
     """The policy as TOML."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetRelay(Model):
+    """A relay of a fleet, from this agent's view."""
+
+    relay: str
+    """The relay's URL and certificate pin."""
+    label: str
+    """Short form for tables: host and port."""
+    state: str
+    """`connected`, `connecting`, `down`, `unused` if this agent prefers others, or `unknown`."""
+    latency_ms: float | None = None
+    """The measured round-trip time."""
+    error: str | None = None
+    """Why it is down."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetRelays(Model):
+    """The response to `GET /v1/fleets/relays`."""
+
+    schema = "homing.fleet_relays/v1"
+    fleet: str
+    """The fleet's name."""
+    signed: bool
+    """Whether the fleet has a signed list. Without one, these are this agent's own relays."""
+    relays: list[FleetRelay]
+    """The relays, oldest first."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1627,6 +1660,8 @@ class Invited(Model):
     """Whether all new members are ephemeral."""
     lasting: bool = False
     """Whether `expires` only ends joining, and confirmed members stay until they are removed."""
+    added_relays: list[str] = dataclasses.field(default_factory=list)
+    """The relays that this invitation has added to the fleet's list."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1841,8 +1876,8 @@ class Path(Model):
     remote: str | None = None
     """The `ip:port` of a direct path, or the relay's `host:port`."""
     reason: str | None = None
-    """The reason for this path, as a code from `docs/paths.md` such as `punching`; absent if
-    no direct path is attempted."""
+    """The reason for this path, as a code from `docs/reference/paths.md` such as `punching`;
+    absent if no direct path is attempted."""
     reason_text: str | None = None
     """The human-readable form of `reason`."""
 
