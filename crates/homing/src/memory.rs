@@ -18,7 +18,7 @@ const RELEASE_PERIOD: Duration = Duration::from_secs(10);
 const WAKE_TIME: Duration = Duration::from_millis(1);
 
 /// The work after which memory is released. An idle daemon takes a minute or more to do as much.
-const WORK_MIN: Duration = Duration::from_millis(20);
+const WORK_MIN: Duration = Duration::from_millis(50);
 /// The releases that follow such work. Memory that one thread frees may belong to another.
 const ROUNDS: u8 = 2;
 

@@ -4,9 +4,8 @@
 //! uses a relay-only *front* endpoint for untrusted peers and a *main* endpoint with UDP for
 //! admitted ones. A public node, or one without relays, uses a single endpoint.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use homing_base::{InstanceId, RelayRef};
 use homing_core::io::Door;
@@ -25,6 +24,10 @@ use super::relays::loopback::{self, Loopback};
 use super::types::{ALPN_MESH, ALPN_STREAM, TransportConfig};
 use crate::primitives::task;
 
+/// The front door's only address, the discard port. Without any, iroh would try to punch a hole ten
+/// times a second for as long as a link lasts.
+const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9);
+
 /// The endpoints of this instance. Closing drops them, which releases the UDP sockets.
 pub(super) struct Doors {
     /// The front door's key, which is the instance.
@@ -32,8 +35,6 @@ pub(super) struct Doors {
     /// The main door's key.
     pub(super) main_id: EndpointId,
     open: RwLock<Option<Pair>>,
-    /// Whether iroh has the local relay as its home. A node without relays uses it only to dial.
-    has_home: AtomicBool,
 }
 
 /// Both doors while they are open.
@@ -64,14 +65,15 @@ impl Doors {
         let main = bind_main(config, main).await?;
         let front = match keys.get(1) {
             Some(key) => {
-                let builder = base(config, book, loopback, key, relays(None)).clear_ip_transports();
+                let builder = base(config, book, loopback, key, relays(None));
+                let builder = builder.clear_ip_transports().external_addr(NOWHERE);
                 builder.alpns(vec![ALPN_MESH.to_vec()]).bind().await.map_err(endpoint_error)?
             }
             None => main.clone(),
         };
         let (front_id, main_id) = (front.id(), main.id());
         let open = RwLock::new(Some(Pair { front, main }));
-        Ok(Self { front_id, main_id, open, has_home: AtomicBool::new(!in_use.is_empty()) })
+        Ok(Self { front_id, main_id, open })
     }
 
     /// Returns the endpoints, or `None` once they are closed.
@@ -93,18 +95,12 @@ impl Doors {
         })
     }
 
-    /// Makes the local relay the home of a node that started without relays, and so with one door.
-    pub(super) async fn add_local_relay(&self) {
-        if let Some(pair) = self.pair().filter(|_| !self.has_home.swap(true, Ordering::Relaxed)) {
-            pair.main.insert_relay(loopback::url(), local_relay(None)).await;
-        }
-    }
-
-    /// Has the main door ask a relay for its external address, now and from time to time.
-    pub(super) async fn discover_at(&self, book: &RelayBook, relay: &RelayRef) {
+    /// Has the main door measure its network now and from time to time, asking `relay` for its
+    /// external address. This also makes the local relay its home.
+    pub(super) async fn measure(&self, book: &RelayBook, relay: Option<&RelayRef>) {
         let Some(pair) = self.pair() else { return };
-        book.set_discovery(Some(relay.clone()));
-        pair.main.insert_relay(loopback::url(), local_relay(Some(relay))).await;
+        book.set_discovery(relay.cloned());
+        pair.main.insert_relay(loopback::url(), local_relay(relay)).await;
     }
 
     /// Closes both doors, notifying peers, and frees the UDP ports. Each step is limited to
@@ -194,6 +190,10 @@ fn base(
 ) -> Builder {
     let verifier = book.verifier();
     let tls = CaTlsConfig::custom_server_cert_verifier(Arc::new(move |_| Ok(verifier.clone())));
+    let keep_alive = match config.public {
+        true => limits::KEEP_ALIVE,
+        false => limits::KEEP_ALIVE - limits::KEEP_ALIVE_LEAD,
+    };
     let mut probes = NetReportConfig::default();
     probes.captive_portal_check = false;
     // Unlike `Disabled`, an empty map still allows dialling through the local relay.
@@ -210,6 +210,7 @@ fn base(
                 .max_concurrent_bidi_streams(limits::STREAM_CREDIT.into())
                 .max_concurrent_uni_streams(0_u32.into())
                 .receive_window(limits::LINK_WINDOW_BYTES.into())
+                .keep_alive_interval(keep_alive)
                 .initial_rtt(limits::RTT_FIRST_GUESS)
                 .congestion_controller_factory(config.congestion.factory())
                 .build(),

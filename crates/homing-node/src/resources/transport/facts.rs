@@ -60,7 +60,9 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
         let mut direct: Vec<_> = addrs.get().ip_addrs().copied().collect();
         let shown = shared.ports.shown();
         direct.retain(|addr| !shown.contains(addr));
-        let measured = report.get();
+        // iroh forgets its report while discovery rests.
+        let measured = report.get().or_else(|| shared.report.lock().clone());
+        shared.report.lock().clone_from(&measured);
         mapping.check(&shared, measured.as_ref().and_then(|r| r.global_v4.map(SocketAddr::V4)));
         let connected = shared.relays.connected();
         // A failed UDP probe proves nothing unless the relay that was asked is up.

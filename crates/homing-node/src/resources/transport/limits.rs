@@ -125,7 +125,15 @@ pub const REBIND_DELAY: Duration = Duration::from_millis(300);
 /// The initial round-trip estimate, the same as Chromium's. With the 333 ms of RFC 9002 §6.2.2, a
 /// lost first packet would cost a second. On slower paths the first packet is sent twice.
 pub const RTT_FIRST_GUESS: Duration = Duration::from_millis(100);
-/// How often to check whether the machine was suspended.
+/// The silence after which QUIC sends a packet. iroh allows no longer one.
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// How much earlier a private node sends it than a public one. Otherwise both would send one.
+pub(super) const KEEP_ALIVE_LEAD: Duration = Duration::from_millis(100);
+/// How long the main door goes on asking for its external address after its last link.
+pub(super) const DISCOVERY_LINGER: Duration = Duration::from_secs(10);
+/// How often it asks while it has no link.
+pub(super) const DISCOVERY_PERIOD_IDLE: Duration = Duration::from_secs(300);
+/// How often to check whether the machine was suspended, if the kernel does not say so.
 pub const SUSPEND_CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// The shortest pause that counts as a suspend. NAT mappings survive anything shorter.
 pub const SLEEP_MIN: Duration = Duration::from_secs(1);

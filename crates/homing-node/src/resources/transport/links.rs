@@ -43,6 +43,7 @@ pub struct MessageBytes {
 
 struct Link {
     connection: Connection,
+    door: Door,
     queue: mpsc::Sender<Job>,
 }
 
@@ -67,7 +68,10 @@ impl Links {
         let (queue, jobs) = mpsc::channel(LINK_QUEUE_MESSAGES_MAX);
         let NewLink { connection, send, recv, dial, door } = new;
         let remote = remote_of(&connection);
-        self.table().insert(link, Link { connection: connection.clone(), queue });
+        self.table().insert(link, Link { connection: connection.clone(), door, queue });
+        if door == Door::Main {
+            shared.main_used.notify_one();
+        }
         self.tasks.spawn(write(connection.clone(), send, jobs));
         self.tasks.spawn(follow_path(shared.clone(), link, connection.path_events()));
         let up = LinkUp { link, dial, remote, door };
@@ -112,6 +116,11 @@ impl Links {
     /// Returns whether a link to this endpoint is up.
     pub(super) fn reaches(&self, endpoint: InstanceId) -> bool {
         self.table().values().any(|link| remote_of(&link.connection) == endpoint)
+    }
+
+    /// Returns whether the main door has a link.
+    pub(super) fn has_main(&self) -> bool {
+        self.table().values().any(|link| link.door == Door::Main)
     }
 
     /// Ends every link with an endpoint at once.

@@ -14,6 +14,7 @@ mod accept;
 mod admission;
 mod congestion;
 mod dial;
+mod discovery;
 mod door_key;
 mod doors;
 mod error;
@@ -47,7 +48,7 @@ use std::sync::Arc;
 use homing_base::{InstanceId, NodeId, RelayRef};
 use homing_core::io::{DialId, DialTarget, EndpointFacts, LinkId, PortRequest};
 use homing_core::message::{ByeReason, Message};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 pub use congestion::Congestion;
 pub(crate) use https::WELL_KNOWN_PATH;
@@ -122,6 +123,8 @@ impl Transport {
             ports: Ports::default(),
             facts: watch::Sender::new(facts::at_start(&doors, &relays, &config)),
             relays,
+            main_used: Notify::new(),
+            report: parking_lot::Mutex::default(),
             events,
             doors,
         });
@@ -130,7 +133,8 @@ impl Transport {
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
         carriers.spawn(shared.relays.clone().connect(loopback.tunnel(), changes.clone()));
-        relays::report::spawn(&shared, changes, &tasks);
+        relays::report::spawn(&shared, &tasks);
+        tasks.spawn(discovery::run(shared.clone(), changes));
         Ok((Self { shared, tasks, carriers }, receiver))
     }
 
@@ -292,12 +296,7 @@ impl Transport {
     /// Returns the external IPv4 and IPv6 addresses last observed by the relays.
     #[must_use]
     pub fn seen_from_outside(&self) -> (Option<SocketAddr>, Option<SocketAddr>) {
-        let report = self
-            .shared
-            .doors
-            .pair()
-            .and_then(|pair| iroh::Watcher::get(&mut pair.main.net_report()));
-        let Some(report) = report else { return (None, None) };
+        let Some(report) = self.shared.report.lock().clone() else { return (None, None) };
         (report.global_v4.map(SocketAddr::V4), report.global_v6.map(SocketAddr::V6))
     }
 

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,9 +19,13 @@ use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::{
     AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, SockaddrStorage, bind, socket,
 };
+use nix::sys::time::TimeSpec;
+use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
+use tokio::io::AsyncReadExt;
 use tokio::net::UdpSocket;
+use tokio::net::unix::pipe;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 
 use super::limits::{
     NETLINK_RETRY_DELAY, NETWORK_DEBOUNCE, REBIND_DELAY, SLEEP_MIN, SUSPEND_CHECK_PERIOD,
@@ -51,8 +55,7 @@ pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
     };
     let mut before = NetworkState::read();
     let mut clocks = Clocks::read();
-    let mut tick = interval(SUSPEND_CHECK_PERIOD);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut alarm = clock_alarm().ok();
     let mut moving = false;
     let mut moved = std::pin::pin!(sleep(REBIND_DELAY));
     loop {
@@ -77,7 +80,7 @@ pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
                 moving = false;
                 shared.emit(TransportEvent::NetworkChanged).await;
             }
-            _ = tick.tick() => {
+            () = next_clock_change(alarm.as_mut()) => {
                 let now = Clocks::read();
                 if now.slept_since(&clocks) >= SLEEP_MIN {
                     notifier.send_replace(Some(Change::Sleep));
@@ -168,6 +171,29 @@ impl Clocks {
     fn slept_since(&self, before: &Self) -> Duration {
         self.all.since(before.all).saturating_sub(self.awake.since(before.awake))
     }
+}
+
+/// Opens a timer that never expires, but that the kernel cancels whenever the wall clock jumps. It
+/// does so on every resume; see `TFD_TIMER_CANCEL_ON_SET` in `timerfd_create(2)`.
+fn clock_alarm() -> io::Result<pipe::Receiver> {
+    let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
+    let timer = TimerFd::new(ClockId::CLOCK_REALTIME, flags)?;
+    let never = Expiration::OneShot(TimeSpec::new(u32::MAX.into(), 0));
+    let flags = TimerSetTimeFlags::TFD_TIMER_ABSTIME | TimerSetTimeFlags::TFD_TIMER_CANCEL_ON_SET;
+    timer.set(never, flags)?;
+    // Tokio polls and reads it like a pipe.
+    pipe::Receiver::from_owned_fd_unchecked(timer.as_fd().try_clone_to_owned()?)
+}
+
+/// Waits until the machine may have been suspended.
+async fn next_clock_change(alarm: Option<&mut pipe::Receiver>) {
+    let is_jump = |error: io::Error| error.raw_os_error() == Some(Errno::ECANCELED as i32);
+    if let Some(alarm) = alarm
+        && alarm.read(&mut [0; 8]).await.is_err_and(is_jump)
+    {
+        return;
+    }
+    sleep(SUSPEND_CHECK_PERIOD).await;
 }
 
 /// Opens the netlink socket, wrapped as a `UdpSocket` so that Tokio can poll it.

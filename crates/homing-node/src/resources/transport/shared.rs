@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use homing_core::io::EndpointFacts;
-use tokio::sync::{mpsc, watch};
+use iroh::unstable_net_report::NetReport;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc, watch};
 
 use super::admission::Admission;
 use super::doors::Doors;
@@ -23,6 +25,10 @@ pub(super) struct Shared {
     pub(super) streams: Streams,
     pub(super) ports: Ports,
     pub(super) relays: Arc<Relays>,
+    /// Wakes address discovery when the main door gets a link.
+    pub(super) main_used: Notify,
+    /// The latest result of address discovery.
+    pub(super) report: Mutex<Option<NetReport>>,
     pub(super) facts: watch::Sender<EndpointFacts>,
     pub(super) events: mpsc::Sender<TransportEvent>,
 }

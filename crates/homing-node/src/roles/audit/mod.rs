@@ -34,6 +34,8 @@ const BACKLOG_MAX: usize = homing_audit::limits::JOBS_MAX - 96;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between health updates and between attempts to open the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The same while nothing is written and nothing has failed.
+const CHECK_INTERVAL_IDLE: Duration = Duration::from_secs(30);
 
 /// The audit log of one node.
 pub(crate) struct AuditLog {
@@ -51,6 +53,8 @@ pub(crate) struct AuditLog {
 struct Backlog {
     state: Mutex<State>,
     changed: Notify,
+    /// Signals a write, after which the log may have an error to report.
+    written: Notify,
     health: Arc<Health>,
 }
 
@@ -76,6 +80,7 @@ impl Backlog {
     /// Accounts for a fact that was written or, with an `error`, dropped.
     fn complete(&self, error: Option<String>) {
         let mut state = self.state();
+        self.written.notify_one();
         state.unwritten -= 1;
         state.is_slow &= state.unwritten > 0;
         if let Some(error) = error {
@@ -104,7 +109,12 @@ impl AuditLog {
             started: now,
             bytes_max: config.bytes_max,
             head: watch::Sender::new(None),
-            backlog: Arc::new(Backlog { state: Mutex::new(state), changed: Notify::new(), health }),
+            backlog: Arc::new(Backlog {
+                state: Mutex::new(state),
+                changed: Notify::new(),
+                written: Notify::new(),
+                health,
+            }),
         });
         if config.enabled {
             audit.flush();
@@ -301,7 +311,13 @@ fn is_temporary(error: &LogError) -> bool {
 /// Does the log's blocking work off the driver, until the log is dropped.
 async fn maintain(audit: Weak<AuditLog>, backlog: Arc<Backlog>) {
     loop {
-        let _ = tokio::time::timeout(CHECK_INTERVAL, backlog.changed.notified()).await;
+        let next_check = async {
+            if !backlog.health.holds("audit_delayed") {
+                let _ = tokio::time::timeout(CHECK_INTERVAL_IDLE, backlog.written.notified()).await;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        };
+        tokio::select! { () = next_check => {}, () = backlog.changed.notified() => {} }
         let Some(audit) = audit.upgrade() else { return };
         let _ = tokio::task::spawn_blocking(move || audit.flush()).await;
     }

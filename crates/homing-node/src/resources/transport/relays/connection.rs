@@ -34,6 +34,9 @@ use crate::resources::transport::proxy;
 use crate::resources::transport::relay_book::{BookResolver, bare_host};
 use crate::resources::transport::types::Change;
 
+/// How often the same failure is repeated before its cause is looked for again.
+const DIAGNOSE_EVERY: u32 = 8;
+
 /// The task behind an [`Uplink`].
 pub(super) struct Connection {
     relays: Arc<Relays>,
@@ -203,7 +206,8 @@ impl Connection {
             if self.has_better_pass(&failure, pass.as_deref()) {
                 continue;
             }
-            if last.as_ref() != Some(&failure) {
+            // The same failure may have another cause by now.
+            if last.as_ref() != Some(&failure) || failures % DIAGNOSE_EVERY == 0 {
                 self.set(State::Down(self.explain(&failure).await));
             }
             failures += 1;

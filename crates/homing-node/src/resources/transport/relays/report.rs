@@ -3,23 +3,21 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use homing_base::RelayRef;
 use homing_core::io::{Door, Input};
 use iroh::{Endpoint, EndpointAddr, Watcher};
-use tokio::sync::watch;
 
 use super::loopback;
 use super::switch::Switch;
 use crate::resources::transport::health::RelayHealth;
 use crate::resources::transport::shared::Shared;
 use crate::resources::transport::tasks::Tasks;
-use crate::resources::transport::types::{ALPN_MESH, Change, TransportEvent};
+use crate::resources::transport::types::{ALPN_MESH, TransportEvent};
 
 /// Starts reporting.
-pub(crate) fn spawn(shared: &Arc<Shared>, changes: watch::Receiver<Option<Change>>, tasks: &Tasks) {
+pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
     tasks.spawn(states(shared.clone()));
     tasks.spawn(doubts(shared.clone()));
-    tasks.spawn(discovery(shared.clone(), changes));
+    tasks.spawn(attach(shared.clone()));
 }
 
 /// Reports each relay in use that goes down or comes back.
@@ -60,44 +58,11 @@ async fn doubts(shared: Arc<Shared>) {
     }
 }
 
-/// Chooses the relay that tells the main door its external address: the first that answers by UDP.
-async fn discovery(shared: Arc<Shared>, mut changes: watch::Receiver<Option<Change>>) {
-    let Some(mut reports) = shared.doors.pair().map(|pair| pair.main.net_report()) else { return };
+/// Makes both doors connect to the local relay as soon as the node has relays. On its own, iroh would
+/// measure the relay first.
+async fn attach(shared: Arc<Shared>) {
     let mut changed = shared.relays.changed.subscribe();
-    let mut silent: Vec<RelayRef> = Vec::new();
-    let mut asked = shared.book.discovery();
-    let mut attached = false;
-    loop {
-        let mut health = shared.relays.health();
-        if !health.is_empty() && !std::mem::replace(&mut attached, true) {
-            attach(&shared).await;
-        }
-        health.retain(|relay| relay.error.is_none() && relay.relay.url.starts_with("https://"));
-        silent.retain(|relay| health.iter().any(|working| working.relay == *relay));
-        let best = health.iter().find(|relay| !silent.contains(&relay.relay)).or(health.first());
-        let best = best.map(|best| best.relay.clone());
-        if best != asked {
-            asked = best;
-            if let Some(relay) = &asked {
-                shared.doors.discover_at(&shared.book, relay).await;
-            }
-        }
-        tokio::select! {
-            report = reports.updated() => match report {
-                Ok(Some(report)) if !report.has_udp() => {
-                    silent.extend(asked.clone().filter(|asked| !silent.contains(asked)));
-                }
-                Ok(_) => {}
-                Err(_) => return,
-            },
-            Ok(()) = changes.changed() => silent.clear(),
-            Ok(()) = changed.changed() => {}
-        }
-    }
-}
-
-/// Makes both doors connect now and stay connected. On its own, iroh would measure the relay first.
-async fn attach(shared: &Shared) {
+    while shared.book.in_use().is_empty() && changed.changed().await.is_ok() {}
     let knock = |endpoint: Endpoint, switch: Arc<Switch>| async move {
         let mut attached = switch.attached.subscribe();
         let nobody = EndpointAddr::new(switch.key.nobody).with_relay_url(loopback::url());
@@ -107,7 +72,12 @@ async fn attach(shared: &Shared) {
         }
     };
     let Some(doors) = shared.doors.pair() else { return };
-    shared.doors.add_local_relay().await;
     let [front, main] = [Door::Front, Door::Main].map(|door| shared.relays.switch(door).clone());
-    tokio::join!(knock(doors.front, front), knock(doors.main, main));
+    tokio::join!(knock(doors.front.clone(), front), knock(doors.main, main));
+    if !shared.doors.single() {
+        // iroh keeps a home relay that has left its map, and has nothing more to measure.
+        let mut homes = doors.front.home_relay_status();
+        while homes.get().is_empty() && homes.updated().await.is_ok() {}
+        doors.front.remove_relay(&loopback::url()).await;
+    }
 }
