@@ -190,10 +190,6 @@ fn base(
 ) -> Builder {
     let verifier = book.verifier();
     let tls = CaTlsConfig::custom_server_cert_verifier(Arc::new(move |_| Ok(verifier.clone())));
-    let keep_alive = match config.public {
-        true => limits::KEEP_ALIVE,
-        false => limits::KEEP_ALIVE - limits::KEEP_ALIVE_LEAD,
-    };
     let mut probes = NetReportConfig::default();
     probes.captive_portal_check = false;
     // Unlike `Disabled`, an empty map still allows dialling through the local relay.
@@ -210,7 +206,6 @@ fn base(
                 .max_concurrent_bidi_streams(limits::STREAM_CREDIT.into())
                 .max_concurrent_uni_streams(0_u32.into())
                 .receive_window(limits::LINK_WINDOW_BYTES.into())
-                .keep_alive_interval(keep_alive)
                 .initial_rtt(limits::RTT_FIRST_GUESS)
                 .congestion_controller_factory(config.congestion.factory())
                 .build(),

@@ -98,7 +98,8 @@ pub(super) const ROUTE_UNANSWERED_MAX: u8 = 3;
 pub(super) const ROUTE_PATIENCE: Duration = Duration::from_millis(300);
 /// How long a route must be silent to be replaced by another on which the endpoint is heard.
 pub(super) const ROUTE_SWITCH_AFTER: Duration = Duration::from_millis(100);
-/// The parsed endpoint keys that the local relay keeps for each door.
+/// The parsed endpoint keys that the local relay keeps for each door, and an uplink to this node's
+/// own relay.
 pub(super) const KEYS_CACHED: usize = 1_024;
 /// The longest pause before a relay is tried again while no other works. It is twice as long for a
 /// server that answers but does not let us in.
@@ -125,10 +126,12 @@ pub const REBIND_DELAY: Duration = Duration::from_millis(300);
 /// The initial round-trip estimate, the same as Chromium's. With the 333 ms of RFC 9002 §6.2.2, a
 /// lost first packet would cost a second. On slower paths the first packet is sent twice.
 pub const RTT_FIRST_GUESS: Duration = Duration::from_millis(100);
-/// The silence after which QUIC sends a packet. iroh allows no longer one.
-pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// How much earlier a private node sends it than a public one. Otherwise both would send one.
-pub(super) const KEEP_ALIVE_LEAD: Duration = Duration::from_millis(100);
+/// The interval between a public node's keep-alives; shorter than the 5 s that iroh insists on.
+pub(super) const KEEP_ALIVE_PUBLIC: Duration = Duration::from_millis(4_850);
+/// The links that get theirs at once, and the pause before the next ones. A batch fits into the
+/// queue of an uplink.
+pub(super) const KEEP_ALIVE_BATCH: usize = UPLINK_QUEUE_MAX / 2;
+pub(super) const KEEP_ALIVE_BATCH_PAUSE: Duration = Duration::from_millis(20);
 /// How long the main door goes on asking for its external address after its last link.
 pub(super) const DISCOVERY_LINGER: Duration = Duration::from_secs(10);
 /// How often it asks while it has no link.

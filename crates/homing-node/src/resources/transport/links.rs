@@ -151,6 +151,10 @@ impl Links {
         self.table().get(&link).map(|l| l.connection.clone())
     }
 
+    pub(super) fn connections(&self) -> Vec<Connection> {
+        self.table().values().map(|l| l.connection.clone()).collect()
+    }
+
     /// Returns the links to these endpoints.
     pub(super) fn to_any_of(&self, endpoints: &HashSet<EndpointId>) -> Vec<LinkId> {
         let table = self.table();

@@ -22,6 +22,7 @@ mod facts;
 mod fleet_passes;
 pub mod health;
 mod https;
+mod keep_alive;
 pub mod limits;
 mod links;
 mod mapping;
@@ -135,6 +136,9 @@ impl Transport {
         carriers.spawn(shared.relays.clone().connect(loopback.tunnel(), changes.clone()));
         relays::report::spawn(&shared, &tasks);
         tasks.spawn(discovery::run(shared.clone(), changes));
+        if config.public {
+            tasks.spawn(keep_alive::run(shared.clone()));
+        }
         Ok((Self { shared, tasks, carriers }, receiver))
     }
 

@@ -35,7 +35,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between health updates and between attempts to open the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while nothing is written and nothing has failed.
-const CHECK_INTERVAL_IDLE: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL_IDLE: Duration = Duration::from_secs(300);
 
 /// The audit log of one node.
 pub(crate) struct AuditLog {

@@ -29,7 +29,7 @@ const FILE_BYTES_MAX: u64 = 256 * 1_024;
 const FILES_MAX: usize = 16;
 /// The time between looks at the files' metadata while a token may be needed, and otherwise.
 const INTERVAL: Duration = Duration::from_secs(1);
-const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+const IDLE_INTERVAL: Duration = Duration::from_secs(15);
 /// The quick looks that follow news of a fleet. They last until the monitor has seen a lockout.
 const LOOKS_AFTER_NEWS: u8 = 5;
 /// The conditions of a member that is locked out. Its relay may be all that it hears from.

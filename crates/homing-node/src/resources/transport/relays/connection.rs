@@ -26,9 +26,9 @@ use super::uplink::{State, Uplink};
 use super::{Relays, diagnosis};
 use crate::primitives::clock;
 use crate::resources::transport::limits::{
-    PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_STAGGER, PROBE_TIMEOUT,
-    PROBES_EAGER_DOWN, PROBES_STAGGERED, UPLINK_BATCH_MAX, UPLINK_CONNECT_TIMEOUT, UPLINK_IDLE,
-    UPLINK_SILENCE_MAX, UPLINK_SLOW,
+    KEYS_CACHED, PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_STAGGER,
+    PROBE_TIMEOUT, PROBES_EAGER_DOWN, PROBES_STAGGERED, UPLINK_BATCH_MAX, UPLINK_CONNECT_TIMEOUT,
+    UPLINK_IDLE, UPLINK_SILENCE_MAX, UPLINK_SLOW,
 };
 use crate::resources::transport::proxy;
 use crate::resources::transport::relay_book::{BookResolver, bare_host};
@@ -247,6 +247,9 @@ impl Connection {
             .tls_client_config(book.client_config());
         if proxy::route(book, &book.real_host(&host), port).is_some() {
             builder = builder.proxy_url(self.tunnel.clone());
+        }
+        if book.is_own_listener(&host, port) {
+            builder = builder.key_cache_capacity(KEYS_CACHED);
         }
         if let Some(pass) = pass {
             builder = builder.auth_token(pass);
