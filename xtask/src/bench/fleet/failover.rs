@@ -168,9 +168,11 @@ impl Callers<'_> {
     /// Removes a member. Returns the seconds until all callers knew, and how many never did.
     fn remove(&self, node_id: &str) -> Result<(f64, usize)> {
         let knows = |member: &Member| {
-            let details = member.daemon.read("/v1/fleets/details").unwrap_or_default();
-            let mut removals = details["removals"].as_array().into_iter().flatten();
-            removals.any(|removal| removal["node_id"] == node_id)
+            // The fleet's details would also list its members, which takes longer than the removal.
+            let log = member.daemon.read(&format!("/v1/audit?subject={node_id}"));
+            let log = log.unwrap_or_default();
+            let mut entries = log["entries"].as_array().into_iter().flatten();
+            entries.any(|entry| entry["fact"]["event"] == "removed")
         };
         let began = Instant::now();
         thread::scope(|scope| {
