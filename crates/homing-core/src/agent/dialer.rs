@@ -15,6 +15,7 @@ use super::context::{Context, Outcome, Part};
 use super::protocols::fleets;
 use super::state::{Setup, State};
 use super::{lookups, naming, routes, seeds};
+use crate::fleets::limits::HANDOVER;
 use crate::io::{
     Answer, DialError, DialId, DialTarget, Failure, Output, PeerHint, PeerRef, TrustState,
 };
@@ -37,6 +38,10 @@ pub(crate) struct Dialer {
     connected: Vec<RelayRef>,
     /// The newly listed relays that lack a fleet's ledger, with the time to give up.
     unaware: BTreeMap<(FleetId, RelayRef), Mono>,
+    /// Whether a fleet had no link to its chosen relay at the last look.
+    was_moving: bool,
+    /// Until when earlier relays stay seeds. A new relay may not have heard of all members yet.
+    handover_ends: Option<Mono>,
     dials: BTreeMap<DialId, Goal>,
     next_dial: u64,
 }
@@ -217,7 +222,7 @@ impl Part for Context<'_, Dialer> {
 
     fn next_wakeup(&self) -> Option<Mono> {
         let dials = self.dialer.goals.values().filter_map(Redial::deadline);
-        dials.chain(self.dialer.unaware.values().copied()).min()
+        dials.chain(self.dialer.unaware.values().copied()).chain(self.dialer.handover_ends).min()
     }
 }
 
@@ -248,6 +253,12 @@ impl Context<'_, Dialer> {
                 None => dialer.push_seed(SeedTarget::Relay(relay), purpose, None),
             }
         }
+        let (now, dialer) = (self.now.mono, self.own());
+        if std::mem::replace(&mut dialer.was_moving, is_moving) && !is_moving {
+            dialer.handover_ends = Some(now.after(HANDOVER));
+        }
+        dialer.handover_ends.take_if(|ends| *ends <= now);
+        let is_moving = is_moving || dialer.handover_ends.is_some();
         let stays = |seed: &&Seed| match seed.purpose {
             Purpose::Configured => true,
             Purpose::Home => is_moving && is_reached(self, Goal::Seed(seed.id)),

@@ -107,7 +107,10 @@ fn a_member_follows_the_list_and_links_to_one_relay_in_use() {
     fleet.start_relay(home);
     fleet.set_connected(WORKER, &[home, spare]);
     assert!(fleet.linked_relays(WORKER).contains(&home));
+    let is_seed = |fleet: &Fleet| fleet.world.agent(WORKER).state.dialer.is_seed(id(spare));
+    assert!(is_seed(&fleet), "the new relay may not have heard of every member yet");
     fleet.world.run_for(secs(15));
+    assert!(!is_seed(&fleet));
     assert_eq!(fleet.linked_relays(WORKER), [home]);
 }
 
