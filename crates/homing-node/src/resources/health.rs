@@ -99,7 +99,8 @@ items! {
         "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";
     "fleet_membership_ended" Warning after 0, None,
         "this agent is no longer a member of its fleet",
-        "otherwise get a new token, then: " HOMING " fleet join TOKEN; or forget the fleet: " HOMING " fleet leave";
+        "unless it was removed, a new token works too: " HOMING " fleet join TOKEN; \
+         or forget the fleet: " HOMING " fleet leave";
     "fleet_invitation_expiring" Warning after 0, None,
         "the invitation that renews this agent's fleet membership expires soon",
         "a new token also helps: " HOMING " fleet join TOKEN";

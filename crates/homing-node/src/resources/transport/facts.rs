@@ -65,8 +65,11 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
         shared.report.lock().clone_from(&measured);
         mapping.check(&shared, measured.as_ref().and_then(|r| r.global_v4.map(SocketAddr::V4)));
         let connected = shared.relays.connected();
-        // A failed UDP probe proves nothing unless the relay that was asked is up.
-        let testable = shared.book.discovery().is_some_and(|relay| connected.contains(&relay));
+        // A failed UDP probe proves nothing unless the relay that was asked is up. This node's
+        // own relay may be out of reach at its public address, and yet serve everyone else.
+        let is_own = |relay: &_| shared.book.own.as_ref().is_some_and(|own| own.public == *relay);
+        let testable =
+            shared.book.discovery().is_some_and(|r| connected.contains(&r) && !is_own(&r));
         let measured = measured.filter(|report| report.has_udp() || testable);
         let relays: Vec<_> = shared.relays.usable().into_iter().take(RELAYS_MAX).collect();
         let facts = EndpointFacts {

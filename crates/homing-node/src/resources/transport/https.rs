@@ -89,7 +89,7 @@ fn explain_tls(error: &std::io::Error) -> String {
     use rustls::Error::{General, InvalidCertificate, InvalidMessage, Other};
     const SELF_SIGNED: &str = "its certificate is self-signed and the URL has no pin; use the full \
         URL that `homing relay serve` prints, including #sha256=…, or set SSL_CERT_FILE to the \
-        certificate";
+        certificate; behind a proxy, the pin is the SHA-256 of the proxy's certificate in DER";
     let text = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(Other(other)) => match other.0.downcast_ref() {
             Some(UnknownAuthority { self_signed: true }) => SELF_SIGNED,

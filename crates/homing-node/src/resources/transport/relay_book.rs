@@ -116,11 +116,7 @@ impl RelayBook {
 
     /// Returns whether a host and port are the listener of this node's own relay.
     pub(super) fn is_own_listener(&self, host: &str, port: u16) -> bool {
-        let url = self.own.as_ref().and_then(|own| own.local.url.parse().ok());
-        url.is_some_and(|url: url::Url| {
-            url.host().is_some_and(|own| bare_host(&own) == host)
-                && url.port_or_known_default() == Some(port)
-        })
+        self.own.as_ref().is_some_and(|own| is_at(&own.local.url, host, port))
     }
 
     /// Returns the relays that the node stays connected to, most preferred first.
@@ -184,6 +180,11 @@ impl RelayBook {
         url.and_then(|u| u.host().map(|h| bare_host(&h))).unwrap_or_else(|| host.to_owned())
     }
 
+    /// Returns whether a host or alias and port belong to a known relay.
+    pub(super) fn knows(&self, host: &str, port: u16) -> bool {
+        self.table().known.keys().any(|url| is_at(url, host, port))
+    }
+
     /// Resolves a relay's host and combines each address with `port`.
     pub async fn addresses(&self, relay: &RelayRef, port: u16) -> Vec<SocketAddr> {
         let Some(url) = self.url(relay) else { return Vec::new() };
@@ -227,6 +228,13 @@ impl fmt::Debug for RelayBook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RelayBook").field("configured", &self.configured).finish_non_exhaustive()
     }
+}
+
+fn is_at(url: &str, host: &str, port: u16) -> bool {
+    url.parse().is_ok_and(|url: url::Url| {
+        url.host().is_some_and(|own| bare_host(&own) == host)
+            && url.port_or_known_default() == Some(port)
+    })
 }
 
 fn alias_host(authority: &str, pin: &[u8; 32]) -> String {

@@ -47,7 +47,7 @@ impl Admin<'_> {
         Ok(FleetChange { changed, ..self.publish(&ledger).await? })
     }
 
-    /// Removes a relay from the list, unless it is the last one.
+    /// Removes a relay from the list, unless it is the last one, or the last one that works.
     pub async fn remove_relay(&self, request: &RemoveFleetRelay) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         self.keyring.merge(&mut ledger)?;
@@ -64,6 +64,17 @@ impl Admin<'_> {
             return Err(ApiError::new(Code::Usage, message)
                 .why("members would have no way to reach each other")
                 .hint(format!("add its replacement first: {HOMING} fleet relay add URL")));
+        }
+        let states = self.relays(request.fleet.as_deref()).await?.relays;
+        let is = |relay: &RelayRef, state: &str| {
+            states.iter().any(|known| known.relay == *relay && known.state == state)
+        };
+        if is(&removed[0], "connected") && others.iter().all(|relay| is(relay, "down")) {
+            let label = removed[0].authority();
+            let message = format!("{label} is the only relay of fleet {fleet} that works");
+            return Err(ApiError::new(Code::Usage, message)
+                .why("members would have no way to reach each other, or to hear of a new relay")
+                .hint(format!("repair or replace the others first: {HOMING} fleet relay list")));
         }
         let listed = ledger.relays();
         others.retain(|relay| !listed.contains(relay));

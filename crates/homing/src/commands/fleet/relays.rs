@@ -15,9 +15,26 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
         RelayCommand::List(_) => return list(context).await,
         RelayCommand::Add { relay, no_check } => {
             let label = relay.authority().to_owned();
+            let listed = context.admin.relays(fleet.as_deref()).await?.relays;
+            let old = listed.into_iter().find(|old| old.label == label && old.relay != relay);
+            let is_poorer = old.as_ref().is_some_and(|old| {
+                (old.relay.pin.is_some() && relay.pin.is_none())
+                    || (old.relay.quic_port.is_some() && relay.quic_port.is_none())
+            });
             let change = context.admin.add_relay(&AddFleetRelay { fleet, relay, no_check }).await?;
-            let what = if change.changed { "added relay" } else { "already has relay" };
+            let what = match (change.changed, &old) {
+                (false, _) => "already has relay",
+                (true, None) => "added relay",
+                (true, Some(_)) => "replaced the URL of relay",
+            };
             report(context, &change, &format!("{what} {label}"));
+            if let Some(old) = old.filter(|_| is_poorer) {
+                context.advise(&format!(
+                    "note: the new URL lacks the pin or the UDP port of the old one; to go back: \
+                     {HOMING} fleet relay add '{}'",
+                    old.relay
+                ));
+            }
         }
         RelayCommand::Remove { relay } => {
             let request = RemoveFleetRelay { fleet, relay };
@@ -25,7 +42,8 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
             report(context, &change, &format!("removed relay {}", request.relay));
             context.advise(
                 "A host whose token names only this relay needs it to join, or to return after an \
-                 absence. Keep it running for them, or give them a new token.",
+                 absence. Keep it running for them, or give them a new token. An agent that was \
+                 started with it as --relay keeps it until it is restarted with another.",
             );
         }
     }

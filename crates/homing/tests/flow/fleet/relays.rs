@@ -18,6 +18,14 @@ fn members_move_to_a_new_relay_without_a_restart_or_a_new_token() {
     let token = invite(&admin, &[]);
     let (a, mut b) = (member("a", &token), member("b", &token));
 
+    let dead = "https://127.0.0.1:1/";
+    admin.json(&["fleet", "relay", "add", dead, "--no-check"]);
+    admin.until_json(&["fleet", "relay", "list"], |list| {
+        [json!(["connected", "down"]), json!(["down", "connected"])].contains(&each(list, "state"))
+    });
+    assert_eq!(admin.failure(&["fleet", "relay", "remove", &old])["code"], "usage");
+    admin.json(&["fleet", "relay", "remove", dead]);
+
     admin.until_ok(&["fleet", "relay", "add", &new]);
     a.until_json(&["fleet", "relay", "list"], |list| {
         each(list, "state") == json!(["connected", "connected"])

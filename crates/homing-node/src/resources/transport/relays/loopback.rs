@@ -98,6 +98,9 @@ impl Loopback {
             client.write_all(OK).await.map_err(|e| e.to_string())?;
             return carry(client, relays.switch(door)).await.map_err(|e| e.to_string());
         }
+        if !relays.book.knows(host, port) {
+            return Err(format!("{host}:{port} is not a known relay"));
+        }
         let mut relay = proxy::reach(&relays.book, host, port).await?;
         if client.write_all(OK).await.is_ok() {
             // Both sides notice an error when their connection closes.

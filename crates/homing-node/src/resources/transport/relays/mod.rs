@@ -135,13 +135,13 @@ impl Relays {
         relays
     }
 
-    /// Returns the latest round-trip time to each relay in use that has answered.
+    /// Returns the latest round-trip time to each connected relay.
     pub(super) fn latencies(&self) -> Vec<(RelayRef, Duration)> {
         let latency = |relay: RelayRef| {
             let rtt = self.switches.iter().filter_map(|s| s.uplink(&relay)?.rtt()).min()?;
             Some((relay, rtt))
         };
-        self.book.in_use().into_iter().filter_map(latency).collect()
+        self.connected().into_iter().filter_map(latency).collect()
     }
 
     /// Notes the relays at which an endpoint that `from` is about to dial can be found.
