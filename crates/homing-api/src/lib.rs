@@ -21,6 +21,7 @@ pub mod console;
 pub mod content;
 pub mod dht;
 pub mod directory;
+pub mod drain;
 pub mod error;
 pub mod events;
 pub mod exact_json;

@@ -19,6 +19,8 @@ use crate::primitives::task;
 const REQUESTS_MAX: usize = 256;
 /// The time allowed for looking up a member in one fleet.
 const MEMBER_LOOKUP_MAX: Duration = Duration::from_secs(1);
+/// The time that [`AgentHandle::before_stop`] may add to a stop.
+pub(crate) const STOP_WORK_MAX: Duration = Duration::from_secs(3);
 
 /// A request to the driver.
 pub(crate) enum Request {
@@ -41,6 +43,8 @@ pub(crate) struct AgentHandle {
     pub(crate) clock: Clock,
     requests: mpsc::Sender<Request>,
     status: watch::Receiver<ExitStatus>,
+    /// Starts the work that precedes a stop. Each piece holds a receiver until it is done.
+    stop_work: watch::Sender<bool>,
 }
 
 impl AgentHandle {
@@ -51,7 +55,11 @@ impl AgentHandle {
     ) -> (Self, mpsc::Receiver<Request>, watch::Sender<ExitStatus>) {
         let (requests, queue) = mpsc::channel(REQUESTS_MAX);
         let (report, status) = watch::channel(None);
-        (Self { node_id, clock, requests, status }, queue, report)
+        (
+            Self { node_id, clock, requests, status, stop_work: watch::Sender::new(false) },
+            queue,
+            report,
+        )
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -129,6 +137,25 @@ impl AgentHandle {
             )
         })
         .await
+    }
+
+    /// Adds work to a planned stop. It starts once the running requests have ended, while the agent
+    /// is draining and still connected. All such work runs concurrently for up to
+    /// [`STOP_WORK_MAX`]. A stop without a grace period skips it.
+    pub(crate) fn before_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let mut is_due = self.stop_work.subscribe();
+        self.spawn(async move {
+            if is_due.wait_for(|is_due| *is_due).await.is_ok() {
+                work.await;
+            }
+            drop(is_due);
+        });
+    }
+
+    /// Runs the work that was added with [`Self::before_stop`].
+    pub(crate) async fn run_stop_work(&self) {
+        self.stop_work.send_replace(true);
+        let _ = tokio::time::timeout(STOP_WORK_MAX, self.stop_work.closed()).await;
     }
 
     /// Asks the agent to stop, without waiting for it.

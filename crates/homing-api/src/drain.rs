@@ -1,0 +1,68 @@
+//! Draining: the agent takes no new streams and lets running requests finish.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::schema::{Schema, described};
+
+/// The longest grace period, which is as long as a model may think.
+pub const GRACE_MAX: Duration = Duration::from_secs(600);
+
+/// The body of `POST /v1/drain`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DrainRequest {
+    /// How long to wait for running requests, at most 600,000 ms; defaults to `drain.grace`.
+    pub grace_ms: Option<u64>,
+    /// Whether to take new streams again instead of draining.
+    pub cancel: bool,
+    /// Whether to stop the daemon afterwards, which cuts the requests that are still running.
+    pub stop: bool,
+}
+
+impl DrainRequest {
+    /// Builds a request to drain and stay up.
+    #[must_use]
+    pub fn new(grace: Option<Duration>) -> Self {
+        let grace_ms = grace.map(|grace| u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
+        Self { grace_ms, ..Self::default() }
+    }
+
+    /// Builds a request to drain and then stop.
+    #[must_use]
+    pub fn and_stop(grace: Option<Duration>) -> Self {
+        Self { stop: true, ..Self::new(grace) }
+    }
+
+    /// Builds a request to take new streams again.
+    #[must_use]
+    pub fn cancellation() -> Self {
+        Self { cancel: true, ..Self::default() }
+    }
+}
+
+/// The response to `GET /v1/drain` and `POST /v1/drain`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct DrainStatus {
+    /// The schema tag, `homing.drain/v1`.
+    pub schema: Schema<DrainStatus>,
+    /// Whether the agent refuses new streams to its services.
+    pub draining: bool,
+    /// Whether the request changed anything.
+    pub changed: bool,
+    /// The requests that are still running.
+    pub running: u64,
+    /// The requests that were cut when the daemon stopped.
+    pub cut: u64,
+    /// The configured grace period, `drain.grace`.
+    pub grace_ms: u64,
+}
+
+described! {
+    DrainStatus => "homing.drain/v1",
+}
