@@ -14,6 +14,7 @@ mod gossip;
 mod messages;
 mod ports;
 mod references;
+mod replicas;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -56,6 +57,7 @@ pub use references::{
     ReferenceResolution, ReferenceSettings, ReferenceView, ReferenceWrite, StoredReferences,
     Version,
 };
+pub use replicas::{Availability, Replica, ReplicaHealth};
 
 /// An event that the shell passes to the agent.
 #[derive(Clone, Debug)]
@@ -265,6 +267,8 @@ pub enum Output {
     Ports(PortRequest),
     /// Replaces the relays that the transport may use for each fleet, in order of preference.
     FleetRelays(Vec<Vec<RelayRef>>),
+    /// Says that [`Command::Replicas`] may give another answer than before.
+    ReplicasChanged,
     /// Reports a new, verified record from gossip so that a registry can list it.
     Heard {
         /// The record.

@@ -18,6 +18,7 @@
 
 pub mod agent;
 pub mod audit;
+pub mod availability;
 pub mod cluster;
 pub mod dht;
 pub mod fleets;

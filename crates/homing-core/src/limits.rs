@@ -92,6 +92,12 @@ pub const SEEDS_MAX: usize = 64;
 pub const DELIVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Initial delay before an unconfirmed statement is resent on a live link; doubles each time.
 pub const TRUST_REPEAT_FIRST: Duration = Duration::from_secs(2);
+/// Time after a draining peer has stopped, during which calls to it wait for its successor.
+pub const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
+/// Time after that successor has appeared, during which its programs may expose their services.
+pub const SUCCESSOR_SETTLING: Duration = Duration::from_secs(2);
+/// Peers whose successors are awaited at once.
+pub const DRAINED_MAX: usize = 256;
 /// Time that a replaced instance is given to finish its streams.
 pub const DRAIN: Duration = Duration::from_secs(60);
 /// Interval at which a superseded instance probes its successor.

@@ -7,7 +7,7 @@
 //!   Trust {mine, yours}        ◄──────────►            both sides, on every new link and change
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
 //!   Records · Ask/Answer · Watch · Ping/Pong · Echo/EchoReply · Dht · Gossip · Mail
-//!   Reference · Audit · Port · Fleet · Bye
+//!   Reference · Audit · Port · Fleet · Availability · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
 //! and a message with an unknown index is ignored. See `spec/04-mesh.md`.
@@ -128,6 +128,9 @@ pub struct Hello {
     /// spread its record. Absent in versions that know no leaves.
     #[n(8)]
     pub leaf: Option<bool>,
+    /// Whether the sender reads [`Message::Availability`].
+    #[n(9)]
+    pub availability: Option<bool>,
 }
 
 /// The payload of [`Hello::proof`].

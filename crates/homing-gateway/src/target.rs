@@ -7,6 +7,7 @@
 //! [SERVICE.]NAME.FLEET.agent.internal  a member of a fleet; fleets take precedence over peers
 //! SERVICE.fd3a-…-d04e.address.agent.internal    by address, written with hyphens
 //! SERVICE.64-HEX-DIGITS.id.agent.internal       by node ID
+//! SERVICE.TAG[.FLEET].tag.agent.internal        any member with the tag
 //! [fd3a:…:d04e]:PORT                   by address
 //! ```
 //! `.internal` is reserved for private use (ICANN, 2024), so malformed names under `agent.internal`
@@ -16,7 +17,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::MemberName;
+use homing_base::fleet::{MemberName, TagRef};
 use homing_base::{Address, Name, NodeId, Service};
 
 /// The DNS zone of agent host names.
@@ -33,6 +34,8 @@ pub enum Peer {
     Address(Address),
     /// A full node ID.
     NodeId(NodeId),
+    /// Any running member with a tag.
+    Tag(TagRef),
 }
 
 impl fmt::Display for Peer {
@@ -42,6 +45,7 @@ impl fmt::Display for Peer {
             Peer::Member(name) => name.fmt(f),
             Peer::Address(address) => address.fmt(f),
             Peer::NodeId(id) => id.fmt(f),
+            Peer::Tag(tag) => tag.fmt(f),
         }
     }
 }
@@ -50,6 +54,13 @@ impl FromStr for Peer {
     type Err = ApiError;
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
+        if let Some(tag) = TagRef::in_peer(text) {
+            return tag.map(Peer::Tag).map_err(|why| {
+                ApiError::new(Code::Usage, format!("{:?} is not a valid tag", cut(text)))
+                    .why(why.to_string())
+                    .hint("write tag:worker, or tag:worker.research to name the fleet")
+            });
+        }
         let bare = text.strip_prefix('[').and_then(|t| t.strip_suffix(']')).unwrap_or(text);
         if let Ok(id) = bare.parse() {
             return Ok(Peer::NodeId(id));
@@ -92,6 +103,10 @@ impl Target {
                 format!("{service}.{}.address.{ZONE}", address.to_string().replace(':', "-"))
             }
             Peer::NodeId(id) => format!("{service}.{id}.id.{ZONE}"),
+            Peer::Tag(TagRef { tag, fleet: None }) => format!("{service}.{tag}.tag.{ZONE}"),
+            Peer::Tag(TagRef { tag, fleet: Some(fleet) }) => {
+                format!("{service}.{tag}.{fleet}.tag.{ZONE}")
+            }
         }
     }
 
@@ -126,6 +141,10 @@ impl Target {
                 (address.replace('-', ":").parse()?, self::service(service)?)
             }
             [service, id, "id"] => (id.parse()?, self::service(service)?),
+            [service, tag, "tag"] => (format!("tag:{tag}").parse()?, self::service(service)?),
+            [service, tag, fleet, "tag"] => {
+                (format!("tag:{tag}.{fleet}").parse()?, self::service(service)?)
+            }
             [service, name, fleet] => (format!("{name}.{fleet}").parse()?, self::service(service)?),
             _ => {
                 return Err(ApiError::new(

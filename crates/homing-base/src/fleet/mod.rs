@@ -17,6 +17,7 @@ mod notice;
 mod policy;
 mod signed;
 mod snapshot;
+mod tag;
 mod token;
 mod verdict;
 
@@ -36,6 +37,7 @@ pub use membership::{Membership, Terms};
 pub use notice::{Body, Notice, NoticeId};
 pub use policy::{Action, Party, Policy, PolicyFault, PolicyPart, PolicyTest, Rule, Selector};
 pub use snapshot::Snapshot;
+pub use tag::TagRef;
 pub use token::Token;
 pub use verdict::{Reason, Verdict};
 

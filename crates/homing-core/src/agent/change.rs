@@ -56,6 +56,8 @@ pub(crate) enum Change {
     LinkDown { link: LinkId, peer: NodeId, was_stable: bool, was_last: bool },
     /// The main door, preferred link or membership of a peer may have changed.
     PeerChanged(NodeId),
+    /// This agent or a linked peer began or ceased to drain, or to have a target down.
+    AvailabilityChanged(NodeId),
     /// A message that expects an answer was sent to the peer.
     RequestSent(NodeId),
     /// A link carried a message that its protocol could not read.

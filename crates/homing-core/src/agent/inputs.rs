@@ -9,6 +9,7 @@ use super::dialer::Dialer;
 use super::directory::Directory;
 use super::instance::Instance;
 use super::lookups::Lookups;
+use super::protocols::availability::AvailabilityState;
 use super::protocols::dht::DhtState;
 use super::protocols::fleets::FleetState;
 use super::protocols::gossip::GossipState;
@@ -132,6 +133,9 @@ impl Agent {
             Command::Fleet(command) => {
                 return self.part::<FleetState>().on_command(request, command);
             }
+            Command::Replicas { tag, service, timeout } => {
+                return self.part::<FleetState>().find_replicas(request, tag, service, timeout);
+            }
             Command::ResolveReference { key, timeout } => {
                 return self.part::<ReferenceState>().resolve(request, key, timeout);
             }
@@ -149,6 +153,8 @@ impl Agent {
             Command::AddPeer(hint) => self.part::<Dialer>().add_peer(hint),
             Command::SetServices(services) => self.part::<Instance>().set_services(services),
             Command::SetCard(card) => self.part::<Instance>().set_card(card),
+            Command::SetDraining(on) => self.part::<AvailabilityState>().set_draining(on),
+            Command::SetDown(services) => self.part::<AvailabilityState>().set_down(services),
             Command::Attestation(command) => {
                 match command {
                     AttestationCommand::Publish(digest) => {

@@ -9,7 +9,7 @@ use homing_base::{
 };
 
 use super::access::{Access, Relation};
-use super::protocols::{dht, gossip};
+use super::protocols::{availability, dht, gossip};
 use super::{Agent, authorization, naming, statements};
 use crate::audit::NoteKey;
 use crate::fleets::limits::{CARRIED_MAX, CONTACTS_MAX, MEMBERS_MAX};
@@ -127,6 +127,18 @@ impl Agent {
     /// [`Failure::NotFound`], [`Failure::Ambiguous`], [`Failure::NameMoved`].
     pub fn resolve_locally(&self, now: Now, reference: &PeerRef) -> Result<NodeId, Failure> {
         naming::resolve(&self.state, now, reference, 0).map(|found| found.peer)
+    }
+
+    /// Returns whether this agent has told its peers that it takes no new calls.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        self.state.availability.is_draining()
+    }
+
+    /// Returns whether a call that has failed should wait, because its peer is being replaced.
+    #[must_use]
+    pub fn expects_successor(&self, now: Now, reference: &PeerRef) -> bool {
+        availability::expects_successor(&self.state, now, reference)
     }
 
     /// Returns the aliases, by name.

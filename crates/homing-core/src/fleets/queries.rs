@@ -275,7 +275,7 @@ impl Fleets {
             Some(self.listing(now, &fleet.directory, fleet.directory.holder(now.wall, name)?))
         });
         if let Some(listing) = listing.filter(|holder| holder.member != node) {
-            self.send(node, id, Exchange::Holder(listing));
+            self.send(node, id, Exchange::Holder(Box::new(listing)));
         }
     }
 

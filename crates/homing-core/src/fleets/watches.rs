@@ -50,7 +50,7 @@ impl Fleets {
             .filter(|node| *node != listing.member && self.follows(*node, id))
             .collect();
         for node in concerned {
-            self.send(node, id, Exchange::Holder(listing.clone()));
+            self.send(node, id, Exchange::Holder(Box::new(listing.clone())));
         }
     }
 }

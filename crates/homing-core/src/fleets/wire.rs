@@ -96,7 +96,7 @@ pub enum Exchange {
     Members(#[n(0)] u64, #[n(1)] Vec<Listing>),
     /// Announces the new holder of a watched name.
     #[n(6)]
-    Holder(#[n(0)] Listing),
+    Holder(#[n(0)] Box<Listing>),
     /// Asks an invitation's counter to sign this membership.
     #[n(7)]
     Apply(#[n(0)] ByteVec),

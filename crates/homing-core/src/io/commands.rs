@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use homing_base::attestation::Requirement;
-use homing_base::fleet::MemberName;
+use homing_base::fleet::{MemberName, TagRef};
 use homing_base::record::CardRef;
 use homing_base::{Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, Wall};
 
@@ -11,7 +11,7 @@ use super::audit::CosignError;
 use super::dht::Mode;
 use super::{
     DhtKey, DhtLookup, DialTarget, Draft, FleetCommand, FleetFailure, LinkId, MessageCommand,
-    PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView, Roster,
+    PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView, Replica, Roster,
 };
 use crate::audit::message::{Cosigned, Submission};
 use crate::message::Refusal;
@@ -166,6 +166,19 @@ pub enum Command {
     SetServices(Vec<Service>),
     /// Sets or removes the agent card in the record.
     SetCard(Option<CardRef>),
+    /// Tells peers that this agent takes no new calls, or takes them again.
+    SetDraining(bool),
+    /// Tells peers which of the services in the record have a target that is down.
+    SetDown(Vec<Service>),
+    /// Lists the other members with a tag that the policy lets this agent call.
+    Replicas {
+        /// The tag.
+        tag: TagRef,
+        /// The service to call; `None` stands for pings and messages.
+        service: Option<Service>,
+        /// How long to wait for a relay's list, if this agent has none yet.
+        timeout: Duration,
+    },
     /// Reports on evidence or changes what is required.
     Attestation(super::AttestationCommand),
     /// Works like [`Command::Approve`] and replaces the grant's requirement.
@@ -238,6 +251,8 @@ pub enum Answer {
     DhtLookup(Box<DhtLookup>),
     /// A page of a fleet's members.
     Roster(Box<Roster>),
+    /// The members that can stand for a tag.
+    Replicas(Vec<Replica>),
     /// The message is stored in the outbox.
     Sent {
         /// The recipient.

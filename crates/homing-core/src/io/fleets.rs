@@ -100,6 +100,12 @@ pub struct Presence {
     /// The program version that it reported.
     #[n(4)]
     pub software: Option<String>,
+    /// Whether it has said that it is draining.
+    #[n(5)]
+    pub draining: Option<bool>,
+    /// The services whose target it has said to be down.
+    #[n(6)]
+    pub down: Option<Vec<homing_base::Service>>,
 }
 
 /// A fleet that this agent has joined or administers.

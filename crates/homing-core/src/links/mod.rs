@@ -56,6 +56,8 @@ pub(crate) struct Link {
     pub dht: Option<bool>,
     /// Whether the peer is a gossip leaf; `None` if its version knows no leaves.
     pub leaf: Option<bool>,
+    /// Whether the peer's version reads messages about availability.
+    pub reads_availability: bool,
     /// The location from the peer's record.
     pub place: Option<Reach>,
     /// The peer's sanitised software version.
@@ -112,6 +114,7 @@ impl Link {
             brief: false,
             dht: None,
             leaf: None,
+            reads_availability: false,
             place: None,
             software: None,
             budgets: BTreeMap::new(),

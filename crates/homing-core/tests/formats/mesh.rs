@@ -49,6 +49,7 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
         dht: Some(true),
         brief: Some(true),
         leaf: None,
+        availability: None,
     })
 }
 
@@ -76,6 +77,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         dht: None,
         brief: None,
         leaf: None,
+        availability: None,
     };
     let refused = Some(Refusal::ScopeDenied);
     let port = |word: PortMessage| Message::Port(word.encode());
@@ -244,7 +246,7 @@ fn fleet_messages_match_their_vectors() {
         ("find", about(Exchange::Find(1, LookupKey::NodeId(member)))),
         ("list", about(Exchange::List(2, member))),
         ("members", about(Exchange::Members(2, vec![listing.clone()]))),
-        ("holder", about(Exchange::Holder(listing.clone()))),
+        ("holder", about(Exchange::Holder(Box::new(listing.clone())))),
         ("apply", about(Exchange::Apply(opaque()))),
         ("certificate", about(Exchange::Certificate(opaque()))),
         ("used_up", about(Exchange::UsedUp)),

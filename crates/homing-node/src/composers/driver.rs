@@ -66,6 +66,7 @@ pub(crate) struct Driver {
     /// Broadcasts the records received through gossip.
     gossiped: broadcast::Sender<Record>,
     fleet_activity: watch::Sender<()>,
+    replicas_changed: watch::Sender<()>,
 }
 
 /// How many records a subscriber may fall behind before it must reread the table.
@@ -96,6 +97,7 @@ impl Driver {
             references: ReferenceWatch::default(),
             gossiped: node.gossiped.clone(),
             fleet_activity: node.dialer.fleet_activity.clone(),
+            replicas_changed: node.dialer.replicas_changed.clone(),
         };
         driver.on_log(driver.audit.opened());
         driver
@@ -330,6 +332,7 @@ impl Driver {
                 self.health.set("no_relay", !has_relay, String::new);
                 self.transport.set_fleet_relays(relays);
             }
+            Output::ReplicasChanged => self.replicas_changed.send_replace(()),
             Output::Ports(request) => self.transport.ports(request),
             Output::Attestation(AttestationRequest::Challenge(challenge)) => {
                 self.verifier.spawn_challenge(challenge)

@@ -5,10 +5,11 @@ use std::time::Duration;
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HomeFlag};
-use homing_base::fleet::MemberName;
+use homing_base::fleet::{MemberName, TagRef};
 use homing_base::{NodeId, Now};
 use homing_core::io::PeerRef;
 use homing_core::{Agent, Answer, Command, Failure};
+use homing_gateway::Peer;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::handles::problem;
@@ -97,6 +98,12 @@ impl AgentHandle {
     pub(crate) async fn holder(&self, peer: &str) -> Option<NodeId> {
         let (now, reference) = (self.now(), peer_ref(peer).ok()?);
         self.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
+    }
+
+    /// Returns whether `peer` is draining or has just drained, so that a successor may follow.
+    pub(crate) async fn expects_successor(&self, peer: &str) -> bool {
+        let (now, Ok(reference)) = (self.now(), peer_ref(peer)) else { return false };
+        self.query(move |agent| agent.expects_successor(now, &reference)).await.unwrap_or(false)
     }
 
     /// Looks for a member. A bare name gets each fleet's suffix, so that no stranger is pinned to it.
@@ -206,6 +213,14 @@ pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
             .why(e.to_string())
             .hint("use a name such as my-agent, an address beginning with fd, or 64 hex digits")
     })
+}
+
+/// Returns the tag that a user has given in place of a peer, if it is one.
+pub(crate) fn tag_ref(text: &str) -> Result<Option<TagRef>, ApiError> {
+    if TagRef::in_peer(text).is_none() {
+        return Ok(None);
+    }
+    Ok(if let Peer::Tag(tag) = text.parse()? { Some(tag) } else { None })
 }
 
 /// Binds the fields of the answer that a command gives, and returns an error for any other answer.

@@ -7,6 +7,9 @@ use homing_api::{ApiError, Code};
 /// How much longer a call may take. A verifier holds a call for as long.
 pub(crate) const EXTENSION: Duration = Duration::from_secs(4);
 
+/// The longest that a call waits for a draining peer's successor, unless the user chose a timeout.
+const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(30);
+
 /// How long a call to a peer may take.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallLimit {
@@ -22,6 +25,11 @@ pub(crate) enum Delay {
 }
 
 impl CallLimit {
+    /// Returns how long the call may take in all while its peer is being replaced.
+    pub(crate) fn with_successor(self) -> Duration {
+        if self.extensible { self.timeout.max(SUCCESSOR_WAIT_MAX) } else { self.timeout }
+    }
+
     /// Finishes a call that is delayed beyond its timeout, if it may take longer.
     pub(crate) async fn extend<T>(
         self,

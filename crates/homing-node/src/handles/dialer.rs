@@ -9,8 +9,9 @@ use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
-use crate::handles::agent::{AgentHandle, expect_answer, peer_ref};
+use crate::handles::agent::{AgentHandle, expect_answer, peer_ref, tag_ref};
 use crate::handles::attestation::wait::Exchanges;
 use crate::handles::attestation::wire::{self, Request};
 use crate::handles::call_limit::{CallLimit, Delay, EXTENSION, is_timeout};
@@ -30,6 +31,10 @@ const CORE_AHEAD: Duration = Duration::from_millis(100);
 /// The time allowed for asking a peer why it refused a call.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The shortest and longest pause between calls to a peer that is being replaced.
+const SUCCESSOR_PAUSES: (Duration, Duration) =
+    (Duration::from_millis(25), Duration::from_millis(400));
+
 /// The handle for roles that open streams.
 #[derive(Clone)]
 pub(crate) struct Dialer {
@@ -40,6 +45,8 @@ pub(crate) struct Dialer {
     pub(crate) fleets_refreshed: Arc<Notify>,
     /// Changes whenever the state of a fleet may have changed, so that nothing has to poll for it.
     pub(crate) fleet_activity: watch::Sender<()>,
+    /// Changes whenever the members that stand for a tag, or their health, may have changed.
+    pub(crate) replicas_changed: watch::Sender<()>,
     pub(crate) exchanges: Exchanges,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
@@ -55,6 +62,7 @@ impl Dialer {
             fleet_names,
             fleets_refreshed,
             fleet_activity,
+            replicas_changed: watch::Sender::default(),
             exchanges,
             transport,
             streams,
@@ -72,7 +80,50 @@ impl Dialer {
         self.connect_within(peer, service, CallLimit { timeout, extensible: false }).await
     }
 
+    /// Opens a stream like [`Dialer::connect`], but never waits for the peer's successor.
+    pub(crate) async fn try_connect(
+        &self,
+        peer: NodeId,
+        service: &Service,
+        timeout: Duration,
+    ) -> Result<Stream, ApiError> {
+        self.attempt(&peer.to_string(), service, CallLimit { timeout, extensible: false }).await
+    }
+
+    /// Repeats a call that fails while its peer is being replaced. A name may pass on meanwhile.
     async fn connect_within(
+        &self,
+        peer: &str,
+        service: &Service,
+        mut limit: CallLimit,
+    ) -> Result<Stream, ApiError> {
+        if let Some(tag) = tag_ref(peer)? {
+            return Box::pin(self.connect_to_tag(&tag, service, limit)).await;
+        }
+        let (ends, mut pause) = (Instant::now() + limit.with_successor(), SUCCESSOR_PAUSES.0);
+        let mut explained = None;
+        loop {
+            let error = match self.attempt(peer, service, limit).await {
+                Err(error) if may_be_replacement(&error) => error,
+                other => return other,
+            };
+            // A draining peer's refusal can overtake its notice.
+            let is_draining = error == problem::draining(peer);
+            let left = ends.saturating_duration_since(Instant::now() + pause);
+            if left <= 2 * CORE_AHEAD {
+                // The last attempt may have had too little time to find the reason.
+                return Err(explained.filter(|_| error.code == Code::Timeout).unwrap_or(error));
+            }
+            if !is_draining && !self.agent.expects_successor(peer).await {
+                return Err(error);
+            }
+            tokio::time::sleep(pause).await;
+            (explained, pause) = (Some(error), SUCCESSOR_PAUSES.1.min(2 * pause));
+            limit.timeout = limit.timeout.min(left);
+        }
+    }
+
+    async fn attempt(
         &self,
         peer: &str,
         service: &Service,
@@ -117,6 +168,7 @@ impl Dialer {
                 return self.with_evidence_reason(peer, service, refused).await;
             }
             Err(StreamError::Reset(cause)) => return Err(cause.error()),
+            Err(StreamError::Draining) => return Err(problem::draining(peer)),
             Err(_) => self.connect_once(peer, service, timeout).await?,
             opened => opened,
         };
@@ -178,6 +230,10 @@ impl Dialer {
             Err(error) if error.code == Code::NoSuchService => error,
             other => return other,
         };
+        // For a tag, the error already says what its members offer.
+        if tag_ref(peer)?.is_some() {
+            return Err(error);
+        }
         let card = Service::CARD.parse().expect("a valid service name");
         if let Ok(stream) = self.connect(peer, &card, service_list::TIMEOUT).await
             && let Some(services) = service_list::fetch(stream, service).await
@@ -228,4 +284,13 @@ impl Dialer {
             None => error,
         })
     }
+}
+
+/// Returns whether a call can fail this way between one instance's end and the next one's start.
+fn may_be_replacement(error: &ApiError) -> bool {
+    use Code::{NoRoute, NoSuchService, NotAMember, NotFound, PeerOffline, StreamBroken, Timeout};
+    matches!(
+        error.code,
+        PeerOffline | NoRoute | Timeout | StreamBroken | NotFound | NotAMember | NoSuchService
+    )
 }

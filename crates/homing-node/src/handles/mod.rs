@@ -8,5 +8,6 @@ pub(crate) mod local;
 pub(crate) mod memberships;
 pub(crate) mod own_record;
 pub(crate) mod problem;
+pub(crate) mod replicas;
 pub mod service_list;
 pub mod streams;

@@ -88,6 +88,7 @@ impl Hostile {
             dht: None,
             brief: None,
             leaf: None,
+            availability: None,
         };
         Message::Hello(hello).encode()
     }

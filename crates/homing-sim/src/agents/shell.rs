@@ -71,7 +71,7 @@ impl Mesh {
             Output::Reply { request, answer } => self.reply(run, request, answer),
             Output::Notify(notice) => self.notice(run, &notice),
             // Registries and the relay lists of fleets are not simulated.
-            Output::Heard { .. } | Output::FleetRelays(_) => {}
+            Output::Heard { .. } | Output::FleetRelays(_) | Output::ReplicasChanged => {}
             Output::Audit { time, fact } => self.log_fact(run, time, &fact),
             Output::AuditLog(order) => self.order_log(run, order),
             // Port prediction is not simulated.
@@ -328,7 +328,10 @@ impl Mesh {
             Output::Send { .. } => return,
             Output::Close { link, .. } => (35, link.0.to_be_bytes().to_vec()),
             Output::Sever { peer } => (36, peer.0.to_vec()),
-            Output::Confine { .. } | Output::Attestation(_) | Output::FleetRelays(_) => return,
+            Output::Confine { .. }
+            | Output::Attestation(_)
+            | Output::FleetRelays(_)
+            | Output::ReplicasChanged => return,
             Output::Admit { endpoint, .. } => (37, endpoint.0.to_vec()),
             Output::Expel { endpoint } => (38, endpoint.0.to_vec()),
             Output::Reply { request, .. } => (39, request.0.to_be_bytes().to_vec()),

@@ -53,6 +53,7 @@ impl Context<'_, Connections> {
             dht: dht::announced_role(self),
             brief: (brief && link.dial.is_some()).then_some(true),
             leaf: Some(gossip::is_leaf(self)),
+            availability: Some(true),
         };
         let (sequence, peer) = (record.sequence, link.peer());
         if let Some(link) = self.link_mut(id) {
@@ -71,6 +72,7 @@ impl Context<'_, Connections> {
             // A repeated `Hello` can carry a new record, DHT role or gossip role.
             let stopped_serving = link.dht == Some(true) && hello.dht != Some(true);
             (link.dht, link.leaf) = (hello.dht, hello.leaf);
+            link.reads_availability = hello.availability == Some(true);
             self.on_records(id, &[hello.record.clone().into()]);
             return self.emit(Change::HelloRepeated { link: id, peer, stopped_serving });
         }
@@ -105,6 +107,7 @@ impl Context<'_, Connections> {
         if let Some(link) = self.link_mut(id) {
             link.brief |= link.dial.is_none() && hello.brief == Some(true);
             (link.dht, link.leaf) = (hello.dht, hello.leaf);
+            link.reads_availability = hello.availability == Some(true);
             if hello.public == Some(true) {
                 link.liveness.tolerate_delays(now.mono.since(link.up_at));
             }

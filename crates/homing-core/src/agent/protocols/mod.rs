@@ -4,6 +4,7 @@
 //! `new(&mut Setup)`, implement [`Part`] and [`Protocol`] for its [`Context`], and list it here. Its
 //! variant of [`Message`], its field of the state, rate limits, ticks and wakeups follow from that.
 
+pub(crate) mod availability;
 pub(crate) mod dht;
 pub(crate) mod fleets;
 pub(crate) mod gossip;
@@ -42,6 +43,8 @@ macro_rules! with_protocols {
             Audit = 17, "audit", witness::WitnessState;
             /// An encoded [`crate::ports::wire`] message.
             Port = 18, "port", ports::PortState;
+            /// An encoded [`crate::availability::AvailabilityMessage`].
+            Availability = 20, "availability", availability::AvailabilityState;
         }
     };
 }

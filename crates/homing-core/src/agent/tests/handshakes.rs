@@ -356,6 +356,7 @@ fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
         dht: None,
         brief: None,
         leaf: None,
+        availability: None,
     };
     world.inject(1, link, Message::Hello(hello));
     world.log.clear();

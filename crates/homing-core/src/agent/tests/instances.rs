@@ -21,6 +21,7 @@ pub(super) fn hello(record: &Record) -> Message {
         dht: None,
         brief: None,
         leaf: None,
+        availability: None,
     })
 }
 

@@ -275,6 +275,7 @@ pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
     match error {
         StreamError::Refused(refusal) => of_refusal(what, *refusal),
         StreamError::Reset(cause) => cause.error(),
+        StreamError::Draining => draining(what),
         StreamError::NoAddress | StreamError::Unreachable(_) => {
             not_answering(what, error.to_string())
         }
@@ -282,6 +283,13 @@ pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
             .why(other.to_string())
             .hint(format!("to reconnect automatically: {HOMING} connect PEER SERVICE --retry")),
     }
+}
+
+/// Explains that a peer refuses new streams because it is about to stop.
+pub(crate) fn draining(what: &str) -> ApiError {
+    ApiError::new(Code::PeerOffline, format!("{what} is draining"))
+        .why("it takes no new calls, and no successor has taken over")
+        .hint("start its successor, or run on that agent: homing drain --cancel")
 }
 
 fn chained(code: Code, error: &dyn std::error::Error, hint: &str) -> ApiError {

@@ -3,7 +3,7 @@
 //! ```text
 //! opener                                     host
 //!   length u32 BE ‖ {1 service tstr}  ─────►      first on every bidirectional stream
-//!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?}
+//!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?, 3 draining?}
 //!   bytes                             ◄────►      bytes
 //! ```
 //! Both are deterministic CBOR maps of at most [`HEADER_BYTES_MAX`] bytes, and unknown keys are
@@ -48,6 +48,38 @@ pub struct StreamReply {
     pub protocol: Option<u32>,
 }
 
+/// The whole of an answer, of which [`StreamReply`] is what every version reads.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[cbor(map)]
+struct FullReply {
+    #[n(1)]
+    refused: Option<Refusal>,
+    #[n(2)]
+    protocol: Option<u32>,
+    #[n(3)]
+    draining: Option<bool>,
+}
+
+impl FullReply {
+    /// Older callers read this as a reason to try again shortly.
+    const DRAINING: Self =
+        Self { refused: Some(Refusal::RateLimited), protocol: None, draining: Some(true) };
+
+    fn refusal(why: Refusal) -> Self {
+        Self { refused: Some(why), protocol: None, draining: None }
+    }
+}
+
+/// Reads a host's answer, and returns the protocol of a stream that it has accepted.
+pub(super) fn read_reply(bytes: &[u8]) -> Result<Protocol, StreamError> {
+    let reply = cbor::decode(bytes, HEADER_BYTES_MAX);
+    match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
+        FullReply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
+        FullReply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
+        FullReply { refused, protocol, .. } => Ok(StreamReply { refused, protocol }.speaks()),
+    }
+}
+
 /// The protocol numbers of `spec/06-stream.md`.
 const PROTOCOLS: [(u32, Protocol); 3] =
     [(1, Protocol::Http), (2, Protocol::Sessions), (3, Protocol::Datagrams)];
@@ -89,12 +121,8 @@ impl StreamReply {
         Self { refused: None, protocol: known.map(|(number, _)| *number) }
     }
 
-    fn no(why: Refusal) -> Self {
-        Self { refused: Some(why), protocol: None }
-    }
-
     /// Returns the announced protocol, or raw bytes if it is unknown.
-    pub(super) fn speaks(self) -> Protocol {
+    fn speaks(self) -> Protocol {
         let known = PROTOCOLS.iter().find(|(number, _)| Some(*number) == self.protocol);
         known.map(|(_, protocol)| *protocol).unwrap_or_default()
     }
@@ -113,6 +141,9 @@ pub enum StreamError {
     /// The peer refused the stream.
     #[error("the peer refused the stream: {0:?}")]
     Refused(Refusal),
+    /// The peer is about to stop, and takes no new streams.
+    #[error("the peer is draining")]
+    Draining,
     /// The connection or the stream broke before the answer.
     #[error("the stream broke: {0}")]
     Broken(String),
@@ -166,14 +197,19 @@ impl IncomingStream {
 
     /// Refuses the stream with a reason.
     pub fn refuse(mut self, why: Refusal) {
-        self.send_refusal(why);
+        self.send_refusal(FullReply::refusal(why));
     }
 
-    fn send_refusal(&mut self, why: Refusal) {
+    /// Refuses the stream because this agent is draining, so that the caller goes elsewhere.
+    pub fn refuse_draining(mut self) {
+        self.send_refusal(FullReply::DRAINING);
+    }
+
+    fn send_refusal(&mut self, reply: FullReply) {
         let Some((mut send, mut recv)) = self.halves.take() else { return };
         recv.stop(RESET_REFUSED).ok();
         task::spawn(async move {
-            let reply = cbor::encode(&StreamReply::no(why));
+            let reply = cbor::encode(&reply);
             if write_frame(&mut send, &reply).await.is_ok() && send.finish().is_ok() {
                 // Keeps the half alive until the answer has arrived or the connection ended.
                 send.stopped().await.ok();
@@ -185,7 +221,7 @@ impl IncomingStream {
 impl Drop for IncomingStream {
     fn drop(&mut self) {
         if self.halves.is_some() && tokio::runtime::Handle::try_current().is_ok() {
-            self.send_refusal(Refusal::NoSuchService);
+            self.send_refusal(FullReply::refusal(Refusal::NoSuchService));
         }
     }
 }
@@ -238,9 +274,16 @@ mod tests {
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x03]).unwrap().speaks(), Protocol::Datagrams);
         // A protocol from a later version.
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x07]).unwrap().speaks(), Protocol::Bytes);
-        let no = StreamReply::no(Refusal::ScopeDenied);
+        let no = FullReply::refusal(Refusal::ScopeDenied);
         assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);
-        assert_eq!(StreamReply::decode(&[0xa1, 0x01, 0x02]).unwrap(), no);
+        assert_eq!(
+            read_reply(&[0xa1, 0x01, 0x02]),
+            Err(StreamError::Refused(Refusal::ScopeDenied))
+        );
+        let draining = cbor::encode(&FullReply::DRAINING);
+        assert_eq!(draining, [0xa2, 0x01, 0x04, 0x03, 0xf5]);
+        assert_eq!(read_reply(&draining), Err(StreamError::Draining));
+        assert_eq!(StreamReply::decode(&draining).unwrap().refused, Some(Refusal::RateLimited));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::pool::{Streams, alive};
 use super::shared::Shared;
 use super::stream::{
     CLOSE_SEVERED, IncomingStream, OpenedStream, RESET_REFUSED, StreamError, StreamHeader,
-    StreamReply, read_frame, write_frame,
+    read_frame, read_reply, write_frame,
 };
 use super::types::{ALPN_STREAM, TransportEvent};
 use super::{dial, limits, path};
@@ -153,15 +153,8 @@ async fn send_header(
     let (mut send, mut recv) = opened.map_err(|e| StreamError::Broken(e.to_string()))?;
     let asked = async {
         write_frame(&mut send, &homing_base::cbor::encode(header)).await?;
-        let reply = StreamReply::decode(&read_frame(&mut recv).await?);
-        let reply = reply.map_err(|e| StreamError::Broken(e.to_string()))?;
-        match reply.refused {
-            Some(why) => Err(StreamError::Refused(why)),
-            None => {
-                let (protocol, connection) = (reply.speaks(), connection.clone());
-                Ok(OpenedStream { send, recv, protocol, connection })
-            }
-        }
+        let protocol = read_reply(&read_frame(&mut recv).await?)?;
+        Ok(OpenedStream { send, recv, protocol, connection: connection.clone() })
     };
     match timeout(limits::STREAM_REPLY_TIMEOUT, asked).await {
         Ok(Err(StreamError::Broken(reason))) => {

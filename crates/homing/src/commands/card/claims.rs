@@ -121,6 +121,9 @@ impl Agent {
                 .any(|own| own == name.to_string()),
             Peer::Address(address) => *address == self.info.address,
             Peer::NodeId(id) => *id == self.info.node_id,
+            Peer::Tag(wanted) => (self.fleets.iter())
+                .filter_map(|fleet| fleet.membership.as_ref())
+                .any(|own| own.tags.iter().any(|tag| tag == wanted.tag.as_str())),
         }
     }
 

@@ -5,6 +5,7 @@
 
 mod contacts;
 mod lookups;
+mod replicas;
 mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
