@@ -1,6 +1,7 @@
 //! Fuzz targets for homing-core.
 
 use homing_core::Message;
+use homing_core::availability::AvailabilityMessage;
 use homing_core::dht::wire;
 use homing_core::fleets::wire::FleetMessage;
 use homing_core::gossip;
@@ -23,6 +24,7 @@ pub const TARGETS: &[Target] = &[
     ("mail_message", mail_message),
     ("reference_note", reference_note),
     ("port_word", port_word),
+    ("availability", availability),
     ("consistency_proof", consistency_proof),
     ("session_frames", session_frames),
 ];
@@ -84,6 +86,13 @@ pub fn port_word(data: &[u8]) {
         let bytes = word.encode();
         assert!(bytes.len() <= data.len().min(MESSAGE_BYTES_MAX));
         assert_eq!(PortMessage::decode(&bytes).as_ref(), Ok(&word));
+    }
+}
+
+/// Checks the round trip of what an agent says about the calls that it takes.
+pub fn availability(data: &[u8]) {
+    if let Ok(message) = AvailabilityMessage::decode(data) {
+        assert_eq!(AvailabilityMessage::decode(&message.encode()).as_ref(), Ok(&message));
     }
 }
 

@@ -29,6 +29,7 @@ pub mod exposures;
 pub mod find;
 pub mod fleet_admin;
 pub mod fleet_relays;
+pub mod fleet_services;
 pub mod fleets;
 pub mod gossip;
 pub mod handover;

@@ -170,6 +170,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Topic(topic::TopicCommand),
     Expose(expose::ExposeArgs),
+    Services(crate::commands::services::ServicesArgs),
     Forward(forward::ForwardArgs),
     Run(run::RunArgs),
     Url(url::UrlArgs),
@@ -232,8 +233,8 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Connect",
         &[
-            "ping", "connect", "listen", "expose", "forward", "run", "url", "send", "outbox",
-            "recv", "topic",
+            "ping", "connect", "listen", "expose", "services", "forward", "run", "url", "send",
+            "outbox", "recv", "topic",
         ],
     ),
     ("Agents", &["mcp", "a2a"]),

@@ -264,6 +264,9 @@ operations! {
     /// List the known members of a fleet
     FLEET_MEMBERS = GET "/v1/fleets/members" ?[fleet] -> FullFleetMembers
         fn fleet_members as full_fleet_members(fleet: Option<&str>) { node.full_fleet_members(fleet.as_deref()).await }
+    /// List the services of this agent's fleets, with their replicas and health
+    FLEET_SERVICES = GET "/v1/fleets/services" ?[fleet] -> FleetServices
+        fn fleet_services(fleet: Option<&str>) { node.fleet_services(fleet.as_deref()).await }
     /// List a fleet's keys, invitations and removals
     FLEET_DETAILS = GET "/v1/fleets/details" ?[fleet] -> FullFleetDetails
         fn fleet_details as full_fleet_details(fleet: Option<&str>) {
@@ -387,8 +390,8 @@ pub mod types {
     pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};
     pub use crate::{
         agent::*, attestation::*, audit::*, cards::*, console::*, content::*, dht::*, directory::*,
-        error::*, events::*, exposures::*, find::*, fleet_relays::*, fleets::*, gossip::*, lab::*,
-        messages::*, network::*, peers::*, references::*, streams::*, trust::*,
+        error::*, events::*, exposures::*, find::*, fleet_relays::*, fleet_services::*, fleets::*,
+        gossip::*, lab::*, messages::*, network::*, peers::*, references::*, streams::*, trust::*,
     };
 
     /// A JSON object without a schema.

@@ -3,7 +3,7 @@
 use homing_base::{Name, NodeId, Service};
 use minicbor::{Decode, Encode};
 
-use super::LinkId;
+use super::{LinkId, Presence};
 
 /// What a running agent says about the calls that it takes. The default is all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -43,4 +43,20 @@ pub enum ReplicaHealth {
     Draining,
     /// It has stopped or cannot be reached.
     Offline,
+}
+
+impl Presence {
+    /// Returns whether the member can take a call to `service`, as far as its observer knows.
+    #[must_use]
+    pub fn health(&self, service: &Service) -> ReplicaHealth {
+        if !self.online {
+            ReplicaHealth::Offline
+        } else if self.draining == Some(true) {
+            ReplicaHealth::Draining
+        } else if self.down.as_ref().is_some_and(|down| down.contains(service)) {
+            ReplicaHealth::TargetDown
+        } else {
+            ReplicaHealth::Ready
+        }
+    }
 }

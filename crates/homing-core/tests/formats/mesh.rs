@@ -80,6 +80,9 @@ fn messages() -> Vec<(&'static str, Message)> {
         availability: None,
     };
     let refused = Some(Refusal::ScopeDenied);
+    let down = vec!["web".parse().expect("a service")];
+    let availability = homing_core::io::Availability { draining: true, down };
+    let draining = homing_core::availability::AvailabilityMessage { version: 2, availability };
     let port = |word: PortMessage| Message::Port(word.encode());
     let place = Ipv4Endpoint { ip: [203, 0, 113, 7], port: 41_641 };
     vec![
@@ -119,6 +122,7 @@ fn messages() -> Vec<(&'static str, Message)> {
             port(PortMessage::Offer(Offer { attempt: 7, secret: [0x44; 32], at: place })),
         ),
         ("port: ready", port(PortMessage::Ready(Ready { attempt: 7, ip: place.ip }))),
+        ("availability", Message::Availability(draining.encode())),
         ("port: no", port(PortMessage::No(7))),
         ("port: through", port(PortMessage::Through(ForwarderReady { attempt: 7, entry: place }))),
     ]

@@ -48,6 +48,7 @@ pub(crate) mod run;
 mod selection;
 pub(crate) mod send;
 pub(crate) mod service;
+pub(crate) mod services;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod streams;
@@ -116,6 +117,7 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
         Command::Recv(args) => recv::run(session, &args).await,
         Command::Topic(command) => topic::run(session, command).await,
         Command::Expose(args) => expose::run(session, args).await,
+        Command::Services(args) => services::run(session, &args).await,
         Command::Forward(args) => forward::run(session, &args).await,
         Command::A2a(command) => a2a::run(session, command).await,
         Command::Mcp(command) => mcp::run(session, command).await,

@@ -1,6 +1,7 @@
 //! Tests of several agents connected in memory.
 
 mod attestation;
+mod availability;
 mod cards;
 mod dht;
 mod fleets;

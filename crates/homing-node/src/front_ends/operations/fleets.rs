@@ -8,6 +8,7 @@ use homing_api::agent::{Done, Info};
 use homing_api::fleet_admin::{
     CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMember, FullFleetMembers,
 };
+use homing_api::fleet_services::FleetServices;
 use homing_api::fleets::{
     ApplyUpdate, ExplainedVerdict, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember,
     FleetMembers, JoinFleet, LeaveFleet, PolicyVerdict, TestPolicy,
@@ -29,7 +30,8 @@ use crate::resources::transport::paths;
 use crate::roles::fleet::monitor::Monitor;
 use crate::roles::fleet::startup::Join;
 use crate::roles::fleet::{
-    Admin, Daemon, Keyring, implement_daemon, losses, roster, select, startup, update, view,
+    Admin, Daemon, Keyring, implement_daemon, losses, roster, select, services, startup, update,
+    view,
 };
 use crate::roles::relay::fleet_access::refusal;
 
@@ -197,6 +199,24 @@ impl Node {
             members,
             complete,
         })
+    }
+
+    /// Lists the services that members offer, in one fleet or in all of this agent's.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet, or in none.
+    pub async fn fleet_services(&self, fleet: Option<&str>) -> Result<FleetServices, ApiError> {
+        let mut fleets = self.fleet_monitor().refresh().await?;
+        if fleet.is_some() || fleets.is_empty() {
+            fleets = vec![select(fleets, |fleet| &fleet.ledger, fleet)?];
+        }
+        let (mut all, mut complete) = (Vec::new(), true);
+        for FleetView { ledger, .. } in fleets {
+            let (roster, is_whole) = roster::all(&self.shared.agent, ledger.id()).await?;
+            all.extend(services::of_roster(ledger.name(), &roster, self.node_id()));
+            complete &= is_whole;
+        }
+        Ok(FleetServices { schema: Schema::new(), services: all, complete })
     }
 
     /// Exports everything that this agent's fleets have signed.

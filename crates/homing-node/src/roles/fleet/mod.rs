@@ -29,6 +29,7 @@ mod relays;
 mod removals;
 pub(crate) mod roster;
 pub(crate) mod routes;
+pub(crate) mod services;
 mod signer;
 pub mod startup;
 pub mod token_files;
