@@ -24,7 +24,7 @@ use crate::stamp::Stamp;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct SendRequest {
-    /// The recipient's name, address or node ID.
+    /// The recipient's name, address or node ID, or `tag:TAG` for one member with that tag.
     pub peer: String,
     /// A text body, at most 32 KiB.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,7 +49,7 @@ pub struct Sent {
     /// The message's ID.
     #[cfg_attr(test, schemars(with = "String"))]
     pub id: MessageId,
-    /// The message's recipient.
+    /// The message's recipient. For a tag, another member gets it if this one is away or draining.
     pub to: PeerSummary,
 }
 
@@ -86,7 +86,7 @@ impl BodyKind {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {
-    /// The recipient is offline.
+    /// The recipient is offline or draining.
     Waiting,
     /// The message was sent but is not yet acknowledged.
     Sending,
@@ -135,7 +135,7 @@ pub struct OutboxMessage {
     /// The delivery state of a message.
     pub state: DeliveryState,
     /// `inbox_full`, `not_trusted`, `scope_denied`, `too_large`, `file_changed`, `file_corrupt`, `gave_up`,
-    /// `expired` or `cancelled`.
+    /// `expired`, `cancelled` or `draining`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
     /// The type of the body; unknown once the message has left the outbox.

@@ -153,12 +153,14 @@ impl State {
         self.statements.trust.mutual(self.now).filter(|peer| self.has_handshake(*peer))
     }
 
-    /// Returns whether the peer is a contact or has a statement, name, seed or pending command.
+    /// Returns whether the peer is a contact or has a statement, name, seed, pending command or
+    /// unread message.
     pub(crate) fn is_related(&self, peer: NodeId) -> bool {
         self.statements.trust.pair(peer).is_some()
             || self.fleets.is_contact(peer)
             || self.directory.names.mentions(peer)
             || self.dialer.is_seed(peer)
+            || self.mail.machine.is_holder(peer)
             || self.requests.peers().any(|awaited| awaited == peer)
     }
 
@@ -168,6 +170,6 @@ impl State {
         let pairs = self.statements.trust.iter().map(|(peer, _)| peer);
         let named = names.aliases().values().chain(names.pins().values()).copied();
         let all = pairs.chain(named).chain(self.requests.peers()).chain(self.fleets.contacts());
-        all.filter(|peer| *peer != self.me).collect()
+        all.chain(self.mail.machine.holders()).filter(|peer| *peer != self.me).collect()
     }
 }

@@ -16,8 +16,8 @@ use crate::fleets::limits::{CARRIED_MAX, CONTACTS_MAX, MEMBERS_MAX};
 use crate::gossip::limits::{ENTRY_BYTES_PUBLIC_MAX, PEERS_MAX};
 use crate::io::{
     AttestationView, Challenge, DhtView, Failure, FleetView, GossipView, Incoming, LinkId,
-    Outgoing, OutgoingState, PeerRef, ReferenceKey, ReferenceView, RosterEntry, Subscription,
-    TrustState,
+    Outgoing, OutgoingState, PeerRef, ReferenceKey, ReferenceView, RosterEntry, Stranded,
+    Subscription, TrustState,
 };
 use crate::limits::RECORDS_PUBLIC_MAX;
 use crate::links::Link;
@@ -325,6 +325,13 @@ impl Agent {
     #[must_use]
     pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {
         self.state.mail.machine.outgoing(id)
+    }
+
+    /// Lists the messages that should go to another member, or returns `None` if the outbox has no
+    /// message for a tag.
+    #[must_use]
+    pub fn stranded_messages(&self, now: Now) -> Option<Vec<Stranded>> {
+        self.state.mail.machine.stranded(now)
     }
 
     /// Returns this agent's subscriptions.

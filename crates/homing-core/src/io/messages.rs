@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_base::fleet::TagRef;
 use homing_base::{MessageId, NodeId, Topic, Wall};
 use minicbor::{Decode, Encode};
 
@@ -59,6 +60,35 @@ pub struct Draft {
     /// The time after which delivery is abandoned; at most
     /// [`crate::messages::limits::LIFETIME_MAX`].
     pub lifetime: Duration,
+    /// The tag for which the recipient was chosen, if another replica may take its place.
+    pub tag: Option<TagRef>,
+}
+
+/// A random number that identifies one inbox. It survives a restart, but not the loss of the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
+pub struct InboxId(#[n(0)] pub u64);
+
+/// How far an outgoing message is tied to its recipient.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Placement {
+    /// It is undelivered, and can go to this recipient only.
+    Fixed,
+    /// It cannot have arrived, so any member with this tag may get it instead.
+    Movable(TagRef),
+    /// It was delivered to this inbox, and is kept as a copy until a program has taken it.
+    Delivered(InboxId),
+}
+
+/// A message for a tag whose member is away or draining, and which cannot have arrived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stranded {
+    /// The message ID.
+    pub id: MessageId,
+    /// The member that it is waiting for.
+    pub to: NodeId,
+    /// The tag that it was sent to.
+    pub tag: TagRef,
 }
 
 /// A message as it is sent on the wire.
@@ -82,7 +112,7 @@ pub struct Envelope {
     pub body: Vec<u8>,
 }
 
-/// A message in the outbox.
+/// A message in the outbox, or the copy of a delivered one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outgoing {
     /// The position in the outbox.
@@ -95,6 +125,8 @@ pub struct Outgoing {
     pub expires: Wall,
     /// The local file, for [`MessageKind::File`].
     pub source: Option<FileSource>,
+    /// How far it is tied to its recipient.
+    pub placement: Placement,
 }
 
 /// A message that arrived.
@@ -211,10 +243,12 @@ pub struct Subscription {
 /// A durable change to the message store.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MessageWrite {
-    /// A new message in the outbox.
+    /// Adds or replaces a message in the outbox, or a copy.
     Outgoing(Outgoing),
-    /// Removes a message from the outbox.
+    /// Removes a message from the outbox, or a copy.
     ForgetOutgoing(u64),
+    /// Names the inbox.
+    InboxId(InboxId),
     /// Adds or replaces a message in the inbox.
     Incoming(Incoming),
     /// Removes a message from the inbox.
@@ -232,8 +266,10 @@ pub enum MessageWrite {
 /// The state loaded at startup.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoredMessages {
-    /// The outbox.
+    /// The outbox and the copies.
     pub outgoing: Vec<Outgoing>,
+    /// The ID of the inbox, once a peer has been told it.
+    pub inbox_id: Option<InboxId>,
     /// The inbox.
     pub incoming: Vec<Incoming>,
     /// The acknowledged messages.
@@ -242,11 +278,49 @@ pub struct StoredMessages {
     pub subscribers: Vec<(NodeId, Topic)>,
 }
 
+#[cfg(test)]
+impl StoredMessages {
+    /// Performs a write, as a store would.
+    pub(crate) fn apply(&mut self, write: MessageWrite) {
+        match write {
+            MessageWrite::Outgoing(message) => {
+                self.outgoing.retain(|m| m.number != message.number);
+                self.outgoing.push(message);
+            }
+            MessageWrite::ForgetOutgoing(number) => self.outgoing.retain(|m| m.number != number),
+            MessageWrite::InboxId(id) => self.inbox_id = Some(id),
+            MessageWrite::Incoming(message) => {
+                self.incoming.retain(|m| m.number != message.number);
+                self.incoming.push(message);
+            }
+            MessageWrite::ForgetIncoming(number) => self.incoming.retain(|m| m.number != number),
+            MessageWrite::Seen(seen) => {
+                self.seen.retain(|s| (s.id, s.from) != (seen.id, seen.from));
+                self.seen.push(seen);
+            }
+            MessageWrite::ForgetSeen(from, id) => {
+                self.seen.retain(|s| (s.id, s.from) != (id, from))
+            }
+            MessageWrite::Subscriber(peer, topic) => self.subscribers.push((peer, topic)),
+            MessageWrite::ForgetSubscriber(peer, topic) => {
+                self.subscribers.retain(|s| *s != (peer, topic.clone()));
+            }
+        }
+    }
+}
+
 /// Message commands other than [`super::Command::Send`].
 #[derive(Clone, Debug)]
 pub enum MessageCommand {
     /// Cancels a message; a copy already in flight may still arrive.
     Cancel(MessageId),
+    /// Gives a [`Stranded`] message to another member, unless it has been transmitted meanwhile.
+    Redirect {
+        /// The message ID.
+        id: MessageId,
+        /// The new recipient.
+        to: NodeId,
+    },
     /// Removes messages that were read from the inbox.
     Consume(Vec<(NodeId, MessageId)>),
     /// Reports the result of fetching a file.
@@ -311,6 +385,8 @@ pub enum OutgoingState {
     Sending,
     /// The receiver refused it for now.
     Refused(Verdict),
+    /// The receiver is draining, so the message waits for its successor.
+    Draining,
     /// The receiver is fetching the file.
     Fetching,
     /// The receiver accepted the offer but has no disk space for the file.

@@ -38,6 +38,18 @@ pub const FILES_PEER_MAX: usize = 16;
 pub const SEEN_PEER_MAX: usize = 1_024;
 /// The number of receipts cached in total.
 pub const SEEN_MAX: usize = 32_768;
+/// The maximum number of copies per recipient, which covers all that its inbox can hold.
+pub const COPIES_PEER_MAX: usize = INBOX_PEER_MAX;
+/// The maximum size of the copies per recipient.
+pub const COPIES_PEER_BYTES_MAX: usize = INBOX_PEER_BYTES_MAX;
+/// The maximum number of copies in total. At any limit on copies, the oldest is dropped.
+pub const COPIES_MAX: usize = 8_192;
+/// The maximum size of the copies, which are held in memory.
+pub const COPIES_BYTES_MAX: usize = 16 << 20;
+/// How often one link is asked about copies without an answer. Older daemons never answer.
+pub const CHECKS_MAX: u32 = 8;
+/// The number of recipients whose records are looked up in one second.
+pub const LOOKS_PER_SECOND: usize = 8;
 /// The maximum number of subscriptions per agent.
 pub const TOPICS_MAX: usize = 64;
 /// The maximum number of queued non-persistent events per peer.
@@ -57,7 +69,25 @@ pub const RETRY_MAX: Duration = Duration::from_secs(60);
 pub const REOFFER_INTERVAL: Duration = Duration::from_secs(300);
 /// The longest interval between expiry checks, in case the wall clock jumps.
 pub const SWEEP: Duration = Duration::from_secs(60);
+/// The initial delay before a question about copies is repeated, which doubles with each attempt.
+pub const CHECK_RETRY: Duration = Duration::from_millis(500);
+/// How long messages for a new instance wait for its answer, so that the copies can go first.
+pub const CHECK_WAIT: Duration = Duration::from_secs(3);
+/// The shortest interval between two reports of taken messages, which share a budget with receipts.
+pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a member without a link is dialled to settle copies.
+pub const CALL: Duration = Duration::from_secs(20);
+/// How long a link is needed after a report, which is enough to notice that it was dead.
+pub const CALL_LINKED: Duration = Duration::from_secs(5);
+/// The first interval between lookups of the recipients of copies, which then doubles.
+pub const LOOK_FIRST: Duration = Duration::from_secs(30);
+/// The longest interval between those lookups.
+pub const LOOK_MAX: Duration = Duration::from_secs(600);
+/// How long a message for a tag waits for a link to its member before another may get it.
+pub const MEMBER_WAIT: Duration = Duration::from_secs(5);
 
+const _: () = assert!(COPIES_PEER_MAX + 8 < homing_base::limits::CBOR_ITEMS_MAX);
+const _: () = assert!(CHECKS_MAX < crate::limits::GARBAGE_MAX);
 const _: () = assert!(BODY_BYTES_MAX + OVERHEAD_BYTES <= BATCH_BYTES_MAX);
 const _: () = assert!(BATCH_BYTES_MAX + BATCH_MAX * 256 < MESSAGE_BYTES_MAX);
 const _: () = assert!(OUTBOX_PEER_MAX <= OUTBOX_MAX && INBOX_PEER_MAX <= INBOX_MAX);

@@ -4,14 +4,18 @@
 //! outbox ── Deliver [batch] ──► inbox ── Persist (message + receipt) ── Receipts ──► outbox
 //! ```
 //! A message stays in the sender's outbox until the receiver has saved it, and in the inbox until
-//! it is read, so a crash loses nothing. For a file, only the offer is sent here. Events are stored
-//! like messages for persistent subscribers, and otherwise reach only current listeners.
+//! it is read, so a crash loses nothing. The sender keeps a copy until then, in case the receiver
+//! loses its disk. For a file, only the offer is sent here. Events are stored like messages for
+//! persistent subscribers, and otherwise reach only current listeners.
 //!
 //! The agent checks trust, and the node transfers file data.
 
+mod copies;
 mod inbox;
 pub mod limits;
 mod outbox;
+mod receiving;
+mod reports;
 mod topics;
 pub mod wire;
 
@@ -25,13 +29,15 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::io::{
-    Draft, Envelope, Incoming, MessageEvent, MessageKind, MessageWrite, MessagesView, Outgoing,
-    OutgoingState, StoredMessages, Verdict,
+    Draft, Envelope, InboxId, Incoming, MessageEvent, MessageKind, MessageWrite, MessagesView,
+    Outgoing, OutgoingState, Placement, StoredMessages, Stranded, Verdict,
 };
+use copies::Copies;
 use inbox::{Inbox, ReceiptCache};
 use limits::{BODY_BYTES_MAX, LIFETIME_MAX, LIVE_EVENT_LIFETIME, SWEEP};
 pub use outbox::LimitReached;
 use outbox::{Outbox, RemovedMessage};
+use reports::Reports;
 use topics::Topics;
 use wire::{Mail, Receipt};
 
@@ -100,6 +106,8 @@ pub enum MessagesOutput {
     },
     /// Reports an event to local subscribers.
     Notify(MessageEvent),
+    /// Asks for a link to a sender for a short while, over which it learns what has been taken.
+    Call(NodeId),
 }
 
 /// The state machine for one agent's messages.
@@ -107,11 +115,16 @@ pub enum MessagesOutput {
 pub struct Messages {
     rng: ChaCha8Rng,
     outbox: Outbox,
+    copies: Copies,
     inbox: Inbox,
+    inbox_id: Option<InboxId>,
+    reports: Reports,
     receipts: ReceiptCache,
     topics: Topics,
-    /// Senders refused since the store became unwritable; `None` while it is writable.
-    paused: Option<BTreeSet<NodeId>>,
+    unwritable: bool,
+    draining: bool,
+    /// The senders that were refused for one of those two reasons.
+    refused: BTreeSet<NodeId>,
     sweep_at: Mono,
     outputs: VecDeque<MessagesOutput>,
     stats: MessagesView,
@@ -124,15 +137,27 @@ impl Messages {
         let mut messages = Self {
             rng: ChaCha8Rng::from_seed(seed),
             outbox: Outbox::default(),
+            copies: Copies::default(),
             inbox: Inbox::default(),
+            inbox_id: stored.inbox_id,
+            reports: Reports::default(),
             receipts: ReceiptCache::default(),
             topics: Topics::new(me, stored.subscribers),
-            paused: None,
+            unwritable: false,
+            draining: false,
+            refused: BTreeSet::new(),
             sweep_at: now.mono,
             outputs: VecDeque::new(),
             stats: MessagesView::default(),
         };
-        messages.outbox.restore(stored.outgoing);
+        for message in stored.outgoing {
+            messages.outbox.reserve(message.number);
+            if matches!(message.placement, Placement::Delivered(_)) {
+                messages.copies.insert(now, message);
+            } else {
+                messages.outbox.restore(now.mono, message);
+            }
+        }
         messages.inbox.restore(stored.incoming);
         messages.receipts.restore(stored.seen);
         messages
@@ -142,11 +167,16 @@ impl Messages {
     pub fn handle(&mut self, now: Now, input: MessagesInput) {
         match input {
             MessagesInput::PeerUp { peer, instance } => {
-                self.outbox.on_up(peer);
+                let not_before = self.copies.on_up(now.mono, peer, instance);
+                self.outbox.on_up(peer, not_before);
                 self.topics.on_up(peer, instance);
                 self.send_topics_if_any(peer);
             }
-            MessagesInput::PeerDown { peer } => self.outbox.on_down(peer),
+            MessagesInput::PeerDown { peer } => {
+                self.outbox.on_down(peer);
+                self.copies.on_down(peer);
+                self.reports.on_down(peer);
+            }
             MessagesInput::Mail { from, mail, rights } => self.on_mail(now, from, mail, rights),
             MessagesInput::Wakeup => {}
         }
@@ -162,16 +192,8 @@ impl Messages {
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
         let sweep = (self.outbox.len().0 > 0).then_some(self.sweep_at);
-        [sweep, self.outbox.deadline()].into_iter().flatten().min()
-    }
-
-    /// Refuses new messages while the store is unwritable, and prompts their senders afterwards.
-    pub fn set_writable(&mut self, writable: bool) {
-        if !writable {
-            self.paused.get_or_insert_default();
-        } else if let Some(refused) = self.paused.take() {
-            refused.into_iter().for_each(|peer| self.send_topics(peer));
-        }
+        let all = [sweep, self.outbox.deadline(), self.copies.deadline(), self.reports.deadline()];
+        all.into_iter().flatten().min()
     }
 
     // ---- commands
@@ -181,13 +203,14 @@ impl Messages {
     /// # Errors
     /// If the outbox is full, or the body is too long or malformed.
     pub fn send(&mut self, now: Now, to: NodeId, draft: Draft) -> Result<MessageId, SendError> {
-        let Draft { kind, body, source, lifetime } = draft;
+        let Draft { kind, body, source, lifetime, tag } = draft;
         let parcel = Envelope { id: self.random_id(), created: now.wall, kind, topic: None, body };
         check(&parcel)?;
         let id = parcel.id;
         let expires = now.wall.after(lifetime.min(LIFETIME_MAX));
-        let make = |number| Outgoing { number, to, parcel, expires, source };
-        let message = self.outbox.put(to, true, make)?;
+        let placement = tag.map_or(Placement::Fixed, Placement::Movable);
+        let make = |number| Outgoing { number, to, parcel, expires, source, placement };
+        let message = self.outbox.put(now.mono, to, true, make)?;
         self.schedule_expiry(now, &message);
         self.persist(MessageWrite::Outgoing(message));
         self.pump(now);
@@ -219,8 +242,9 @@ impl Messages {
             }
             let lifetime = if keep { limits::LIFETIME } else { LIVE_EVENT_LIFETIME };
             let (parcel, expires) = (parcel.clone(), now.wall.after(lifetime));
-            let make = |number| Outgoing { number, to, parcel, expires, source: None };
-            let Ok(message) = self.outbox.put(to, keep, make) else {
+            let placement = Placement::Fixed;
+            let make = |number| Outgoing { number, to, parcel, expires, source: None, placement };
+            let Ok(message) = self.outbox.put(now.mono, to, keep, make) else {
                 self.stats.refused += 1;
                 continue;
             };
@@ -242,54 +266,23 @@ impl Messages {
         true
     }
 
-    /// Removes read messages from the inbox and returns how many were found.
-    pub fn consume(&mut self, list: &[(NodeId, MessageId)]) -> usize {
-        let mut consumed = 0;
-        for (from, id) in list {
-            if self.inbox.find(*from, *id).is_some_and(Incoming::is_complete)
-                && let Some(message) = self.inbox.remove(*from, *id)
-            {
-                self.persist(MessageWrite::ForgetIncoming(message.number));
-                consumed += 1;
-            }
-        }
-        consumed
-    }
-
-    /// Reports the state of a download to its sender. Returns `false` for an unknown offer.
-    pub fn fetched(
-        &mut self,
-        from: NodeId,
-        id: MessageId,
-        outcome: Result<String, Verdict>,
-    ) -> bool {
-        let Some(message) = self.inbox.find_mut(from, id).filter(|m| !m.is_complete()) else {
-            return false;
-        };
-        let verdict = match outcome {
-            Ok(path) => {
-                message.file = Some(path);
-                let message = message.clone();
-                self.persist(MessageWrite::Incoming(message.clone()));
-                self.remember(from, id, Verdict::Fetched, true);
-                self.stats.received += 1;
-                self.notify(MessageEvent::Arrived(Box::new(message)));
-                Verdict::Fetched
-            }
-            Err(interim @ (Verdict::Full | Verdict::Accepted)) => interim,
-            Err(verdict) => {
-                let number = message.number;
-                self.inbox.remove(from, id);
-                self.persist(MessageWrite::ForgetIncoming(number));
-                self.remember(from, id, verdict, true);
-                verdict
-            }
-        };
-        self.transmit(from, Mail::Receipts(vec![Receipt { id, verdict }]));
-        true
+    /// Gives a message for a tag to another member, unless it may have arrived. Returns whether it
+    /// moved.
+    pub fn redirect(&mut self, now: Now, id: MessageId, to: NodeId) -> bool {
+        let moved = self.outbox.redirect(now.mono, id, to);
+        self.persist_placements();
+        self.pump(now);
+        moved
     }
 
     // ---- queries
+
+    /// Lists the messages that should go to another member, or returns `None` if the outbox has no
+    /// message for a tag.
+    #[must_use]
+    pub fn stranded(&self, now: Now) -> Option<Vec<Stranded>> {
+        self.outbox.has_tagged().then(|| self.outbox.stranded(now.mono))
+    }
 
     /// Iterates over the inbox, oldest first, including pending downloads.
     pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {
@@ -320,15 +313,10 @@ impl Messages {
     fn on_mail(&mut self, now: Now, from: NodeId, mail: Mail, rights: Rights) {
         match mail {
             Mail::Deliver(parcels) => self.on_deliver(now, from, parcels, rights),
-            Mail::Receipts(receipts) => {
-                for (left, verdict) in self.outbox.on_receipts(now, from, &receipts) {
-                    self.on_removed(&left);
-                    match verdict.is_success() {
-                        true => self.succeed(&left),
-                        false => self.fail(&left, verdict.label()),
-                    }
-                }
-            }
+            Mail::Receipts(receipts) => self.on_receipts(now, from, &receipts),
+            Mail::Check(inbox, ids) if rights.trusted => self.on_check(from, inbox, ids),
+            Mail::Taken(inbox, ids) if rights.trusted => self.on_report(now, from, inbox, &ids),
+            Mail::Check(..) | Mail::Taken(..) => {}
             Mail::Topics(list) => {
                 self.outbox.retry_now(from);
                 let list = if rights.trusted && rights.topic { list } else { Vec::new() };
@@ -339,72 +327,25 @@ impl Messages {
         }
     }
 
-    /// Accepts messages in order, stopping at the first refusal.
-    fn on_deliver(&mut self, now: Now, from: NodeId, parcels: Vec<Envelope>, rights: Rights) {
-        let mut receipts = Vec::new();
-        let mut events = Vec::new();
-        for parcel in parcels {
-            let id = parcel.id;
-            let verdict = self.receive(now, from, parcel, rights, &mut events);
-            receipts.push(Receipt { id, verdict });
-            if verdict.is_temporary() {
-                self.stats.refused += 1;
-                break;
+    fn on_receipts(&mut self, now: Now, from: NodeId, receipts: &[Receipt]) {
+        let settled = self.outbox.on_receipts(now, from, receipts);
+        self.persist_placements();
+        if let Some(inbox) = receipts.iter().find_map(|receipt| receipt.inbox) {
+            self.on_inbox(now, from, inbox);
+        }
+        for (left, receipt) in &settled {
+            match receipt.inbox.filter(|_| left.durable && receipt.verdict.is_success()) {
+                Some(inbox) => self.keep_copy(now, left.message.clone(), inbox),
+                None => self.on_removed(left),
             }
         }
-        self.transmit(from, Mail::Receipts(receipts));
-        events.into_iter().for_each(|event| self.notify(event));
-    }
-
-    fn receive(
-        &mut self,
-        now: Now,
-        from: NodeId,
-        parcel: Envelope,
-        rights: Rights,
-        events: &mut Vec<MessageEvent>,
-    ) -> Verdict {
-        let id = parcel.id;
-        if let Err(refused) = rights.of(parcel.kind) {
-            return refused;
-        }
-        let pending = self.inbox.find(from, id).map(|_| Verdict::Accepted);
-        if let Some(verdict) = self.receipts.verdict(from, id).or(pending) {
-            self.stats.duplicates += 1;
-            return verdict;
-        }
-        if let Some(topic) = parcel.topic.as_ref().filter(|topic| !self.topics.keeps(topic)) {
-            let heard = self.topics.listens(topic);
-            self.remember(from, id, Verdict::Accepted, false);
-            if heard {
-                self.stats.received += 1;
-                let message = self.inbox.stamp(now, from, parcel);
-                events.push(MessageEvent::Arrived(Box::new(message)));
+        for (left, Receipt { verdict, .. }) in &settled {
+            if verdict.is_success() {
+                self.succeed(left);
             } else {
-                // The publisher has an outdated subscription list.
-                self.send_topics(from);
+                self.fail(left, verdict.label());
             }
-            return Verdict::Accepted;
         }
-        if let Some(refused) = &mut self.paused {
-            refused.insert(from);
-            return Verdict::Full;
-        }
-        if !self.inbox.has_room(from, &parcel) {
-            return Verdict::Full;
-        }
-        let message = self.inbox.stamp(now, from, parcel);
-        self.persist(MessageWrite::Incoming(message.clone()));
-        self.remember(from, id, Verdict::Accepted, true);
-        self.inbox.insert(message.clone());
-        events.push(match message.is_complete() {
-            true => {
-                self.stats.received += 1;
-                MessageEvent::Arrived(Box::new(message))
-            }
-            false => MessageEvent::Offered { from, id },
-        });
-        Verdict::Accepted
     }
 
     // ---- timers and outputs
@@ -421,11 +362,20 @@ impl Messages {
                 self.sweep_at = self.sweep_at.min(now.mono.after(next.since(now.wall)));
             }
         }
+        self.check_copies(now);
+        self.send_reports(now.mono);
         for peer in self.outbox.due(now.mono) {
             let batch = self.outbox.batch(now, peer);
+            self.persist_placements();
             if !batch.is_empty() {
                 self.transmit(peer, Mail::Deliver(batch));
             }
+        }
+    }
+
+    fn persist_placements(&mut self) {
+        for message in self.outbox.take_changed() {
+            self.persist(MessageWrite::Outgoing(message));
         }
     }
 
@@ -450,16 +400,6 @@ impl Messages {
         if left.durable {
             let (to, id) = (left.message.to, left.message.parcel.id);
             self.notify(MessageEvent::Failed { to, id, why });
-        }
-    }
-
-    fn remember(&mut self, from: NodeId, id: MessageId, verdict: Verdict, durable: bool) {
-        let (seen, forgotten) = self.receipts.put(from, id, verdict);
-        if durable {
-            self.persist(MessageWrite::Seen(seen));
-        }
-        if let Some((from, id)) = forgotten {
-            self.persist(MessageWrite::ForgetSeen(from, id));
         }
     }
 

@@ -3,19 +3,23 @@
 //! Each batch starts with the oldest message and the receiver stops at its first refusal, which
 //! preserves order without sequence numbers. Accepted file offers do not block the queue. Retries
 //! back off from 2 s to 60 s and restart on a new link.
+//!
+//! A message for a tag can move to another member while each of its transmissions, if any, has been
+//! refused for draining. It is saved as fixed before every transmission, so it never reaches two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use homing_base::fleet::TagRef;
 use homing_base::{MessageId, Mono, NodeId, Now, Wall};
 
 use super::limits::{
-    BATCH_BYTES_MAX, BATCH_MAX, LIVE_EVENTS_PEER_MAX, OUTBOX_BYTES_MAX, OUTBOX_MAX,
+    BATCH_BYTES_MAX, BATCH_MAX, LIVE_EVENTS_PEER_MAX, MEMBER_WAIT, OUTBOX_BYTES_MAX, OUTBOX_MAX,
     OUTBOX_PEER_BYTES_MAX, OUTBOX_PEER_MAX, REOFFER_INTERVAL, RETRY_FIRST, RETRY_MAX,
 };
 use super::wire::Receipt;
 use super::wire::cost;
-use crate::io::{Envelope, MessageKind, Outgoing, OutgoingState, Verdict};
+use crate::io::{Envelope, MessageKind, Outgoing, OutgoingState, Placement, Stranded, Verdict};
 
 /// A limit that was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +35,34 @@ pub struct LimitReached {
 struct Entry {
     message: Outgoing,
     durable: bool,
+    /// When it was queued for this peer.
+    since: Mono,
+    /// The tag that it was sent to.
+    tag: Option<TagRef>,
+    /// The transmissions that may have arrived.
+    transmissions: u32,
+}
+
+impl Entry {
+    fn new(now: Mono, message: Outgoing, durable: bool) -> Self {
+        let tag = match &message.placement {
+            Placement::Movable(tag) => Some(tag.clone()),
+            Placement::Fixed | Placement::Delivered(_) => None,
+        };
+        Self { message, durable, since: now, tag, transmissions: 0 }
+    }
+
+    /// Sets the number of transmissions, and returns the message if it has to be saved again.
+    fn set_transmissions(&mut self, transmissions: u32) -> Option<Outgoing> {
+        self.transmissions = transmissions;
+        let tag = self.tag.clone().filter(|_| transmissions == 0);
+        let placement = tag.map_or(Placement::Fixed, Placement::Movable);
+        if placement == self.message.placement {
+            return None;
+        }
+        self.message.placement = placement;
+        Some(self.message.clone())
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -48,6 +80,8 @@ struct PeerQueue {
     retry_at: Option<Mono>,
     attempts: u32,
     refused: Option<Verdict>,
+    /// Whether the last refusal was for draining.
+    draining: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -56,6 +90,8 @@ pub(super) struct Outbox {
     count: usize,
     bytes: usize,
     next_number: u64,
+    /// The messages whose placement has changed and is not saved yet.
+    changed: Vec<Outgoing>,
 }
 
 /// A message that left the outbox.
@@ -66,16 +102,20 @@ pub(super) struct RemovedMessage {
 }
 
 impl Outbox {
-    pub(super) fn restore(&mut self, stored: Vec<Outgoing>) {
-        for message in stored {
-            self.next_number = self.next_number.max(message.number + 1);
-            self.hold(Entry { message, durable: true });
-        }
+    /// Keeps new messages from getting this number or a lower one.
+    pub(super) fn reserve(&mut self, number: u64) {
+        self.next_number = self.next_number.max(number + 1);
+    }
+
+    /// Queues a message that was accepted earlier, in its old position and regardless of limits.
+    pub(super) fn restore(&mut self, now: Mono, message: Outgoing) {
+        self.hold(Entry::new(now, message, true));
     }
 
     /// Queues a message. `durable` is false for non-persistent events.
     pub(super) fn put(
         &mut self,
+        now: Mono,
         to: NodeId,
         durable: bool,
         make: impl FnOnce(u64) -> Outgoing,
@@ -83,7 +123,7 @@ impl Outbox {
         let message = make(self.next_number);
         self.check(to, durable, cost(&message.parcel))?;
         self.next_number += 1;
-        self.hold(Entry { message: message.clone(), durable });
+        self.hold(Entry::new(now, message.clone(), durable));
         Ok(message)
     }
 
@@ -119,7 +159,7 @@ impl Outbox {
 
     fn remove(&mut self, peer: NodeId, number: u64) -> Option<RemovedMessage> {
         let pending = self.peers.get_mut(&peer)?;
-        let Entry { message, durable } = pending.queue.remove(&number)?;
+        let Entry { message, durable, .. } = pending.queue.remove(&number)?;
         let bytes = cost(&message.parcel);
         pending.bytes -= bytes;
         pending.live -= usize::from(!durable);
@@ -134,13 +174,15 @@ impl Outbox {
         Some(RemovedMessage { message, durable })
     }
 
-    /// Schedules all unacknowledged messages for retransmission on a new link.
-    pub(super) fn on_up(&mut self, peer: NodeId) {
+    /// Schedules all unacknowledged messages for retransmission on a new link, at once or at
+    /// `not_before`.
+    pub(super) fn on_up(&mut self, peer: NodeId, not_before: Option<Mono>) {
         let pending = self.peers.entry(peer).or_default();
         pending.up = true;
-        pending.retry_at = None;
+        pending.retry_at = not_before;
         pending.attempts = 0;
         pending.refused = None;
+        pending.draining = false;
         pending.offered.clear();
         pending.in_flight.clear();
     }
@@ -155,13 +197,22 @@ impl Outbox {
         }
     }
 
-    /// Ends the backoff for a peer that last reported a full inbox.
+    /// Ends the wait that [`Outbox::on_up`] was given.
+    pub(super) fn start(&mut self, peer: NodeId) {
+        if let Some(pending) = self.peers.get_mut(&peer)
+            && pending.attempts == 0
+        {
+            pending.retry_at = None;
+        }
+    }
+
+    /// Ends the backoff for a peer that last reported a full inbox, or that it was draining.
     pub(super) fn retry_now(&mut self, peer: NodeId) {
         if let Some(pending) = self.peers.get_mut(&peer)
             && pending.refused == Some(Verdict::Full)
             && pending.in_flight.is_empty()
         {
-            (pending.retry_at, pending.attempts) = (None, 0);
+            (pending.retry_at, pending.attempts, pending.draining) = (None, 0, false);
         }
     }
 
@@ -198,6 +249,11 @@ impl Outbox {
             })
             .collect();
         pending.in_flight = batch.iter().map(|(number, _)| *number).collect();
+        for (number, _) in &batch {
+            if let Some(held) = pending.queue.get_mut(number) {
+                self.changed.extend(held.set_transmissions(held.transmissions.saturating_add(1)));
+            }
+        }
         pending.retry_at = Some(now.mono.after(backoff(pending.attempts)));
         pending.attempts += 1;
         batch.into_iter().map(|(_, parcel)| parcel).collect()
@@ -209,7 +265,7 @@ impl Outbox {
         now: Now,
         peer: NodeId,
         receipts: &[Receipt],
-    ) -> Vec<(RemovedMessage, Verdict)> {
+    ) -> Vec<(RemovedMessage, Receipt)> {
         let Some(pending) = self.peers.get_mut(&peer) else { return Vec::new() };
         let by_id: BTreeMap<MessageId, (u64, bool)> = pending
             .queue
@@ -220,10 +276,18 @@ impl Outbox {
         let mut settled = Vec::new();
         let mut answers = false;
         let mut refused = None;
+        let mut draining = false;
         for receipt in receipts {
             let Some((number, is_file)) = by_id.get(&receipt.id).copied() else { continue };
             answers |= pending.in_flight.contains(&number);
             match receipt.verdict {
+                Verdict::Full if receipt.draining == Some(true) => {
+                    (refused, draining) = (Some(Verdict::Full), true);
+                    if let Some(held) = pending.queue.get_mut(&number) {
+                        let open = held.transmissions.saturating_sub(1);
+                        self.changed.extend(held.set_transmissions(open));
+                    }
+                }
                 Verdict::Full if pending.offered.contains_key(&number) => {
                     pending.no_space.insert(number);
                 }
@@ -232,14 +296,56 @@ impl Outbox {
                     pending.no_space.remove(&number);
                     pending.offered.insert(number, now.mono.after(REOFFER_INTERVAL));
                 }
-                verdict => settled.push((number, verdict)),
+                _ => settled.push((number, *receipt)),
             }
         }
         if answers {
             pending.on_answer(now, refused);
+            pending.draining = draining;
         }
         let left = settled.into_iter();
-        left.filter_map(|(number, verdict)| Some((self.remove(peer, number)?, verdict))).collect()
+        left.filter_map(|(number, receipt)| Some((self.remove(peer, number)?, receipt))).collect()
+    }
+
+    /// Returns the messages that have to be saved again.
+    pub(super) fn take_changed(&mut self) -> Vec<Outgoing> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// Returns whether any message may still go to another member.
+    pub(super) fn has_tagged(&self) -> bool {
+        self.peers.values().flat_map(|pending| pending.queue.values()).any(|e| e.tag.is_some())
+    }
+
+    /// Lists the movable messages whose member is away or draining.
+    pub(super) fn stranded(&self, now: Mono) -> Vec<Stranded> {
+        let mut stranded = Vec::new();
+        for (to, pending) in &self.peers {
+            for Entry { message, since, .. } in pending.queue.values() {
+                if let Placement::Movable(tag) = &message.placement
+                    && (pending.draining || (!pending.up && now.since(*since) >= MEMBER_WAIT))
+                {
+                    stranded.push(Stranded { id: message.parcel.id, to: *to, tag: tag.clone() });
+                }
+            }
+        }
+        stranded
+    }
+
+    /// Moves a movable message to another peer that has room for it, and returns whether it did.
+    pub(super) fn redirect(&mut self, now: Mono, id: MessageId, to: NodeId) -> bool {
+        let movable = self.find(id).filter(|m| matches!(m.placement, Placement::Movable(_)));
+        let Some((from, number)) = movable.map(|m| (m.to, m.number)) else { return false };
+        let Some(RemovedMessage { mut message, .. }) = self.remove(from, number) else {
+            return false;
+        };
+        let moves = to != from && self.check(to, true, cost(&message.parcel)).is_ok();
+        if moves {
+            message.to = to;
+            self.changed.push(message.clone());
+        }
+        self.restore(now, message);
+        moves
     }
 
     pub(super) fn cancel(&mut self, id: MessageId) -> Option<RemovedMessage> {
@@ -266,6 +372,7 @@ impl Outbox {
             Some(pending) if pending.offered.contains_key(&message.number) => {
                 OutgoingState::Fetching
             }
+            Some(pending) if pending.draining => OutgoingState::Draining,
             Some(pending) => pending.refused.map_or(OutgoingState::Sending, OutgoingState::Refused),
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! 1 Deliver [envelope…]     2 Receipts [{id, verdict}…]     3 Topics [{topic, keep}…]
+//! 4 Check inbox [id…]       5 Taken inbox [id…]
 //! ```
 //! There is no sender field because the link authenticates the sender.
 
@@ -10,8 +11,10 @@ use homing_base::cbor::{self, CborError};
 use homing_base::limits::MESSAGE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
-use super::limits::{BATCH_MAX, BODY_BYTES_MAX, FILE_NAME_BYTES_MAX, OVERHEAD_BYTES, TOPICS_MAX};
-use crate::io::{Envelope, FileOffer, MessageKind, Subscription, Verdict};
+use super::limits::{
+    BATCH_MAX, BODY_BYTES_MAX, COPIES_PEER_MAX, FILE_NAME_BYTES_MAX, OVERHEAD_BYTES, TOPICS_MAX,
+};
+use crate::io::{Envelope, FileOffer, InboxId, MessageKind, Subscription, Verdict};
 
 /// A message of the messaging protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
@@ -25,6 +28,14 @@ pub enum Mail {
     /// The sender's complete subscription list, replacing the previous one.
     #[n(3)]
     Topics(#[n(0)] Vec<Subscription>),
+    /// Asks which of the messages that were delivered to this inbox have been taken. Answered by
+    /// [`Mail::Taken`].
+    #[n(4)]
+    Check(#[n(0)] InboxId, #[n(1)] Vec<MessageId>),
+    /// The present inbox, and messages that programs have taken from it. Sent only to a peer that
+    /// has sent [`Mail::Check`].
+    #[n(5)]
+    Taken(#[n(0)] InboxId, #[n(1)] Vec<MessageId>),
 }
 
 /// The receiver's verdict on one message.
@@ -37,6 +48,20 @@ pub struct Receipt {
     /// The delivery outcome.
     #[n(2)]
     pub verdict: Verdict,
+    /// The inbox in which the message is waiting to be taken. Older daemons never name one.
+    #[n(3)]
+    pub inbox: Option<InboxId>,
+    /// Marks [`Verdict::Full`] as the refusal of an agent that is draining.
+    #[n(4)]
+    pub draining: Option<bool>,
+}
+
+impl Receipt {
+    /// Creates a receipt with nothing but a verdict.
+    #[must_use]
+    pub fn new(id: MessageId, verdict: Verdict) -> Self {
+        Self { id, verdict, inbox: None, draining: None }
+    }
 }
 
 /// Encodes a protocol message.
@@ -59,6 +84,7 @@ pub fn decode(bytes: &[u8]) -> Result<Mail, CborError> {
         Mail::Topics(list) => {
             list.len() <= TOPICS_MAX && list.windows(2).all(|w| w[0].topic < w[1].topic)
         }
+        Mail::Check(_, ids) | Mail::Taken(_, ids) => ids.len() <= COPIES_PEER_MAX,
     };
     if sound { Ok(mail) } else { Err(CborError::OutOfBounds) }
 }

@@ -1,8 +1,8 @@
 //! Tests the messaging wire format against `spec/vectors/messages.json`.
 
 use homing_base::{MessageId, Topic, Wall, cbor};
-use homing_core::io::{Envelope, FileOffer, MessageKind, Subscription, Verdict};
-use homing_core::messages::limits::{BATCH_MAX, BODY_BYTES_MAX, TOPICS_MAX};
+use homing_core::io::{Envelope, FileOffer, InboxId, MessageKind, Subscription, Verdict};
+use homing_core::messages::limits::{BATCH_MAX, BODY_BYTES_MAX, COPIES_PEER_MAX, TOPICS_MAX};
 use homing_core::messages::wire::{Mail, Receipt, decode, encode};
 use serde_json::json;
 
@@ -23,7 +23,10 @@ fn offer(name: &str) -> Vec<u8> {
 }
 
 fn mail() -> Vec<(&'static str, Mail)> {
-    let receipt = |verdict| Receipt { id: MessageId([0xa5; 16]), verdict };
+    let receipt = |verdict| Receipt::new(MessageId([0xa5; 16]), verdict);
+    let (inbox, id) = (InboxId(0x0102_0304_0506_0708), MessageId([0xa5; 16]));
+    let unread = Receipt { inbox: Some(inbox), ..receipt(Verdict::Accepted) };
+    let draining = Receipt { draining: Some(true), ..receipt(Verdict::Full) };
     let kept = |name: &str, keep| Subscription { topic: topic(name), keep };
     let two = vec![parcel(MessageKind::Text, b"one"), parcel(MessageKind::Json, b"{\"n\":2}")];
     vec![
@@ -37,6 +40,11 @@ fn mail() -> Vec<(&'static str, Mail)> {
         }),
         ("no topics", Mail::Topics(vec![])),
         ("two topics", Mail::Topics(vec![kept("a", false), kept("b", true)])),
+        ("accepted into an inbox", Mail::Receipts(vec![unread])),
+        ("draining", Mail::Receipts(vec![draining])),
+        ("a check", Mail::Check(inbox, vec![id])),
+        ("nothing taken", Mail::Taken(inbox, vec![])),
+        ("one taken", Mail::Taken(inbox, vec![id])),
     ]
 }
 
@@ -96,6 +104,9 @@ fn oversized_messages_are_refused() {
     assert!(decode(&encode(&Mail::Deliver(vec![long]))).is_err());
     let many = vec![parcel(MessageKind::Text, b"x"); BATCH_MAX + 1];
     assert!(decode(&encode(&Mail::Deliver(many))).is_err());
+    let check = |count| Mail::Check(InboxId(1), vec![MessageId([1; 16]); count]);
+    assert!(decode(&encode(&check(COPIES_PEER_MAX))).is_ok());
+    assert!(decode(&encode(&check(COPIES_PEER_MAX + 1))).is_err());
     let long = parcel(MessageKind::File, &offer(&"x".repeat(256)));
     assert!(decode(&encode(&Mail::Deliver(vec![long]))).is_err());
 }

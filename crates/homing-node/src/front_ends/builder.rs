@@ -503,6 +503,7 @@ fn start_services(node: &Node) {
     };
     task::spawn(files.clone().serve());
     task::spawn(files.download());
+    agent.spawn(crate::roles::tag_messages::redirect(dialer.clone(), shared.message_state.clone()));
     if config.content.serve {
         task::spawn(shared.content.clone().serve());
     }

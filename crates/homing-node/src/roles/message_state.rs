@@ -39,6 +39,8 @@ pub(crate) struct MessageState {
     arrivals: broadcast::Sender<Arc<Incoming>>,
     /// Wakes the download task.
     pub(crate) offered: tokio::sync::Notify,
+    /// Wakes the task that moves messages for a tag to other members.
+    pub(crate) sent_to_tag: tokio::sync::Notify,
     state: Mutex<State>,
 }
 
@@ -61,6 +63,7 @@ impl MessageState {
             agent,
             arrivals: broadcast::Sender::new(ARRIVALS_MAX),
             offered: tokio::sync::Notify::new(),
+            sent_to_tag: tokio::sync::Notify::new(),
             state: Mutex::default(),
         }
     }

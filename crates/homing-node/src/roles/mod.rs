@@ -28,4 +28,5 @@ pub(crate) mod reference_watch;
 #[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]
 pub(crate) mod registry;
 pub mod relay;
+pub(crate) mod tag_messages;
 pub(crate) mod tun;

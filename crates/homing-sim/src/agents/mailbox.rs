@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{MessageId, NodeId, Topic};
-use homing_core::io::{Incoming, MessageWrite, Outgoing, StoredMessages, StoredReceipt};
+use homing_core::io::{InboxId, Incoming, MessageWrite, Outgoing, StoredMessages, StoredReceipt};
 
 /// The outbox, inbox, replies and subscriptions, with a history of arrivals.
 #[derive(Clone, Debug, Default)]
 pub struct Mailbox {
     outgoing: BTreeMap<u64, Outgoing>,
     incoming: BTreeMap<u64, Incoming>,
+    inbox_id: Option<InboxId>,
     seen: BTreeMap<(NodeId, MessageId), StoredReceipt>,
     subscribers: BTreeSet<(NodeId, Topic)>,
     /// Received messages in the order they were stored, including duplicates.
@@ -22,6 +23,7 @@ impl Mailbox {
         match write {
             MessageWrite::Outgoing(message) => _ = self.outgoing.insert(message.number, message),
             MessageWrite::ForgetOutgoing(number) => _ = self.outgoing.remove(&number),
+            MessageWrite::InboxId(id) => self.inbox_id = Some(id),
             MessageWrite::Incoming(message) => {
                 let arrival = (message.from, message.parcel.id);
                 if self.incoming.insert(message.number, message).is_none() {
@@ -42,6 +44,7 @@ impl Mailbox {
     pub(crate) fn stored(&self) -> StoredMessages {
         StoredMessages {
             outgoing: self.outgoing.values().cloned().collect(),
+            inbox_id: self.inbox_id,
             incoming: self.incoming.values().cloned().collect(),
             seen: self.seen.values().copied().collect(),
             subscribers: self.subscribers.iter().cloned().collect(),

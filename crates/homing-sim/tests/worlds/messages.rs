@@ -22,7 +22,7 @@ impl SplitMix {
 }
 
 fn draft(body: Vec<u8>) -> Draft {
-    Draft { kind: MessageKind::Text, body, source: None, lifetime: LIFETIME }
+    Draft { kind: MessageKind::Text, body, source: None, lifetime: LIFETIME, tag: None }
 }
 
 /// Sends a message and returns its ID if it was accepted.
@@ -154,6 +154,21 @@ fn either_side_may_die_between_any_two_outputs() {
         }
         assert!(outputs > 4, "a message has more than {outputs} outputs");
     }
+}
+
+#[test]
+fn unread_messages_follow_an_agent_that_moves_with_only_its_key() {
+    let Two { mut world, a, b, .. } = friends(34, NatKind::PortRestricted, NatKind::Symmetric, 1);
+    let mut unread = Vec::new();
+    for _ in 0..3 {
+        unread.push(send(&mut world, a, b, b"unread".to_vec()).unwrap());
+        assert!(world.run_until(secs(60), |w| arrived(w, w.id(a), b) == unread));
+        world.run_for(secs(5));
+        world.move_to_new_ip(b, NatKind::PortRestricted, MovedState::IdentityOnly);
+        world.run_for(secs(60));
+        assert_delivered(&world, a, b, &unread);
+    }
+    world.holds();
 }
 
 #[test]

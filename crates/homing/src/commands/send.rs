@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("send"))]
 pub(crate) struct SendArgs {
-    /// Name, address or node ID
+    /// Name, address or node ID, or tag:TAG for one member with that tag
     peer: String,
     /// The text, or - for standard input
     #[arg(conflicts_with_all = ["json_body", "file"], required_unless_present_any = ["json_body", "file"])]
@@ -152,6 +152,7 @@ fn explanation(message: &OutboxMessage) -> String {
     let reason = message.why.as_deref().unwrap_or(message.state.as_str());
     let text = match reason {
         "waiting" => "the peer is offline or no longer trusted",
+        "draining" => "the peer is about to stop; the message waits for its successor",
         "sending" => "the peer has not sent a receipt",
         "fetching" if message.fetched_bytes == 0 => {
             "not started; large files wait until the peer runs homing recv"
@@ -180,7 +181,7 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
     let list = client.outbox().await?;
     let names = || list.messages.iter().map(|m| m.id.to_string()).collect();
     session.out.result(&list, names, || {
-        let is_stuck = |state| matches!(state, DeliveryState::Refused | DeliveryState::Fetching);
+        let is_stuck = |m: &OutboxMessage| m.why.is_some() || m.state == DeliveryState::Fetching;
         Table::of(&list.messages)
             .column("ID", |m| m.id)
             .column("TO", |m| m.to.label())
@@ -189,7 +190,7 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
             .column("STATE", |m| m.state.as_str())
             .list("AGE", |m| m.created.map(words::age))
             .optional(&["BYTES", "KIND", "AGE"])
-            .notes(|m| is_stuck(m.state).then(|| explanation(m)))
+            .notes(|m| is_stuck(m).then(|| explanation(m)))
             .render_or("the outbox is empty\n")
     });
     mention_condition(session, "message_failed").await;

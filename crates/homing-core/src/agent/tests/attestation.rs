@@ -50,8 +50,13 @@ fn stream(challenge: &Challenge) -> Command {
 }
 
 fn message(to: u8) -> Command {
-    let draft =
-        Draft { kind: MessageKind::Text, body: b"hi".to_vec(), source: None, lifetime: secs(600) };
+    let draft = Draft {
+        kind: MessageKind::Text,
+        body: b"hi".to_vec(),
+        source: None,
+        lifetime: secs(600),
+        tag: None,
+    };
     Command::Send { peer: PeerRef::NodeId(id(to)), draft }
 }
 

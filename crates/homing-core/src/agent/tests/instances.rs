@@ -252,7 +252,7 @@ fn lost_store() -> World {
 
 fn draft() -> Draft {
     let lifetime = secs(60);
-    Draft { kind: MessageKind::Text, body: b"hello".to_vec(), source: None, lifetime }
+    Draft { kind: MessageKind::Text, body: b"hello".to_vec(), source: None, lifetime, tag: None }
 }
 
 #[test]

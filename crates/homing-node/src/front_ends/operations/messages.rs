@@ -13,25 +13,27 @@ use homing_api::messages::{
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{MessageId, NodeId, Topic};
 use homing_core::io::{
-    Draft, Incoming, MessageCommand, MessageKind, Outgoing, OutgoingState, Subscription,
+    Draft, Incoming, MessageCommand, MessageKind, Outgoing, OutgoingState, PeerRef, Subscription,
 };
 use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
 use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Answer, Command};
 
 use crate::composers::node::Node;
-use crate::handles::agent::{expect_answer, peer_ref};
+use crate::handles::agent::{expect_answer, peer_ref, tag_ref};
 use crate::roles::message_state::{Follower, InboxFilter};
+use crate::roles::tag_messages::choose_recipient;
 
 /// The maximum number of messages per acknowledgement.
 const ACK_MAX: usize = 1_024;
 
 impl Node {
-    /// Queues a message for a trusted peer and returns once it is on disk.
+    /// Queues a message for a trusted peer, or for one member with a tag, and returns once it is on
+    /// disk.
     ///
     /// # Errors
     /// `usage` for an oversized body or unreadable file, `peer_not_trusted`, `scope_denied`,
-    /// `disk_full`, or `limit_reached` if the outbox is full.
+    /// `disk_full`, or `limit_reached` if the outbox is full. A tag fails if no replica runs.
     pub async fn send_message(&self, mut request: SendRequest) -> Result<Sent, ApiError> {
         let json = request.json.take().map(|json| json.to_string().parse()).transpose();
         let json = json.map_err(|error: serde_json::Error| {
@@ -54,7 +56,11 @@ impl Node {
             let message = "the expiry must be greater than zero and at most 30 days";
             return Err(ApiError::new(Code::Usage, message));
         }
-        let reference = peer_ref(&peer)?;
+        let tag = tag_ref(&peer)?;
+        if tag.is_none() {
+            // A mistake in the name is reported before a large file is hashed.
+            peer_ref(&peer)?;
+        }
         let (kind, body, source) = match (text, json, file) {
             (Some(text), None, None) => (MessageKind::Text, text.into_bytes(), None),
             (None, Some(json), None) => (MessageKind::Json, json.to_string().into_bytes(), None),
@@ -67,9 +73,17 @@ impl Node {
                     .why("exactly one of them must be given"));
             }
         };
-        let draft = Draft { kind, body, source, lifetime };
+        let reference = match &tag {
+            Some(tag) => PeerRef::NodeId(choose_recipient(&self.shared.dialer, tag, None).await?),
+            None => peer_ref(&peer)?,
+        };
+        let has_tag = tag.is_some();
+        let draft = Draft { kind, body, source, lifetime, tag };
         let answer = self.command(&peer, Command::Send { peer: reference, draft }).await?;
         expect_answer!(Answer::Sent { peer, id } = answer);
+        if has_tag {
+            self.shared.message_state.sent_to_tag.notify_one();
+        }
         Ok(Sent { schema: Schema::new(), id, to: self.summary(peer).await? })
     }
 
@@ -131,6 +145,7 @@ impl Node {
             OutgoingState::Waiting => (DeliveryState::Waiting, None),
             OutgoingState::Sending => (DeliveryState::Sending, None),
             OutgoingState::Refused(verdict) => (DeliveryState::Refused, Some(verdict.label())),
+            OutgoingState::Draining => (DeliveryState::Waiting, Some("draining")),
             OutgoingState::Fetching => (DeliveryState::Fetching, None),
             OutgoingState::NoSpace => (DeliveryState::Refused, Some("disk_full")),
         };

@@ -1,15 +1,19 @@
 //! Tables for the outbox, inbox, receipts and subscriptions.
 //!
-//! Messages are stored in wire format and validated again when loaded.
+//! Messages are stored in wire format and validated again when loaded. The ID of the inbox and the
+//! placement of an outgoing message are rows of `meta`, so older versions can open the file. They
+//! take a copy for an undelivered message, which its recipient then discards as a duplicate.
 
 use homing_base::{MessageId, NodeId, Wall, cbor};
 use homing_core::io::{
-    Envelope, FileSource, Incoming, MessageWrite, Outgoing, StoredMessages, StoredReceipt, Verdict,
+    Envelope, FileSource, InboxId, Incoming, MessageWrite, Outgoing, Placement, StoredMessages,
+    StoredReceipt, Verdict,
 };
 use homing_core::messages::limits::BATCH_BYTES_MAX;
 use homing_core::messages::wire::is_well_formed;
 use rusqlite::{Connection, Row, Transaction, params};
 
+use super::schema::{meta, set_meta};
 use super::sql::{id_of, number_of, rows, run, signed};
 
 pub(super) const TABLES: &str = "
@@ -26,13 +30,19 @@ CREATE TABLE seen (number INTEGER PRIMARY KEY, node_id BLOB NOT NULL, id BLOB NO
 CREATE TABLE subscribers (node_id BLOB NOT NULL, topic TEXT NOT NULL, PRIMARY KEY (node_id, topic)) WITHOUT ROWID;
 ";
 
+const INBOX_ID: &str = "inbox_id";
+
 pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Result<()> {
     let forget = |table: &str, number: u64| {
         run(t, &format!("DELETE FROM {table} WHERE number = ?1"), params![signed(number)])
     };
     match write {
         MessageWrite::Outgoing(message) => put_outgoing(t, message),
-        MessageWrite::ForgetOutgoing(number) => forget("outbox", *number),
+        MessageWrite::ForgetOutgoing(number) => {
+            forget("outbox", *number)?;
+            forget_placement(t, *number)
+        }
+        MessageWrite::InboxId(id) => set_meta(t, INBOX_ID, &id.0.to_string()),
         MessageWrite::Incoming(Incoming { number, from, received, file, parcel }) => run(
             t,
             "INSERT OR REPLACE INTO inbox VALUES (?1, ?2, ?3, ?4, ?5)",
@@ -59,6 +69,12 @@ pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Resu
 }
 
 fn put_outgoing(t: &Transaction<'_>, message: &Outgoing) -> rusqlite::Result<()> {
+    let (id, key) = (message.parcel.id, placement_key(message.number));
+    match &message.placement {
+        Placement::Fixed => forget_placement(t, message.number)?,
+        Placement::Movable(tag) => set_meta(t, &key, &format!("{id} movable {tag}"))?,
+        Placement::Delivered(inbox) => set_meta(t, &key, &format!("{id} delivered {}", inbox.0))?,
+    }
     let source = message.source.as_ref();
     run(
         t,
@@ -74,11 +90,30 @@ fn put_outgoing(t: &Transaction<'_>, message: &Outgoing) -> rusqlite::Result<()>
     )
 }
 
+fn placement_key(number: u64) -> String {
+    format!("placement {number}")
+}
+
+fn forget_placement(t: &Transaction<'_>, number: u64) -> rusqlite::Result<()> {
+    run(t, "DELETE FROM meta WHERE key = ?1", params![placement_key(number)])
+}
+
+/// Parses a placement, unless an older version has given its number to another message.
+fn placement_of(text: &str, id: MessageId) -> Option<Placement> {
+    let (owner, rest) = text.split_once(' ')?;
+    match rest.split_once(' ').filter(|_| owner.parse::<MessageId>() == Ok(id))? {
+        ("movable", tag) => tag.parse().ok().map(Placement::Movable),
+        ("delivered", inbox) => inbox.parse().ok().map(InboxId).map(Placement::Delivered),
+        _ => None,
+    }
+}
+
 pub(super) fn load(
     connection: &Connection,
     damaged: &mut usize,
 ) -> rusqlite::Result<StoredMessages> {
-    let sql = "SELECT number, node_id, expires, path, modified_ns, parcel FROM outbox";
+    let sql = "SELECT number, node_id, expires, path, modified_ns, parcel, value FROM outbox
+        LEFT JOIN meta ON meta.key = 'placement ' || outbox.number ORDER BY number";
     let outgoing = rows(connection, sql, damaged, outgoing_of)?;
     let sql = "SELECT number, node_id, received, file, parcel FROM inbox";
     let incoming = rows(connection, sql, damaged, |row| {
@@ -96,19 +131,23 @@ pub(super) fn load(
         let topic: String = row.get(1).ok()?;
         Some((id_of(row, 0)?, topic.parse().ok()?))
     })?;
-    Ok(StoredMessages { outgoing, incoming, seen, subscribers })
+    let inbox_id = meta(connection, INBOX_ID)?.and_then(|text| text.parse().ok()).map(InboxId);
+    Ok(StoredMessages { outgoing, inbox_id, incoming, seen, subscribers })
 }
 
 fn outgoing_of(row: &Row<'_>) -> Option<Outgoing> {
     let path: Option<String> = row.get(3).ok()?;
     let modified_ns: Option<i64> = row.get(4).ok()?;
     let source = path.zip(modified_ns);
+    let parcel = parcel_of(row, 5)?;
+    let placement = row.get::<_, String>(6).ok().and_then(|text| placement_of(&text, parcel.id));
     Some(Outgoing {
         number: number_of(row, 0)?,
         to: id_of(row, 1)?,
         expires: Wall(number_of(row, 2)?),
         source: source.map(|(path, modified_ns)| FileSource { path, modified_ns }),
-        parcel: parcel_of(row, 5)?,
+        parcel,
+        placement: placement.unwrap_or(Placement::Fixed),
     })
 }
 
@@ -124,4 +163,46 @@ fn parcel_of(row: &Row<'_>, column: usize) -> Option<Envelope> {
     let bytes: Vec<u8> = row.get(column).ok()?;
     let parcel: Envelope = cbor::decode(&bytes, BATCH_BYTES_MAX).ok()?;
     is_well_formed(&parcel).then_some(parcel)
+}
+
+#[cfg(test)]
+mod tests {
+    use homing_core::io::MessageKind;
+
+    use super::*;
+
+    fn message(number: u64, placement: Placement) -> Outgoing {
+        let (id, kind) = (MessageId([number as u8; 16]), MessageKind::Text);
+        let parcel = Envelope { id, created: Wall(1), kind, topic: None, body: b"hi".to_vec() };
+        Outgoing { number, to: NodeId([7; 32]), parcel, expires: Wall(2), source: None, placement }
+    }
+
+    #[test]
+    fn placements_are_read_back_unless_an_older_version_has_reused_their_number() {
+        let mut connection = Connection::open_in_memory().unwrap();
+        super::super::schema::prepare(&mut connection, "memory".as_ref()).unwrap();
+        let t = connection.transaction().unwrap();
+        let mut outgoing = vec![
+            message(0, Placement::Fixed),
+            message(1, Placement::Movable("tag:worker.research".parse().unwrap())),
+            message(2, Placement::Delivered(InboxId(u64::MAX))),
+        ];
+        for number in 0..4 {
+            let copy = message(number, Placement::Delivered(InboxId(5)));
+            write(&t, &MessageWrite::Outgoing(copy)).unwrap();
+        }
+        write(&t, &MessageWrite::ForgetOutgoing(3)).unwrap();
+        write(&t, &MessageWrite::InboxId(InboxId(9))).unwrap();
+        for message in &outgoing {
+            write(&t, &MessageWrite::Outgoing(message.clone())).unwrap();
+        }
+        let stored = load(&t, &mut 0).unwrap();
+        assert_eq!((&stored.outgoing, stored.inbox_id), (&outgoing, Some(InboxId(9))));
+        assert_eq!(meta(&t, &placement_key(3)).unwrap(), None);
+
+        outgoing[2] = Outgoing { number: 2, ..message(8, Placement::Fixed) };
+        let parcel = cbor::encode(&outgoing[2].parcel);
+        t.execute("UPDATE outbox SET parcel = ?1 WHERE number = 2", params![parcel]).unwrap();
+        assert_eq!(load(&t, &mut 0).unwrap().outgoing, outgoing);
+    }
 }

@@ -235,6 +235,7 @@ fn row(write: &Write) -> Option<String> {
         Write::ForgetGossip(peer) => format!("gossip {peer}"),
         Write::Message(M::Outgoing(message)) => format!("outbox {}", message.number),
         Write::Message(M::ForgetOutgoing(number)) => format!("outbox {number}"),
+        Write::Message(M::InboxId(_)) => "inbox id".to_owned(),
         Write::Message(M::Incoming(message)) => format!("inbox {}", message.number),
         Write::Message(M::ForgetIncoming(number)) => format!("inbox {number}"),
         Write::Message(M::Seen(seen)) => format!("seen {} {}", seen.from, seen.id),

@@ -7,6 +7,7 @@ mod invitations;
 mod keys;
 mod losses;
 mod members;
+mod messages;
 mod names;
 mod policy;
 mod relays;

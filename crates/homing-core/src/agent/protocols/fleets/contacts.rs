@@ -219,7 +219,7 @@ pub(crate) fn wanted_members(state: &State) -> Vec<NodeId> {
     }
     let mut wanted: Vec<NodeId> = machine.counters().collect();
     wanted.extend(in_use.iter().filter(|peer| state.fleets.is_contact(**peer)));
-    let recipients: BTreeSet<NodeId> = state.mail.machine.outbox().map(|(m, _)| m.to).collect();
+    let recipients = state.mail.wanted_links();
     let recipients = recipients.into_iter().filter(|peer| state.access(now, *peer).is_member());
     wanted.extend(recipients.take(MAIL_LINKS_MAX));
     let subscribes = !state.mail.machine.subscriptions().is_empty();

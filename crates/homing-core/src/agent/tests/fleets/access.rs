@@ -85,8 +85,13 @@ fn a_narrower_pairwise_grant_wins() {
 fn a_message_waits_for_a_member_that_is_away() {
     let (mut fleet, ..) = Fleet::new(member);
     fleet.world.kill(DB);
-    let draft =
-        Draft { kind: MessageKind::Text, body: b"hi".to_vec(), source: None, lifetime: secs(600) };
+    let draft = Draft {
+        kind: MessageKind::Text,
+        body: b"hi".to_vec(),
+        source: None,
+        lifetime: secs(600),
+        tag: None,
+    };
     fleet.world.command(WORKER, Command::Send { peer: name("postgres"), draft }).unwrap();
     fleet.world.run_for(secs(60));
     fleet.start(DB, "postgres");

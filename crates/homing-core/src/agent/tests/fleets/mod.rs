@@ -5,6 +5,7 @@ mod handshakes;
 mod idle;
 mod lifecycle;
 mod link_changes;
+mod messages;
 mod names;
 mod peering;
 mod relays;

@@ -1,5 +1,8 @@
 //! Tests with two state machines joined by a simulated link.
 
+mod losses;
+mod replicas;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -23,12 +26,12 @@ fn at(seconds: u64) -> Now {
 
 fn draft(text: &str) -> Draft {
     let body = text.as_bytes().to_vec();
-    Draft { kind: MessageKind::Text, body, source: None, lifetime: LIFETIME }
+    Draft { kind: MessageKind::Text, body, source: None, lifetime: LIFETIME, tag: None }
 }
 
 fn file(size: u64) -> Draft {
     let offer = FileOffer { name: "x".into(), size, sha256: [7; 32] };
-    Draft { kind: MessageKind::File, body: cbor::encode(&offer), source: None, lifetime: LIFETIME }
+    Draft { kind: MessageKind::File, body: cbor::encode(&offer), ..draft("") }
 }
 
 fn topic(text: &str) -> Topic {
@@ -39,6 +42,9 @@ fn topic(text: &str) -> Topic {
 struct Pair {
     now: Now,
     ends: [Messages; 2],
+    disks: [StoredMessages; 2],
+    /// How often each side has restarted.
+    runs: [u8; 2],
     wire: VecDeque<(usize, Mail)>,
     events: [Vec<MessageEvent>; 2],
     rights: Rights,
@@ -51,6 +57,8 @@ impl Pair {
         let mut pair = Self {
             now: at(0),
             ends: [end(0), end(1)],
+            disks: Default::default(),
+            runs: [0; 2],
             wire: VecDeque::new(),
             events: [Vec::new(), Vec::new()],
             rights: ALL,
@@ -61,12 +69,16 @@ impl Pair {
     }
 
     fn link(&mut self) {
+        self.connect();
+        self.settle();
+    }
+
+    fn connect(&mut self) {
         for side in [0, 1] {
             let peer = id(1 - side as u8);
-            let instance = InstanceId([9; 32]);
+            let instance = InstanceId([self.runs[1 - side]; 32]);
             self.ends[side].handle(self.now, MessagesInput::PeerUp { peer, instance });
         }
-        self.settle();
     }
 
     fn send(&mut self, draft: Draft) -> Result<MessageId, SendError> {
@@ -75,26 +87,45 @@ impl Pair {
         sent
     }
 
-    /// Delivers messages until both sides are idle.
-    fn settle(&mut self) {
-        loop {
-            for side in [0, 1] {
-                while let Some(output) = self.ends[side].poll_output() {
-                    match output {
-                        MessagesOutput::Persist(_) => {}
-                        MessagesOutput::Send { mail, .. } => self.wire.push_back((side, mail)),
-                        MessagesOutput::Notify(event) => self.events[side].push(event),
-                    }
-                }
+    /// Kills one side and starts it from its disk. What was on the wire is lost.
+    fn restart(&mut self, side: usize) {
+        let (me, stored) = (id(side as u8), self.disks[side].clone());
+        self.runs[side] += 1;
+        let mut seed = [side as u8; 32];
+        seed[0] = self.runs[side] + 1;
+        self.ends[side] = Messages::new(me, seed, stored, self.now);
+        self.ends[1 - side].handle(self.now, MessagesInput::PeerDown { peer: me });
+        self.perform(1 - side);
+        self.wire.clear();
+    }
+
+    fn perform(&mut self, side: usize) {
+        while let Some(output) = self.ends[side].poll_output() {
+            match output {
+                MessagesOutput::Persist(write) => self.disks[side].apply(write),
+                MessagesOutput::Send { mail, .. } => self.wire.push_back((side, mail)),
+                MessagesOutput::Notify(event) => self.events[side].push(event),
+                MessagesOutput::Call(_) => {}
             }
-            let Some((side, mail)) = self.wire.pop_front() else { return };
-            if self.cut {
-                continue;
-            }
+        }
+    }
+
+    /// Delivers the next message on the wire, and returns whether there was one.
+    fn step(&mut self) -> bool {
+        self.perform(0);
+        self.perform(1);
+        let Some((side, mail)) = self.wire.pop_front() else { return false };
+        if !self.cut {
             let mail = wire::decode(&wire::encode(&mail)).expect("own mail decodes");
             let input = MessagesInput::Mail { from: id(side as u8), mail, rights: self.rights };
             self.ends[1 - side].handle(self.now, input);
         }
+        true
+    }
+
+    /// Delivers messages until both sides are idle.
+    fn settle(&mut self) {
+        while self.step() {}
     }
 
     fn wait(&mut self, seconds: u64) {
@@ -123,7 +154,7 @@ impl Pair {
 
     fn read_all(&mut self) -> usize {
         let all: Vec<_> = self.ends[1].inbox().map(|m| (m.from, m.parcel.id)).collect();
-        let consumed = self.ends[1].consume(&all);
+        let consumed = self.ends[1].consume(self.now, &all);
         self.settle();
         consumed
     }

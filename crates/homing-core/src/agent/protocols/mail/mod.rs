@@ -1,7 +1,9 @@
 //! Connects [`crate::messages`] to the agent.
 //!
 //! A sender needs access to the receiver's service `message`, and a subscriber to the publisher's
-//! `topic`.
+//! `topic`. `calls` gets the links that copies of delivered messages need.
+
+mod calls;
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -27,12 +29,13 @@ pub(crate) struct MailState {
     pub machine: Messages,
     /// The peers that the protocol considers connected.
     up: BTreeMap<NodeId, (LinkId, InstanceId)>,
+    calls: calls::Calls,
 }
 
 impl MailState {
     pub(crate) fn new(Setup { now, me, stored, rng, .. }: &mut Setup<'_>) -> Self {
         let machine = Messages::new(*me, rng.bytes(), take(&mut stored.messages), *now);
-        Self { machine, up: BTreeMap::new() }
+        Self { machine, up: BTreeMap::new(), calls: calls::Calls::default() }
     }
 }
 
@@ -52,6 +55,12 @@ impl Part for Context<'_, MailState> {
                     self.pump();
                 }
             }
+            Change::RecordAccepted { record, .. } => self.on_record(record.node_id()),
+            Change::StopRequested => {
+                let now = self.now.mono;
+                self.own().machine.flush_reports(now);
+                self.pump();
+            }
             _ => {}
         }
     }
@@ -70,14 +79,17 @@ impl Part for Context<'_, MailState> {
             self.feed(MessagesInput::PeerUp { peer: *peer, instance: place.1 });
         }
         self.own().up = up;
-        if self.next_wakeup().is_some_and(|at| at <= self.now.mono) {
+        self.follow_draining();
+        if self.mail.machine.next_wakeup().is_some_and(|at| at <= self.now.mono) {
             self.feed(MessagesInput::Wakeup);
         }
         self.pump();
+        self.review_calls();
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        self.mail.machine.next_wakeup().filter(|_| self.is_active())
+        let all = [self.mail.machine.next_wakeup(), self.mail.calls_deadline()];
+        all.into_iter().flatten().min().filter(|_| self.is_active())
     }
 }
 
@@ -125,6 +137,11 @@ impl Context<'_, MailState> {
         self.own().machine.handle(now, input);
     }
 
+    fn follow_draining(&mut self) {
+        let draining = self.availability.is_draining();
+        self.own().machine.set_draining(draining);
+    }
+
     /// Returns the best link to an admitted peer, with the peer's instance.
     fn link(&self, peer: NodeId) -> Option<(LinkId, InstanceId)> {
         let link = self.is_admitted(peer).then(|| self.connections.usable_link(peer))??;
@@ -149,7 +166,7 @@ impl Context<'_, MailState> {
         if let Mail::Deliver(parcels) = mail
             && let Some(first) = parcels.first()
         {
-            let receipts = Mail::Receipts(vec![Receipt { id: first.id, verdict }]);
+            let receipts = Mail::Receipts(vec![Receipt::new(first.id, verdict)]);
             self.send(link, Message::Mail(wire::encode(&receipts)));
         }
     }
@@ -171,7 +188,11 @@ impl Context<'_, MailState> {
         let full = |full: LimitReached| failure(SendError::Full(full));
         let answer = match command {
             MessageCommand::Cancel(id) => Ok(done(messages.cancel(id))),
-            MessageCommand::Consume(list) => Ok(done(messages.consume(&list) > 0)),
+            MessageCommand::Consume(list) => Ok(done(messages.consume(now, &list) > 0)),
+            MessageCommand::Redirect { id, to } => {
+                self.access(now, to).outgoing(&built_in(Service::MESSAGE)).check()?;
+                Ok(done(self.own().machine.redirect(now, id, to)))
+            }
             MessageCommand::Fetched { from, id, outcome } => {
                 Ok(done(messages.fetched(from, id, outcome)))
             }
@@ -222,7 +243,8 @@ impl Context<'_, MailState> {
                         && self.may_deliver(link, &mail)
                     {
                         let message = Message::Mail(wire::encode(&mail));
-                        if matches!(mail, Mail::Deliver(_)) {
+                        // A report has no answer, but the sender must get it over a link that works.
+                        if matches!(mail, Mail::Deliver(_) | Mail::Check(..) | Mail::Taken(..)) {
                             self.send_request(link, message);
                         } else {
                             self.send(link, message);
@@ -233,6 +255,7 @@ impl Context<'_, MailState> {
                     self.persist(take(&mut batch));
                     self.notify(Event::Message(event));
                 }
+                MessagesOutput::Call(peer) => self.call(peer),
             }
         }
         self.persist(batch);
