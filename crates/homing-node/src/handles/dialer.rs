@@ -9,7 +9,6 @@ use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 
 use crate::handles::agent::{AgentHandle, expect_answer, peer_ref, tag_ref};
 use crate::handles::attestation::wait::Exchanges;
@@ -100,7 +99,8 @@ impl Dialer {
         if let Some(tag) = tag_ref(peer)? {
             return Box::pin(self.connect_to_tag(&tag, service, limit)).await;
         }
-        let (ends, mut pause) = (Instant::now() + limit.with_successor(), SUCCESSOR_PAUSES.0);
+        let (ends, mut pause) =
+            (self.agent.clock.mono().after(limit.with_successor()), SUCCESSOR_PAUSES.0);
         let mut explained = None;
         loop {
             let error = match self.attempt(peer, service, limit).await {
@@ -109,7 +109,7 @@ impl Dialer {
             };
             // A draining peer's refusal can overtake its notice.
             let is_draining = error == problem::draining(peer);
-            let left = ends.saturating_duration_since(Instant::now() + pause);
+            let left = ends.since(self.agent.clock.mono().after(pause));
             if left <= 2 * CORE_AHEAD {
                 // The last attempt may have had too little time to find the reason.
                 return Err(explained.filter(|_| error.code == Code::Timeout).unwrap_or(error));
