@@ -85,6 +85,7 @@ func protocolOf(opts []StreamOption) (protocol Protocol, err error) {
 }
 
 // Dial connects to a service of a trusted peer. The result is a [*Conn].
+// The peer "tag:TAG" means any member with that tag, and [Conn.Peer] says which one was chosen.
 func (c *Client) Dial(
 	ctx context.Context, peer, service string, opts ...StreamOption,
 ) (net.Conn, error) {
@@ -116,10 +117,7 @@ func (c *Client) ContextDialer(
 	service string, opts ...StreamOption,
 ) func(ctx context.Context, peer string) (net.Conn, error) {
 	return func(ctx context.Context, peer string) (net.Conn, error) {
-		if host, _, err := net.SplitHostPort(peer); err == nil {
-			peer = host
-		}
-		return c.Dial(ctx, strings.TrimSuffix(peer, zone), service, opts...)
+		return c.Dial(ctx, strings.TrimSuffix(withoutPort(peer), zone), service, opts...)
 	}
 }
 

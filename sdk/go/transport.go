@@ -20,17 +20,20 @@ var streamNetworks = []string{"tcp", "tcp4", "tcp6", "homing", ""}
 //	http://PEER.agent.internal/path          the service "http"
 //	http://PEER.agent.internal:8080/path     the service "8080"
 //	http://SERVICE.PEER.agent.internal/path
+//	http://SERVICE.TAG[.FLEET].tag.agent.internal/path    any member with that tag
 //	agent://PEER/SERVICE/path
 //	http://[ADDRESS]:8080/path
 //
 // PEER can be NAME.FLEET, which takes precedence over SERVICE.PEER.
 // The scheme https means the same as http, because the tunnel is encrypted and authenticated.
 // When a name passes to another agent, pooled connections follow it.
+// Each request to a tag goes to a newly chosen member, unless it belongs to an MCP session.
+// A tag needs the scheme http or agent.
 func (c *Client) Transport() *http.Transport {
 	known := &holders{client: c, hosts: map[string]*holder{}}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		peer, conn, err := c.dialHost(ctx, network, address)
-		if err == nil {
+		if err == nil && !strings.HasPrefix(peer, tagPrefix) {
 			known.add((&url.URL{Host: address}).Hostname(), peer, conn.(*Conn))
 		}
 		return conn, err
@@ -43,12 +46,16 @@ func (c *Client) Transport() *http.Transport {
 	}
 	// This is the only hook that runs before a request takes a connection from the pool.
 	transport.Proxy = func(request *http.Request) (*url.URL, error) {
+		if err := c.checkTagScheme(request); err != nil {
+			return nil, err
+		}
 		if known.hasStale(request.Context(), request.URL.Hostname()) {
 			transport.CloseIdleConnections()
 		}
 		return nil, nil
 	}
 	transport.RegisterProtocol("agent", agentScheme{transport})
+	transport.RegisterProtocol("http", &tagHosts{next: transport, sessions: map[mcpSession]*sessionHost{}})
 	return transport
 }
 
@@ -89,6 +96,9 @@ func parseHost(address string, isFleet func(string) bool) (peer, service string)
 	}
 	name, isAgent := strings.CutSuffix(host, zone)
 	switch labels := strings.Split(name, "."); {
+	case isAgent && labels[len(labels)-1] == "tag" &&
+		(len(labels) == 4 || len(labels) == 3 && !isFleet("tag")):
+		return tagPrefix + strings.Join(labels[1:len(labels)-1], "."), labels[0]
 	case !isAgent || len(labels) > 3:
 		return "", ""
 	case len(labels) == 1, len(labels) == 2 && isFleet(labels[1]):

@@ -59,6 +59,22 @@ def test_both_url_forms_name_the_same_route(rng: random.Random) -> None:
             assert (each.peer, each.service, each.target) == (peer.strip("[]"), service, target)
 
 
+@pytest.mark.parametrize("tag", ["gpu", "gpu.lab"])
+def test_a_tag_has_a_host_form(tag: str) -> None:
+    first = route(f"agent://tag:{tag}/web/a?b")
+    assert (first.host, first.as_member) == (f"web.{tag}.tag.agent.internal", None)
+    for each in first, route(first.url), route(f"http://{first.host}/a?b"):
+        assert (each.peer, each.service, each.target) == (f"tag:{tag}", "web", "/a?b")
+
+
+def test_the_name_tag_still_serves_an_agent_or_a_fleet() -> None:
+    assert route("agent://tag:8080/").url == "agent://tag/8080/"
+    assert route("http://web.tag.agent.internal").peer == "tag"
+    member = route("http://web.db.tag.agent.internal").as_member
+    assert member
+    assert (member.peer, member.service) == ("db.tag", "web")
+
+
 def test_a_card_request_without_a_service_goes_to_a2a() -> None:
     assert route("agent://b/.well-known/agent.json").url == "agent://b/a2a/.well-known/agent.json"
 

@@ -19,6 +19,7 @@ from ._api import get
 from ._extras import requiring
 from ._holders import Holders
 from ._operations.base import Operations
+from ._replicas import MEMBER_SECONDS, Sessions
 from ._tasks import within
 from ._tunnel import SocketStream, Tunnel
 from ._urls import PATTERNS, Route, route
@@ -96,13 +97,18 @@ def _raising(on_error: type[Exception], on_timeout: type[Exception]) -> Iterator
 
 
 async def disambiguate(tunnel: Tunnel, where: Route) -> Route:
-    """Reads `A.B.agent.internal` as a member if B is a fleet, as the gateway does."""
+    """Reads a host that ends in `A.B` as a member if B is a fleet, as the gateway does."""
     if where.as_member:
         with contextlib.suppress(errors.Usage):  # The daemon predates fleets.
             fleets = (await tunnel.api.call(get("/v1/fleets")))["fleets"]
-            if any(fleet["name"] == where.peer for fleet in fleets):
+            if any(fleet["name"] == where.as_member.peer.rpartition(".")[2] for fleet in fleets):
                 return where.as_member
     return dataclasses.replace(where, as_member=None)
+
+
+def settled(where: Route, stream: SocketStream) -> Route:
+    """Replaces a tag by the member that `stream` has reached, for a client with state there."""
+    return dataclasses.replace(where, peer=stream.peer.node_id) if where.is_tag else where
 
 
 class _NetworkStream(httpcore.AsyncNetworkStream):
@@ -185,6 +191,7 @@ class Transport:
         )
         self._pools: dict[Tunnel, httpcore.AsyncConnectionPool] = {}
         self._holders = Holders()
+        self._sessions = Sessions()
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:
@@ -202,22 +209,26 @@ class Transport:
             generation = await _connecting(
                 self._holders.generation(tunnel.api, where.peer), timeout
             )
+            send = self._send_to_tag if where.is_tag else self._send
             try:
-                response = await self._send(request, content, where, generation)
+                response = await send(request, content, where, generation)
             except (httpcore.ReadError, httpcore.RemoteProtocolError):
                 # A pooled stream may predate a restart (RFC 9112, section 9.3.1).
                 has_body = {"content-length", "transfer-encoding"} & request.headers.keys()
                 if has_body or request.method not in ("GET", "HEAD", "OPTIONS"):
                     raise
-                response = await self._send(request, content, where, generation)
+                response = await send(request, content, where, generation)
         peer = response.extensions["network_stream"].get_extra_info("peer")
-        self._holders.note(where.peer, peer.node_id)
+        if not where.is_tag:
+            self._holders.note(where.peer, peer.node_id)
         result = library.Response(
             response.status,
             headers=response.headers,
             stream=combine(_Body, library.AsyncByteStream)(response, library, tunnel),
             extensions={**response.extensions, "peer": peer},
         )
+        if where.is_tag:
+            self._sessions.note(where, result.headers, peer.node_id)
         if request.url.scheme == "agent" and (location := result.headers.get("location")):
             result.headers["location"] = where.resolve(location)
         return result
@@ -241,14 +252,37 @@ class Transport:
     async def _route(self, request: Any) -> Route:
         return await disambiguate(self._client._tunnel, self._router(str(request.url)))
 
-    async def _send(
+    async def _send_to_tag(
         self, request: Any, content: AsyncIterable[bytes], where: Route, generation: int
     ) -> httpcore.Response:
+        """Sends a request to the member that has its MCP session, or else to any member."""
+        if member := self._sessions.member(where, request.headers):
+            # If the member is gone, nothing was sent. Another answers 404, which ends the session.
+            with contextlib.suppress(httpcore.ConnectError, httpcore.ConnectTimeout):
+                return await self._send(request, content, where, generation, member)
+        return await self._send(request, content, where, generation)
+
+    async def _send(
+        self,
+        request: Any,
+        content: AsyncIterable[bytes],
+        where: Route,
+        generation: int,
+        member: str | None = None,
+    ) -> httpcore.Response:
         headers = request.headers.copy()
+        extensions = request.extensions
+        if member:
+            timeouts = extensions.get("timeout", {})
+            connect = min(timeouts.get("connect") or MEMBER_SECONDS, MEMBER_SECONDS)
+            extensions = {**extensions, "timeout": {**timeouts, "connect": connect}}
+        elif where.is_tag and "upgrade" not in headers:
+            # The daemon chooses a member for each stream, so a stream carries one request.
+            headers["connection"] = "close"
         if request.url.scheme == "agent":
             headers["host"] = where.host
         # The pool keeps connections by host, so a name's new holder gets new ones.
-        host = f"{where.service}/{where.peer}/{generation}"
+        host = f"{where.service}/{member or where.peer}/{generation}"
         url = httpcore.URL(scheme="http", host=host, target=where.target)
         return await self._pool.handle_async_request(
             httpcore.Request(
@@ -256,7 +290,7 @@ class Transport:
                 url,
                 headers=headers.raw,
                 content=content,
-                extensions=request.extensions,
+                extensions=extensions,
             )
         )
 

@@ -9,6 +9,8 @@ from .errors import Usage
 ZONE = ".agent.internal"
 PATTERNS = ("agent://", f"all://*{ZONE}", f"all://*{ZONE}.")
 """The httpx mount points of agent URLs."""
+TAG = "tag:"
+"""The prefix of a peer that stands for any member with a tag."""
 
 
 @dataclass(frozen=True)
@@ -20,11 +22,18 @@ class Route:
     target: str
     base: str
     as_member: "Route | None" = None
-    """For `A.B.agent.internal`, the route that applies instead if B is a fleet."""
+    """For a host that ends in `A.B`, the route that applies instead if B is a fleet."""
+
+    @property
+    def is_tag(self) -> bool:
+        """Whether the peer stands for any member with a tag."""
+        return self.peer.startswith(TAG)
 
     @property
     def host(self) -> str:
         """The canonical host name, which `route` maps back to the same peer and service."""
+        if self.is_tag:
+            return f"{self.service}.{self.peer.removeprefix(TAG)}.tag{ZONE}"
         if ":" in self.peer:
             return f"{self.service}.{self.peer.replace(':', '-')}.address{ZONE}"
         is_node_id = re.fullmatch("[0-9a-f]{64}", self.peer)
@@ -34,6 +43,8 @@ class Route:
     def url(self) -> str:
         """The `agent://` URL with an explicit service."""
         host = f"[{self.peer}]" if ":" in self.peer else self.peer
+        if self.is_tag:
+            host = f"{self.peer.removeprefix(TAG)}.tag"
         return f"agent://{host}/{self.service}{self.target}"
 
     def resolve(self, location: str) -> str:
@@ -47,9 +58,16 @@ class Route:
 
 
 def route(url: str, default_service: str = "http") -> Route:
-    """Parses `agent://PEER/SERVICE/path` or `http[s]://[SERVICE.]PEER.agent.internal/path`."""
+    """Parses `agent://PEER/SERVICE/path` or `http[s]://[SERVICE.]PEER.agent.internal/path`.
+
+    In a host, `tag:worker` is written `worker.tag`. Only `agent://` takes both forms.
+    """
+    # A URL parser would read the tag as a port.
+    plain, is_explicit = re.subn(
+        r"(?i)^agent://tag:(?![0-9]+(?:[/?#]|$))([a-z0-9.-]+)", r"agent://\1.tag", url
+    )
     try:
-        parts = urlsplit(url)
+        parts = urlsplit(plain)
         host, port = (parts.hostname or "").removesuffix("."), parts.port
     except ValueError:
         raise _invalid(url) from None
@@ -80,7 +98,11 @@ def route(url: str, default_service: str = "http") -> Route:
                 peer = ".".join(names)
     else:
         raise _invalid(url)
-    is_valid = re.fullmatch(r"[a-z0-9-]+(\.[a-z0-9-]+)?|[0-9a-f:]+", peer)
+    if peer.endswith(".tag"):
+        if peer.count(".") == 1 and not is_explicit:
+            as_member = Route(peer, service, (path or "/") + query, base)
+        peer = TAG + peer.removesuffix(".tag")
+    is_valid = re.fullmatch(r"(tag:)?[a-z0-9-]+(\.[a-z0-9-]+)?|[0-9a-f:]+", peer)
     if not is_valid or not re.fullmatch("[a-z0-9-]+", service):
         raise _invalid(url)
     return Route(peer, service, (path or "/") + query, base, as_member)

@@ -54,7 +54,8 @@ def connect(
 
     Every request goes to that service, whichever host the agent's card names. From
     `config.httpx_client` come only settings such as headers, authentication and timeouts. `options`
-    are passed to `a2a.client.create_client`.
+    are passed to `a2a.client.create_client`. With `tag:TAG` as the peer, the client stays with one
+    member, which has its tasks.
     """
     expect_async(me)
     config = config or ClientConfig(supported_protocol_bindings=list(BINDINGS))
@@ -66,12 +67,14 @@ def connect(
 
     async def start() -> A2AClient:
         agent = await _http.disambiguate(me._tunnel, route(url, "a2a"))
+        # The SDK would wrap errors such as `PeerOffline`, so connect once without it.
+        probe = await me._tunnel.connect(agent.peer, agent.service)
+        probe.abort()
+        agent = _http.settled(agent, probe)
 
         def to_agent(requested: str) -> Route:
             return dataclasses.replace(agent, target=_target(requested))
 
-        # The SDK would wrap errors such as `PeerOffline`, so connect once without it.
-        (await me._tunnel.connect(agent.peer, agent.service)).abort()
         http = _http_client(_http.Transport(me, {}, to_agent), config.httpx_client)
         try:
             tunnelled = dataclasses.replace(config, httpx_client=http)

@@ -43,7 +43,8 @@ class ServiceOperations(Operations):
         """Opens a stream and returns a reader and a writer, like `asyncio.open_connection`.
 
         The stream is aborted if the calling task is cancelled. With `resume` on both sides, it
-        survives outages and restarts of either daemon. `timeout` applies to connecting.
+        survives outages and restarts of either daemon. `timeout` applies to connecting. With
+        `tag:TAG` as the peer, `writer.get_extra_info("peer")` is the member that was chosen.
         """
 
         async def start() -> StreamPair:
