@@ -308,7 +308,7 @@ impl Resources {
             Some(_) => GatewayRole::start(&config.gateway, &dialer).await,
             None => None,
         };
-        let dns = dns::start(&config.dns, &agent, &health).await;
+        let dns = dns::start(&config.dns, &dialer).await;
         let console = console::start(socket, console, &dialer).await;
         let (events, gossiped) =
             (Arc::new(Events::default()), broadcast::Sender::new(GOSSIPED_MAX));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
-use homing_api::{ApiError, Code, HomeFlag};
+use homing_api::{ApiError, Code, HOMING, HomeFlag};
 use homing_base::fleet::{MemberName, TagRef};
 use homing_base::{NodeId, Now};
 use homing_core::io::PeerRef;
@@ -205,8 +205,20 @@ impl AgentHandle {
     }
 }
 
-/// Parses a peer reference typed by a user.
+/// Parses a peer reference typed by a user. Callers that accept a tag check for one first.
 pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
+    if let Some(tag) = tag_ref(text)? {
+        let fleet = tag.fleet.as_ref().map(|fleet| format!(" {fleet}")).unwrap_or_default();
+        return Err(ApiError::new(
+            Code::Usage,
+            format!("this needs one agent, but {tag} is a tag"),
+        )
+        .why("a tag stands for a different member from one call to the next")
+        .hint(format!(
+            "name one of its members: {HOMING} fleet members{fleet} --tag {}",
+            tag.tag
+        )));
+    }
     crate::primitives::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
         let shown: String = text.chars().take(80).collect();
         ApiError::new(Code::Usage, format!("{shown:?} is not a valid name, address or node ID"))

@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 
 use homing_base::Name;
+use homing_base::fleet::TagRef;
 use homing_base::limits::NAME_BYTES_MAX;
 
 pub(crate) const TICKET_PREFIX: &str = "homing1";
@@ -25,6 +26,12 @@ pub fn peer(text: &str) -> String {
         Some((id, "id")) => id.to_owned(),
         _ => host.to_owned(),
     }
+}
+
+/// Returns whether what was given as a peer is written as a tag, such as `tag:worker`.
+#[must_use]
+pub fn is_tag(text: &str) -> bool {
+    peer(text).starts_with(TagRef::PREFIX)
 }
 
 /// Converts a host name to an agent name: its first label, in lower case.

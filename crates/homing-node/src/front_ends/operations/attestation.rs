@@ -13,6 +13,7 @@ use homing_core::audit::entry::EvidenceVerdict;
 use homing_core::io::{AttestationCommand, AttestationView, EvidenceStatus, Report};
 
 use crate::composers::node::Node;
+use crate::handles::agent::peer_ref;
 use crate::resources::events::summary;
 
 impl Node {
@@ -77,6 +78,8 @@ impl Node {
     /// `not_found`, `peer_not_trusted`, `peer_offline`, `no_such_service` if the peer is too old.
     pub async fn attest_peer(&self, request: AttestPeerRequest) -> Result<AttestedPeer, ApiError> {
         let (name, verifier) = (&request.peer, &self.shared.attester.verifier);
+        // A verdict on one member would say nothing about the next one that a tag leads to.
+        peer_ref(name)?;
         let stream = verifier.open(name).await.map_err(|error| match error.code {
             Code::NoSuchService | Code::ScopeDenied => {
                 ApiError::new(Code::NoSuchService, format!("{name} does not support attestation"))

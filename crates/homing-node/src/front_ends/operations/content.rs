@@ -7,7 +7,7 @@ use homing_api::content::{
 };
 use homing_api::references::ResolveReference;
 use homing_api::{ApiError, Code, Schema};
-use homing_base::ContentId;
+use homing_base::{ContentId, Service};
 
 use crate::composers::node::Node;
 use crate::roles::content::FetchSpec;
@@ -75,7 +75,15 @@ impl Node {
     pub async fn fetch(&self, request: FetchRequest) -> Result<Fetched, ApiError> {
         let begun = self.shared.clock.mono();
         let (cid, likely) = self.resolve_content(&request.what).await?;
-        let from = [request.from, likely].concat();
+        let mut from = Vec::new();
+        for holder in request.from {
+            // Any one member of a tag may be the only one that has the content.
+            match self.tagged(&holder, Service::CONTENT).await? {
+                Some(members) => from.extend(members.iter().map(|member| member.peer.to_string())),
+                None => from.push(holder),
+            }
+        }
+        from.extend(likely);
         let wanted = FetchSpec { cid, from, size_max: request.max_size_bytes };
         let done = self.shared.content.fetch_content(wanted).await?;
         let elapsed = self.shared.clock.mono().since(begun);

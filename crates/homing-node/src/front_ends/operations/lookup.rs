@@ -1,26 +1,77 @@
 //! Finds the peer that a user names, and asks its fleet whether it is running.
 //!
 //! Operations that contact a peer leave the name to the core. All others come here, so that they
-//! accept the same aliases, fleet names, claimed names, addresses and node IDs.
+//! accept the same aliases, fleet names, claimed names, addresses and node IDs. A tag is turned into
+//! members here too, except for streams and messages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::NodeId;
-use homing_core::Failure;
-use homing_core::io::PeerRef;
+use homing_base::{NodeId, Service};
+use homing_core::io::{PeerRef, Replica};
 use homing_core::view::PeerView;
+use homing_core::{Answer, Command, Failure};
 
 use crate::composers::node::Node;
-use crate::handles::agent::peer_ref;
+use crate::handles::agent::{expect_answer, peer_ref, tag_ref};
 use crate::handles::problem;
 use crate::resources::events::known_peer;
 
 /// The time allowed for asking which members are running; any that remain count as offline.
 const PRESENCE_LOOKUP_MAX: Duration = Duration::from_secs(2);
+/// The time allowed for finding a tag's members, in operations without a timeout of their own.
+pub(super) const TAG_LOOKUP_MAX: Duration = Duration::from_secs(5);
 
 impl Node {
+    /// Returns `what`, or for a tag the node ID of the member that gets the next call to `service`.
+    pub(super) async fn one_agent(
+        &self,
+        what: &str,
+        service: &str,
+        timeout: Duration,
+    ) -> Result<String, ApiError> {
+        let Some(tag) = tag_ref(what)? else { return Ok(what.to_owned()) };
+        let service = built_in(service);
+        let chosen = self.shared.dialer.choose_replica(&tag, Some(&service), &[], timeout);
+        Ok(chosen.await?.to_string())
+    }
+
+    /// Returns the members that may be called for `service`, healthiest first, if `what` is a tag.
+    pub(super) async fn tagged(
+        &self,
+        what: &str,
+        service: &str,
+    ) -> Result<Option<Vec<Replica>>, ApiError> {
+        let Some(tag) = tag_ref(what)? else { return Ok(None) };
+        let service = Some(built_in(service));
+        let command = Command::Replicas { tag, service, timeout: TAG_LOOKUP_MAX };
+        expect_answer!(Answer::Replicas(mut members) = self.command(what, command).await?);
+        if members.is_empty() {
+            return Err(ApiError::new(Code::NotFound, format!("no other member has {what}"))
+                .hint(format!("{HOMING} fleet members")));
+        }
+        members.sort_by_key(|member| member.health);
+        Ok(Some(members))
+    }
+
+    /// Finds one peer, or every member that has a tag.
+    pub(super) async fn views_of(&self, what: &str) -> Result<Vec<PeerView>, ApiError> {
+        let Some(members) = self.tagged(what, Service::CARD).await? else {
+            return Ok(vec![self.view(what).await?]);
+        };
+        let now = self.now();
+        self.query(move |agent| {
+            let view = |member: Replica| {
+                let mut view = agent.peer(now, member.peer);
+                view.name = view.name.take().or(member.name);
+                view
+            };
+            members.into_iter().map(view).collect()
+        })
+        .await
+    }
+
     /// Returns every peer.
     pub(super) async fn views(&self) -> Result<Vec<PeerView>, ApiError> {
         let now = self.now();
@@ -92,4 +143,8 @@ impl Node {
         let _ = tokio::time::timeout(PRESENCE_LOOKUP_MAX, ask).await;
         Ok(idle)
     }
+}
+
+fn built_in(service: &str) -> Service {
+    service.parse().expect("a built-in service has a valid name")
 }

@@ -5,8 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use homing_api::network::{Check, Doctor, Netcheck, Outcome, PeerDiagnosis};
 use homing_api::peers::{PathKind, WithPresence};
 use homing_api::{ApiError, HOMING, Schema};
+use homing_base::Service;
 use homing_core::message::Network;
 
+use super::lookup::TAG_LOOKUP_MAX;
 use super::{network_of, reason_if_asked, status_of};
 use crate::composers::node::Node;
 use crate::resources::health::{ITEMS, advice};
@@ -46,7 +48,8 @@ impl Node {
     }
 
     async fn diagnosis(&self, peer: &str) -> Result<WithPresence<PeerDiagnosis>, ApiError> {
-        let view = self.view(peer).await?;
+        let peer = self.one_agent(peer, Service::CARD, TAG_LOOKUP_MAX).await?;
+        let view = self.view(&peer).await?;
         let idle = self.idle(std::slice::from_ref(&view)).await?.contains(&view.node_id);
         let reason = reason_if_asked(&self.shared, &view, self.now(), idle);
         let status = status_of(&self.shared, &view, self.now(), idle);

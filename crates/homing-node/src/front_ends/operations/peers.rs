@@ -12,7 +12,7 @@ use homing_api::peers::{
     PeerStatus, PingRequest, Pong, Resolution, ResolveRequest, Status, WithPresence,
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
-use homing_base::{Address, Name, NodeId};
+use homing_base::{Address, Name, NodeId, Service};
 use homing_core::io::{Layer, Resolution as Resolved};
 use homing_core::view::{DhtView, PeerView};
 use homing_core::{Answer, Command};
@@ -29,7 +29,7 @@ use crate::resources::transport::paths;
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// Returns the peers of this agent, or one of them.
+    /// Returns the peers of this agent, or one of them, or the members that have a tag.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`.
@@ -45,7 +45,7 @@ impl Node {
     ) -> Result<Status<P>, ApiError> {
         self.fleet_monitor().refresh().await?;
         let views = match peer {
-            Some(peer) => vec![self.view(peer).await?],
+            Some(peer) => self.views_of(peer).await?,
             None => self.views().await?,
         };
         let idle = self.idle(&views).await?;
@@ -82,14 +82,15 @@ impl Node {
         extensible: bool,
     ) -> Result<Pong, ApiError> {
         let limit = CallLimit { timeout: within(request.timeout_ms)?, extensible };
-        let (name, peer) = (&request.peer, peer_ref(&request.peer)?);
+        let name = &self.one_agent(&request.peer, Service::PING, limit.timeout).await?;
+        let peer = peer_ref(name)?;
         let send = |timeout| self.command(name, Command::Ping { peer: peer.clone(), timeout });
         let mut answer = send(limit.timeout).await;
         if is_timeout(&answer) && self.shared.dialer.exchanges.delay(name).await {
             answer = limit.extend(name, Delay::Attestation, send(EXTENSION)).await;
         }
-        let ping = homing_base::Service::PING.parse().expect("a service name");
-        let answer = self.shared.dialer.with_evidence_reason(&request.peer, &ping, answer).await?;
+        let ping = Service::PING.parse().expect("a service name");
+        let answer = self.shared.dialer.with_evidence_reason(name, &ping, answer).await?;
         expect_answer!(Answer::Pinged { peer, rtt, link } = answer);
         let now = self.now();
         let view = self.query(move |agent| agent.peer(now, peer)).await?;
@@ -116,7 +117,9 @@ impl Node {
         request: ResolveRequest,
     ) -> Result<AttestedResolution, ApiError> {
         let timeout = within(request.timeout_ms)?;
-        let command = Command::Resolve { peer: peer_ref(&request.what)?, timeout };
+        // Every policy allows the card service.
+        let what = self.one_agent(&request.what, Service::CARD, timeout).await?;
+        let command = Command::Resolve { peer: peer_ref(&what)?, timeout };
         expect_answer!(Answer::Resolved(resolved) = self.command(&request.what, command).await?);
         Ok(AttestedResolution {
             resolution: self.resolution(&resolved).await?,

@@ -6,7 +6,8 @@
 //! two agents, one name     SERVFAIL                        outside of both zones: REFUSED, never forwarded
 //! ```
 //! EDNS clients get the reason as an extended error (RFC 8914). The TTL is at most 30 s and never
-//! exceeds the agent record's lifetime. Negative answers have a TTL of 5 s.
+//! exceeds the agent record's lifetime. Negative answers have a TTL of 5 s. A tag gives the address of
+//! one member, with a TTL of 1 s.
 
 use std::time::Duration;
 
@@ -14,13 +15,17 @@ use hickory_proto::op::{Edns, Message, MessageType, Metadata, OpCode, Query, Res
 use hickory_proto::rr::rdata::opt::EdnsOption;
 use hickory_proto::rr::rdata::{AAAA, PTR, SOA};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
-use homing_base::{Address, NodeId, Now};
+use homing_api::Code;
+use homing_base::fleet::{MemberName, TagRef};
+use homing_base::{Address, NodeId, Now, Service};
 use homing_core::Agent;
 use homing_core::io::{Failure, PeerRef, TrustState};
 
-use super::limits::{NEGATIVE_TTL_S, REASON_CHARS_MAX, RESOLVE_MAX, TTL_S_MAX, UDP_BYTES_MAX};
-use super::zone::{BY_ADDRESS, QueryName, Zone, asked};
-use crate::handles::agent::AgentHandle;
+use super::limits::{
+    NEGATIVE_TTL_S, REASON_CHARS_MAX, RESOLVE_MAX, TAG_TTL_S, TTL_S_MAX, UDP_BYTES_MAX,
+};
+use super::zone::{BY_ADDRESS, BY_TAG, QueryName, Zone, asked};
+use crate::handles::dialer::Dialer;
 use crate::resources::config::DnsScope;
 
 /// Extended errors of RFC 8914 §4.
@@ -56,6 +61,17 @@ impl Reply {
         Self { answers: vec![record], ..Self::of(ResponseCode::NoError, None) }
     }
 
+    /// Answers a query about a name that has only an AAAA record.
+    fn address(query: &Query, address: Address, ttl_s: u32) -> Self {
+        match query.query_type() {
+            RecordType::AAAA | RecordType::ANY => {
+                let address = RData::AAAA(AAAA(address.ip()));
+                Self::record(Record::from_rdata(query.name().clone(), ttl_s, address))
+            }
+            _ => Self::no_data(Zone::Names),
+        }
+    }
+
     fn why(self, code: u16, text: impl Into<String>) -> Self {
         let text = text.into().chars().take(REASON_CHARS_MAX).collect();
         Self { why: Some((code, text)), ..self }
@@ -73,7 +89,7 @@ struct ResolvedAgent {
 /// Resolves agent names within the configured scope.
 #[derive(Clone)]
 pub(super) struct Responder {
-    pub(super) agent: AgentHandle,
+    pub(super) dialer: Dialer,
     pub(super) scope: DnsScope,
 }
 
@@ -120,14 +136,15 @@ impl Responder {
                 true => self.forward(query, PeerRef::Member(name)).await,
                 false => self.forward(query, PeerRef::Name(name.fleet)).await,
             },
+            QueryName::Tag(tag, service) => self.tagged(query, tag, &service).await,
             QueryName::Reverse(address) => self.reverse(query, address).await,
         }
     }
 
     async fn is_fleet(&self, name: homing_base::Name) -> bool {
-        let now = self.agent.now();
+        let now = self.dialer.agent.now();
         let known = move |agent: &Agent| agent.fleets(now).iter().any(|f| *f.ledger.name() == name);
-        self.agent.query(known).await.unwrap_or_default()
+        self.dialer.agent.query(known).await.unwrap_or_default()
     }
 
     async fn forward(&self, query: &Query, peer: PeerRef) -> Reply {
@@ -135,13 +152,27 @@ impl Responder {
             Ok(found) => found,
             Err(reply) => return reply,
         };
-        match query.query_type() {
-            RecordType::AAAA | RecordType::ANY => {
-                let address = RData::AAAA(AAAA(found.address.ip()));
-                Reply::record(Record::from_rdata(query.name().clone(), found.ttl_s, address))
+        Reply::address(query, found.address, found.ttl_s)
+    }
+
+    /// Answers with the member that gets the next call. A fleet named `tag` takes precedence.
+    async fn tagged(&self, query: &Query, tag: TagRef, service: &Service) -> Reply {
+        let fleet: homing_base::Name = BY_TAG.parse().expect("a valid name");
+        if tag.fleet.is_none() && self.is_fleet(fleet.clone()).await {
+            let member = MemberName { member: tag.tag, fleet };
+            return self.forward(query, PeerRef::Member(member)).await;
+        }
+        // Clients ask for A and AAAA together. Choosing for both would skip every other member.
+        if !matches!(query.query_type(), RecordType::AAAA | RecordType::ANY) {
+            return Reply::no_data(Zone::Names);
+        }
+        match self.dialer.choose_replica(&tag, Some(service), &[], RESOLVE_MAX).await {
+            Ok(member) => Reply::address(query, Address::of(&member), TAG_TTL_S),
+            // Resolvers cache NXDOMAIN, which would prolong an outage.
+            Err(error) if error.retryable && error.code != Code::NotFound => {
+                Reply::of(ResponseCode::ServFail, None).why(OTHER, error.message)
             }
-            // The name exists, but only has an AAAA record.
-            _ => Reply::no_data(Zone::Names),
+            Err(error) => Reply::nothing(Zone::Names).why(OTHER, error.message),
         }
     }
 
@@ -172,17 +203,17 @@ impl Responder {
             // Resolve unknown peers over the network, which caches their record.
             let command =
                 homing_core::Command::Resolve { peer: peer.clone(), timeout: RESOLVE_MAX };
-            let _ = self.agent.raw_command(command).await;
+            let _ = self.dialer.agent.raw_command(command).await;
         } else if let PeerRef::Name(name) = &peer
-            && self.agent.holder(name.as_str()).await.is_none()
+            && self.dialer.agent.holder(name.as_str()).await.is_none()
         {
             // A member knows only the members that it has needed.
-            let _ = self.agent.ask_fleets(&peer).await;
+            let _ = self.dialer.agent.ask_fleets(&peer).await;
         }
-        let now = self.agent.now();
+        let now = self.dialer.agent.now();
         let scope = self.scope;
         let find_address = move |agent: &Agent| find_address(agent, now, &peer, scope, zone);
-        match self.agent.query(find_address).await {
+        match self.dialer.agent.query(find_address).await {
             Ok(found) => found,
             Err(error) => {
                 Err(Reply::of(ResponseCode::ServFail, None).why(OTHER, error.to_string()))

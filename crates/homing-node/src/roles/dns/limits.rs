@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// The maximum TTL in seconds. It is lower if the agent's record expires sooner.
 pub(super) const TTL_S_MAX: u32 = 30;
+/// The TTL of a tag's answer, kept short so that clients leave a member that is draining.
+pub(super) const TAG_TTL_S: u32 = 1;
 /// The negative TTL, kept short so that a newly approved peer resolves soon.
 pub(super) const NEGATIVE_TTL_S: u32 = 5;
 /// The maximum length of an extended error's text.

@@ -19,25 +19,20 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::handles::agent::AgentHandle;
+use crate::handles::dialer::Dialer;
 use crate::primitives::task;
-use crate::resources::config::{DnsConfig, DnsScope};
-use crate::resources::health::Health;
+use crate::resources::config::DnsConfig;
 use answer::Responder;
 
 /// Serves until the node stops, and returns the address. Returns `None` if DNS is disabled or the
 /// port is unavailable.
-pub(crate) async fn start(
-    wanted: &DnsConfig,
-    agent: &AgentHandle,
-    health: &Health,
-) -> Option<SocketAddr> {
+pub(crate) async fn start(wanted: &DnsConfig, dialer: &Dialer) -> Option<SocketAddr> {
+    let Dialer { agent, health, .. } = dialer;
     let addr = wanted.listen?;
     let off = |error| health.raise("dns_off", format!("cannot listen on {addr}: {error}"));
     let (listen, udp, tcp) = bind(addr).await.map_err(off).ok()?;
     let handler = Arc::new(Handler {
-        agent: agent.clone(),
-        scope: wanted.scope,
+        responder: Responder { dialer: dialer.clone(), scope: wanted.scope },
         places: Arc::new(Semaphore::new(limits::QUESTIONS_MAX)),
         pace: Mutex::default(),
     });
@@ -62,8 +57,7 @@ struct RateWindow {
 
 /// The query handler.
 struct Handler {
-    agent: AgentHandle,
-    scope: DnsScope,
+    responder: Responder,
     places: Arc<Semaphore>,
     pace: Mutex<RateWindow>,
 }
@@ -117,11 +111,11 @@ impl Handler {
         if !self.within_rate_limit() {
             return None;
         }
-        Responder { agent: self.agent.clone(), scope: self.scope }.answer(question, over_udp).await
+        self.responder.answer(question, over_udp).await
     }
 
     fn within_rate_limit(&self) -> bool {
-        let second = self.agent.clock.mono().0 / 1_000_000;
+        let second = self.responder.dialer.agent.clock.mono().0 / 1_000_000;
         let mut pace = self.pace.lock();
         if pace.second != second {
             *pace = RateWindow { second, questions: 0 };

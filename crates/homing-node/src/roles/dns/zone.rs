@@ -5,6 +5,7 @@
 //! fd3a-…-d04e.address.agent.internal       an address, with hyphens
 //! NAME.FLEET.agent.internal                a member, if this agent is in that fleet
 //! SERVICE.(any of these)                   the same agent: URLs of the gateway resolve as they are
+//! SERVICE.TAG[.FLEET].tag.agent.internal   a member with that tag that offers the service
 //! d.f.ip6.arpa                             reverse of fd00::/8 (RFC 3596 §2.5)
 //! ```
 //! A node ID has 64 digits but a label holds only 63 (RFC 1035 §2.3.4), so a prefix is used.
@@ -12,7 +13,7 @@
 use std::net::Ipv6Addr;
 
 use hickory_proto::rr::Name;
-use homing_base::fleet::MemberName;
+use homing_base::fleet::{MemberName, TagRef};
 use homing_base::{Address, Service};
 use homing_core::io::PeerRef;
 
@@ -22,6 +23,8 @@ const NAMES: [&str; 2] = ["internal", "agent"];
 const ADDRESSES: [&str; 4] = ["arpa", "ip6", "f", "d"];
 /// The label under which names are parsed as addresses.
 pub(super) const BY_ADDRESS: &str = "address";
+/// The label under which names are parsed as tags.
+pub(super) const BY_TAG: &str = "tag";
 /// The labels of a reverse name below the zone, one per nibble.
 const NIBBLES: usize = 30;
 
@@ -55,6 +58,8 @@ pub(super) enum QueryName {
     Agent(PeerRef),
     /// `NAME.FLEET` if there is such a fleet, and otherwise `SERVICE.NAME`.
     MemberOrService(MemberName),
+    /// Any member with the tag that offers the service.
+    Tag(TagRef, Service),
     Reverse(Address),
 }
 
@@ -86,11 +91,20 @@ fn named(labels: &[&str]) -> QueryName {
         [BY_ADDRESS] => QueryName::Between(Zone::Names),
         [BY_ADDRESS, address] => by_address(address),
         [BY_ADDRESS, address, service] if is_service(service) => by_address(address),
+        [BY_TAG, tag, service] => by_tag(tag, service),
+        [BY_TAG, fleet, tag, service] => by_tag(&format!("{tag}.{fleet}"), service),
         [name] => agent(name),
         [name, service] if is_service(service) => format!("{service}.{name}")
             .parse()
             .map_or_else(|_| agent(name), QueryName::MemberOrService),
         [fleet, member, service] if is_service(service) => agent(&format!("{member}.{fleet}")),
+        _ => QueryName::Nothing(Zone::Names),
+    }
+}
+
+fn by_tag(tag: &str, service: &str) -> QueryName {
+    match (format!("{}{tag}", TagRef::PREFIX).parse(), service.parse()) {
+        (Ok(tag), Ok(service)) => QueryName::Tag(tag, service),
         _ => QueryName::Nothing(Zone::Names),
     }
 }
@@ -148,6 +162,17 @@ mod tests {
             let wanted = QueryName::Agent(ADDRESS.parse().unwrap());
             assert_eq!(of(&format!("{text}.agent.internal.")), wanted);
         }
+    }
+
+    #[test]
+    fn names_below_tag_mean_any_member() {
+        for tag in ["worker", "worker.lab"] {
+            let wanted =
+                QueryName::Tag(format!("tag:{tag}").parse().unwrap(), "web".parse().unwrap());
+            assert_eq!(of(&format!("web.{tag}.TAG.agent.internal.")), wanted);
+        }
+        assert_eq!(of("_x.worker.tag.agent.internal."), QueryName::Nothing(Zone::Names));
+        assert_eq!(of("tag.agent.internal."), QueryName::Agent("tag".parse().unwrap()));
     }
 
     #[test]
