@@ -46,7 +46,7 @@ pub(crate) enum CardCommand {
     /// Download an agent's card exactly as published
     #[command(after_help = help_text!("card-get"))]
     Get {
-        /// A peer's name, address or node ID
+        /// A peer's name, address or node ID, or tag:TAG
         peer: String,
         /// Write the card to this file [default: standard output]
         #[arg(long, value_name = "FILE")]

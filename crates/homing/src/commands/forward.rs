@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use clap::Args;
+use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_core::session::limits;
@@ -17,8 +18,8 @@ use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::Outcome;
 use super::streams::SESSIONS;
+use super::{Outcome, replica};
 use crate::output::{self, Format, Output};
 use crate::pipes::address::{LocalAddress, LocalListener, PeerService};
 use crate::pipes::carry::hand_over;
@@ -43,7 +44,8 @@ pub(crate) struct ForwardArgs {
     /// PORT, HOST:PORT, unix:/path or udp:PORT; the default host is 127.0.0.1
     #[arg(value_name = "LOCAL")]
     local: LocalAddress,
-    /// PEER:PORT or PEER:SERVICE; put an agent address in brackets
+    /// PEER:PORT or PEER:SERVICE; put an agent address in brackets. With tag:TAG as the peer, each
+    /// connection goes to one member with that tag
     #[arg(value_name = "PEER:SERVICE")]
     to: PeerService,
     /// Keep connections alive across outages and daemon restarts; the peer must use `homing listen
@@ -76,6 +78,9 @@ struct ConnectionEnd {
     id: u64,
     #[serde(flatten)]
     carried: ByteCounts,
+    /// The member that was chosen for a tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<PeerSummary>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<ApiError>,
 }
@@ -162,20 +167,30 @@ impl Forwarder {
             let schema = "homing.forward_connection/v1";
             self.out.line(&Connection { schema, id, from: from.clone() });
         }
-        let (carried, ended) = self.carry(socket).await;
+        let mut member = None;
+        let (carried, ended) = self.carry(socket, &mut member).await;
         let error = ended.err();
         if json {
-            self.out.line(&ConnectionEnd { schema: "homing.forward_end/v1", id, carried, error });
+            let schema = "homing.forward_end/v1";
+            self.out.line(&ConnectionEnd { schema, id, carried, member, error });
         } else if let Some(error) = error {
-            output::inform(&format!("connection from {from}: {error}"));
+            let to = member.map(|m| format!(" to {}", replica::label(&m))).unwrap_or_default();
+            output::inform(&format!("connection from {from}{to}: {error}"));
         }
     }
 
-    async fn carry(&self, socket: Socket) -> (ByteCounts, Result<(), ApiError>) {
+    /// Carries one connection. For a tag, it sets `member` once a stream is open.
+    async fn carry(
+        &self,
+        socket: Socket,
+        member: &mut Option<PeerSummary>,
+    ) -> (ByteCounts, Result<(), ApiError>) {
+        let Dialer { client, to, .. } = &self.dialler;
         let deadline = Instant::now() + self.connect_timeout;
         let failed = if self.resumes {
             match self.dialler.until(deadline, is_transient).await {
                 Ok(stream) => {
+                    *member = replica::behind(client, &to.peer, stream.id).await;
                     let (dialler, end) = (self.dialler.clone(), End::Socket(socket));
                     let (carried, ended) =
                         resume::open(dialler, stream, end, limits::DETACHED_MAX).await;
@@ -185,7 +200,10 @@ impl Forwarder {
             }
         } else {
             match self.dialler.socket_until(deadline).await {
-                Ok(stream) => return hand_over(&self.dialler.client, stream, socket).await,
+                Ok(stream) => {
+                    *member = replica::behind(client, &to.peer, stream.id).await;
+                    return hand_over(client, stream, socket).await;
+                }
                 Err(error) => error,
             }
         };

@@ -41,6 +41,7 @@ pub(crate) mod recv;
 pub(crate) mod reference;
 pub(crate) mod registry;
 pub(crate) mod relay;
+pub(crate) mod replica;
 pub(crate) mod resolve;
 pub(crate) mod restart;
 mod role;

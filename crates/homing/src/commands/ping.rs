@@ -9,10 +9,11 @@ use clap::Args;
 use homing_api::peers::{Path, PathKind, PeerSummary, Pong};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::time::parse_duration;
+use homing_node::spelling::is_tag;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{OK, Outcome};
+use super::{OK, Outcome, replica};
 use crate::output;
 use crate::render::words;
 use crate::session::Session;
@@ -21,7 +22,7 @@ use crate::session::Session;
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("ping"))]
 pub(crate) struct PingArgs {
-    /// Name, address or node ID
+    /// Name, address or node ID, or tag:TAG to choose a member with that tag for each ping
     peer: String,
     /// Number of pings to send
     #[arg(long, short, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
@@ -43,6 +44,9 @@ struct Attempt {
     remote: Option<String>,
     reason: Option<String>,
     error: Option<Code>,
+    /// The member that answered for a tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<PeerSummary>,
 }
 
 /// `homing.ping_attempt/v1`: a line of `-o jsonl`.
@@ -119,8 +123,8 @@ impl Run<'_> {
 
     async fn once(&mut self, seq: u32, args: &PingArgs) -> Result<(), ApiError> {
         match self.session.client()?.ping(&args.peer, self.session.answer_timeout()).await {
-            Ok(pong) => self.on_pong(seq, pong),
-            Err(error) if error.code == Code::ScopeDenied => {
+            Ok(pong) => self.on_pong(seq, &args.peer, pong),
+            Err(error) if error.code == Code::ScopeDenied && !is_tag(&args.peer) => {
                 return Err(error.hint(format!(
                     "request access: {HOMING} handshake {} --allow ping",
                     args.peer
@@ -139,14 +143,18 @@ impl Run<'_> {
         !(silent || away && self.peer.is_some())
     }
 
-    fn on_pong(&mut self, seq: u32, pong: Pong) {
+    fn on_pong(&mut self, seq: u32, asked: &str, pong: Pong) {
+        let member = is_tag(asked).then(|| pong.peer.clone());
         if self.session.out.format.is_text() {
-            if self.peer.is_none() {
+            if self.peer.is_none() && member.is_some() {
+                output::show(&format!("PING {asked}\n"));
+            } else if self.peer.is_none() {
                 let peer = &pong.peer;
                 output::show(&format!("PING {} ({})\n", peer.label(), peer.address.fmt_short()));
             }
-            let line = format!("seq={seq} {} {}\n", words::millis(pong.rtt_ms), via(&pong.path));
-            output::show(&line);
+            let from = member.as_ref().map(|member| format!(" from {}", replica::label(member)));
+            let (from, time) = (from.unwrap_or_default(), words::millis(pong.rtt_ms));
+            output::show(&format!("seq={seq}{from} {time} {}\n", via(&pong.path)));
         }
         if pong.path.kind == PathKind::Direct && self.direct_after.is_none() {
             self.direct_after = Some(self.started.elapsed());
@@ -159,6 +167,7 @@ impl Run<'_> {
             remote: pong.path.remote,
             reason: pong.path.reason,
             error: None,
+            member,
         });
         self.peer = Some(pong.peer);
     }

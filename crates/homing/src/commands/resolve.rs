@@ -12,7 +12,7 @@ use crate::session::Session;
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("resolve"))]
 pub(crate) struct ResolveArgs {
-    /// An agent (name, address or node ID) or a reference (NAME, AGENT/NAME or IPNS name)
+    /// An agent (name, address or node ID, or tag:TAG) or a reference (NAME, AGENT/NAME or IPNS name)
     what: String,
 }
 

@@ -22,7 +22,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("status"))]
 pub(crate) struct StatusArgs {
-    /// Name, address or node ID of one peer
+    /// Name, address or node ID of one peer, or tag:TAG for the members with that tag
     peer: Option<String>,
     /// List the members of a fleet instead [default: the only fleet]
     #[arg(long, value_name = "FLEET", num_args = 0..=1, default_missing_value = "", conflicts_with = "peer")]

@@ -14,7 +14,7 @@ use homing_base::Service;
 use homing_core::session::{PREAMBLE, limits};
 use tokio::time::Instant;
 
-use super::{OK, Outcome};
+use super::{OK, Outcome, replica};
 use crate::output;
 use crate::pipes::address::PeerService;
 use crate::pipes::carry::carry;
@@ -33,7 +33,7 @@ const UNSERVED_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("connect"))]
 pub(crate) struct ConnectArgs {
-    /// Name, address or node ID
+    /// Name, address or node ID, or tag:TAG for any member with that tag
     peer: String,
     /// A port or the name of a service
     #[arg(value_name = "PORT|SERVICE")]
@@ -111,6 +111,7 @@ async fn resumable(session: &Session, client: &Client, args: &ConnectArgs) -> Ou
     let dialler = Dialer { client: client.clone(), to, preamble: Some(SESSIONS) };
     let timeout = session.timeout.unwrap_or(limits::DETACHED_MAX);
     let first = dialler.until(Instant::now() + session.answer_timeout(), is_transient).await?;
+    replica::announce(client, &args.peer, first.id).await;
     resume::open(dialler, first, End::stdio(), timeout).await.1?;
     Ok(OK)
 }
@@ -122,7 +123,9 @@ async fn open(
 ) -> Result<SocketStream, ApiError> {
     let timeout = session.answer_timeout();
     let stream = client.connect_socket(&args.peer, args.service.as_str(), timeout).await?;
-    expect_bytes(stream.protocol).map(|()| stream)
+    expect_bytes(stream.protocol)?;
+    replica::announce(client, &args.peer, stream.id).await;
+    Ok(stream)
 }
 
 fn possible_loss() -> ApiError {

@@ -22,7 +22,7 @@ pub(crate) const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 #[derive(Clone, Debug)]
 pub(crate) struct Tunnel {
     pub(crate) client: Client,
-    /// Name, address or node ID.
+    /// Name, address, node ID or tag.
     pub(crate) peer: String,
     pub(crate) service: String,
     /// The timeout for opening a stream.
@@ -37,7 +37,12 @@ impl Tunnel {
 
     /// Opens a stream to the service.
     pub(crate) async fn open(&self) -> Result<RawStream, ApiError> {
-        let stream = self.client.connect(&self.peer, &self.service, self.timeout).await?;
+        self.open_to(&self.peer).await
+    }
+
+    /// Opens a stream to the service on `member`, which was chosen for this tunnel's tag.
+    pub(crate) async fn open_to(&self, member: &str) -> Result<RawStream, ApiError> {
+        let stream = self.client.connect(member, &self.service, self.timeout).await?;
         check_protocol(&self.peer, &self.service, stream.protocol)?;
         Ok(stream)
     }

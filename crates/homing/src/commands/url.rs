@@ -21,7 +21,7 @@ const HTTP: &str = "http";
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("url"))]
 pub(crate) struct UrlArgs {
-    /// Name, address or node ID
+    /// Name, address or node ID, or tag:TAG for any member with that tag
     peer: String,
     /// A port or the name of a service
     #[arg(value_name = "SERVICE", default_value = HTTP)]
@@ -61,7 +61,10 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
         && !services.contains(&args.service)
     {
         let UrlArgs { peer, service } = args;
-        output::inform(&format!("note: {peer} offers no service named {service} to this agent"));
+        let who = if homing_node::spelling::is_tag(peer) { "a member of " } else { "" };
+        output::inform(&format!(
+            "note: {who}{peer} offers no service named {service} to this agent"
+        ));
         output::inform(&format!("  {}", service_list::describe(&services)));
     }
     let urls = Urls {

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use homing_api::peers::{PathKind, PeerStatus};
+use homing_api::peers::{PathKind, PeerStatus, PeerSummary};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_base::fleet::MemberName;
+use homing_node::spelling::is_tag;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{Outcome, launch, start, trust};
+use super::{Outcome, launch, replica, start, trust};
+use crate::pipes::dial::is_outage;
 use crate::render::words;
 use crate::session::Session;
 
@@ -26,7 +28,7 @@ pub(crate) enum Condition {
     /// Wait until this agent is reachable, or a trusted peer is connected
     #[command(after_help = help_text!("wait-online"))]
     Online {
-        /// Name, address or node ID [default: this agent]
+        /// Name, address or node ID, or tag:TAG for any member with that tag [default: this agent]
         peer: Option<String>,
     },
     /// Wait until trust with a peer is mutual
@@ -38,7 +40,7 @@ pub(crate) enum Condition {
     /// Wait until the path to a peer is direct
     #[command(after_help = help_text!("wait-direct"))]
     Direct {
-        /// Name, address or node ID
+        /// Name, address or node ID, or tag:TAG for any member with that tag
         peer: String,
     },
 }
@@ -49,11 +51,15 @@ struct WaitResult {
     schema: &'static str,
     reached: bool,
     elapsed_ms: u128,
+    /// The member that met the condition for a tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<PeerSummary>,
 }
 
 pub(crate) async fn run(session: &Session, command: &Condition) -> Outcome {
     let started = Instant::now();
     launch::running(session).await?;
+    let mut member = None;
     match command {
         Condition::Trusted { peer: Some(peer) } => {
             trust::wait_for_approval(session, peer, &[]).await?
@@ -61,14 +67,15 @@ pub(crate) async fn run(session: &Session, command: &Condition) -> Outcome {
         Condition::Trusted { peer: None } => trust::wait_for_all(session).await?,
         Condition::Online { peer: None } => self_online(session).await?,
         Condition::Online { peer: Some(peer) } => {
-            path(session, peer, &[PathKind::Direct, PathKind::Relay]).await?;
+            member = path(session, peer, &[PathKind::Direct, PathKind::Relay]).await?;
         }
-        Condition::Direct { peer } => path(session, peer, &[PathKind::Direct]).await?,
+        Condition::Direct { peer } => member = path(session, peer, &[PathKind::Direct]).await?,
     }
     let waited = WaitResult {
         schema: "homing.wait/v1",
         reached: true,
         elapsed_ms: started.elapsed().as_millis(),
+        member,
     };
     session.finish(&waited, Vec::new, String::new)
 }
@@ -114,18 +121,48 @@ async fn path_status(
     Ok(status)
 }
 
-async fn path(session: &Session, peer: &str, wanted: &[PathKind]) -> Result<(), ApiError> {
+/// Returns the status of a member that takes calls for a tag, or why there is none yet.
+async fn member_status(
+    session: &Session,
+    tag: &str,
+    wanted: &[PathKind],
+) -> Result<Result<Option<PeerStatus>, ApiError>, ApiError> {
+    let chosen = async {
+        let member = session.client()?.resolve(tag, DIAL_TIMEOUT).await?.peer.node_id;
+        path_status(session, &member.to_string(), wanted).await
+    };
+    match chosen.await {
+        Err(error) if is_outage(&error) || error.code == Code::NotFound => Ok(Err(error)),
+        result => result.map(Ok),
+    }
+}
+
+/// Waits for one of the `wanted` paths. For a tag, it returns the member that has it.
+async fn path(
+    session: &Session,
+    peer: &str,
+    wanted: &[PathKind],
+) -> Result<Option<PeerSummary>, ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(TIMEOUT_DEFAULT);
     loop {
-        let status = path_status(session, peer, wanted).await?;
+        let found = if is_tag(peer) {
+            member_status(session, peer, wanted).await?
+        } else {
+            Ok(path_status(session, peer, wanted).await?)
+        };
+        let (status, unknown) = match found {
+            Ok(status) => (status, "the peer is unknown".to_owned()),
+            Err(error) => (None, error.message),
+        };
         let is_reached =
             |s: &PeerStatus| wanted.contains(&s.path.kind) && !has_ended(s.trust.state);
         if status.as_ref().is_some_and(is_reached) {
-            return Ok(());
+            let member = status.filter(|_| is_tag(peer)).map(|status| status.peer);
+            return Ok(member.inspect(|member| session.out.advise(&replica::note(peer, member))));
         }
         if Instant::now() >= deadline {
             let why = match &status {
-                None => "the peer is unknown".to_owned(),
+                None => unknown,
                 Some(PeerStatus { why: Some(why), .. }) => why.clone(),
                 Some(status) => format!("its path is: {}", words::path(&status.path)),
             };

@@ -15,6 +15,7 @@ use std::str::FromStr;
 
 use homing_api::{ApiError, Code};
 use homing_base::Service;
+use homing_node::spelling::is_tag;
 use tokio::net::{TcpListener, TcpStream, UdpSocket, UnixListener, UnixStream};
 
 use super::socket::Socket;
@@ -232,7 +233,8 @@ impl FromStr for PeerService {
     fn from_str(text: &str) -> Result<Self, String> {
         let (peer, service) =
             text.rsplit_once(':').ok_or("use PEER:SERVICE, as in agent-b:8080 or [fd3a::1]:mcp")?;
-        let peer = unbracketed(peer)?.to_owned();
+        let is_bare_tag = is_tag(peer) && !peer.starts_with('[');
+        let peer = if is_bare_tag { peer } else { unbracketed(peer)? }.to_owned();
         let service = service.parse().map_err(|e| format!("{service:?}: {e}"))?;
         Ok(Self { peer, service })
     }
@@ -240,7 +242,8 @@ impl FromStr for PeerService {
 
 impl fmt::Display for PeerService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", bracketed(&self.peer), self.service)
+        let peer = if is_tag(&self.peer) { self.peer.clone() } else { bracketed(&self.peer) };
+        write!(f, "{peer}:{}", self.service)
     }
 }
 
@@ -269,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_service_of_a_peer_reads_back_with_every_kind_of_address() {
-        for text in ["agent-b:8080", "[fd3a::1]:mcp", "planner:ssh"] {
+        for text in ["agent-b:8080", "[fd3a::1]:mcp", "planner:ssh", "tag:db.lab:5432"] {
             assert_eq!(text.parse::<PeerService>().unwrap().to_string(), text);
         }
         for bad in ["agent-b", "agent-b:", ":22", "fd3a::1:22", "a:B_C"] {

@@ -36,11 +36,15 @@ const RECONNECT_MAX: Duration = Duration::from_secs(3);
 
 /// Runs the opener's side, giving up after `detached_max` without a stream.
 pub(crate) async fn open(
-    dialler: Dialer,
+    mut dialler: Dialer,
     first: RawStream,
     mut end: End,
     detached_max: Duration,
 ) -> (ByteCounts, Result<Option<i32>, ApiError>) {
+    // Only the member that began a session can resume it.
+    if homing_node::spelling::is_tag(&dialler.to.peer) {
+        dialler.to.peer.clone_from(&first.peer);
+    }
     let mut id = [0; 16];
     id.copy_from_slice(&random_seed()[..16]);
     let session = Session::opener(Mono(0), SessionId(id), detached_max);

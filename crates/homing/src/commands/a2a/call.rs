@@ -6,9 +6,11 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use homing_api::peers::PeerSummary;
 use homing_api::sse::SseDecoder;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
+use homing_node::spelling::is_tag;
 use homing_registry::cards::{Card, Dialect, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -21,7 +23,7 @@ use super::dialect::{Interface, Question};
 use super::reply::{Kind, Reply, is_failure, is_settled};
 use super::transcript::Transcript;
 use crate::commands::tunnel::{BODY_BYTES_MAX, Tunnel, media_type};
-use crate::commands::{OK, Outcome, card};
+use crate::commands::{OK, Outcome, card, replica};
 use crate::output;
 use crate::session::{Session, read_stdin};
 
@@ -36,7 +38,7 @@ const TEXT_BYTES_MAX: u64 = 1_024 * 1_024;
 
 #[derive(Debug, Args)]
 pub(crate) struct CallArgs {
-    /// The peer's name, address or node ID
+    /// The peer's name, address or node ID, or tag:TAG for any member with that tag
     peer: String,
     /// The message to send, or - to read it from standard input
     #[arg(required_unless_present = "task")]
@@ -60,6 +62,9 @@ pub(crate) struct CallArgs {
 struct Answer<'a> {
     schema: &'static str,
     peer: &'a str,
+    /// The member that answered for a tag. Follow-ups must go to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<&'a PeerSummary>,
     binding: &'static str,
     protocol: &'static str,
     kind: Kind,
@@ -78,11 +83,17 @@ struct Event<'a> {
     state: Option<String>,
     text: String,
     event: &'a Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<&'a PeerSummary>,
 }
 
 /// One call to an agent.
 struct Call<'s> {
     session: &'s Session,
+    /// The peer as the user gave it.
+    asked: &'s str,
+    /// The member that was chosen, if that is a tag.
+    member: Option<PeerSummary>,
     tunnel: Tunnel,
     interface: Interface,
     /// The task's ID, as soon as it is known.
@@ -90,20 +101,22 @@ struct Call<'s> {
 }
 
 pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
-    let tunnel = Tunnel::new(session, &args.peer, &args.service)?;
+    let mut tunnel = Tunnel::new(session, &args.peer, &args.service)?;
     let question = args.text.as_deref().map(text).transpose()?.map(|text| Question {
         id: message_id(),
         text,
         context: args.context.clone(),
         task: args.task.clone(),
     });
+    let member = choose_member(session, args, &mut tunnel).await?;
     let card = find_card(session, &tunnel).await?;
     let streams = card.fields().get("capabilities").is_some_and(|c| c["streaming"] == true);
     if args.stream && !streams && question.is_some() {
         output::inform("note: the agent does not support streaming; waiting for the full reply");
     }
     let interface = Interface::choose(&card)?;
-    let mut call = Call { session, tunnel, interface, task: args.task.clone() };
+    let task = args.task.clone();
+    let mut call = Call { session, asked: &args.peer, member, tunnel, interface, task };
     let mut transcript = Transcript::default();
     let stream = args.stream && (streams || question.is_none());
     let outcome = tokio::select! {
@@ -116,6 +129,28 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
     };
     transcript.finish();
     outcome.map_err(|error| call.with_task(error))
+}
+
+/// Points the tunnel of a tag at one member, because the card and the task belong to that member.
+async fn choose_member(
+    session: &Session,
+    args: &CallArgs,
+    tunnel: &mut Tunnel,
+) -> Result<Option<PeerSummary>, ApiError> {
+    if !is_tag(&args.peer) {
+        return Ok(None);
+    }
+    if args.task.is_some() || args.context.is_some() {
+        let message = format!("--task and --context need one member, not {}", args.peer);
+        return Err(ApiError::new(Code::Usage, message)
+            .why("only the member that began a task or conversation knows it")
+            .hint("replace the tag with the node ID that the first call printed"));
+    }
+    let stream = tunnel.open().await?;
+    let member = tunnel.client.stream_outcome(stream.id).await?.peer;
+    session.out.advise(&replica::note(&args.peer, &member));
+    tunnel.peer = member.node_id.to_string();
+    Ok(Some(member))
 }
 
 /// Returns the card in the peer's record or, failing that, the one that the service itself serves.
@@ -265,8 +300,9 @@ impl Call<'_> {
     fn print_event(&self, reply: &Reply, transcript: &mut Transcript) {
         if self.session.out.format.is_json() {
             let (kind, state, text) = (reply.kind, reply.state(), reply.text());
-            let schema = "homing.a2a_event/v1";
-            return self.session.out.line(&Event { schema, kind, state, text, event: &reply.body });
+            let (schema, event) = ("homing.a2a_event/v1", &reply.body);
+            let member = self.member.as_ref();
+            return self.session.out.line(&Event { schema, kind, state, text, event, member });
         }
         transcript.print(reply);
         self.explain_state(reply);
@@ -275,7 +311,8 @@ impl Call<'_> {
     fn print(&self, reply: &Reply) {
         let answer = Answer {
             schema: "homing.a2a_answer/v1",
-            peer: &self.tunnel.peer,
+            peer: self.asked,
+            member: self.member.as_ref(),
             binding: self.interface.binding.as_str(),
             protocol: match self.interface.dialect {
                 Dialect::V1 => "1.0",

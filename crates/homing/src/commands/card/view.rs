@@ -6,6 +6,7 @@ use std::time::Duration;
 use homing_api::peers::Resolution;
 use homing_api::{ApiError, Code};
 use homing_base::{PublicKey, Service};
+use homing_node::spelling::is_tag;
 use homing_registry::cards::signature::{self, Keys, Signer, Verdict};
 use homing_registry::cards::wire::{self, Validators};
 use homing_registry::cards::{Card, Dialect, FetchError, Fetcher, FetcherConfig, WELL_KNOWN_PATH};
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::files::{CardFile, fetch_error, hex, invalid_card, print_raw, read_card, save};
 use super::{FetchArgs, ShowArgs};
 use crate::commands::attest::view::digest_line;
-use crate::commands::{OK, Outcome};
+use crate::commands::{OK, Outcome, replica};
 use crate::render::fields;
 use crate::session::Session;
 
@@ -166,7 +167,12 @@ async fn of_peer(
 ) -> Result<FetchedCard, ApiError> {
     let client = session.client()?;
     let mut record = client.resolve(peer, session.answer_timeout()).await?;
-    let started = Instant::now();
+    // Each member has its own record and card, so a tag is resolved only once.
+    let member = is_tag(peer).then(|| record.peer.node_id.to_string());
+    if member.is_some() {
+        session.out.advise(&replica::note(peer, &record.peer));
+    }
+    let (peer, started) = (member.as_deref().unwrap_or(peer), Instant::now());
     loop {
         let found = fetch_for_record(&record, session, peer, fetcher).await;
         let lag_max = match &found {

@@ -20,7 +20,7 @@ use crate::signals;
 
 #[derive(Debug, Args)]
 pub(crate) struct ConnectArgs {
-    /// The peer's name, address or node ID, and optionally its service [default: mcp]
+    /// The peer's name, address or node ID, or tag:TAG, and optionally its service [default: mcp]
     #[arg(value_name = "PEER[/SERVER]")]
     target: Target,
     /// Reconnect when the peer is offline or the stream breaks; --timeout limits each outage

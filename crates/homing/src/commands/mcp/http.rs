@@ -58,6 +58,12 @@ pub(super) async fn send(
     }
 }
 
+/// Returns whether a body is the problem document with which a daemon reports a stopped server.
+fn is_target_down(body: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(body)
+        .is_ok_and(|body| body["code"] == Code::TargetDown.as_str())
+}
+
 fn redirect(path: &str, response: &Response<Incoming>) -> Option<String> {
     let location = response.headers().get(LOCATION)?.to_str().ok()?;
     let url = join(path, location).filter(|url| url.host_str() == Some("localhost"))?;
@@ -94,6 +100,9 @@ impl Reply {
                 Err(error) => return Err(remote.tunnel.broken(&error)),
             },
         };
+        if head.status == StatusCode::BAD_GATEWAY && is_target_down(&body) {
+            remote.release_member().await;
+        }
         Ok(Self { path, status: head.status, headers: head.headers, events, body, media_type })
     }
 

@@ -28,7 +28,7 @@ const PRIVATE: u32 = 0o600;
 
 #[derive(Debug, Args)]
 pub(crate) struct InstallArgs {
-    /// The peer's name, address or node ID, and optionally its service [default: mcp]
+    /// The peer's name, address or node ID, or tag:TAG, and optionally its service [default: mcp]
     #[arg(value_name = "PEER[/SERVER]")]
     target: Target,
     /// The MCP client to configure; generic uses .mcp.json in the current directory

@@ -21,6 +21,8 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// How long `--retry` waits for an approval that may be on its way, unless `--timeout` is given.
 pub(super) const APPROVAL_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a session waits for its member of a tag before it starts again at another.
+pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before an event stream is reopened, unless the server sets one with `retry:`.
 pub(super) const RESUME_DELAY: Duration = Duration::from_secs(1);
 /// Prevents a busy loop when a server sends `retry: 0`.

@@ -43,6 +43,7 @@ impl Stdio {
                 .await;
             output::inform(&format!("{error}; reconnecting"));
             sleep(RETRY_DELAY).await;
+            remote.release_member().await;
             stream = remote.open().await?;
         }
         Ok(())

@@ -125,7 +125,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Look up a peer's current signed record and report how it was found",
+        description = "Look up the signed record of a peer, or of a member of tag:TAG, and report how it was found",
         annotations(title = "Resolve a peer", read_only_hint = true, open_world_hint = true)
     )]
     async fn resolve(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
@@ -149,7 +149,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Measure the round-trip time to a trusted peer",
+        description = "Measure the round-trip time to a trusted peer, or to a member of tag:TAG",
         annotations(title = "Ping a peer", read_only_hint = true, open_world_hint = true)
     )]
     async fn ping(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
@@ -173,7 +173,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "List the members of this agent's fleet with their tags; reach one as NAME.FLEET",
+        description = "List the members of this agent's fleet with their tags; reach one as NAME.FLEET or tag:TAG",
         annotations(title = "Fleet members", read_only_hint = true, open_world_hint = true)
     )]
     async fn fleet_members(&self, Parameters(of): Parameters<MaybeFleet>) -> CallToolResult {

@@ -13,6 +13,7 @@ mod policy;
 mod relays;
 mod removals;
 mod scale;
+mod tags;
 mod token_files;
 mod tokens;
 mod warnings;
