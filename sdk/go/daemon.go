@@ -52,6 +52,17 @@ func (c *Client) Events(ctx context.Context) (*Subscription[Event], error) {
 	return subscribe(ctx, c, feed[Event]{method: http.MethodGet, path: "/v1/events", gap: gap})
 }
 
+// Drain refuses new streams and waits for running requests, or cancels that. Callers go to a replica
+// or wait for a successor.
+func (c *Client) Drain(ctx context.Context, request DrainRequest) (DrainStatus, error) {
+	return post[DrainStatus](ctx, c, "/v1/drain", request)
+}
+
+// DrainStatus reports whether this agent is draining, and how many requests are running.
+func (c *Client) DrainStatus(ctx context.Context) (DrainStatus, error) {
+	return get[DrainStatus](ctx, c, "/v1/drain")
+}
+
 // Stop notifies peers and stops the daemon.
 func (c *Client) Stop(ctx context.Context) (Done, error) {
 	return post[Done](ctx, c, "/v1/stop", nil)

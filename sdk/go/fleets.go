@@ -79,6 +79,12 @@ func (c *Client) RevokeInvitation(
 	return post[FleetChange](ctx, c, "/v1/fleets/revoke", request)
 }
 
+// FleetServices lists a fleet's services with their replicas and health.
+// An empty name means all fleets.
+func (c *Client) FleetServices(ctx context.Context, fleet string) (FleetServices, error) {
+	return get[FleetServices](ctx, c, query{"fleet": fleet}.on("/v1/fleets/services"))
+}
+
 // FleetRelays lists a fleet's relays with their state at this agent.
 func (c *Client) FleetRelays(ctx context.Context, fleet string) (FleetRelays, error) {
 	return get[FleetRelays](ctx, c, query{"fleet": fleet}.on("/v1/fleets/relays"))

@@ -15,6 +15,7 @@ from .base import (
     Operations,
     Peer,
     identify,
+    milliseconds,
 )
 
 
@@ -42,6 +43,21 @@ class AgentOperations(Operations):
     async def doctor(self) -> models.Doctor:
         """Runs the daemon's self-checks."""
         return await self._call(models.Doctor, get("/v1/doctor"))
+
+    async def drain(
+        self, *, grace: float | None = None, cancel: bool = False, stop: bool = False
+    ) -> models.DrainStatus:
+        """Refuses new streams, and waits up to `grace` seconds for running requests.
+
+        Callers go to a replica or wait for a successor. The daemon stays up unless `stop` is set.
+        With `cancel`, the agent takes new streams again.
+        """
+        request = post("/v1/drain", grace_ms=milliseconds(grace), cancel=cancel, stop=stop)
+        return await self._call(models.DrainStatus, request)
+
+    async def drain_status(self) -> models.DrainStatus:
+        """Returns whether this agent is draining, and how many requests are running."""
+        return await self._call(models.DrainStatus, get("/v1/drain"))
 
     async def stop(self) -> models.Done:
         """Stops the daemon, for all programs that use it."""

@@ -120,6 +120,10 @@ class FleetOperations(Operations):
         request = post("/v1/fleets/revoke", invitation=invitation, fleet=fleet)
         return await self._call(models.FleetChange, request)
 
+    async def fleet_services(self, fleet: str | None = None) -> models.FleetServices:
+        """Lists the services of one fleet or of all, with their replicas and health."""
+        return await self._call(models.FleetServices, get("/v1/fleets/services", fleet=fleet))
+
     async def fleet_relays(self, fleet: str | None = None) -> models.FleetRelays:
         """Lists a fleet's relays with their state at this agent."""
         return await self._call(models.FleetRelays, get("/v1/fleets/relays", fleet=fleet))
