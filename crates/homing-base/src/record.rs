@@ -5,7 +5,7 @@
 //!   1 public key bstr32 | 2 instance bstr32 | 3 sequence | 4 issued ms | 5 expires ms | 6 name?
 //!   7 relays [{1 url, 2 pin?, 3 quic port?}] | 8 direct [bstr 6|18] | 9 services [tstr]
 //!   10 card {1 url, 2 sha256}? | 11 tags [tstr] | 12 attestation bstr32? | 13 withdrawn?
-//!   14 trust floor ms? | 15 fleet memberships [bstr]? }
+//!   14 trust floor ms? | 15 fleet memberships [bstr]? | 16 number of lasting services? }
 //! ```
 //! A signed record is at most 1,000 bytes and authorises one instance until `expires`. The highest
 //! sequence wins. Two different records with the same sequence are an equivocation, and the one
@@ -153,6 +153,21 @@ impl AgentRecord {
         self.sign_payload(key, &payload)
     }
 
+    /// Signs the record, and states that only its first `lasting` services outlast this run.
+    ///
+    /// # Errors
+    /// Those of [`AgentRecord::sign`].
+    pub fn sign_with_lasting(
+        self,
+        key: &IdentityKey,
+        lasting: usize,
+    ) -> Result<Record, RecordError> {
+        let count = u8::try_from(lasting).ok().filter(|_| lasting < self.services.len());
+        let mut payload = cbor::encode(&self);
+        append_fields(&mut payload, &LastingField { count });
+        self.sign_payload(key, &payload)
+    }
+
     /// Signs `payload`, which is this record's encoding with any additional fields.
     pub(crate) fn sign_payload(
         self,
@@ -199,6 +214,22 @@ impl AgentRecord {
         }
         Ok(())
     }
+}
+
+/// Field 16 of a record, kept separate because callers build [`AgentRecord`] as a struct literal.
+#[derive(Default, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct LastingField {
+    #[n(16)]
+    count: Option<u8>,
+}
+
+/// Adds the entries of the map `fields`, whose keys are higher, to an encoded record.
+pub(crate) fn append_fields(payload: &mut Vec<u8>, fields: &impl Encode<()>) {
+    let fields = cbor::encode(fields);
+    // A map of fewer than 24 entries has its length in the first byte (RFC 8949 §3).
+    payload[0] += fields[0] & 0x1f;
+    payload.extend(&fields[1..]);
 }
 
 /// A parsed record whose signature has not been checked.
@@ -288,6 +319,19 @@ impl Record {
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
         Sha256::digest(&self.bytes).into()
+    }
+
+    /// Returns the services that are meant to outlast the run: all but those that a program holds.
+    #[must_use]
+    pub fn lasting_services(&self) -> &[Service] {
+        let (all, lasting) = (&self.content.services, self.lasting_field().count);
+        &all[..lasting.map_or(all.len(), usize::from).min(all.len())]
+    }
+
+    pub(crate) fn lasting_field(&self) -> LastingField {
+        sign1::parse(&self.bytes, RECORD_BYTES_MAX)
+            .and_then(|(payload, _)| cbor::decode(payload, RECORD_BYTES_MAX))
+            .unwrap_or_default()
     }
 
     /// Returns whether the record is a tombstone.

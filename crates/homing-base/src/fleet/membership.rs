@@ -18,6 +18,7 @@ use super::limits::{EPHEMERAL_LIFETIME, MEMBERSHIP_BYTES_MAX};
 use super::signed::Payload;
 use super::{FleetError, FleetId, Invitation, Notice, Party};
 use crate::limits::RECORD_BYTES_MAX;
+use crate::record::append_fields;
 use crate::{
     AgentRecord, IdentityKey, Name, NodeId, PublicKey, Record, Service, Wall, cbor, sign1,
 };
@@ -311,9 +312,8 @@ impl Membership {
             field.memberships.push(membership.bytes().to_vec().into());
             let content = AgentRecord::clone(&record);
             let mut payload = cbor::encode(&content);
-            // A map of fewer than 24 entries has its length in the first byte (RFC 8949 §3).
-            payload[0] += 1;
-            payload.extend(&cbor::encode(&field)[1..]);
+            append_fields(&mut payload, &field);
+            append_fields(&mut payload, &record.lasting_field());
             match content.sign_payload(key, &payload) {
                 Ok(longer) => record = longer,
                 Err(_) => drop(field.memberships.pop()),

@@ -96,6 +96,8 @@ pub(crate) enum Change {
     // Records and names.
     /// A verified record arrived. It may be old, or one of this identity.
     RecordFound { record: Box<Record>, from: Option<LinkId> },
+    /// A peer returned an outdated record of this identity, which changes nothing.
+    EarlierRecordFound(Box<Record>),
     /// A peer's newest record names a new instance. `RecordAccepted` follows.
     PeerMoved(Box<Record>),
     /// A peer's record was newer than the known one, and has replaced it.
@@ -166,7 +168,9 @@ impl Change {
     pub(crate) fn needs_tick(&self, me: NodeId) -> bool {
         match self {
             Self::RecordFound { record, .. } => record.node_id() == me,
-            Self::MembershipsSeen(_) | Self::Dial(Goal::Dht(_), _) => false,
+            Self::MembershipsSeen(_)
+            | Self::EarlierRecordFound(_)
+            | Self::Dial(Goal::Dht(_), _) => false,
             _ => true,
         }
     }

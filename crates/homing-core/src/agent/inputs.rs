@@ -151,7 +151,12 @@ impl Agent {
             Command::ResetTrust { peer } => self.part::<Statements>().reset(&peer),
             Command::Alias { name, peer: None } => self.part::<Directory>().set_alias(name, None),
             Command::AddPeer(hint) => self.part::<Dialer>().add_peer(hint),
-            Command::SetServices(services) => self.part::<Instance>().set_services(services),
+            Command::SetServices(services) => {
+                self.part::<Instance>().set_services(services, vec![])
+            }
+            Command::SetServicesWithHeld { lasting, held } => {
+                self.part::<Instance>().set_services(lasting, held)
+            }
             Command::SetCard(card) => self.part::<Instance>().set_card(card),
             Command::SetDraining(on) => self.part::<AvailabilityState>().set_draining(on),
             Command::SetDown(services) => self.part::<AvailabilityState>().set_down(services),

@@ -38,6 +38,13 @@ impl Agent {
         self.state.instance.own.record()
     }
 
+    /// Returns the last record of the run before this one, if that ran with another store and a
+    /// relay or peer has returned it.
+    #[must_use]
+    pub fn predecessor_record(&self) -> Option<&Record> {
+        self.state.instance.predecessor.as_ref()
+    }
+
     /// Returns the card for the next record. The previous run's card applies until it is changed.
     #[must_use]
     pub fn own_card(&self) -> Option<&CardRef> {

@@ -164,6 +164,13 @@ pub enum Command {
     AddPeer(PeerHint),
     /// Replaces the advertised services.
     SetServices(Vec<Service>),
+    /// Replaces the advertised services, some of which end with the programs that hold them.
+    SetServicesWithHeld {
+        /// The services that are meant to outlast this run.
+        lasting: Vec<Service>,
+        /// The others.
+        held: Vec<Service>,
+    },
     /// Sets or removes the agent card in the record.
     SetCard(Option<CardRef>),
     /// Tells peers that this agent takes no new calls, or takes them again.

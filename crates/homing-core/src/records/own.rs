@@ -39,6 +39,10 @@ pub(crate) struct OwnRecord {
     /// Whether the current record has an ephemeral member's short lifetime.
     is_short_lived: bool,
     pub services: Vec<Service>,
+    /// How many of the services, at the end of the list, are held by a program.
+    pub held: usize,
+    /// That number at the time of the current record.
+    published_held: usize,
     pub card: Option<CardRef>,
     /// The digest of this instance's published evidence.
     pub attestation: Option<[u8; 32]>,
@@ -77,6 +81,8 @@ impl OwnRecord {
             previous: stored.map_or(Seq(0), |r| r.sequence),
             floor: stored.and_then(|r| r.trust_floor),
             services: settings.services.clone(),
+            held: 0,
+            published_held: 0,
             card: stored.and_then(|r| r.card.clone()),
             attestation: None,
             started: now.mono,
@@ -183,7 +189,9 @@ impl OwnRecord {
         if self.outbid || aged || clock_went_back {
             return true;
         }
-        self.memberships != self.attached || self.differs(key, settings, facts)
+        self.memberships != self.attached
+            || self.held != self.published_held
+            || self.differs(key, settings, facts)
     }
 
     /// Applies the rate limit, which only affects content changes.
@@ -239,7 +247,10 @@ impl OwnRecord {
             if self.is_ephemeral() { EPHEMERAL_RECORD_LIFETIME } else { RECORD_LIFETIME_MAX };
         record.expires = now.wall.after(settings.record_lifetime.min(most));
         loop {
-            match record.clone().sign(key) {
+            match record
+                .clone()
+                .sign_with_lasting(key, self.services.len().saturating_sub(self.held))
+            {
                 Err(RecordError::Encoding(CborError::TooLong { .. })) if shrink(&mut record) => {}
                 Err(e) => return Err(e),
                 Ok(record) => {
@@ -264,6 +275,7 @@ impl OwnRecord {
         self.record = Some(signed.record);
         self.wanted = Some(signed.content);
         self.attached.clone_from(&self.memberships);
+        self.published_held = self.held;
         self.is_short_lived = self.is_ephemeral();
         self.published = Some(now.mono);
         self.outbid = false;

@@ -95,8 +95,11 @@ impl Context<'_, Connections> {
         if let Some(known) = self.directory.known.record(peer) {
             let is_replaced = known.instance != instance
                 && self.directory.known.freshness(&record) == Freshness::Older;
-            // An identity that lost its store needs to learn its trust floor.
-            if is_replaced || known.trust_floor > record.trust_floor {
+            // An identity that lost its store needs to learn its trust floor and what it offered.
+            let has_moved = known.instance != instance
+                && self.instance.own.record().is_some()
+                && (self.settings.public || self.is_related(peer));
+            if is_replaced || has_moved || known.trust_floor > record.trust_floor {
                 let bytes = known.bytes().to_vec();
                 self.send_record(id, &bytes);
             }

@@ -1,7 +1,7 @@
 //! Limits the rate of incoming messages, and handles those that concern the link itself.
 
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORDS_PER_MESSAGE_MAX, RELAYS_MAX};
-use homing_base::{NodeId, RelayRef};
+use homing_base::{NodeId, Record, RelayRef};
 use minicbor::bytes::ByteVec;
 use tracing::debug;
 
@@ -93,7 +93,12 @@ impl Context<'_, Connections> {
         for bytes in list {
             let Ok(Some(record)) = self.read_record(id, bytes) else { continue };
             let peer = record.node_id();
-            if [sender, Some(self.me)].contains(&Some(peer))
+            let outranks = |own: &Record| {
+                own.sequence > record.sequence && own.trust_floor >= record.trust_floor
+            };
+            if peer == self.me && self.instance.own.record().is_some_and(outranks) {
+                self.emit(Change::EarlierRecordFound(Box::new(record)));
+            } else if [sender, Some(self.me)].contains(&Some(peer))
                 || self.settings.public
                 || self.is_related(peer)
             {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
-use homing_base::{Mono, Record, Service, StatementKind, Wall};
+use homing_base::{Mono, Record, Seq, Service, StatementKind, Wall};
 use tracing::{info, warn};
 
 use super::change::Change;
@@ -32,6 +32,10 @@ pub(crate) struct Instance {
     drained: bool,
     /// The digest of the endpoints most recently written to the audit log.
     audited_endpoints: Option<Hash>,
+    /// The last record of the run before this one, if that ran with another store.
+    pub predecessor: Option<Record>,
+    /// The sequence of the newest record of an earlier run, stored or received.
+    earlier_sequence: Seq,
 }
 
 impl Instance {
@@ -49,6 +53,8 @@ impl Instance {
             standby: None,
             drained: false,
             audited_endpoints: stored.own_record.as_ref().map(|record| endpoints_digest(record)),
+            predecessor: None,
+            earlier_sequence: stored.own_record.as_ref().map_or(Seq(0), |record| record.sequence),
         }
     }
 
@@ -72,8 +78,10 @@ impl Part for Context<'_, Instance> {
     fn on_change(&mut self, change: &Change) {
         match change {
             Change::RecordFound { record, .. } if record.node_id() == self.me => {
-                self.on_own_seen(record)
+                self.on_own_seen(record);
+                self.note_predecessor(record);
             }
+            Change::EarlierRecordFound(record) => self.note_predecessor(record),
             Change::FloorRaised { floor, record } => {
                 self.own().own.raise_floor(Some(*floor));
                 if let Some(record) = record {
@@ -113,12 +121,19 @@ impl Context<'_, Instance> {
         self.emit(Change::EndpointChanged { came_online, moved });
     }
 
-    pub(crate) fn set_services(&mut self, services: Vec<Service>) -> Outcome {
+    pub(crate) fn set_services(
+        &mut self,
+        mut services: Vec<Service>,
+        held: Vec<Service>,
+    ) -> Outcome {
+        let held_count = held.len();
+        services.extend(held);
         if services.len() > SERVICES_MAX {
             return Err(Failure::Limit { what: "services", max: SERVICES_MAX });
         }
         let changed = self.instance.own.services != services;
         self.own().own.services = services;
+        self.own().own.held = held_count;
         Ok(Answer::Done { changed })
     }
 
@@ -170,6 +185,17 @@ impl Context<'_, Instance> {
             let (sequence, withdrawn) = (record.sequence.0, record.withdrawn);
             let record = Hash::digest(record.bytes());
             self.audit(Fact::Record(RecordChange { sequence, old, new, record, withdrawn }));
+        }
+    }
+
+    /// Keeps the newest record of the runs that this one has replaced.
+    fn note_predecessor(&mut self, seen: &Record) {
+        if seen.instance != self.settings.instance
+            && self.instance.standby.is_none()
+            && seen.sequence > self.instance.earlier_sequence
+        {
+            self.own().earlier_sequence = seen.sequence;
+            self.own().predecessor = Some(seen.clone());
         }
     }
 

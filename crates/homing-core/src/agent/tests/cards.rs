@@ -62,3 +62,24 @@ fn a_trusted_peer_may_have_the_card_whatever_it_is_trusted_for() {
         Command::Authorize { endpoint: instance(5, 1, 1), service: "card".parse().unwrap() };
     assert!(world.command(1, stranger).is_err());
 }
+
+#[test]
+fn an_agent_without_its_store_learns_what_its_last_record_offered_for_good() {
+    let mut world = World::fleet(&[1]);
+    let (lasting, held) = (vec!["web".parse().unwrap()], vec!["job".parse().unwrap()]);
+    world.command(1, Command::SetServicesWithHeld { lasting: lasting.clone(), held }).unwrap();
+    world.command(1, Command::SetCard(card("/card"))).unwrap();
+    world.run_for(secs(3));
+    world.kill(1);
+    world.disks.remove(&1);
+    world.start(1, member(1, 2));
+    world.run_for(secs(3));
+    let last = world.agent(1).predecessor_record().unwrap();
+    assert_eq!((last.services.len(), last.lasting_services()), (2, &lasting[..]));
+    assert_eq!(last.card, card("/card"));
+
+    world.kill(1);
+    world.start(1, member(1, 3));
+    world.run_for(secs(3));
+    assert!(world.agent(1).predecessor_record().is_none(), "that run used this store");
+}
