@@ -25,5 +25,6 @@ mod upstream;
 
 pub use http::MESH_ONLY_USER;
 pub use mesh::{Mesh, MeshStream};
+pub use owner::is_listening;
 pub use serve::{Settings, listen, serve};
 pub use target::{Peer, Target, ZONE};

@@ -31,9 +31,9 @@ pub use front_ends::builder::{Builder, StartError};
 pub use front_ends::{builder, daemon};
 pub use handles::streams::{Listener, Stream};
 pub use handles::{service_list, streams};
-#[doc(hidden)]
-pub use primitives::mcp;
 pub use primitives::{child, clock, disk, printable, reset, shares, spelling, text_file};
+#[doc(hidden)]
+pub use primitives::{jsonc, mcp};
 pub use resources::{
     config, health, home, identity_file, key_format, logs, store, systemd, transport,
 };

@@ -2,25 +2,10 @@
 
 use homing_api::exact_json::ExactJson;
 use homing_api::{ApiError, Code};
+pub(crate) use homing_node::jsonc::{JSONC, strip_comments};
 use homing_node::mcp::scan::replace_lone_surrogates;
 use homing_node::text_file::SAVE_AS_UTF_8;
-use jsonc_parser::tokens::Token;
-use jsonc_parser::{CollectOptions, ParseOptions};
 use serde_json::Value;
-
-/// JSON with comments and trailing commas, as editors use it for their settings.
-pub(crate) const JSONC: ParseOptions = ParseOptions {
-    allow_comments: true,
-    allow_trailing_commas: true,
-    allow_loose_object_property_names: false,
-    allow_missing_commas: false,
-    allow_single_quoted_strings: false,
-    allow_hexadecimal_numbers: false,
-    allow_unary_plus_numbers: false,
-    allow_bare_decimal_point_numbers: false,
-    allow_non_finite_numbers: false,
-    allow_extended_string_escapes: false,
-};
 
 /// Decodes a user's text in any supported encoding; `source` names it in the error.
 pub(crate) fn decode(source: &str, bytes: &[u8]) -> Result<String, ApiError> {
@@ -46,23 +31,6 @@ pub(crate) fn parse_exact(source: &str, bytes: &[u8]) -> Result<ExactJson, ApiEr
     let text = replace_lone_surrogates(&decode(source, bytes)?);
     let text = strip_comments(&text).map_err(|e| invalid(e.to_string()))?;
     text.parse::<ExactJson>().map_err(|e| invalid(e.to_string()))
-}
-
-/// Blanks out comments and trailing commas. Positions are preserved, and plain JSON is unchanged.
-pub(crate) fn strip_comments(text: &str) -> Result<String, jsonc_parser::errors::ParseError> {
-    let collect = CollectOptions { tokens: true, ..CollectOptions::default() };
-    let tokens = jsonc_parser::parse_to_ast(text, &collect, &JSONC)?.tokens.unwrap_or_default();
-    let blank = |byte: u8| if b"\t\r\n".contains(&byte) { byte } else { b' ' };
-    let mut plain: Vec<u8> = text.bytes().map(blank).collect();
-    for (i, token) in tokens.iter().enumerate() {
-        let next = tokens.get(i + 1).map(|next| &next.token);
-        let last = matches!(next, Some(Token::CloseBrace | Token::CloseBracket));
-        if !(last && matches!(token.token, Token::Comma)) {
-            let range = token.range.start..token.range.end;
-            plain[range.clone()].copy_from_slice(&text.as_bytes()[range]);
-        }
-    }
-    Ok(String::from_utf8(plain).expect("tokens consist of whole characters"))
 }
 
 #[cfg(test)]

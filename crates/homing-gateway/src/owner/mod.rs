@@ -17,6 +17,26 @@ use std::net::SocketAddr;
 
 use homing_api::{ApiError, Code};
 
+/// Returns whether a TCP socket of this machine listens at `address`, without connecting to it.
+/// Returns `None` if the kernel does not say.
+#[must_use]
+#[cfg(target_os = "linux")]
+pub fn is_listening(address: SocketAddr) -> Option<bool> {
+    static QUERY: std::sync::OnceLock<Option<query::Query>> = std::sync::OnceLock::new();
+    let query = QUERY.get_or_init(|| {
+        let sample = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).ok()?;
+        query::Query::new(sample.local_addr().ok()?)
+    });
+    Some(query.as_ref()?.finds_listener(address))
+}
+
+/// Returns `None`, because only Linux says whether a socket listens at an address.
+#[must_use]
+#[cfg(not(target_os = "linux"))]
+pub fn is_listening(_: SocketAddr) -> Option<bool> {
+    None
+}
+
 /// Finds out who is at the other end of a connection.
 pub(crate) enum Owners {
     /// The kernel is asked about one socket.

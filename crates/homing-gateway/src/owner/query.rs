@@ -38,8 +38,13 @@ impl Query {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = rustix::net::socket_with(family, SocketType::DGRAM, flags, protocol).ok()?;
         let query = Self(Mutex::new((socket, 0)));
-        let nobody = SocketAddr::new(listener.ip(), 0);
-        query.ask(listener, nobody).is_some().then_some(query)
+        query.finds_listener(listener).then_some(query)
+    }
+
+    /// Returns whether a socket would accept a connection to `address`.
+    pub(super) fn finds_listener(&self, address: SocketAddr) -> bool {
+        let nobody = SocketAddr::new(address.ip(), 0);
+        self.ask(address, nobody).is_some()
     }
 
     /// Returns the user that owns the client's socket.

@@ -30,6 +30,7 @@ use crate::roles::attestation::Verifier;
 use crate::roles::audit::AuditLog;
 use crate::roles::dht::watch::DhtWatch;
 use crate::roles::message_state::MessageState;
+use crate::roles::missing::Missing;
 use crate::roles::reference_watch::ReferenceWatch;
 use crate::roles::relay::role::RelayRole;
 
@@ -63,6 +64,7 @@ pub(crate) struct Driver {
     outage: Option<Outage>,
     dht: DhtWatch,
     references: ReferenceWatch,
+    missing: Arc<Missing>,
     /// Broadcasts the records received through gossip.
     gossiped: broadcast::Sender<Record>,
     fleet_activity: watch::Sender<()>,
@@ -95,6 +97,7 @@ impl Driver {
             outage: None,
             dht: DhtWatch::default(),
             references: ReferenceWatch::default(),
+            missing: node.exposures.missing.clone(),
             gossiped: node.gossiped.clone(),
             fleet_activity: node.dialer.fleet_activity.clone(),
             replicas_changed: node.dialer.replicas_changed.clone(),
@@ -164,6 +167,7 @@ impl Driver {
             }
             self.wake();
             self.watch_dht();
+            self.missing.check(&self.agent);
             self.references.check(&self.agent, &self.health, self.clock.now());
         }
     }

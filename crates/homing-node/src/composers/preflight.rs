@@ -21,6 +21,7 @@ use crate::resources::identity_file::{self, IdentityFileError};
 use crate::resources::store::{self, Store};
 use crate::resources::transport::relay_book::RelayBook;
 use crate::resources::transport::{Proxy, TransportError};
+use crate::roles::declared::Declared;
 use crate::roles::fleet::startup;
 use crate::roles::registry::{self, RegistryStartError};
 use crate::roles::tun::Interface;
@@ -63,6 +64,7 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     let mut defects = start.layers.ignored(&config);
     let home = with_configured_identity(start.home.clone(), start.layers)?;
     check_home(&home)?;
+    check_declared(start.layers)?;
     let tokens = startup::apply_routes(&home, start.token, &mut config);
     let mut relays = config.relays.clone();
     relays.extend(tokens.into_values().flat_map(|token| token.relays));
@@ -94,6 +96,14 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     defects.extend(anchoring::defect(start.layers, &config));
     defects.extend(attestation::defects(start.layers, home.dir()));
     Ok(defects)
+}
+
+/// Checks that the declared services could be exposed and the declared card published.
+///
+/// # Errors
+/// [`ConfigError::Value`] for the first that could not.
+pub fn check_declared(layers: &Layers) -> Result<(), ConfigError> {
+    Declared::read(layers).map(drop)
 }
 
 /// Applies the configured key file, which must exist; only the default one is ever generated.

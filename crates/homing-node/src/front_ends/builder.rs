@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::BoxFuture;
 use homing_api::ApiError;
 use homing_base::{IdentityKey, Service};
-use homing_core::Agent;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
+use homing_core::{Agent, Command};
 use homing_http::Outbound;
 use tokio::sync::{broadcast, mpsc, watch};
 use tracing::{info, warn};
@@ -41,6 +41,7 @@ use crate::roles::audit::AuditLog;
 use crate::roles::cards::Cards;
 use crate::roles::content::Content;
 use crate::roles::database_watch::DatabaseWatch;
+use crate::roles::declared::Declared;
 use crate::roles::exposure::Exposures;
 use crate::roles::files::Files;
 use crate::roles::fleet::startup::Startup;
@@ -183,6 +184,7 @@ impl Builder {
         let health = Arc::new(Health::default());
         health.set_all("setting_ignored", layers.ignored(&config).iter().map(ToString::to_string));
         let home = preflight::with_configured_identity(home, &layers)?;
+        let mut declared = Declared::read(&layers)?;
         let socket = if self.no_api { None } else { Some(home.socket()?) };
         home.ensure()?;
         let lock = home.lock()?;
@@ -192,6 +194,7 @@ impl Builder {
         let losses = preflight::losses(&home, &config);
         layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
+        declared.apply(&layers, home.dir(), &key)?;
         let damaged = contents.damaged_rows;
         let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
         health.set_all("store_damaged", losses.into_iter().chain(rows));
@@ -218,6 +221,7 @@ impl Builder {
             relay,
             registry,
             tun,
+            declared,
         };
         resources.run(lock, socket).await
     }
@@ -283,6 +287,7 @@ struct Resources {
     relay: Option<Arc<RelayRole>>,
     registry: Option<BoundRegistry>,
     tun: Option<Arc<Interface>>,
+    declared: Declared,
 }
 
 impl Resources {
@@ -318,7 +323,7 @@ impl Resources {
         });
         let streams = dialer.streams.clone();
         let exposures = Exposures::load(&home, services, agent.clone(), streams, health.clone());
-        let exposures = Arc::new(exposures);
+        let exposures = Arc::new(exposures.with_declared(self.declared.services));
         let (down_sender, down) = watch::channel(false);
         let shared = Shared {
             public_key: self.key.public(),
@@ -333,6 +338,7 @@ impl Resources {
             cards: Cards {
                 agent: agent.clone(),
                 path: home.card(),
+                declared: self.declared.card.map(Arc::new),
                 exposures: exposures.clone(),
                 changing: Arc::default(),
             },
@@ -362,8 +368,9 @@ impl Resources {
         let mut driver = Driver::new(core, store, audit, &shared);
         let node = Node { shared: Arc::new(shared) };
         start_services(&node);
+        offer_services(&node, &mut driver);
         let serving = api.map(|socket| api::serve(node.clone(), socket));
-        // The join precedes every other input, so the first record carries the membership.
+        // The join precedes every input from the network, so the first record carries the membership.
         let join = fleets.join_command(&driver.agent.fleets(clock.now()));
         let reply = join.map(|command| driver.submit(command));
         let registry = node.shared.registry.is_some().then(|| node.shared.home.registry());
@@ -487,14 +494,13 @@ impl Resources {
     }
 }
 
-/// Starts the built-in and exposed services, and the tasks that watch over the node.
+/// Starts the built-in services, and the tasks that watch over the node.
 fn start_services(node: &Node) {
     let shared @ Shared { agent, dialer, config, .. } = &*node.shared;
     agent.spawn(crate::roles::descriptors::watch(shared.health.clone()));
     let (relay, health) = (shared.relay.clone(), shared.health.clone());
     agent.spawn(crate::roles::capacity::watch(agent.clone(), relay, health));
     agent.spawn(shared.databases.clone().run());
-    task::spawn(shared.cards.clone().serve(shared.streams.clone()));
     let files = Files {
         dialer: dialer.clone(),
         message_state: shared.message_state.clone(),
@@ -517,7 +523,17 @@ fn start_services(node: &Node) {
         agent.spawn(crate::roles::dht::choice::run(agent.clone(), delay));
     }
     task::spawn(node.clone().keep_configured());
-    shared.exposures.restore();
+}
+
+/// Puts the exposed services and the card in place before the first record and the first stream.
+fn offer_services(node: &Node, driver: &mut Driver) {
+    let Shared { cards, dialer, exposures, streams, .. } = &*node.shared;
+    let mut commands = exposures.restore(dialer.fleet_activity.subscribe());
+    commands.push(Command::SetCard(cards.first_card(driver.agent.own_card())));
+    cards.clone().serve(streams);
+    for command in commands {
+        drop(driver.submit(command));
+    }
 }
 
 /// Runs the driver to completion, then shuts down in order: relay, API, registry file, lock.

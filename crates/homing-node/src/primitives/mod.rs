@@ -4,6 +4,8 @@ pub mod child;
 pub mod clock;
 pub mod disk;
 #[doc(hidden)]
+pub mod jsonc;
+#[doc(hidden)]
 pub mod mcp;
 pub mod printable;
 pub mod reset;

@@ -166,6 +166,9 @@ items! {
     "services_not_exposed" Warning after 0, None,
         "saved services could not be exposed",
         "check " HOMING " expose list, fix services.json in the home, then: " HOMING " restart";
+    "services_missing" Warning after 0, None,
+        "this agent no longer offers everything that it did on its previous host",
+        "--expose and --card restore them at every start";
     "gateway_off" Warning after 0, None,
         "the local gateway is not running",
         "choose a free port: " HOMING " config set gateway.listen 127.0.0.1:0, then: " HOMING " restart";

@@ -5,6 +5,7 @@
 //! config.toml     settings
 //! up.toml         flags saved by `homing up`
 //! proxy.json      proxy and certificate variables saved by `homing up`
+//! missing.json    what the agent offered on its previous host and lacks here
 //! daemon.json     the settings of the latest start, to return to if a restart fails
 //! registry.db     the registry role's entities
 //! card.json       the published agent card
@@ -144,6 +145,11 @@ impl Home {
     #[must_use]
     pub fn services(&self) -> PathBuf {
         self.dir.join("services.json")
+    }
+
+    /// Returns the list of what the agent offered on its previous host and lacks here.
+    pub(crate) fn missing(&self) -> PathBuf {
+        self.dir.join("missing.json")
     }
 
     /// Returns the path of the agent's database.

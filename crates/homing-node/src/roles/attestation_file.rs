@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::handles::agent::{AgentHandle, blocking};
 use crate::resources::health::Health;
 
+const FILE: &str = "attestation.json";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const SERVICES_MAX: usize = 256;
 
@@ -47,7 +48,7 @@ pub(crate) struct StateFile {
 
 impl StateFile {
     pub(crate) fn load(home: &Path, agent: AgentHandle, health: &Health) -> Self {
-        let path = home.join("attestation.json");
+        let path = home.join(FILE);
         let state = read(&path).map_err(|why| {
             health.raise("attestation_damaged", why.clone());
             ApiError::new(Code::ConfigInvalid, format!("{} is damaged", path.display()))
@@ -90,6 +91,25 @@ impl StateFile {
         *self.state.lock() = Ok(state);
         Ok(true)
     }
+}
+
+/// Sets or removes the requirements of declared services, before the file is loaded.
+pub(crate) fn declare(
+    home: &Path,
+    declared: Vec<(Service, Option<Requirement>)>,
+) -> Result<(), ApiError> {
+    let path = home.join(FILE);
+    // A damaged file closes every service anyway.
+    let Ok(before) = read(&path) else { return Ok(()) };
+    let mut state = before.clone();
+    for (service, requirement) in declared {
+        state.services.remove(&service);
+        state.services.extend(requirement.map(|requirement| (service, requirement)));
+    }
+    if state == before {
+        return Ok(());
+    }
+    crate::primitives::disk::save(&path, &serde_json::to_vec_pretty(&state).expect("plain data"))
 }
 
 fn read(path: &Path) -> Result<State, String> {

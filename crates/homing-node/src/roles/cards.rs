@@ -4,13 +4,13 @@
 //! publish ─► write card.json atomically ─► put its URL and SHA-256 in the record
 //! trusted peer ─► stream to the service "card" ─► HTTP/1.1 GET, any path ─► the stored bytes
 //! ```
-//! At startup the file is authoritative. The record keeps its previous URL if the digest still
-//! matches, and otherwise uses the tunnel path. The card's content and signatures are not examined
-//! here.
+//! At startup the declared card, or else the file, is authoritative. The record keeps its previous
+//! URL if the digest still matches, and otherwise uses the tunnel path. The card's content and
+//! signatures are not examined here.
 
 use std::convert::Infallible;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,11 +28,12 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use sha2::{Digest, Sha256};
-use tracing::{debug, warn};
+use tracing::debug;
 
 use crate::handles::agent::AgentHandle;
 use crate::handles::streams::{Stream, Streams};
-use crate::primitives::disk;
+use crate::primitives::{disk, task};
+use crate::roles::declared::DeclaredCard;
 use crate::roles::exposure::Exposures;
 use crate::roles::registry;
 
@@ -50,6 +51,8 @@ const STREAMS_MAX: usize = 16;
 pub(crate) struct Cards {
     pub(crate) agent: AgentHandle,
     pub(crate) path: PathBuf,
+    /// The card from the settings, which hides the stored one and cannot be changed.
+    pub(crate) declared: Option<Arc<DeclaredCard>>,
     /// The source of the service list, which is served next to the card.
     pub(crate) exposures: Arc<Exposures>,
     /// Held while the file and the record are brought into agreement.
@@ -69,6 +72,14 @@ impl Cards {
         };
         let _changing = self.changing.lock().await;
         let before = self.agent.query(|agent| agent.own_card().cloned()).await?;
+        if let Some(declared) = self.declared.as_ref().filter(|_| before != card) {
+            return Err(ApiError::new(Code::AlreadyExists, "this agent's card is declared")
+                .why("a declared card is read from its file at every start")
+                .hint(format!("edit that file, then: {HOMING} restart; or {}", declared.hint)));
+        }
+        if self.declared.is_some() {
+            return Ok(Done { schema: Schema::new(), changed: false });
+        }
         // This order ensures that the file exists while the record refers to it.
         if card.is_some() {
             self.write_card(request.text).await?;
@@ -77,7 +88,7 @@ impl Cards {
             self.name_card(None).await?;
             self.write_card(None).await?;
         }
-        let changed = before != card;
+        let changed = self.exposures.missing.settle_card() || before != card;
         crate::handles::own_record::wait_until(&self.agent, move |record| record.card == card)
             .await;
         Ok(Done { schema: Schema::new(), changed })
@@ -93,24 +104,19 @@ impl Cards {
         Ok(PublishedCard { schema: Schema::new(), url: card.url, sha256, text })
     }
 
-    /// Adds the stored card to the record and serves it until the node stops.
-    pub(crate) async fn serve(self, streams: Arc<Streams>) {
-        self.restore_card().await;
-        let answer = |stream| tokio::time::timeout(STREAM_TIMEOUT, serve(self.clone(), stream));
-        streams.listen_built_in(Service::CARD).serve(STREAMS_MAX, usize::MAX, answer).await;
+    /// Returns the card for the first record, given the one that the previous run `named`.
+    pub(crate) fn first_card(&self, named: Option<&CardRef>) -> Option<CardRef> {
+        let declared = self.declared.as_ref().map(|card| card.text.clone());
+        let found = card_ref(&declared.or_else(|| read_file(&self.path))?, None).ok()?;
+        self.exposures.missing.settle_card();
+        Some(named.filter(|named| named.sha256 == found.sha256).cloned().unwrap_or(found))
     }
 
-    async fn restore_card(&self) {
-        let _changing = self.changing.lock().await;
-        let Ok(named) = self.agent.query(|agent| agent.own_card().cloned()).await else { return };
-        let found = self.read_card().await.and_then(|text| card_ref(&text, None).ok());
-        let card = match (found, named) {
-            (Some(found), Some(named)) if found.sha256 == named.sha256 => Some(named),
-            (found, _) => found,
-        };
-        if let Err(error) = self.name_card(card).await {
-            warn!(%error, "cannot add the card to the record");
-        }
+    /// Serves the card from now on, until the node stops.
+    pub(crate) fn serve(self, streams: &Arc<Streams>) {
+        let answer =
+            move |stream| tokio::time::timeout(STREAM_TIMEOUT, serve(self.clone(), stream));
+        task::spawn(streams.listen_built_in(Service::CARD).serve(STREAMS_MAX, usize::MAX, answer));
     }
 
     async fn name_card(&self, card: Option<CardRef>) -> Result<(), ApiError> {
@@ -118,14 +124,11 @@ impl Cards {
     }
 
     async fn read_card(&self) -> Option<String> {
+        if let Some(card) = &self.declared {
+            return Some(card.text.clone());
+        }
         let path = self.path.clone();
-        tokio::task::spawn_blocking(move || {
-            let bytes = std::fs::metadata(&path).ok()?.len();
-            let text = (bytes <= CARD_BYTES_MAX as u64).then(|| std::fs::read_to_string(&path));
-            text?.ok().filter(|text| text.len() <= CARD_BYTES_MAX)
-        })
-        .await
-        .ok()?
+        tokio::task::spawn_blocking(move || read_file(&path)).await.ok()?
     }
 
     async fn write_card(&self, text: Option<String>) -> Result<(), ApiError> {
@@ -149,6 +152,12 @@ impl Cards {
             _ => failed(e.to_string()),
         })
     }
+}
+
+fn read_file(path: &Path) -> Option<String> {
+    let bytes = std::fs::metadata(path).ok()?.len();
+    let text = (bytes <= CARD_BYTES_MAX as u64).then(|| std::fs::read_to_string(path));
+    text?.ok().filter(|text| text.len() <= CARD_BYTES_MAX)
 }
 
 fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {

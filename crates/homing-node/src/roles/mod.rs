@@ -14,6 +14,7 @@ pub(crate) mod cards;
 pub(crate) mod console;
 pub(crate) mod content;
 pub(crate) mod database_watch;
+pub(crate) mod declared;
 pub(crate) mod descriptors;
 pub(crate) mod dht;
 pub(crate) mod dns;
@@ -23,6 +24,7 @@ pub mod fleet;
 pub(crate) mod gateway;
 pub(crate) mod gossip_restore;
 pub(crate) mod message_state;
+pub(crate) mod missing;
 pub(crate) mod planner;
 pub(crate) mod reference_watch;
 #[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]

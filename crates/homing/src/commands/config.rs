@@ -320,7 +320,7 @@ pub(crate) fn plain(value: &serde_json::Value) -> String {
     match value {
         serde_json::Value::Null => String::new(),
         serde_json::Value::String(text) => text.clone(),
-        serde_json::Value::Array(list) => list.iter().map(plain).collect::<Vec<_>>().join(","),
+        serde_json::Value::Array(list) => Value::List(list.iter().map(plain).collect()).to_string(),
         other => other.to_string(),
     }
 }

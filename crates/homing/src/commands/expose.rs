@@ -1,17 +1,19 @@
 //! `homing expose`: manages the services that the daemon offers to peers.
 
 use clap::{Args, Subcommand};
+use homing_api::agent::{ConfigView, Origin};
 use homing_api::attestation::AttestationStatus;
 use homing_api::exposures::{
     ExposeRequest, Exposed, Mode, ServiceView, Services, Target, UnexposeRequest,
 };
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::Service;
+use serde::Serialize;
 
 use super::attest::require::RequireArgs;
 use super::attest::view::{self, WithAttestation};
-use super::{OK, Outcome, card};
+use super::{OK, Outcome, card, start};
 use crate::output;
 use crate::pipes::address::bracketed;
 use crate::render::{Table, words, yes_no};
@@ -68,7 +70,7 @@ pub(crate) struct ExposeArgs {
 #[derive(Debug, Subcommand)]
 enum ExposeCommand {
     /// List exposed services
-    #[command(after_help = help_text!("expose-list"))]
+    #[command(alias = "ls", after_help = help_text!("expose-list"))]
     List,
     /// Remove a service and close its streams
     #[command(after_help = help_text!("expose-rm"))]
@@ -78,6 +80,42 @@ enum ExposeCommand {
     },
 }
 
+/// The result of `expose list`: the daemon's list, with the source of each service.
+#[derive(Serialize)]
+struct List<'a> {
+    schema: Schema<Services>,
+    services: Vec<Row<'a>>,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    #[serde(flatten)]
+    service: &'a ServiceView,
+    /// `flag`, `env` or `file` for a declared service, and otherwise `saved` or `held`.
+    source: &'static str,
+}
+
+impl<'a> List<'a> {
+    fn new(services: &'a Services, config: &ConfigView) -> Self {
+        let setting = config.values.iter().find(|setting| setting.key == start::EXPOSE);
+        let declared = setting.and_then(|setting| setting.value.as_array());
+        let row = |service: &'a ServiceView| {
+            let prefix = format!("{}=", service.name);
+            let mut texts = declared.into_iter().flatten().filter_map(|text| text.as_str());
+            let is_declared = texts.any(|text| text.starts_with(&prefix));
+            let source = match setting.filter(|_| is_declared).map(|setting| &setting.origin) {
+                Some(Origin::Flag) => "flag",
+                Some(Origin::Env) => "env",
+                Some(_) => "file",
+                None if service.kept => "saved",
+                None => "held",
+            };
+            Row { service, source }
+        };
+        Self { schema: Schema::new(), services: services.services.iter().map(row).collect() }
+    }
+}
+
 pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
     match &args.command {
         Some(ExposeCommand::List) => {
@@ -85,8 +123,9 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
             let names = || services.services.iter().map(|s| s.name.to_string()).collect();
             let attestation = view::fetch(session).await;
             let required = Some(&attestation.services).filter(|list| !list.is_empty());
-            let all = WithAttestation { output: &services, attestation: required };
-            session.out.result(&all, names, || table(&services, &attestation));
+            let list = List::new(&services, &session.client()?.config().await?);
+            let all = WithAttestation { output: &list, attestation: required };
+            session.out.result(&all, names, || table(&list.services, &attestation));
         }
         Some(ExposeCommand::Rm { name }) => {
             let request = UnexposeRequest { name: name.clone() };
@@ -201,18 +240,19 @@ fn is_known_not_http(service: &ServiceView) -> bool {
     }
 }
 
-fn table(services: &Services, attestation: &AttestationStatus) -> String {
-    Table::of(&services.services)
-        .column("NAME", |s| &s.name)
-        .column("TARGET", |s| &s.target)
-        .column("PROTOCOL", protocol)
-        .column("LISTED", |s| yes_no(s.listed))
-        .column("STREAMS", |s| s.streams)
-        .column("SINCE", |s| words::ago(s.since))
+fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
+    Table::of(rows)
+        .column("NAME", |s| &s.service.name)
+        .column("TARGET", |s| &s.service.target)
+        .column("PROTOCOL", |s| protocol(s.service))
+        .column("SOURCE", |s| s.source)
+        .column("LISTED", |s| yes_no(s.service.listed))
+        .column("STREAMS", |s| s.service.streams)
+        .column("SINCE", |s| words::ago(s.service.since))
         .optional(&["SINCE", "LISTED", "STREAMS"])
-        .notes(|s| s.error.as_ref().map(|error| format!("not exposed: {error}")))
-        .notes(|s| attestation.requirement_of(&s.name).map(|r| format!("requires {r}")))
-        .notes(|s| (!s.kept).then_some("temporary: exposed with --foreground"))
+        .notes(|s| s.service.error.as_ref().map(|error| format!("not exposed: {error}")))
+        .notes(|s| attestation.requirement_of(&s.service.name).map(|r| format!("requires {r}")))
+        .notes(|s| (!s.service.kept).then_some("temporary: exposed with --foreground"))
         .render_or("nothing is exposed\n")
 }
 

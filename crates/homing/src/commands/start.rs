@@ -30,6 +30,8 @@ use crate::session::{Session, api_error};
 /// How long `up` waits for a relay before reporting that the agent is not reachable yet.
 const ONLINE_TIMEOUT: Duration = Duration::from_millis(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const EXPOSE: &str = "expose";
+const CARD: &str = "card";
 
 /// Start this agent in the background
 #[derive(Clone, Debug, Default, Args)]
@@ -44,6 +46,12 @@ pub(crate) struct StartArgs {
     /// A peer to join through: TICKET, ADDRESS@HOST:PORT, NODEID@HOST:PORT or HOST:PORT; may be repeated
     #[arg(long, value_name = "PEER")]
     pub(crate) peer: Vec<String>,
+    /// Expose a service from the start: NAME=, then the arguments of `homing expose`; may be repeated
+    #[arg(long, value_name = "NAME=TARGET")]
+    pub(crate) expose: Vec<String>,
+    /// Sign and publish this agent card from the start
+    #[arg(long, value_name = "FILE")]
+    pub(crate) card: Option<String>,
     #[command(flatten)]
     pub(crate) join: JoinFlags,
     #[command(flatten)]
@@ -112,7 +120,7 @@ struct Started<'a> {
 }
 
 impl StartArgs {
-    /// Converts the flags to configuration keys, joining lists with commas.
+    /// Converts the flags to configuration keys, joining lists.
     pub(crate) fn settings(&self) -> Settings {
         let mut settings = Settings::new();
         settings.extend(self.hostname.as_ref().map(|name| ("name", name.to_string())));
@@ -123,6 +131,10 @@ impl StartArgs {
                 settings.push((key, list.join(",")));
             }
         }
+        if !self.expose.is_empty() {
+            settings.push((EXPOSE, self.expose.join("\n")));
+        }
+        settings.extend(self.card.clone().map(|file| (CARD, file)));
         if self.tun {
             settings.push(("tun.enabled", "true".to_owned()));
         }
@@ -131,6 +143,17 @@ impl StartArgs {
         }
         settings.extend(self.set.iter().cloned());
         settings
+    }
+
+    /// Returns the services and the card that this command's flags or environment declare.
+    fn declarations(&self) -> Settings {
+        let given = self.settings();
+        let value = |name: &'static str| {
+            let flag = given.iter().rfind(|(key, _)| *key == name).cloned();
+            let variable = std::env::var(Key::find(name)?.variable()).ok();
+            flag.or(variable.filter(|text| !text.is_empty()).map(|text| (name, text)))
+        };
+        [EXPOSE, CARD].into_iter().filter_map(value).collect()
     }
 
     /// Saves the flags for later starts.
@@ -182,6 +205,8 @@ impl StartArgs {
         }
         self.relay.iter().for_each(|r| push("--relay", r.to_string()));
         self.peer.iter().for_each(|p| push("--peer", p.into()));
+        self.expose.iter().for_each(|e| push("--expose", e.into()));
+        self.card.iter().for_each(|file| push("--card", file.into()));
         if let Some(listen) = &self.listen {
             push("--listen", listen.to_string());
         }
@@ -228,7 +253,18 @@ async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
 
 /// Completes `--join` for a daemon that this command has started, and prints its state.
 pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome {
-    report(session, args.join.complete(session, true).await?, true).await
+    let outcome = report(session, args.join.complete(session, true).await?, true).await?;
+    let declared = args.declarations();
+    if !declared.is_empty() {
+        // A supervised daemon has its own environment and flags.
+        for difference in differing(&declared, &session.client()?.config().await?) {
+            output::inform(&format!(
+                "warning: the daemon was started with other settings: {difference}; change them \
+                 where it is started, or in config.toml"
+            ));
+        }
+    }
+    Ok(outcome)
 }
 
 /// Prints the state of the running daemon, the fleet that it has joined and any warnings.
@@ -248,7 +284,8 @@ async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outco
     for item in state.info.iter().flat_map(|info| &info.health) {
         let notable = item.severity != Severity::Info
             || ["no_relay", "key_group_readable"].contains(&item.code.as_str());
-        if (changed || fleet.is_some()) && notable && !session.out.format.is_json() {
+        let is_due = changed || fleet.is_some() || item.code == "services_missing";
+        if is_due && notable && !session.out.format.is_json() {
             output::inform(&format!("warning: {}: {}", item.title, item.text));
         }
     }
@@ -317,20 +354,35 @@ fn differences(args: &StartArgs, info: &Info) -> Vec<String> {
     list
 }
 
-/// Describes where `--set`, `--listen`, `--tun` and `--ephemeral` differ from the running daemon.
+/// Describes where the declarations, `--set`, `--listen`, `--tun` and `--ephemeral` differ from the
+/// running daemon.
 fn differing_settings(args: &StartArgs, running: &ConfigView) -> Result<Vec<String>, ApiError> {
-    let differs = |(name, text): &Setting| {
-        let wanted = Key::find(name).and_then(|key| key.parse(text)).map(|v| v.to_string());
-        let now = running.values.iter().find(|v| v.key == *name);
-        let now = now.map(|v| config::plain(&v.value)).unwrap_or_default();
-        (wanted.as_deref() != Some(&now)).then(|| format!("its {name} is {now}, not {text}"))
-    };
     let listen = args.listen.map(|listen| ("listen", listen.to_string()));
     let tun = args.tun.then(|| ("tun.enabled", "true".to_owned()));
     // With a token, the new membership is ephemeral whatever the daemon's setting.
     let needs_setting = args.join.ephemeral && args.join.token()?.is_none();
     let flags = [listen, tun, needs_setting.then(|| ("ephemeral", "true".to_owned()))];
-    Ok(args.set.iter().chain(flags.iter().flatten()).filter_map(differs).collect())
+    let set = args.set.iter().filter(|(key, _)| ![EXPOSE, CARD].contains(key)).cloned();
+    let wanted: Settings =
+        set.chain(flags.into_iter().flatten()).chain(args.declarations()).collect();
+    Ok(differing(&wanted, running))
+}
+
+fn differing(wanted: &[Setting], running: &ConfigView) -> Vec<String> {
+    let differs = |(name, text): &Setting| {
+        let wanted = Key::find(name).and_then(|key| key.parse(text)).map(|v| v.to_string());
+        let now = running.values.iter().find(|v| v.key == *name);
+        let now = now.map(|v| config::plain(&v.value)).unwrap_or_default();
+        if wanted.as_deref() == Some(&now) {
+            return None;
+        }
+        // A declaration is compared with its paths resolved, so it is shown that way.
+        let resolved = wanted.as_deref().filter(|_| [EXPOSE, CARD].contains(name));
+        let [now, wanted] = [now.as_str(), resolved.unwrap_or(text)]
+            .map(|value| if value.is_empty() { "empty" } else { value });
+        Some(format!("its {name} is {now}, not {wanted}"))
+    };
+    wanted.iter().filter_map(differs).collect()
 }
 
 /// Fails if a newer instance has superseded the running daemon.
@@ -363,7 +415,8 @@ async fn wait_until_online(session: &Session) -> Result<Info, ApiError> {
         let info = session.client()?.info().await?;
         let reachable = info.online && (info.relays.is_empty() || has_link(session).await?);
         if reachable || Instant::now() >= deadline {
-            return Ok(info);
+            // The first neighbour may have revealed what is missing after a move.
+            return session.client()?.info().await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -389,6 +442,10 @@ mod tests {
             "https://relay.example.net:3340/#quic=7842",
             "--peer",
             "192.0.2.1:41641",
+            "--expose",
+            "mcp=-- server --flag",
+            "--card",
+            "card.json",
             "--listen",
             "127.0.0.2:0",
             "--set",

@@ -10,6 +10,7 @@ mod causes;
 mod compat;
 mod content;
 mod crowd;
+mod declared;
 mod dht;
 mod disks;
 mod dns;

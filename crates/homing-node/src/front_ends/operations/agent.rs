@@ -123,6 +123,7 @@ impl Node {
         health.check_disk(home.dir());
         crate::roles::descriptors::check(health);
         health.check_backup(home);
+        self.shared.exposures.missing.update_health();
         health.on_network(&self.shared.transport.network_state());
         self.shared.databases.check_files();
         if let Some(relay) = &self.shared.relay {

@@ -33,7 +33,8 @@ impl Node {
     /// Removes a service and its attestation requirement, and resets its streams.
     ///
     /// # Errors
-    /// `not_found`; or `disk_full` or `permission_denied`, in which case the service remains.
+    /// `not_found`; `already_exists` if it is declared; or `disk_full`
+    /// or `permission_denied`, in which case the service remains.
     pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
         let done = self.shared.exposures.unexpose(name).await?;
         self.shared.attester.file.update(|state| drop(state.services.remove(name))).await?;

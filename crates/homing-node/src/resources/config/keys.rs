@@ -1,6 +1,6 @@
 //! The name, type, default and description of every configuration key.
 
-use super::value::Value;
+use super::value::{Value, from_shell};
 
 /// The type of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +45,8 @@ keys! {
     "ephemeral" Bool "false" "join fleets as a member that disappears from lists soon after it stops";
     "publish_addresses" Bool "false" "include direct IP addresses in the public record";
     "services" List "" "services to advertise, such as mcp or 8080";
+    "expose" List "" "services to expose from the start, each as NAME=TARGET, such as web=8080";
+    "card" Text "" "file with the agent card to sign and publish from the start";
     "transport.congestion" Text "auto" "congestion control: auto (chosen by latency), bbr3, cubic or newreno";
     "transport.port_prediction" Bool "true" "predict ports to cross symmetric NATs; both trusted peers must enable it";
     "record_lifetime" Text "24h" "lifetime of the published record, 1m to 24h";
@@ -181,6 +183,9 @@ impl Key {
     pub fn parse(&self, text: &str) -> Option<Value> {
         // An environment file saved on Windows leaves a carriage return in every value.
         let text = text.trim();
+        if let Some(value) = from_shell(self.name, text) {
+            return Some(value);
+        }
         match self.kind {
             Kind::Text => Some(Value::Text(text.to_owned())),
             Kind::Bool => match text.to_ascii_lowercase().as_str() {

@@ -9,6 +9,8 @@
 //! `HOMING_HOME` and `HOMING_SOCKET` are handled by [`crate::resources::home`].
 
 pub(crate) mod anchor;
+pub(crate) mod declaration;
+mod declared;
 mod dht;
 mod dns;
 mod error;

@@ -7,7 +7,7 @@ use toml_edit::{Array, DocumentMut, Item};
 
 use super::error::ConfigError;
 use super::keys::{Key, Kind};
-use super::value::{Value, cut};
+use super::value::{Value, cut, from_file};
 use crate::primitives::text_file::{self, TextFileError};
 
 /// A typical file is about 2 KiB, but tickets can make it much larger.
@@ -43,7 +43,7 @@ pub(super) fn collect(
     for (name, item) in table.iter() {
         let name = format!("{prefix}{name}");
         if let Some(key) = Key::find(&name) {
-            values.push((key, value_of(key, item)?));
+            values.push((key, from_file(key.name, value_of(key, item)?, path)));
         } else if let Some(inner) = item.as_table_like() {
             collect(path, inner, &format!("{name}."), values)?;
         } else {

@@ -23,6 +23,7 @@ impl Layers {
         self.check_features()?;
         self.metrics_listen()?;
         self.console_listen()?;
+        self.declared_services()?;
         Ok(Config {
             name: self.maybe("name", spelling::name)?,
             listen: self.optional("listen")?,

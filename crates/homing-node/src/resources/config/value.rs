@@ -1,6 +1,9 @@
 //! A configuration value and its origin.
 
 use std::fmt;
+use std::path::Path;
+
+use super::declaration::{CARD, EXPOSE, resolve_card, resolve_services, separator};
 
 /// A typed value that has not been validated yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +24,7 @@ impl fmt::Display for Value {
             Value::Text(text) => f.write_str(text),
             Value::Bool(value) => value.fmt(f),
             Value::Number(value) => value.fmt(f),
-            Value::List(list) => f.write_str(&list.join(",")),
+            Value::List(list) => f.write_str(&list.join(separator(list))),
         }
     }
 }
@@ -63,4 +66,26 @@ pub struct Setting {
 
 pub(super) fn cut(text: &str) -> String {
     text.chars().take(200).collect()
+}
+
+/// Resolves a value from a flag or a variable against this process's directory and `PATH`.
+pub(super) fn from_shell(key: &str, text: &str) -> Option<Value> {
+    let here = || std::env::current_dir().unwrap_or_default();
+    match key {
+        EXPOSE => Some(Value::List(resolve_services(text, &here(), true))),
+        CARD => Some(Value::Text(resolve_card(text, &here()))),
+        _ => None,
+    }
+}
+
+/// Resolves a value from a settings file against the directory of that `file`.
+pub(super) fn from_file(key: &str, value: Value, file: &Path) -> Value {
+    let base = || std::path::absolute(file.with_file_name(".")).unwrap_or_default();
+    match (key, value) {
+        (EXPOSE, Value::List(list)) => Value::List(
+            list.iter().flat_map(|text| resolve_services(text, &base(), false)).collect(),
+        ),
+        (CARD, Value::Text(text)) => Value::Text(resolve_card(&text, &base())),
+        (_, value) => value,
+    }
 }

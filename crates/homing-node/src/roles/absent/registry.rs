@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use homing_api::ApiError;
 use homing_api::agent::ServedRegistry;
-use homing_base::Service;
+use homing_base::{IdentityKey, Service};
 
 use crate::handles::dialer::Dialer;
 use crate::resources::config::RegistryConfig;
@@ -40,6 +40,14 @@ pub(crate) async fn check(_: &RegistryConfig, _: &Home) -> Result<(), RegistrySt
 
 pub(crate) fn check_card_url(_: &str) -> Result<(), ApiError> {
     Err(missing("registry").hint("omit the URL to serve the card to trusted peers"))
+}
+
+pub(crate) fn check_card(_: &str) -> Result<(), String> {
+    Err(missing("registry").message)
+}
+
+pub(crate) fn sign_card(_: &str, _: &IdentityKey) -> Result<String, String> {
+    Err(missing("registry").message)
 }
 
 /// An error while starting the registry role.

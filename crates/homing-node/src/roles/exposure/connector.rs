@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::io;
-use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,52 +12,14 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::detect::is_http_banner;
 use super::limits::{CONNECT_TIMEOUT, SILENCE};
+use super::probe::Upstream;
 use crate::handles::local::Local;
-
-/// The socket address behind a service.
-#[derive(Clone, Debug)]
-pub(super) enum TargetAddress {
-    /// A TCP address. `localhost` always means loopback and bypasses the resolver.
-    Tcp {
-        host: Arc<str>,
-        port: u16,
-    },
-    Unix {
-        path: Arc<PathBuf>,
-    },
-}
-
-impl TargetAddress {
-    /// Connects within [`CONNECT_TIMEOUT`].
-    pub(super) async fn connect(&self) -> io::Result<Local> {
-        let connecting = async {
-            match self {
-                TargetAddress::Tcp { host, port } => tcp(host, *port).await.map(Local::Tcp),
-                TargetAddress::Unix { path } => UnixStream::connect(&**path).await.map(Local::Unix),
-            }
-        };
-        timeout(CONNECT_TIMEOUT, connecting).await?
-    }
-}
-
-async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
-    let stream = match host {
-        "localhost" => match TcpStream::connect(("127.0.0.1", port)).await {
-            Err(error) => TcpStream::connect(("::1", port)).await.map_err(|_| error)?,
-            Ok(stream) => stream,
-        },
-        host => TcpStream::connect((host, port)).await?,
-    };
-    stream.set_nodelay(true).ok();
-    Ok(stream)
-}
 
 /// A connection to a target, with any banner already read from it.
 #[derive(Debug)]
@@ -145,14 +106,14 @@ impl AsyncWrite for Wire {
 /// Connects to a fixed address, regardless of the request URI.
 #[derive(Clone)]
 pub(super) struct Connector {
-    place: TargetAddress,
+    place: Upstream,
     room: Arc<Semaphore>,
     tls: Option<(TlsConnector, ServerName<'static>)>,
 }
 
 impl Connector {
     /// Creates a plaintext connector. `room` limits its connections.
-    pub(super) fn plain(place: TargetAddress, room: Arc<Semaphore>) -> Self {
+    pub(super) fn plain(place: Upstream, room: Arc<Semaphore>) -> Self {
         Self { place, room, tls: None }
     }
 
@@ -161,7 +122,7 @@ impl Connector {
     /// # Errors
     /// If `host` is not a valid TLS server name.
     pub(super) fn tls(
-        place: TargetAddress,
+        place: Upstream,
         room: Arc<Semaphore>,
         host: &str,
         protocols: &[&[u8]],

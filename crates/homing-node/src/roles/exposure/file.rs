@@ -10,7 +10,7 @@
 use std::io;
 use std::path::Path;
 
-use homing_api::exposures::{Mode, Target};
+use homing_api::exposures::{ExposeRequest, Mode, Target};
 use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
@@ -30,6 +30,11 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    pub(super) fn new(name: Service, request: ExposeRequest, since: Stamp) -> Self {
+        let ExposeRequest { target, mode, keep_host, unlisted, .. } = request;
+        Self { name, target, mode, keep_host, unlisted, since }
+    }
+
     /// Returns whether both entries have the same target and options.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let how = |e: &Self| (e.mode, e.keep_host, e.unlisted);

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use tokio::runtime::Handle;
 
 use super::limits::DRAIN_MAX;
-use super::{Exposures, Key, taken};
+use super::{Exposures, Key};
 use crate::handles::streams::Group;
 
 /// The terms of a hold, as the local API's query states them.
@@ -56,7 +56,7 @@ impl Exposures {
         }
         let _changing = self.changing.lock().await;
         if self.existing(&entry, group.is_some())?.is_some() {
-            return Err(taken(&entry.name));
+            return Err(self.taken(&entry.name));
         }
         let running = self.start(&entry, group).await?;
         let hold = Some(self.next_hold.fetch_add(1, Ordering::Relaxed));

@@ -39,6 +39,14 @@ pub(super) const IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// The longest that streams may outlast their service, which is as long as a model may think.
 pub(super) const DRAIN_MAX: Duration = Duration::from_secs(600);
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a fleet member asks the kernel whether a local server still listens.
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// The first interval between probes of a server that is down.
+pub(super) const PROBE_INTERVAL_FIRST: Duration = Duration::from_millis(250);
+/// Later intervals are the time since it went down divided by this, so 1 s after 30 s.
+pub(super) const PROBE_INTERVAL_SHARE: u32 = 30;
+/// The longest interval between probes of a server on another host.
+pub(super) const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Idle connections pooled per target.
 pub(super) const IDLE_CONNECTIONS_MAX: usize = 64;
 /// How long a pooled connection may be idle.

@@ -4,19 +4,22 @@
 //! expose ──► services.json ──► Listener ──► detect protocol ──► HTTP: web server or directory
 //!    └► agent record                                        └─► bytes: socket or process
 //! ```
-//! Services are restored before the local API starts. Revoking a peer or removing a service resets
-//! the affected streams. [`crate::handles::streams`] does the access checks.
+//! Declared and stored services start before the agent's first input. Revoking a peer or removing a
+//! service resets the affected streams. [`crate::handles::streams`] does the access checks.
 //!
 //! Reading order: `file`, `serve`, `detect`, `http`, `headers`, `proxy`, `directory`,
 //! `command`, `process`, `bridge`.
 
+mod address;
 mod announced;
 mod bridge;
+mod checks;
 mod command;
 mod connector;
 mod context;
 mod detect;
 mod directory;
+mod down;
 mod file;
 mod headers;
 mod hold;
@@ -24,11 +27,13 @@ mod http;
 mod limits;
 mod listing;
 mod ports;
+mod probe;
 mod problem;
 mod process;
 mod proxy;
 mod replay;
 mod serve;
+mod startup;
 #[cfg(test)]
 mod tests;
 
@@ -49,14 +54,16 @@ use homing_core::io::ExposedPorts;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
+pub(crate) use self::checks::check_declared;
 use self::file::Entry;
 pub use self::hold::HeldExposure;
 pub(crate) use self::hold::HoldOptions;
+use self::probe::{Probe, Probes};
 use crate::handles::agent::AgentHandle;
 use crate::handles::streams::Streams;
-use crate::primitives::task;
 use crate::resources::health::Health;
 use crate::resources::home::Home;
+use crate::roles::missing::Missing;
 use serve::RunningService;
 
 /// The table of exposed services.
@@ -69,6 +76,12 @@ pub(crate) struct Exposures {
     configured: Vec<Service>,
     path: PathBuf,
     table: Mutex<Table>,
+    /// The names from the settings, each with the stored service that it hides.
+    declared: BTreeMap<Service, Option<Entry>>,
+    /// How the user changes the declared services.
+    redeclare_hint: String,
+    pub(crate) missing: Arc<Missing>,
+    probes: Probes,
     /// The reason the file is unusable. While it is set, changes are refused.
     damaged: Option<ApiError>,
     /// The ports that the core knows of; `None` if a report was interrupted.
@@ -86,6 +99,8 @@ type Key = (Service, Option<u64>);
 struct Exposure {
     entry: Entry,
     running: Result<RunningService, ApiError>,
+    /// Watches the server of a listed service.
+    probe: Option<Probe>,
 }
 
 type Table = BTreeMap<Key, Exposure>;
@@ -105,23 +120,25 @@ impl Exposures {
         health: Arc<Health>,
     ) -> Self {
         let path = home.services();
-        let not_yet = || Err(ApiError::new(Code::Internal, "the node is still starting"));
         let (entries, damaged) = match file::read(&path) {
             Ok(entries) => (entries, None),
             Err(error) => (Vec::new(), Some(error)),
         };
-        let exposure =
-            |entry: Entry| ((entry.name.clone(), None), Exposure { entry, running: not_yet() });
+        let exposure = |entry: Entry| ((entry.name.clone(), None), Exposure::pending(entry));
         let table = Mutex::new(entries.into_iter().map(exposure).collect());
         let next_hold = AtomicU64::new(0);
         let changing = tokio::sync::Mutex::default();
         Self {
             agent,
             streams,
+            missing: Arc::new(Missing::load(home.missing(), health.clone())),
             health,
             configured,
             path,
             table,
+            declared: BTreeMap::new(),
+            redeclare_hint: String::new(),
+            probes: Probes::default(),
             damaged,
             reported_ports: Mutex::new(Some(ExposedPorts::new())),
             next_hold,
@@ -144,6 +161,7 @@ impl Exposures {
     fn save(&self, with: Option<&Entry>, without: Option<&Service>) -> Result<(), ApiError> {
         let table = self.table.lock();
         let kept = table.iter().filter(|((_, hold), _)| hold.is_none()).map(|(_, e)| &e.entry);
+        let kept = kept.filter_map(|e| self.declared.get(&e.name).map_or(Some(e), Option::as_ref));
         let kept = kept.filter(|e| with.is_none_or(|with| with.name != e.name));
         let kept = kept.filter(|e| without != Some(&e.name)).chain(with).cloned().collect();
         drop(table);
@@ -157,6 +175,7 @@ impl Exposures {
         if let Some(view) = self.existing(&entry, false)? {
             return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
         }
+        self.expect_undeclared(&entry.name)?;
         let running = self.start(&entry, None).await?;
         if let Err(error) = self.save(Some(&entry), None) {
             running.stop(&self.streams, Duration::ZERO).await;
@@ -170,6 +189,10 @@ impl Exposures {
         self.usable()?;
         let _changing = self.changing.lock().await;
         let keys: Vec<_> = named(&self.table.lock(), name).map(|(key, _)| key.clone()).collect();
+        self.expect_undeclared(name)?;
+        if keys.is_empty() && self.missing.dismiss(name) {
+            return Ok(Done { schema: Schema::new(), changed: true });
+        }
         let (_, hold) = keys.first().ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
                 .hint(format!("{HOMING} expose list"))
@@ -185,7 +208,7 @@ impl Exposures {
 
     /// Removes an exposure if it is still there, and lets its streams run for up to `drain`.
     async fn withdraw(&self, key: &Key, drain: Duration) {
-        let Some(Exposure { entry, running }) = self.table.lock().remove(key) else { return };
+        let Some(Exposure { entry, running, .. }) = self.table.lock().remove(key) else { return };
         if let Ok(running) = running {
             running.stop(&self.streams, drain).await;
         }
@@ -239,54 +262,39 @@ impl Exposures {
         services
     }
 
-    /// Starts every stored service.
-    pub(crate) fn restore(self: &Arc<Self>) {
-        let entries: Vec<_> = self.table.lock().values().map(|e| e.entry.clone()).collect();
-        let mut failed = Vec::new();
-        for entry in &entries {
-            let running = RunningService::start(&self.agent, &self.streams, entry, None);
-            if let Err(error) = &running {
-                warn!(service = %entry.name, %error, "cannot expose a service");
-                failed.push(format!("{}: {error}", entry.name));
-            }
-            if let Some(exposure) = self.table.lock().get_mut(&(entry.name.clone(), None)) {
-                exposure.running = running;
-            }
-        }
-        if let Some(error) = &self.damaged {
-            failed.push(format!("{error}: {}", error.why.as_deref().unwrap_or_default()));
-        }
-        self.health.set("services_not_exposed", !failed.is_empty(), || failed.join("; "));
-        if !entries.is_empty() {
-            let exposures = self.clone();
-            task::spawn(async move {
-                let _changing = exposures.changing.lock().await;
-                exposures.publish_services().await;
-            });
-        }
-    }
-
     /// Updates the agent record. A failure is retried at the next change or start.
     async fn publish_services(&self) {
         self.report_ports(None).await;
-        let command = Command::SetServices(self.advertised());
-        if let Err(error) = self.agent.command("the services", command).await {
+        if let Err(error) = self.agent.command("the services", self.listing()).await {
             warn!(%error, "cannot list the services in the agent record");
         }
+        self.probes.changed.notify_one();
+    }
+
+    /// Returns the command that lists the services in the agent record.
+    fn listing(&self) -> Command {
+        let is_held =
+            |name: &Service| named(&self.table.lock(), name).any(|(key, _)| key.1.is_some());
+        let (held, lasting): (Vec<_>, Vec<_>) = self.advertised().into_iter().partition(is_held);
+        if held.is_empty() {
+            return Command::SetServices(lasting);
+        }
+        Command::SetServicesWithHeld { lasting, held }
+    }
+
+    fn probe(&self, entry: &Entry, running: &RunningService) -> Option<Probe> {
+        let upstream = running.upstream.clone().filter(|_| !entry.unlisted)?;
+        Some(self.probes.start(upstream))
     }
 
     fn checked(&self, request: ExposeRequest) -> Result<Entry, ApiError> {
-        check_keep_host(&request)?;
-        let ExposeRequest { target, name, mode, keep_host, unlisted } = request;
-        target.check()?;
-        exists(&target)?;
-        fits(&target, mode)?;
-        let name = name.or_else(|| target.default_name()).ok_or_else(|| {
+        checks::check(&request)?;
+        let target = &request.target;
+        let name = request.name.clone().or_else(|| target.default_name()).ok_or_else(|| {
             ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))
                 .hint("add --name SERVICE")
         })?;
-        let since = Stamp(self.agent.now().wall);
-        Ok(Entry { name, target, mode, keep_host, unlisted, since })
+        Ok(Entry::new(name, request, Stamp(self.agent.now().wall)))
     }
 
     /// Checks that `entry` may be added, and returns the stored service if that is identical and
@@ -298,7 +306,7 @@ impl Exposures {
             Some((key @ (_, None), stored)) if stored.entry.is_same(entry) => {
                 Ok(stored.running.is_ok().then(|| view(key, stored, &advertised)))
             }
-            Some(((_, hold), _)) if hold.is_none() || !is_shared => Err(taken(&entry.name)),
+            Some(((_, hold), _)) if hold.is_none() || !is_shared => Err(self.taken(&entry.name)),
             _ if table.len() >= limits::SERVICES_MAX => {
                 let message = format!("{} services are already exposed", limits::SERVICES_MAX);
                 Err(ApiError::new(Code::LimitReached, message)
@@ -311,7 +319,9 @@ impl Exposures {
     async fn insert(&self, entry: Entry, hold: Option<u64>, running: RunningService) -> Exposed {
         let key = (entry.name.clone(), hold);
         info!(service = %entry.name, target = %entry.target, "exposed");
-        self.table.lock().insert(key.clone(), Exposure { entry, running: Ok(running) });
+        self.missing.settle(&entry.name);
+        let probe = self.probe(&entry, &running);
+        self.table.lock().insert(key.clone(), Exposure { entry, running: Ok(running), probe });
         self.publish_services().await;
         let advertised = self.advertised();
         let table = self.table.lock();
@@ -319,15 +329,18 @@ impl Exposures {
         let service = service.expect("nobody else changes the table now");
         Exposed { schema: Schema::new(), changed: true, service }
     }
-}
 
-fn taken(name: &Service) -> ApiError {
-    ApiError::new(Code::AlreadyExists, format!("{name} is already exposed"))
-        .hint(format!("choose another --name, or remove it first: {HOMING} expose rm {name}"))
+    fn taken(&self, name: &Service) -> ApiError {
+        if let Err(declared) = self.expect_undeclared(name) {
+            return declared;
+        }
+        ApiError::new(Code::AlreadyExists, format!("{name} is already exposed"))
+            .hint(format!("choose another --name, or remove it first: {HOMING} expose rm {name}"))
+    }
 }
 
 fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> ServiceView {
-    let Exposure { entry, running } = exposure;
+    let Exposure { entry, running, .. } = exposure;
     ServiceView {
         name: entry.name.clone(),
         target: entry.target.clone(),
@@ -347,63 +360,5 @@ fn protocol(entry: &Entry) -> Protocol {
     match (&entry.target, entry.mode) {
         (Target::Url { .. } | Target::Directory { .. }, _) | (_, Mode::Http) => Protocol::Http,
         _ => Protocol::Bytes,
-    }
-}
-
-/// Checks that a directory or program exists. A server may be started later.
-fn exists(target: &Target) -> Result<(), ApiError> {
-    match target {
-        Target::Directory { path } if !path.is_dir() => {
-            let message = format!("{} is not a directory", path.display());
-            Err(ApiError::new(Code::Usage, message)
-                .hint("use PORT, HOST:PORT, a URL, unix:/PATH, a directory, or -- CMD ARGS"))
-        }
-        Target::Command { cwd: Some(cwd), .. } if !cwd.is_dir() => {
-            Err(ApiError::new(Code::Usage, format!("{} is not a directory", cwd.display())))
-        }
-        Target::Command { argv, cwd } if argv[0].contains('/') => {
-            // A relative path is resolved against the working directory.
-            let from = cwd.clone().unwrap_or_default().join(&argv[0]);
-            let missing =
-                || ApiError::new(Code::Usage, format!("cannot find the program {}", argv[0]));
-            from.is_file().then_some(()).ok_or_else(missing)
-        }
-        Target::Command { argv, .. } if !on_path(&argv[0]) => {
-            let message = format!("cannot find the program {} on the daemon's PATH", argv[0]);
-            Err(ApiError::new(Code::Usage, message).hint("use its full path"))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn on_path(program: &str) -> bool {
-    let runs = |path: PathBuf| {
-        path.is_file() && nix::unistd::access(&path, nix::unistd::AccessFlags::X_OK).is_ok()
-    };
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|folder| runs(folder.join(program)))
-}
-
-/// Refuses `keep_host` for a service that does not pass HTTP requests on to a server.
-fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
-    let other = match (&request.target, request.mode) {
-        _ if !request.keep_host => return Ok(()),
-        (Target::Command { .. }, _) => "a command",
-        (Target::Directory { .. }, _) => "a directory",
-        (_, Mode::Tcp) => "--tcp",
-        _ => return Ok(()),
-    };
-    Err(ApiError::new(Code::Usage, format!("--keep-host cannot be used with {other}"))
-        .why("it only applies to requests that are passed on to a web server")
-        .hint("omit --keep-host"))
-}
-
-fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {
-    let wrong = |what| Err(ApiError::new(Code::Usage, what));
-    match (target, mode) {
-        (Target::Command { .. }, Mode::Http) => wrong("--http cannot be used with a command"),
-        (Target::Url { .. }, Mode::Tcp) => wrong("--tcp requires HOST:PORT, not a URL"),
-        (Target::Directory { .. }, Mode::Tcp) => wrong("--tcp cannot be used with a directory"),
-        _ => Ok(()),
     }
 }

@@ -24,8 +24,9 @@ use tokio::sync::{Mutex, Semaphore};
 use tracing::debug;
 use url::Url;
 
+use super::address::TargetAddress;
 use super::announced::{AnnouncedPaths, UpstreamBody};
-use super::connector::{Connector, TargetAddress};
+use super::connector::Connector;
 use super::context::StreamContext;
 use super::detect::PREFACE;
 use super::headers;
@@ -33,6 +34,7 @@ use super::limits::{
     CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PING, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX,
     IDLE_TIMEOUT, REQUESTS_PER_PEER_MAX,
 };
+use super::probe::Upstream;
 use super::problem::problem;
 use crate::primitives::shares::Shares;
 use crate::primitives::task;
@@ -50,6 +52,7 @@ const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 
 /// A web server behind a service.
 pub(super) struct Proxy {
+    pub(super) upstream: Upstream,
     http1: Client<Connector, RequestBody>,
     http2: Client<Connector, RequestBody>,
     /// The connector used to probe for HTTP/2.
@@ -90,12 +93,16 @@ impl Proxy {
             Target::Url { url } => of_url(url).ok_or_else(|| wrong("it has no host".into()))?,
             Target::Directory { .. } | Target::Command { .. } => return Ok(None),
         };
+        let upstream = Upstream::new(place);
         let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let (first, second) = match &tls_host {
-            None => (Connector::plain(place.clone(), room.clone()), Connector::plain(place, room)),
+            None => {
+                let plain = Connector::plain(upstream.clone(), room);
+                (plain.clone(), plain)
+            }
             Some(host) => {
                 let tls = |protocols: &[&[u8]]| {
-                    Connector::tls(place.clone(), room.clone(), host, protocols).map_err(wrong)
+                    Connector::tls(upstream.clone(), room.clone(), host, protocols).map_err(wrong)
                 };
                 (tls(&[b"http/1.1"])?, tls(&[b"h2", b"http/1.1"])?)
             }
@@ -108,6 +115,7 @@ impl Proxy {
             http1: client(first, false),
             http2: client(second.clone(), true),
             second,
+            upstream,
             speaks_http2: Mutex::default(),
             requests: Shares::of(REQUESTS_PER_PEER_MAX),
             origins: same_machine(&scheme, &authority, origin),

@@ -15,12 +15,13 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::bridge::Bridge;
-use super::connector::{TargetAddress, TargetConnection};
+use super::connector::TargetConnection;
 use super::context::{Content, Host, Permits, Phase, StreamContext};
 use super::detect::DetectedProtocol;
 use super::file::Entry;
 use super::headers::Identity;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
+use super::probe::Upstream;
 use super::process::CommandLine;
 use super::proxy::Proxy;
 use super::replay::ReplayStream;
@@ -37,6 +38,7 @@ const IDLE: &str = "the stream was idle for a day";
 /// A running service.
 #[derive(Debug)]
 pub(super) struct RunningService {
+    pub(super) upstream: Option<Upstream>,
     stop: watch::Sender<Phase>,
     accepting: JoinHandle<()>,
     open: Arc<Mutex<BTreeSet<u64>>>,
@@ -68,6 +70,7 @@ impl RunningService {
                 return Err(ApiError::new(Code::Internal, format!("{target} has no server")));
             }
         };
+        let upstream = upstream_of(&content).cloned();
         let listener = streams.listen(entry.name.clone(), protocol(entry), group)?;
         let open = Arc::new(Mutex::default());
         let (stop, stopped) = watch::channel(Phase::Serving);
@@ -80,7 +83,7 @@ impl RunningService {
             phase: stopped.clone(),
         };
         let accepting = task::spawn(accept(listener, Arc::new(host), stopped));
-        Ok(Self { stop, accepting, open })
+        Ok(Self { upstream, stop, accepting, open })
     }
 
     /// Returns the number of open streams.
@@ -90,7 +93,7 @@ impl RunningService {
 
     /// Stops accepting, and resets the streams that are still open after `drain`.
     pub(super) async fn stop(self, streams: &Arc<Streams>, drain: Duration) {
-        let Self { stop, accepting, open } = self;
+        let Self { stop, accepting, open, .. } = self;
         stop.send_replace(if drain.is_zero() { Phase::Stopped } else { Phase::Draining });
         // The name is released when the accept task ends.
         drop(accepting.await);
@@ -231,16 +234,17 @@ async fn serve_bytes(
 }
 
 async fn reach(context: &StreamContext) -> Option<TargetConnection> {
-    let place = match &context.host.entry.target {
-        Target::Tcp { host, port } => {
-            TargetAddress::Tcp { host: host.as_str().into(), port: *port }
-        }
-        Target::Unix { path } => TargetAddress::Unix { path: Arc::new(path.clone()) },
-        _ => return None,
-    };
-    let connected = place.connect().await;
+    let connected = upstream_of(&context.host.content)?.connect().await;
     if let Err(error) = &connected {
         debug!(service = %context.host.entry.name, %error, "the target is down");
     }
     Some(TargetConnection { local: connected.ok()?, received: Vec::new() })
+}
+
+/// Returns the server behind a port, socket or URL.
+fn upstream_of(content: &Content) -> Option<&Upstream> {
+    match content {
+        Content::Proxy(proxy) => Some(&proxy.upstream),
+        _ => None,
+    }
 }

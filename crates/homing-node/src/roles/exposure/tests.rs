@@ -5,6 +5,8 @@ use homing_core::Answer;
 use super::*;
 use crate::handles::agent::Request;
 use crate::primitives::clock::Clock;
+use crate::resources::config::Layers;
+use crate::roles::declared::Declared;
 
 #[tokio::test]
 async fn an_exposed_service_is_saved_before_it_is_announced() {
@@ -32,4 +34,30 @@ async fn an_exposed_service_is_saved_before_it_is_announced() {
     };
     let (exposed, ()) = tokio::join!(role.expose(request), driver);
     assert!(exposed.unwrap().changed);
+}
+
+#[tokio::test]
+async fn a_service_whose_server_is_down_is_reported_from_the_start_until_it_is_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (home, socket) = (Home::at(dir.path()), dir.path().join("s"));
+    let mut layers = Layers::default();
+    layers.flag("expose", &format!("db=unix:{}", socket.display())).unwrap();
+    let (agent, mut requests, _status) = AgentHandle::new(NodeId([1; 32]), Clock::start());
+    let streams = Streams::new(agent.clone());
+    let role = Exposures::load(&home, Vec::new(), agent, streams, Arc::default());
+    let role = Arc::new(role.with_declared(Declared::read(&layers).unwrap().services));
+    let first = role.restore(tokio::sync::watch::channel(()).1);
+    let [Command::SetServices(listed), Command::SetDown(down)] = &first[..] else {
+        panic!("{first:?}")
+    };
+    assert_eq!((listed.len(), listed), (1, down));
+
+    let _server = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+    let mut request = requests.recv().await;
+    if matches!(request, Some(Request::Query(_))) {
+        request = requests.recv().await;
+    }
+    assert!(
+        matches!(request, Some(Request::Command(Command::SetDown(down), _)) if down.is_empty())
+    );
 }

@@ -20,9 +20,10 @@ use homing_api::agent::ServedRegistry;
 use homing_api::events::Event;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
-use homing_base::{Record, Service};
+use homing_base::{IdentityKey, Record, Service};
+use homing_registry::cards::lint::lint;
 use homing_registry::cards::target::Target;
-use homing_registry::cards::{Fetcher, FetcherConfig};
+use homing_registry::cards::{Card, Fetcher, FetcherConfig, signature};
 use homing_registry::http::{self, Rate, Registry, Settings};
 use homing_registry::storage::{PostgresStorage, SqliteStorage, Storage, StorageError};
 use tokio::net::TcpListener;
@@ -154,6 +155,19 @@ pub(crate) fn check_card_url(url: &str) -> Result<(), ApiError> {
             .why(error.to_string())
             .hint("use an https URL, or omit it to serve the card to trusted peers")
     })
+}
+
+/// Checks that `text` is a valid agent card.
+pub(crate) fn check_card(text: &str) -> Result<(), String> {
+    let Some(first) = lint(text.as_bytes()).errors.into_iter().next() else { return Ok(()) };
+    let place = if first.pointer.is_empty() { "the card" } else { &first.pointer };
+    Err(format!("{place}: {} (to list every error: homing card lint FILE)", first.message))
+}
+
+/// Signs a card as `homing card publish` does.
+pub(crate) fn sign_card(text: &str, key: &IdentityKey) -> Result<String, String> {
+    let signed = Card::parse(text.as_bytes()).and_then(|card| signature::sign(&card, key));
+    signed.map(|card| String::from_utf8_lossy(card.bytes()).into()).map_err(|e| e.to_string())
 }
 
 /// Checks that the registry's file, if there is one, can be opened.

@@ -99,7 +99,11 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
             variables = variables.or_saved(previous_variables(session).await?);
         }
     }
-    let tun = config::resolved(session, &flags.settings())?.tun.enabled;
+    let layers = config::with_flags(session, &flags.settings())?;
+    let tun = layers.resolve().map_err(api_error)?.tun.enabled;
+    if !args.print && !args.no_start {
+        homing_node::preflight::check_declared(&layers).map_err(api_error)?;
+    }
     let files = render(session, &target, role, args, tun)?;
     if args.print {
         let parts: Vec<_> =
@@ -117,7 +121,8 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
     let heading =
         if changed { "✓ service installed\n" } else { "unchanged: service installed\n" };
     Report::read(&target, Some(changed)).await.print(session, heading);
-    advise(&target, role == Role::Agent && !args.no_sandbox && session.home.services().exists());
+    let exposes = session.home.services().exists() || !flags.expose.is_empty();
+    advise(&target, role == Role::Agent && !args.no_sandbox && exposes);
     Ok(OK)
 }
 
