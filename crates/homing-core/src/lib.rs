@@ -34,6 +34,7 @@ pub(crate) mod names;
 pub mod ports;
 pub(crate) mod records;
 pub mod references;
+pub mod replicas;
 pub(crate) mod resolve;
 pub(crate) mod rng;
 pub mod session;
