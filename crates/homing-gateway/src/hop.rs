@@ -5,6 +5,10 @@ use hyper::header::{
     CONNECTION, COOKIE, HOST, HeaderName, HeaderValue, ORIGIN, TE, TRANSFER_ENCODING, UPGRADE,
 };
 
+/// Marks the `target_down` response of a peer's daemon, whose program has not seen the request.
+/// It lasts one hop, so a program's own response never carries it.
+pub const UNPROCESSED: HeaderName = HeaderName::from_static("homing-unprocessed");
+
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
@@ -35,6 +39,7 @@ pub fn of_request(
 /// Prepares response headers for the next hop, keeping `Upgrade` if `switched`.
 pub fn of_response(headers: &mut HeaderMap, switched: bool) {
     let to = headers.get(UPGRADE).cloned().filter(|_| switched);
+    headers.remove(UNPROCESSED);
     end_connection(headers);
     if let Some(to) = to {
         switch(headers, to);

@@ -19,6 +19,7 @@ use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
 
+use crate::forwarded::Forwarded;
 use crate::problem::{self, Body};
 use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
@@ -107,7 +108,7 @@ async fn proxy(
             request.headers_mut().insert(HOST, header(&host)?);
             *request.version_mut() = Version::HTTP_11;
             let response = gateway.upstream.send_external(&host, request).await?;
-            Ok(relay_response(gateway, response, near))
+            Ok(relay_response(gateway, response.map(Forwarded::new), near))
         }
     }
 }
@@ -157,16 +158,16 @@ async fn forward(
 /// Returns the response to the client and joins the connections after a 101 (RFC 9110 §7.8).
 fn relay_response(
     gateway: &Gateway,
-    mut response: Response<Incoming>,
+    mut response: Response<Forwarded>,
     near: Option<hyper::upgrade::OnUpgrade>,
 ) -> Response<Body> {
     let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     headers::of_response(response.headers_mut(), switches);
     if let (true, Some(near)) = (switches, near) {
         let far = hyper::upgrade::on(&mut response);
-        let permit = gateway.permit.clone();
+        let held = (gateway.permit.clone(), response.body_mut().replica.take());
         tokio::spawn(async move {
-            let _permit = permit;
+            let _held = held;
             if let (Ok(near), Ok(far)) = tokio::join!(near, far) {
                 tunnel::carry(TokioIo::new(near), TokioIo::new(far)).await;
             }

@@ -4,11 +4,13 @@
 //! program ──TCP──► serve: owner of the socket? ──0x05──► socks ────────────────┐
 //!                            │                                                 ├──► tunnel ──► Mesh::open
 //!                            └──HTTP──► http: guard ──CONNECT, Upgrade─────────┘        └──► TCP elsewhere
-//!                                         └──/@PEER/SERVICE/…, http://NAME.agent.internal──► upstream (pool)
+//!                                         └──/@PEER/SERVICE/…, http://NAME.agent.internal──► upstream ──► pool
 //! ```
 //! Only the daemon's user and root may connect (checked on Linux), and requests from web pages are
 //! refused. See `docs/reference/gateway.md`. Trust, names and transport are hidden behind [`Mesh`].
 
+mod affinity;
+mod forwarded;
 mod guard;
 mod headers;
 pub mod hop;
@@ -16,7 +18,9 @@ mod http;
 pub mod limits;
 mod mesh;
 mod owner;
+mod pool;
 mod problem;
+mod replay;
 mod serve;
 mod socks;
 mod target;
@@ -24,7 +28,7 @@ mod tunnel;
 mod upstream;
 
 pub use http::MESH_ONLY_USER;
-pub use mesh::{Mesh, MeshStream};
+pub use mesh::{Choice, Holder, Mesh, MeshStream, Replica};
 pub use owner::is_listening;
 pub use serve::{Settings, listen, serve};
 pub use target::{Peer, Target, ZONE};

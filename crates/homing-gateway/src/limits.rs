@@ -25,8 +25,26 @@ pub const IDLE_MAX: Duration = Duration::from_secs(30);
 pub const FRESH_IDLE_MAX: Duration = Duration::from_millis(50);
 /// How long requests may go on reaching the previous holder of a name over pooled streams.
 pub const HOLDER_CACHE: Duration = Duration::from_millis(50);
-/// Names and addresses that have pools. At the limit, all pools are dropped and filled again.
+/// Services of agents that have pools. At the limit, all pools are dropped and filled again.
 pub const POOLED_PEERS_MAX: usize = 1_024;
+/// How often expired streams are closed, while any are pooled.
+pub const SWEEP_PERIOD: Duration = Duration::from_secs(1);
+/// How long an HTTP/2 request waits to share the stream that another one is opening.
+pub const SHARE_WAIT_MAX: Duration = Duration::from_millis(250);
+/// The most of a request body that is kept for another attempt. Longer bodies are sent only once.
+pub const REPLAY_BYTES_MAX: usize = 1_024 * 1_024;
+/// The members with a tag that one request is sent to.
+pub const ATTEMPTS_MAX: usize = 8;
+/// How often an idempotent request is repeated after a member may have seen it, in case it is the
+/// request that kills them.
+pub const REPEATS_MAX: usize = 2;
+/// How long a JSON request to a tag is held back to find the A2A task that it continues.
+pub const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
+/// Sessions, tasks and contexts whose member is remembered. At the limit, the half that has been
+/// unused for longer is forgotten.
+pub const AFFINITIES_MAX: usize = 65_536;
+/// The bytes of a session, task or context ID that tell it from others.
+pub const ID_BYTES_MAX: usize = 1_024;
 /// The copy buffer size for each direction of a tunnel.
 pub const CHUNK_BYTES_MAX: usize = 64 * 1_024;
 /// How long a refused connection is drained, so that the client sees the response.

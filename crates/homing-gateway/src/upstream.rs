@@ -1,66 +1,90 @@
-//! Sends requests to peers and other hosts over pooled connections, keyed by authority.
+//! Sends requests to peers and other hosts, and decides what is retried and where.
 //!
-//! A pooled stream may lead to a daemon that has since restarted. Safe requests without a body are
-//! retried once (RFC 9110 §9.2.2). Other requests only use streams that were active moments ago.
-//! When a name passes to another agent, the streams that were pooled for it are dropped.
+//! | what happened | a name or address | a tag |
+//! |---|---|---|
+//! | no stream could be opened | fails; the mesh has waited and retried | likewise, among members |
+//! | nothing was written, or HTTP/2 refused it | once more, on a new stream | another member |
+//! | the daemon answered `target_down` | fails | another member |
+//! | the stream broke | once more if idempotent | another member if idempotent |
+//!
+//! A pooled stream may have been closed a moment ago, so only safe requests without a body
+//! (RFC 9110 §9.2) use those that have been idle for long.
 
 use std::collections::HashMap;
 use std::error::Error;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::Duration;
 
 use homing_api::{ApiError, Code};
-use homing_base::{NodeId, with_causes};
-use http_body_util::{Either, Full};
-use hyper::body::{Body as _, Incoming};
-use hyper::{Request, Response, Uri, Version};
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
-use hyper_util::client::legacy::{Builder, Client};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use homing_base::with_causes;
+use hyper::body::Incoming;
+use hyper::header::{HeaderName, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Request, Response, StatusCode, Version};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::affinity::{Affinities, Conversation};
+use crate::forwarded::Forwarded;
+use crate::hop::UNPROCESSED;
 use crate::limits::{
-    CONNECT_MAX, FRESH_IDLE_MAX, HOLDER_CACHE, IDLE_MAX, IDLE_STREAMS_MAX, POOLED_PEERS_MAX,
+    ATTEMPTS_MAX, CONNECT_MAX, FRESH_IDLE_MAX, HOLDER_CACHE, IDLE_MAX, IDLE_STREAMS_MAX,
+    POOLED_PEERS_MAX, REPEATS_MAX,
 };
-use crate::mesh::{Mesh, MeshStream};
-use crate::problem::Body;
-use crate::target::{Destination, Peer, Target};
+use crate::mesh::{Choice, Holder, Mesh, MeshStream, Replica};
+use crate::pool::{Connection, Key, Pool};
+use crate::replay::{Outgoing, Replay};
+use crate::target::{Peer, Target};
 
-/// The connection pools.
+/// The response headers that name the member which served a request to a tag.
+const REPLICA: HeaderName = HeaderName::from_static("homing-replica");
+const REPLICA_ID: HeaderName = HeaderName::from_static("homing-replica-id");
+
+/// The holder of each name or address, and when it was looked up.
+type Holders = HashMap<Peer, (Option<Holder>, Instant)>;
+
+/// The client side of the gateway.
 #[derive(Clone)]
 pub(crate) struct Upstream {
     mesh: Arc<dyn Mesh>,
-    peers: Arc<Mutex<HashMap<Peer, PeerPools>>>,
-    direct: Client<HttpConnector, Incoming>,
+    holders: Arc<Mutex<Holders>>,
+    pool: Pool,
+    affinities: Arc<Affinities>,
+    direct: Arc<Client<HttpConnector, Incoming>>,
 }
 
-/// The streams to the holder of one name or address.
-struct PeerPools {
-    holder: Option<NodeId>,
-    /// When `holder` was last looked up.
-    checked: Instant,
-    pools: Arc<Pools>,
+/// A request across its attempts.
+struct Call<'a> {
+    target: &'a Target,
+    head: Parts,
+    body: Replay,
+    /// A retry gets a new stream, because the pooled ones may all be closed.
+    is_retry: bool,
 }
 
-struct Pools {
-    /// For requests that can be retried if their stream turns out to be dead.
-    pooled: Pool,
-    /// For all other requests, and for retries.
-    fresh: Pool,
+/// Where one attempt goes.
+enum Recipient<'a> {
+    Holder(Option<Holder>),
+    Replica(&'a mut Box<dyn Replica>),
 }
 
-fn builder(idle: Duration) -> Builder {
-    let mut builder = Client::builder(TokioExecutor::new());
-    builder
-        .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(idle)
-        .pool_max_idle_per_host(IDLE_STREAMS_MAX)
-        .timer(TokioTimer::new());
-    builder
+/// A failed attempt.
+struct Failure {
+    error: ApiError,
+    progress: Progress,
+    /// Whether the stream came from the pool, so that the peer itself may be well.
+    was_pooled: bool,
+}
+
+/// How far a request has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    NoStream,
+    /// The program has provably not seen it.
+    Unprocessed,
+    Unknown,
 }
 
 impl Upstream {
@@ -68,46 +92,14 @@ impl Upstream {
         let mut tcp = HttpConnector::new();
         tcp.set_connect_timeout(Some(CONNECT_MAX));
         tcp.set_nodelay(true);
-        Self { mesh, peers: Arc::default(), direct: builder(IDLE_MAX).build(tcp) }
-    }
-
-    /// Returns the pools for the agent that `peer` means now.
-    async fn pools(&self, peer: &Peer) -> Arc<Pools> {
-        let peers = || self.peers.lock();
-        let checked = Instant::now();
-        if let Some(known) = peers().get(peer).filter(|p| checked < p.checked + HOLDER_CACHE) {
-            return known.pools.clone();
-        }
-        let holder = self.mesh.holder(peer).await;
-        let mut peers = peers();
-        let kept = peers.remove(peer).filter(|known| known.holder == holder);
-        let pools = kept.map(|known| known.pools).unwrap_or_else(|| {
-            let pool = |idle| Pool::new(&builder(idle), self.mesh.clone());
-            Arc::new(Pools { pooled: pool(IDLE_MAX), fresh: pool(FRESH_IDLE_MAX) })
-        });
-        if peers.len() >= POOLED_PEERS_MAX {
-            peers.clear();
-        }
-        peers.insert(peer.clone(), PeerPools { holder, checked, pools: pools.clone() });
-        pools
-    }
-
-    /// Sends a request to a peer's service, keeping its HTTP version.
-    pub(crate) async fn to_peer(
-        &self,
-        target: &Target,
-        request: Request<Incoming>,
-    ) -> Result<Response<Incoming>, ApiError> {
-        let pools = self.pools(&target.peer).await;
-        let (head, body) = request.into_parts();
-        if head.method.is_safe() && body.is_end_stream() {
-            let copy = Request::from_parts(head.clone(), Either::Right(Full::default()));
-            match pools.pooled.send(target, copy).await {
-                Err(error) if error.code == Code::StreamBroken => {}
-                result => return result,
-            }
-        }
-        pools.fresh.send(target, Request::from_parts(head, Either::Left(body))).await
+        let direct = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_MAX)
+            .pool_max_idle_per_host(IDLE_STREAMS_MAX)
+            .timer(TokioTimer::new())
+            .build(tcp);
+        let (holders, pool, affinities) = Default::default();
+        Self { mesh, holders, pool, affinities, direct: Arc::new(direct) }
     }
 
     /// Sends a request to a host outside the mesh.
@@ -120,76 +112,275 @@ impl Upstream {
             ApiError::new(Code::NoRoute, format!("{host} did not respond")).why(with_causes(&error))
         })
     }
-}
 
-/// Reusable streams to peers, for both HTTP versions.
-struct Pool {
-    http1: Client<Dial, Body>,
-    http2: Client<Dial, Body>,
-}
-
-impl Pool {
-    fn new(builder: &Builder, mesh: Arc<dyn Mesh>) -> Self {
-        Self {
-            http1: builder.build(Dial(mesh.clone())),
-            http2: builder.clone().http2_only(true).build(Dial(mesh)),
+    /// Sends a request to a peer's service, keeping its HTTP version.
+    pub(crate) async fn to_peer(
+        &self,
+        target: &Target,
+        request: Request<Incoming>,
+    ) -> Result<Response<Forwarded>, ApiError> {
+        let (head, body) = request.into_parts();
+        let mut call = Call { target, head, body: Replay::new(body), is_retry: false };
+        if matches!(target.peer, Peer::Tag(_)) {
+            return self.to_tag(call).await;
+        }
+        let mut body = call.first_body()?;
+        loop {
+            let holder = Recipient::Holder(self.holder(&target.peer).await);
+            let failure = match self.attempt(&call, body, holder).await {
+                Ok(response) => return Ok(response.map(Forwarded::new)),
+                Err(failure) => failure,
+            };
+            if call.is_retry || !failure.is_broken_stream() {
+                return Err(failure.error);
+            }
+            body = call.retry(failure.progress).ok_or(failure.error)?;
         }
     }
 
-    async fn send(
-        &self,
-        target: &Target,
-        request: Request<Body>,
-    ) -> Result<Response<Incoming>, ApiError> {
-        let client = if request.version() == Version::HTTP_2 { &self.http2 } else { &self.http1 };
-        client.request(request).await.map_err(|error| {
-            mesh_error(&error).unwrap_or_else(|| {
-                ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
-                    .why(with_causes(&error))
-                    .hint("check that the service supports this version of HTTP")
-            })
-        })
-    }
-}
-
-/// Opens streams for the pool.
-#[derive(Clone)]
-struct Dial(Arc<dyn Mesh>);
-
-impl tower_service::Service<Uri> for Dial {
-    type Response = TokioIo<Box<dyn MeshStream>>;
-    type Error = ApiError;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, ApiError>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ApiError>> {
-        Poll::Ready(Ok(()))
+    /// Returns the agent that `peer` means now.
+    async fn holder(&self, peer: &Peer) -> Option<Holder> {
+        let now = Instant::now();
+        let known = self.holders.lock().get(peer).copied();
+        if let Some((holder, _)) = known.filter(|(_, checked)| now < *checked + HOLDER_CACHE) {
+            return holder;
+        }
+        let holder = self.mesh.holder(peer).await;
+        let mut holders = self.holders.lock();
+        if holders.len() >= POOLED_PEERS_MAX {
+            holders.clear();
+        }
+        holders.insert(peer.clone(), (holder, now));
+        holder
     }
 
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let mesh = self.0.clone();
-        Box::pin(async move {
-            let target = match Destination::of(uri.host().unwrap_or_default(), 80) {
-                Ok(Destination::Mesh(target)) => target,
-                Ok(_) => return Err(ApiError::new(Code::Internal, "no target")),
-                Err(error) => return Err(error),
+    async fn to_tag(&self, mut call: Call<'_>) -> Result<Response<Forwarded>, ApiError> {
+        let conversation =
+            Conversation::read(&self.affinities, call.target, &mut call.head, &call.body).await;
+        let (mut owner, mut body) = (conversation.owner(), call.first_body()?);
+        let (mut avoid, mut earlier) = (Vec::new(), None);
+        let (mut attempts, mut repeats) = (0, 0);
+        loop {
+            let choice = owner.map_or(Choice::Except(&avoid), |owner| Choice::Only(owner.member));
+            let failure = match self.mesh.choose(call.target, choice).await {
+                Ok(mut replica) => match self.try_replica(&call, body, &mut replica).await {
+                    Ok(response) => return Ok(served(response, replica, conversation)),
+                    Err(failure) if failure.progress == Progress::NoStream => failure,
+                    Err(failure) if failure.was_pooled && failure.is_broken_stream() => failure,
+                    Err(failure) => {
+                        avoid.push(replica.holder().node);
+                        failure
+                    }
+                },
+                Err(error) => Failure::no_stream(error),
             };
-            mesh.open(&target).await.map(TokioIo::new)
-        })
+            attempts += 1;
+            repeats += usize::from(failure.progress == Progress::Unknown);
+            match owner {
+                Some(gone) if failure.is_absence() && gone.holds_session => {
+                    return Err(session_ended(call.target, &failure.error));
+                }
+                // Another member says in the client's own dialect that it does not know the task.
+                Some(_) if failure.is_absence() => owner = None,
+                Some(_) if !failure.was_pooled => return Err(failure.error),
+                None if failure.progress == Progress::NoStream => {
+                    return Err(earlier.unwrap_or(failure.error));
+                }
+                _ => {}
+            }
+            let may_go_on = attempts < ATTEMPTS_MAX && repeats <= REPEATS_MAX;
+            let Some(again) = call.retry(failure.progress).filter(|_| may_go_on) else {
+                return Err(failure.error);
+            };
+            (body, earlier) = (again, Some(failure.error));
+        }
+    }
+
+    async fn try_replica(
+        &self,
+        call: &Call<'_>,
+        body: Outgoing,
+        replica: &mut Box<dyn Replica>,
+    ) -> Result<Response<Incoming>, Failure> {
+        let failure = match self.attempt(call, body, Recipient::Replica(&mut *replica)).await {
+            Ok(response) if is_target_down(&response) => Failure::target_down(call.target),
+            Ok(response) => {
+                replica.on_answer();
+                return Ok(response);
+            }
+            Err(failure) => failure,
+        };
+        if failure.progress != Progress::NoStream && !call.body.has_failed() {
+            replica.on_failure();
+        }
+        Err(failure)
+    }
+
+    /// Sends a request once, on a pooled stream if it may use one.
+    async fn attempt(
+        &self,
+        call: &Call<'_>,
+        body: Outgoing,
+        recipient: Recipient<'_>,
+    ) -> Result<Response<Incoming>, Failure> {
+        let holder = match &recipient {
+            Recipient::Holder(holder) => *holder,
+            Recipient::Replica(replica) => Some(replica.holder()),
+        };
+        let http2 = call.head.version == Version::HTTP_2;
+        let mut key = Key { target: call.target.clone(), holder, http2 };
+        let is_safe = call.head.method.is_safe() && call.body.is_empty();
+        let idle_max = if is_safe { IDLE_MAX } else { FRESH_IDLE_MAX };
+        let mut pooled = if call.is_retry { None } else { self.pool.take(&key, idle_max) };
+        let mut turn = None;
+        if pooled.is_none() && http2 && !call.is_retry {
+            turn = self.pool.turn_to_open(&key).await;
+            pooled = self.pool.take(&key, idle_max);
+        }
+        let was_pooled = pooled.is_some();
+        let failure = |error: &hyper::Error, is_unsent| {
+            Failure::of_http(call.target, error, is_unsent, was_pooled)
+        };
+        let mut connection = match pooled {
+            Some(connection) => connection,
+            None => {
+                let stream = self.open(&mut key, recipient).await.map_err(Failure::no_stream)?;
+                let opened =
+                    Connection::over(stream, http2).await.map_err(|e| failure(&e, true))?;
+                if let Some(shared) = opened.share() {
+                    self.pool.put(key.clone(), shared, idle_max);
+                }
+                opened
+            }
+        };
+        drop(turn);
+        let sent = connection.send(Request::from_parts(call.head.clone(), body)).await;
+        let response = sent.map_err(|e| failure(e.error(), e.message().is_some()))?;
+        // A daemon that has not read a body may be about to close the stream.
+        if call.body.is_empty() || !is_target_down(&response) {
+            self.pool.put(key, connection, idle_max);
+        }
+        Ok(response)
+    }
+
+    /// Opens a stream, and corrects `key` if another agent has taken over in the meantime.
+    async fn open(
+        &self,
+        key: &mut Key,
+        recipient: Recipient<'_>,
+    ) -> Result<Box<dyn MeshStream>, ApiError> {
+        if let Recipient::Replica(replica) = recipient {
+            let stream = replica.open().await?;
+            key.holder = Some(replica.holder());
+            return Ok(stream);
+        }
+        let stream = self.mesh.open(&key.target).await?;
+        if let Some((expected, node)) = key.holder.zip(stream.peer())
+            && expected.node != node
+        {
+            key.holder = Some(Holder { node, instance: None });
+        }
+        Ok(stream)
     }
 }
 
-/// Finds the mesh's own error among the causes of a failed request.
-fn mesh_error(error: &(dyn Error + 'static)) -> Option<ApiError> {
-    let wrapped = || error.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref();
-    error
-        .downcast_ref::<ApiError>()
-        .or_else(wrapped)
-        .cloned()
-        .or_else(|| mesh_error(error.source()?))
+impl Call<'_> {
+    fn first_body(&self) -> Result<Outgoing, ApiError> {
+        let broken = || ApiError::new(Code::Usage, "the request body is incomplete");
+        self.body.restart().ok_or_else(broken)
+    }
+
+    /// Returns the body for another attempt, if that is harmless and possible.
+    fn retry(&mut self, progress: Progress) -> Option<Outgoing> {
+        if progress == Progress::Unknown && !self.head.method.is_idempotent() {
+            return None;
+        }
+        self.is_retry = true;
+        self.body.restart()
+    }
 }
 
-impl Connection for Box<dyn MeshStream> {
-    fn connected(&self) -> Connected {
-        Connected::new()
+impl Failure {
+    fn no_stream(error: ApiError) -> Self {
+        Self { error, progress: Progress::NoStream, was_pooled: false }
     }
+
+    fn target_down(target: &Target) -> Self {
+        let message = format!("the program behind {} is down", target.path());
+        let error = ApiError::new(Code::TargetDown, message)
+            .hint(format!("see which members are affected: {} services", homing_api::HOMING));
+        Self { error, progress: Progress::Unprocessed, was_pooled: false }
+    }
+
+    fn of_http(target: &Target, cause: &hyper::Error, is_unsent: bool, was_pooled: bool) -> Self {
+        let error = find::<ApiError>(cause).cloned().unwrap_or_else(|| {
+            ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
+                .why(with_causes(cause))
+                .hint("check that the service supports this version of HTTP")
+        });
+        // The peer's daemon resets a stream in these ways before its program is reached.
+        let is_unreached = matches!(error.code, Code::TargetDown | Code::LimitReached);
+        let is_unprocessed = is_unsent || is_unreached || find(cause).is_some_and(is_refusal);
+        let progress = if is_unprocessed { Progress::Unprocessed } else { Progress::Unknown };
+        Self { error, progress, was_pooled }
+    }
+
+    fn is_broken_stream(&self) -> bool {
+        self.progress != Progress::NoStream && self.error.code == Code::StreamBroken
+    }
+
+    /// Returns whether the member, or its program, has stopped or is about to.
+    fn is_absence(&self) -> bool {
+        use Code::{NoRoute, NoSuchService, NotFound, PeerOffline, StreamBroken, Timeout};
+        match self.error.code {
+            Code::TargetDown => true,
+            PeerOffline | NoRoute | Timeout | StreamBroken | NotFound | NoSuchService => {
+                self.progress == Progress::NoStream
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Names the member in its response, and ties to it what the response begins.
+fn served(
+    mut response: Response<Incoming>,
+    replica: Box<dyn Replica>,
+    conversation: Conversation,
+) -> Response<Forwarded> {
+    let member = replica.holder().node;
+    let id = member.to_string();
+    let name = replica.name().map_or_else(|| id.clone(), |name| name.to_string());
+    for (header, text) in [(REPLICA, name), (REPLICA_ID, id)] {
+        if let Ok(value) = HeaderValue::try_from(text) {
+            response.headers_mut().insert(header, value);
+        }
+    }
+    let watcher = conversation.on_response(member, response.status(), response.headers());
+    let mut response = response.map(Forwarded::new);
+    response.body_mut().replica = Some(replica);
+    response.body_mut().watcher = watcher;
+    response
+}
+
+/// Builds the 404 after which an MCP client starts a new session.
+fn session_ended(target: &Target, cause: &ApiError) -> ApiError {
+    let message = format!("the member of {} that held this session is gone", target.peer);
+    ApiError::new(Code::NotFound, message).why(cause.message.clone()).hint("start a new session")
+}
+
+fn is_target_down(response: &Response<Incoming>) -> bool {
+    response.status() == StatusCode::BAD_GATEWAY && response.headers().contains_key(UNPROCESSED)
+}
+
+/// Returns whether an HTTP/2 server has promised not to process a request (RFC 9113 §8.7).
+fn is_refusal(error: &h2::Error) -> bool {
+    let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
+    error.is_remote() && error.reason() == Some(reason)
+}
+
+/// Finds an error of one type among the causes of a failed request.
+fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
+    let wrapped = || error.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref::<E>();
+    error.downcast_ref::<E>().or_else(wrapped).or_else(|| find(error.source()?))
 }

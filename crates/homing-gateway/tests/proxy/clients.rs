@@ -330,3 +330,31 @@ async fn only_safe_requests_are_retried() {
         assert_eq!(world.mesh.opened.swap(0, Ordering::SeqCst), attempts, "{method}");
     }
 }
+
+#[tokio::test]
+async fn a_safe_request_that_meets_a_closing_stream_gets_a_new_one() {
+    let world = world().await;
+    let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    world.mesh.place("agent-b", "closing", service.local_addr().unwrap());
+    // Two streams are pooled, and each closes when its second request arrives.
+    let both_open = std::sync::Arc::new(tokio::sync::Barrier::new(2));
+    tokio::spawn(async move {
+        for number in 0..3 {
+            let (mut stream, both_open) = (service.accept().await.unwrap().0, both_open.clone());
+            tokio::spawn(async move {
+                head(&mut stream).await;
+                if number < 2 {
+                    both_open.wait().await;
+                }
+                stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+                let _ = stream.read_u8().await;
+            });
+        }
+    });
+    let get = || world.get("/@agent-b/closing/", "");
+    let (first, second) = tokio::join!(get(), get());
+    for answer in [first, second, get().await] {
+        assert!(answer.starts_with("HTTP/1.1 204 "), "{answer}");
+    }
+    assert_eq!(world.mesh.opened.load(Ordering::SeqCst), 3);
+}

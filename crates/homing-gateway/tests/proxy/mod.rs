@@ -2,3 +2,4 @@
 
 mod clients;
 mod hostile;
+mod replicas;

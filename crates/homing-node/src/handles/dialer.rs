@@ -15,6 +15,7 @@ use crate::handles::attestation::wait::Exchanges;
 use crate::handles::attestation::wire::{self, Request};
 use crate::handles::call_limit::{CallLimit, Delay, EXTENSION, is_timeout};
 use crate::handles::problem;
+use crate::handles::replicas::ReplicaSets;
 use crate::handles::service_list;
 use crate::handles::streams::{Stream, Streams};
 use crate::resources::config::keys::nearest;
@@ -25,7 +26,7 @@ use crate::resources::transport::{StreamError, StreamHeader, Transport};
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The core times out this much earlier, because its error lists the routes it tried.
-const CORE_AHEAD: Duration = Duration::from_millis(100);
+pub(super) const CORE_AHEAD: Duration = Duration::from_millis(100);
 
 /// The time allowed for asking a peer why it refused a call.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,6 +47,7 @@ pub(crate) struct Dialer {
     pub(crate) fleet_activity: watch::Sender<()>,
     /// Changes whenever the members that stand for a tag, or their health, may have changed.
     pub(crate) replicas_changed: watch::Sender<()>,
+    pub(super) replica_sets: Arc<ReplicaSets>,
     pub(crate) exchanges: Exchanges,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
@@ -62,6 +64,7 @@ impl Dialer {
             fleets_refreshed,
             fleet_activity,
             replicas_changed: watch::Sender::default(),
+            replica_sets: Arc::default(),
             exchanges,
             transport,
             streams,
@@ -84,9 +87,9 @@ impl Dialer {
         &self,
         peer: NodeId,
         service: &Service,
-        timeout: Duration,
+        limit: CallLimit,
     ) -> Result<Stream, ApiError> {
-        self.attempt(&peer.to_string(), service, CallLimit { timeout, extensible: false }).await
+        self.attempt(&peer.to_string(), service, limit).await
     }
 
     /// Repeats a call that fails while its peer is being replaced. A name may pass on meanwhile.

@@ -12,12 +12,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use homing_api::agent::ServedGateway;
 use homing_api::{ApiError, Code};
-use homing_gateway::{Mesh, MeshStream, Peer, Settings, Target};
+use homing_base::{Name, NodeId, Service};
+use homing_gateway::{Choice, Holder, Mesh, MeshStream, Peer, Replica, Settings, Target};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
+use crate::handles::agent::peer_ref;
 use crate::handles::call_limit::CallLimit;
 use crate::handles::dialer::Dialer;
+use crate::handles::replicas::Lease;
 use crate::handles::streams::Stream;
 use crate::primitives::task;
 use crate::resources::config::GatewayConfig;
@@ -76,43 +79,116 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
 
 #[async_trait]
 impl Mesh for Dialer {
-    fn is_fleet(&self, name: &homing_base::Name) -> bool {
+    fn is_fleet(&self, name: &Name) -> bool {
         self.fleet_names.read().contains(name)
     }
 
-    async fn holder(&self, peer: &Peer) -> Option<homing_base::NodeId> {
-        self.agent.holder(&peer.to_string()).await
+    async fn holder(&self, peer: &Peer) -> Option<Holder> {
+        let (now, reference) = (self.agent.now(), peer_ref(&peer.to_string()).ok()?);
+        let holder = self.agent.query(move |agent| {
+            let node = agent.resolve_locally(now, &reference).ok()?;
+            Some(Holder { node, instance: agent.peer(now, node).record.map(|r| r.instance) })
+        });
+        holder.await.ok()?
+    }
+
+    async fn choose(
+        &self,
+        target: &Target,
+        choice: Choice<'_>,
+    ) -> Result<Box<dyn Replica>, ApiError> {
+        let Target { peer: Peer::Tag(tag), service } = target else {
+            return Err(ApiError::new(Code::Internal, format!("{} is not a tag", target.peer)));
+        };
+        let (lease, avoid) = match choice {
+            Choice::Except(avoid) => (
+                self.lease_replica(tag, Some(service), avoid, OPEN_MAX).await?,
+                Some(avoid.to_vec()),
+            ),
+            Choice::Only(member) => {
+                (self.lease_member(tag, service, member, OPEN_MAX.timeout).await?, None)
+            }
+        };
+        Ok(Box::new(Chosen { dialer: self.clone(), service: service.clone(), lease, avoid }))
     }
 
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
-        let (peer, mut pauses) = (target.peer.to_string(), BUSY_PAUSES_MS.into_iter());
-        let stream = loop {
-            match (self.connect_for_user(&peer, &target.service, OPEN_MAX).await, pauses.next()) {
-                (Err(error), Some(pause)) if error.code == Code::RateLimited => {
-                    tokio::time::sleep(Duration::from_millis(pause)).await;
-                }
-                (opened, _) => break opened?,
-            }
-        };
-        Ok(Box::new(TrustedStream { severed: Some(Box::pin(stream.severed())), stream }))
+        let peer = target.peer.to_string();
+        let opened = while_busy(|| self.connect_for_user(&peer, &target.service, OPEN_MAX)).await;
+        opened.map(TrustedStream::boxed)
     }
 }
 
-/// A stream that breaks when trust with the peer ends.
+/// The member that serves one request to a tag.
+struct Chosen {
+    dialer: Dialer,
+    service: Service,
+    lease: Arc<Lease>,
+    /// The members that may not stand in for it; `None` if none may.
+    avoid: Option<Vec<NodeId>>,
+}
+
+#[async_trait]
+impl Replica for Chosen {
+    fn holder(&self) -> Holder {
+        Holder { node: self.lease.peer, instance: self.lease.instance }
+    }
+
+    fn name(&self) -> Option<Name> {
+        self.lease.name.clone()
+    }
+
+    async fn open(&mut self) -> Result<Box<dyn MeshStream>, ApiError> {
+        let Self { dialer, service, lease, avoid } = &*self;
+        let open = || dialer.open_leased(lease.clone(), service, avoid.as_deref(), OPEN_MAX);
+        let (lease, stream) = while_busy(open).await?;
+        self.lease = lease;
+        Ok(TrustedStream::boxed(stream))
+    }
+
+    fn on_answer(&self) {
+        self.lease.on_answer();
+    }
+
+    fn on_failure(&self) {
+        self.lease.on_failure();
+    }
+}
+
+/// Repeats a call that its peer has no room for.
+async fn while_busy<T, F>(open: impl Fn() -> F) -> Result<T, ApiError>
+where
+    F: Future<Output = Result<T, ApiError>>,
+{
+    for pause in BUSY_PAUSES_MS {
+        match open().await {
+            Err(error) if error.code == Code::RateLimited => {}
+            opened => return opened,
+        }
+        tokio::time::sleep(Duration::from_millis(pause)).await;
+    }
+    open().await
+}
+
+/// A stream that breaks when trust with the peer ends, or when its replica dies.
 struct TrustedStream {
     stream: Stream,
-    /// Resolves when trust ends, and is `None` afterwards.
+    /// Resolves when that happens, and is `None` afterwards.
     severed: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl TrustedStream {
+    fn boxed(stream: Stream) -> Box<dyn MeshStream> {
+        Box::new(Self { severed: Some(Box::pin(stream.severed())), stream })
+    }
+
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let over = self.severed.as_mut().is_none_or(|severed| severed.as_mut().poll(cx).is_ready());
         if over {
             self.severed = None;
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionReset,
-                "trust with the peer ended",
+                "trust with the peer ended, or it went offline",
             ));
         }
         Ok(())
@@ -122,6 +198,10 @@ impl TrustedStream {
 impl MeshStream for TrustedStream {
     fn abort(&mut self) {
         self.stream.cut();
+    }
+
+    fn peer(&self) -> Option<NodeId> {
+        Some(self.stream.peer())
     }
 }
 

@@ -114,6 +114,12 @@ impl Stream {
         async move { entry.idle_for(idle).await }
     }
 
+    /// Resolves once the stream has been dropped.
+    pub(crate) fn dropped(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut severed = self.open.entry.severed.subscribe();
+        async move { while severed.changed().await.is_ok() {} }
+    }
+
     /// Resolves when trust ends or the grant stops covering the service, unless the stream is
     /// dropped first.
     ///

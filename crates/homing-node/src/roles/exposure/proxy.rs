@@ -312,7 +312,11 @@ impl Proxy {
                 format!("the exposed program is not responding: {error}"),
             ),
         };
-        error_response(StatusCode::BAD_GATEWAY, code, &text)
+        let mut response = error_response(StatusCode::BAD_GATEWAY, code, &text);
+        if code == Code::TargetDown.as_str() {
+            response.headers_mut().insert(hop::UNPROCESSED, HeaderValue::from_static("1"));
+        }
+        response
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests fleets with real daemons. This file has the shared setup.
 
 mod attestation;
+mod choosing;
 mod clock;
 mod handshakes;
 mod invitations;

@@ -1,0 +1,51 @@
+//! A response body on its way to the client, with what must last until it ends.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+
+use crate::affinity::Watcher;
+use crate::mesh::Replica;
+
+/// A peer's or host's response body.
+pub(crate) struct Forwarded {
+    body: Incoming,
+    /// Counts the request as open at the member that serves it.
+    pub(crate) replica: Option<Box<dyn Replica>>,
+    /// Reads each piece before the client can act on it.
+    pub(crate) watcher: Option<Watcher>,
+}
+
+impl Forwarded {
+    pub(crate) fn new(body: Incoming) -> Self {
+        Self { body, replica: None, watcher: None }
+    }
+}
+
+impl Body for Forwarded {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let (Some(watcher), Some(Ok(frame))) = (&mut self.watcher, &frame)
+            && let Some(data) = frame.data_ref()
+        {
+            watcher.push(data);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,168 @@
+//! A request body that can be sent again, because a bounded copy is kept while it streams.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
+
+use crate::limits::REPLAY_BYTES_MAX;
+
+/// What a kept frame counts for besides its data, which bounds the number of tiny ones.
+const FRAME_OVERHEAD_BYTES: usize = 256;
+
+/// A client's request body; `None` if it is empty.
+pub(crate) struct Replay(Option<Arc<Mutex<Source>>>);
+
+struct Source {
+    body: Incoming,
+    length: Option<u64>,
+    kept: Vec<Frame<Bytes>>,
+    read_bytes: usize,
+    /// Whether a frame has been read that is not in `kept`.
+    has_gap: bool,
+    has_ended: bool,
+    has_failed: bool,
+    /// The number of the attempt that may read.
+    attempt: usize,
+}
+
+/// The body of one attempt, which fails once the next has begun.
+pub(crate) struct Outgoing {
+    source: Option<Arc<Mutex<Source>>>,
+    attempt: usize,
+    frames_sent: usize,
+    bytes_sent: u64,
+}
+
+/// Why a request body has ended early.
+#[derive(Debug, thiserror::Error)]
+#[error("the request body is incomplete")]
+pub(crate) struct Incomplete;
+
+impl Replay {
+    pub(crate) fn new(body: Incoming) -> Self {
+        if body.is_end_stream() {
+            return Self(None);
+        }
+        Self(Some(Arc::new(Mutex::new(Source {
+            length: body.size_hint().exact(),
+            body,
+            kept: Vec::new(),
+            read_bytes: 0,
+            has_gap: false,
+            has_ended: false,
+            has_failed: false,
+            attempt: 0,
+        }))))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns whether the client has broken off its body.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.0.as_ref().is_some_and(|source| source.lock().has_failed)
+    }
+
+    /// Reads more data before the first attempt. Returns `None` at the end or at the limit.
+    pub(crate) async fn read_ahead(&self) -> Option<Bytes> {
+        let source = self.0.as_ref().filter(|source| !source.lock().is_full())?;
+        poll_fn(|cx| source.lock().poll_read(cx)).await?.into_data().ok()
+    }
+
+    /// Ends the previous attempt, and returns the body from its start if that is still possible.
+    pub(crate) fn restart(&self) -> Option<Outgoing> {
+        let mut attempt = 0;
+        if let Some(source) = &self.0 {
+            let mut source = source.lock();
+            if source.has_gap || source.has_failed {
+                return None;
+            }
+            source.attempt += 1;
+            attempt = source.attempt;
+        }
+        Some(Outgoing { source: self.0.clone(), attempt, frames_sent: 0, bytes_sent: 0 })
+    }
+}
+
+impl Source {
+    fn is_full(&self) -> bool {
+        self.read_bytes > REPLAY_BYTES_MAX
+    }
+
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Option<Frame<Bytes>>> {
+        if self.has_ended || self.has_failed {
+            return Poll::Ready(None);
+        }
+        let frame = match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+            Some(Ok(frame)) => frame,
+            end => {
+                (self.has_ended, self.has_failed) = (end.is_none(), end.is_some());
+                return Poll::Ready(None);
+            }
+        };
+        if self.is_full() {
+            (self.has_gap, self.kept) = (true, Vec::new());
+        } else {
+            self.read_bytes += FRAME_OVERHEAD_BYTES + frame.data_ref().map_or(0, Bytes::len);
+            self.kept.push(copy(&frame));
+        }
+        Poll::Ready(Some(frame))
+    }
+}
+
+impl Body for Outgoing {
+    type Data = Bytes;
+    type Error = Incomplete;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Incomplete>>> {
+        let this = self.get_mut();
+        let Some(source) = &this.source else { return Poll::Ready(None) };
+        let mut source = source.lock();
+        if source.attempt != this.attempt {
+            return Poll::Ready(Some(Err(Incomplete)));
+        }
+        let frame = match source.kept.get(this.frames_sent).map(copy) {
+            None => ready!(source.poll_read(cx)),
+            kept => kept,
+        };
+        let Some(frame) = frame else {
+            return Poll::Ready(source.has_failed.then_some(Err(Incomplete)));
+        };
+        this.frames_sent += 1;
+        this.bytes_sent += frame.data_ref().map_or(0, Bytes::len) as u64;
+        Poll::Ready(Some(Ok(frame)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.source.as_ref().is_none_or(|source| {
+            let source = source.lock();
+            source.attempt == self.attempt
+                && self.frames_sent >= source.kept.len()
+                && !source.has_failed
+                && (source.has_ended || source.body.is_end_stream())
+        })
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let length = self.source.as_ref().map_or(Some(0), |source| source.lock().length);
+        length.map_or_else(SizeHint::new, |all| {
+            SizeHint::with_exact(all.saturating_sub(self.bytes_sent))
+        })
+    }
+}
+
+fn copy(frame: &Frame<Bytes>) -> Frame<Bytes> {
+    match frame.data_ref() {
+        Some(data) => Frame::data(data.clone()),
+        None => Frame::trailers(frame.trailers_ref().cloned().unwrap_or_default()),
+    }
+}
