@@ -3,10 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 pub mod anvil;
+pub mod clock;
+pub mod load;
 mod polling;
 mod port;
 pub mod postgres;
 pub mod swtpm;
+pub mod web;
 
 use std::io::Write;
 

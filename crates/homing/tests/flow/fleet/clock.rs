@@ -1,79 +1,33 @@
-//! A clock that a test moves for all its daemons at once, while they run.
-//!
-//! The daemons preload `clock.c`, which adds the offsets in a shared file to what the kernel reports.
-//! libfaketime cannot move the time since boot apart from the monotonic clock, as a suspend does.
+//! Homes on a [moved clock](homing_testing::clock).
 
-use std::fs::File;
-use std::io::{Read, Write};
-use std::os::unix::fs::FileExt;
-use std::os::unix::net::UnixStream;
-use std::process::Command;
-
-use homing_testing::{WAIT_LIMIT, skip};
-use tempfile::TempDir;
+use homing_testing::{clock, skip};
 
 use crate::support::Home;
 
-const DAY_MS: i64 = 86_400_000;
-/// Nearly the pause that a daemon keeps between two records, but too short to count as a suspend.
-const STEP_MS: i64 = 900;
-
-pub(super) struct Clock {
-    dir: TempDir,
-    offsets: File,
-    day: i64,
-    since_boot_ms: i64,
-}
+pub(super) struct Clock(clock::Clock);
 
 impl Clock {
     /// Returns a clock on day 0, or skips the `test` if there is no C compiler.
     pub(super) fn new(test: &str) -> Option<Self> {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("clock.c"), include_str!("clock.c")).unwrap();
-        let mut cc = Command::new("cc");
-        cc.args(["-shared", "-fPIC", "-o", "clock.so", "clock.c", "-ldl"]).current_dir(dir.path());
-        let Ok(built) = cc.output() else {
-            skip(test, "moving the clock needs the C compiler `cc`");
-            return None;
-        };
-        assert!(built.status.success(), "{built:?}");
-        let offsets = File::create(dir.path().join("offsets")).unwrap();
-        offsets.set_len(16).unwrap();
-        Some(Self { dir, offsets, day: 0, since_boot_ms: 0 })
+        clock::Clock::new().inspect_err(|reason| skip(test, reason)).ok().map(Self)
     }
 
     /// Creates a home whose commands and daemons follow this clock.
     pub(super) fn home(&self) -> Home {
         let mut home = Home::new();
-        let files = [("LD_PRELOAD", "clock.so"), ("TEST_CLOCK_FILE", "offsets")];
-        home.variables = files.map(|(name, file)| (name, self.dir.path().join(file).into())).into();
+        home.variables = self.0.variables();
         home
     }
 
-    /// Suspends every machine until `day`, which ends all links.
     pub(super) fn suspend_until(&mut self, day: i64) {
-        self.set(day, (day - self.day) * DAY_MS);
+        self.0.suspend_until(day);
     }
 
-    /// Moves on to `day` and leaves the links up, as if the daemons had been awake.
     pub(super) fn step_to(&mut self, day: i64) {
-        self.set(day, STEP_MS);
-    }
-
-    fn set(&mut self, day: i64, elapsed_ms: i64) {
-        self.day = day;
-        self.since_boot_ms += elapsed_ms;
-        let offsets = [day * DAY_MS, self.since_boot_ms].map(i64::to_ne_bytes);
-        self.offsets.write_all_at(offsets.as_flattened(), 0).unwrap();
+        self.0.step_to(day);
     }
 }
 
-/// Makes a daemon look at the clock now rather than at its next timer. This changes no state.
 pub(super) fn wake(home: &Home) {
-    let mut stream = UnixStream::connect(home.path("homing.sock")).unwrap();
-    stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
-    stream
-        .write_all(b"GET /v1/info HTTP/1.1\r\nHost: homing\r\nConnection: close\r\n\r\n")
-        .unwrap();
-    stream.read_to_end(&mut Vec::new()).unwrap();
+    clock::wake(home.dir());
 }

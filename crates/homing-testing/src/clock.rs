@@ -1,0 +1,77 @@
+//! A clock that a test moves for all its daemons at once, while they run.
+//!
+//! The daemons preload `clock.c`, which adds the offsets in a shared file to what the kernel reports.
+//! libfaketime cannot move the time since boot apart from the monotonic clock, as a suspend does.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{Read, Write};
+use std::os::unix::fs::FileExt;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::WAIT_LIMIT;
+
+const DAY_MS: i64 = 86_400_000;
+/// Nearly the pause that a daemon keeps between two records, but too short to count as a suspend.
+const STEP_MS: i64 = 900;
+
+/// The offsets that the daemons add to their clocks.
+#[derive(Debug)]
+pub struct Clock {
+    dir: TempDir,
+    offsets: File,
+    day: i64,
+    since_boot_ms: i64,
+}
+
+impl Clock {
+    /// Returns a clock on day 0, or the reason why this machine cannot have one.
+    pub fn new() -> Result<Self, &'static str> {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("clock.c"), include_str!("clock.c")).unwrap();
+        let mut cc = Command::new("cc");
+        cc.args(["-shared", "-fPIC", "-o", "clock.so", "clock.c", "-ldl"]).current_dir(dir.path());
+        let built = cc.output().map_err(|_| "moving the clock needs the C compiler `cc`")?;
+        assert!(built.status.success(), "{built:?}");
+        let offsets = File::create(dir.path().join("offsets")).unwrap();
+        offsets.set_len(16).unwrap();
+        Ok(Self { dir, offsets, day: 0, since_boot_ms: 0 })
+    }
+
+    /// Returns the variables that make a dynamically linked program follow this clock.
+    pub fn variables(&self) -> Vec<(&'static str, OsString)> {
+        let files = [("LD_PRELOAD", "clock.so"), ("TEST_CLOCK_FILE", "offsets")];
+        files.map(|(name, file)| (name, self.dir.path().join(file).into())).into()
+    }
+
+    /// Suspends every machine until `day`, which ends all links.
+    pub fn suspend_until(&mut self, day: i64) {
+        self.set(day, (day - self.day) * DAY_MS);
+    }
+
+    /// Moves on to `day` and leaves the links up, as if the daemons had been awake.
+    pub fn step_to(&mut self, day: i64) {
+        self.set(day, STEP_MS);
+    }
+
+    fn set(&mut self, day: i64, elapsed_ms: i64) {
+        self.day = day;
+        self.since_boot_ms += elapsed_ms;
+        let offsets = [day * DAY_MS, self.since_boot_ms].map(i64::to_ne_bytes);
+        self.offsets.write_all_at(offsets.as_flattened(), 0).unwrap();
+    }
+}
+
+/// Makes a daemon look at the clock now rather than at its next timer. This changes no state.
+pub fn wake(home: &Path) {
+    let mut stream = UnixStream::connect(home.join("homing.sock")).unwrap();
+    stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+    stream
+        .write_all(b"GET /v1/info HTTP/1.1\r\nHost: homing\r\nConnection: close\r\n\r\n")
+        .unwrap();
+    stream.read_to_end(&mut Vec::new()).unwrap();
+}
