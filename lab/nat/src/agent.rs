@@ -137,7 +137,8 @@ impl Agent {
 
     /// Suspends (`true`) or resumes the daemon. Fails if it is not running.
     pub fn suspend(&self, asleep: bool) -> Result<()> {
-        suspend(self.daemon.as_ref().context("no daemon to suspend")?, asleep)
+        let child = self.daemon.as_ref().context("no daemon to suspend")?;
+        signal(child, if asleep { "-STOP" } else { "-CONT" })
     }
 
     /// Stops the daemon as a user would.
@@ -146,6 +147,16 @@ impl Agent {
     /// When it does not stop.
     pub fn stop(&mut self) -> Result<()> {
         self.json(&["daemon", "stop"])?;
+        self.wait_exit()
+    }
+
+    /// Sends SIGTERM to the daemon without waiting for it. Fails if it is not running.
+    pub fn terminate(&self) -> Result<()> {
+        signal(self.daemon.as_ref().context("no daemon to terminate")?, "-TERM")
+    }
+
+    /// Waits until the daemon exits by itself. Fails if it does not.
+    pub fn wait_exit(&mut self) -> Result<()> {
         let child = self.daemon.as_mut().context("no daemon to stop")?;
         within(WAIT_LIMIT, "the daemon exits", || child.try_wait().ok().flatten())
             .map_err(|failure| anyhow!("{failure}\n{}", self.log_tail()))?;
@@ -244,9 +255,9 @@ impl Drop for Agent {
     }
 }
 
-fn suspend(child: &Child, asleep: bool) -> Result<()> {
+fn signal(child: &Child, flag: &str) -> Result<()> {
     let mut kill = Command::new("kill");
-    kill.args([if asleep { "-STOP" } else { "-CONT" }, &child.id().to_string()]);
+    kill.args([flag, &child.id().to_string()]);
     exec::must(kill, "").map(drop)
 }
 
@@ -277,6 +288,11 @@ impl Relay {
     /// Like [`Self::start`], but admits only the members of the fleet with this ID.
     pub fn start_for(host: &Host, fleet: &str) -> Result<Self> {
         Self::start_with(host, &["--hostname", &host.address().to_string(), "--fleet", fleet])
+    }
+
+    /// Like [`Self::start`], but keeps copies of the members' audit logs.
+    pub fn start_as_keeper(host: &Host) -> Result<Self> {
+        Self::start_with(host, &["--hostname", &host.address().to_string(), "--keep-logs"])
     }
 
     fn start_with(host: &Host, flags: &[&str]) -> Result<Self> {
@@ -320,9 +336,15 @@ impl Relay {
         &self.url
     }
 
+    /// Returns the relay's home directory.
+    #[must_use]
+    pub fn home(&self) -> &Path {
+        self.home.path()
+    }
+
     /// Suspends the relay, so that its connections stay open but nothing answers on them.
     pub fn freeze(&self) -> Result<()> {
-        suspend(&self.process.child, true)
+        signal(&self.process.child, "-STOP")
     }
 
     /// Kills the relay with SIGKILL.

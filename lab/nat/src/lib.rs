@@ -9,6 +9,7 @@
 //! natcheck   verifies a flavour's behaviour (RFC 5780 with plain UDP sockets)
 //! capability checks that this machine can run the lab
 //! agent      daemons, relays and commands inside namespaces
+//! sockets    TCP sockets inside a namespace, for the test's own servers and clients
 //! ```
 //! Nothing here links against Homing: the lab uses only the binary and its JSON. Needs root, `ip` and
 //! `nft`. The scenarios are in `tests/lab/`; `README.md` says how to run one.
@@ -20,4 +21,5 @@ pub mod ipv6;
 pub mod namespace;
 pub mod nat;
 pub mod natcheck;
+pub mod sockets;
 pub mod topology;

@@ -3,13 +3,15 @@
 //! Names are `homing-lab-PID-NUMBER-LABEL`, so that namespaces left by a killed run can be identified.
 //! Everything the lab builds lives inside such namespaces; the machine's own network is not touched.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result};
+use homing_testing::clock::Clock;
 
 use crate::exec;
 
@@ -29,6 +31,8 @@ pub struct Namespace(Arc<Owned>);
 #[derive(Debug)]
 struct Owned {
     name: String,
+    /// The variables that put its programs on a moved clock.
+    clock: OnceLock<Vec<(&'static str, OsString)>>,
 }
 
 impl Namespace {
@@ -42,7 +46,7 @@ impl Namespace {
         let number = NUMBERS.fetch_add(1, Ordering::Relaxed);
         let name = format!("{PREFIX}{}-{number}-{label}", std::process::id());
         exec::must(ip(&["netns", "add", &name]), "")?;
-        let namespace = Self(Arc::new(Owned { name }));
+        let namespace = Self(Arc::new(Owned { name, clock: OnceLock::new() }));
         let mut shell = namespace.command("sh");
         shell.args(["-c", SYSCTLS]);
         exec::must(shell, "")?;
@@ -61,8 +65,13 @@ impl Namespace {
     #[must_use]
     pub fn command(&self, program: impl AsRef<Path>) -> Command {
         let mut command = ip(&["netns", "exec", self.name()]);
-        command.arg(program.as_ref());
+        command.arg(program.as_ref()).envs(self.0.clock.get().into_iter().flatten().cloned());
         command
+    }
+
+    /// Makes the programs that are started afterwards follow `clock`.
+    pub fn follow(&self, clock: &Clock) {
+        self.0.clock.get_or_init(|| clock.variables());
     }
 
     /// Runs `ip` command lines inside, one per line, stopping at the first failure.

@@ -8,6 +8,7 @@
 //! lab-probe accept   IP:PORT    accept TCP connections until killed
 //! lab-probe digest   IP:PORT    answer every request with its SHA-256; print the running byte count, until killed
 //! lab-probe pour     IP:PORT N  send N bytes at 5 MB/s, exit 0 when the answer is their SHA-256
+//! lab-probe sockets             pass a new TCP socket for each byte on standard input, until it ends
 //! ```
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
@@ -18,7 +19,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use homing_lab::natcheck;
+use homing_lab::{natcheck, sockets};
 use sha2::{Digest, Sha256};
 
 fn main() -> ExitCode {
@@ -55,9 +56,10 @@ fn run(words: &[&str]) -> Result<(), Box<dyn Error>> {
             }
         }
         ["pour", at, count] => pour(TcpStream::connect(at)?, count.parse()?)?,
+        ["sockets"] => sockets::supply()?,
         _ => {
             return Err("usage: lab-probe reflect|classify IP IP | follow IP | \
-                        tcp|accept|digest IP:PORT | pour IP:PORT N"
+                        tcp|accept|digest IP:PORT | pour IP:PORT N | sockets"
                 .into());
         }
     }

@@ -10,13 +10,16 @@ mod flavours;
 mod fleets;
 mod harness;
 mod matrix;
+mod members;
 mod moves;
+mod names;
 mod pairs;
 mod ports;
 mod programs;
 mod references;
 mod relays;
 mod sessions;
+mod sixty_days;
 mod strangers;
 mod subnet;
 mod tun;
@@ -26,6 +29,8 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     harness::run(&[
+        // The longest scenario starts first.
+        sixty_days::SCENARIOS,
         flavours::SCENARIOS,
         pairs::SCENARIOS,
         matrix::SCENARIOS,
@@ -37,6 +42,7 @@ fn main() -> ExitCode {
         relays::SCENARIOS,
         faults::SCENARIOS,
         fleets::SCENARIOS,
+        names::SCENARIOS,
         strangers::SCENARIOS,
         tun::SCENARIOS,
         sessions::SCENARIOS,
