@@ -1,7 +1,7 @@
 //! `cargo xtask bench [NAME…]` runs benchmarks and prints their results.
 //!
 //! Benchmarks of whole daemons measure `$HOMING_BIN` if it is set, so that two builds can be
-//! compared. Results depend on machine load, so only `fleet` compares them with limits.
+//! compared. Results depend on machine load, so only `fleet` and `replicas` have limits.
 
 mod agent;
 mod clusters;
@@ -10,6 +10,7 @@ mod daemon;
 mod dht;
 mod fleet;
 mod forecast;
+mod replicas;
 mod swarm;
 
 use std::path::Path;
@@ -56,11 +57,13 @@ const OPTIONAL: &[Benchmark] = &[
     }),
 ];
 
-/// Runs the named benchmarks; `fleet`, `dht` and `congestion [SECONDS [ROUNDS]]` take arguments.
+/// Runs the named benchmarks; `fleet`, `replicas`, `dht` and `congestion [SECONDS [ROUNDS]]` take
+/// arguments.
 pub fn all(root: &Path, args: &[String]) -> Result<bool> {
     let selected = match args {
         [] => DEFAULT.to_vec(),
         [name, rest @ ..] if name == "fleet" => return fleet::measure(root, rest),
+        [name, rest @ ..] if name == "replicas" => return replicas::measure(root, rest),
         [name, rest @ ..] if name == "dht" => {
             println!("== dht: ours, libp2p-kad and mainline in one process, interleaved rounds");
             return dht::measure(root, rest);
@@ -84,7 +87,7 @@ fn find(name: &str) -> Result<Benchmark> {
     all().find(|(known, ..)| *known == name).with_context(|| {
         let names: Vec<_> = all().map(|(name, ..)| name).collect();
         format!(
-            "unknown benchmark `{name}`; expected {}, fleet, dht or congestion",
+            "unknown benchmark `{name}`; expected {}, fleet, replicas, dht or congestion",
             names.join(", ")
         )
     })

@@ -7,13 +7,13 @@
 //! whatever reason. The kernel then ends every daemon, and the shell removes their homes.
 
 mod failover;
-mod hosts;
+pub(super) mod hosts;
 mod idle;
 mod moves;
 mod network;
 mod options;
 mod overload;
-mod results;
+pub(super) mod results;
 mod usage;
 
 use std::os::unix::process::CommandExt;
