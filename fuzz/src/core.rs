@@ -26,6 +26,8 @@ pub const TARGETS: &[Target] = &[
     ("port_word", port_word),
     ("availability", availability),
     ("consistency_proof", consistency_proof),
+    ("keeper_message", keeper_message),
+    ("audit_mark", audit_mark),
     ("session_frames", session_frames),
 ];
 
@@ -134,5 +136,25 @@ pub fn consistency_proof(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     if let Ok(proof) = homing_core::audit::ConsistencyProof::parse(&text) {
         assert_eq!(proof.to_string(), text);
+    }
+}
+
+/// Checks that a keeper's message survives a round trip, and verifies the evidence in it.
+pub fn keeper_message(data: &[u8]) {
+    use homing_core::audit::history::wire::{KeeperMessage, Reply};
+    let Some(message) = KeeperMessage::decode(data) else { return };
+    assert_eq!(KeeperMessage::decode(&message.encode()).as_ref(), Some(&message));
+    if let KeeperMessage::Reply(_, Reply::Proof(evidence)) = message {
+        let _ = evidence.latest(homing_base::IdentityKey::from_seed([7; 32]).node_id());
+    }
+}
+
+/// Checks that the mark in a key event has exactly one wording.
+pub fn audit_mark(data: &[u8]) {
+    use homing_core::audit::{Fact, Hash, PURPOSE_LOG, entry::KeyEvent, history::Mark};
+    let (event, digest) = (String::from_utf8_lossy(data).into_owned(), Some(Hash::empty()));
+    let key = KeyEvent { event: event.clone(), purpose: PURPOSE_LOG.into(), key: None, digest };
+    if let Some(mark) = Mark::of(&Fact::Key(key)) {
+        assert!(matches!(mark.to_fact(), Fact::Key(again) if again.event == event));
     }
 }

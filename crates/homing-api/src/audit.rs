@@ -143,7 +143,29 @@ pub struct AuditConsistency {
     pub proof: String,
 }
 
+/// The proof of every place where an agent has lived.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct AuditHistory {
+    /// The schema tag, `homing.audit_history_bundle/v1`.
+    pub schema: Schema<AuditHistory>,
+    /// The text of a file for `homing verify`.
+    pub bundle: String,
+    /// The keepers and copies that could not be read, with the reasons.
+    pub problems: Vec<String>,
+}
+
+impl AuditHistory {
+    /// Creates the response.
+    #[must_use]
+    pub fn new(bundle: String, problems: Vec<String>) -> Self {
+        Self { schema: Schema::new(), bundle, problems }
+    }
+}
+
 described! {
+    AuditHistory => "homing.audit_history_bundle/v1",
     AuditLog => "homing.audit_log/v1",
     AuditEntry => "homing.audit_entry/v1",
     AuditProof => "homing.audit_proof/v1",

@@ -73,6 +73,7 @@ fn admit(mut batch: Vec<Job>) -> Vec<WriterJob> {
                 Err(error) => reply(Err(LogError::Entry(error))),
             },
             Job::Release => admitted.push(Job::Release),
+            Job::Begin(first) => admitted.push(Job::Begin(first)),
             Job::Refuse(why) => admitted.push(Job::Refuse(why)),
             Job::Stop => admitted.push(Job::Stop),
         }

@@ -35,6 +35,7 @@ impl Payload {
 pub(crate) enum Job<P = Payload> {
     Append { what: P, reply: Reply },
     Release,
+    Begin(Box<TimedFact>),
     Refuse(String),
     Stop,
 }

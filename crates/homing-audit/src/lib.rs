@@ -14,11 +14,14 @@
 //! A batch is acknowledged after one write and one `fdatasync`. A separate thread writes tiles, and
 //! a segment is deleted only when its tiles are durable. After a crash, the log consists of its
 //! complete frames. [`Log`] writes; [`Reader`] reads from any process. The formats are defined in
-//! `homing_core::audit`.
+//! `homing_core::audit`. [`Copies`] stores the logs of other agents.
 
 mod admission;
+mod copies;
+mod copy;
 mod error;
 mod export;
+mod history;
 mod job;
 pub mod limits;
 mod log;
@@ -31,6 +34,7 @@ mod tiler;
 mod wal;
 mod writer;
 
+pub use copies::{Copies, Quota};
 pub use error::LogError;
 pub use export::{ExportSummary, export};
 pub use job::Ack;

@@ -1,5 +1,7 @@
 //! Disk and memory limits of the log.
 
+use std::time::Duration;
+
 use homing_core::audit::limits::ENTRY_BYTES_MAX;
 
 /// Entries per batch. At 40 µs per signature, a batch takes about 10 ms on two cores.
@@ -31,7 +33,16 @@ pub const PENDING_MAX: usize = 4_096;
 pub const LOG_BYTES_MAX: u64 = 1_024 * 1_024 * 1_024;
 /// The overhead per entry: its length, its leaf hash and a share of the higher tiles.
 pub const ENTRY_OVERHEAD_BYTES: u64 = 2 + 32 + 1;
+/// The entries of one upload to a keeper, which must fit a message.
+pub const UPLOAD_BYTES_MAX: usize = 32 * 1_024;
+/// What each copy is charged for its directories and small files.
+pub const COPY_OVERHEAD_BYTES: u64 = 32 * 1_024;
+/// The newest copies whose checkpoints a keeper lists.
+pub const HEADS_LISTED_MAX: usize = 4;
+/// How often a full keeper measures its directory again.
+pub const RECOUNT_AFTER: Duration = Duration::from_secs(30);
 
+const _: () = assert!(UPLOAD_BYTES_MAX >= ENTRY_BYTES_MAX);
 const _: () = assert!(FRAME_BYTES_MAX < u32::MAX as usize);
 const _: () = assert!(SEGMENT_BYTES < LOG_BYTES_MAX / 16);
 // Segments are named after their first bundle, so each must complete at least one.

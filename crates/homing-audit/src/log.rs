@@ -27,8 +27,10 @@ use crate::writer::{Gate, Writer};
 
 /// Options for [`Log::open`].
 pub struct Options {
-    /// Whether facts stay pending until [`Log::release`]. An empty log is never held.
+    /// Whether facts stay pending until [`Log::release`]. An empty log ignores this.
     pub held: bool,
+    /// Whether the facts of an empty log stay pending until [`Log::begin`].
+    pub awaits_first: bool,
     /// The maximum size of the log on disk.
     pub bytes_max: u64,
     /// Called by the writer's thread after every commit, with the newest checkpoint.
@@ -37,7 +39,8 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { held: false, bytes_max: LOG_BYTES_MAX, on_commit: Box::new(|_| {}) }
+        let on_commit = Box::new(|_: &SignedNote| {});
+        Self { held: false, awaits_first: false, bytes_max: LOG_BYTES_MAX, on_commit }
     }
 }
 
@@ -100,7 +103,7 @@ impl Log {
         let keys = keys_of(dir, identity, now)?;
         let recovered = recover(dir, &keys.signer)?;
         let pending = Pending::open(dir, &recovered.noted).map_err(io_error(dir))?;
-        let held = options.held && recovered.edges.size() > 0;
+        let held = if recovered.edges.size() > 0 { options.held } else { options.awaits_first };
         let retries = [Retry::default(), Retry::default()];
         let writer = Writer {
             dir: dir.to_path_buf(),
@@ -201,6 +204,11 @@ impl Log {
     /// Allows signing, once no witness has reported a longer history.
     pub fn release(&self) {
         let _ = self.jobs.send(Job::Release);
+    }
+
+    /// Logs `first` as the first entry of an empty log, followed by the pending facts.
+    pub fn begin(&self, time: Wall, first: Fact) {
+        let _ = self.jobs.send(Job::Begin(Box::new(TimedFact { time, fact: first })));
     }
 
     /// Stops signing because a witness has seen a different history. Facts stay pending.

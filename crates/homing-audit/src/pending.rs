@@ -73,6 +73,11 @@ impl Pending {
         Ok(true)
     }
 
+    /// Puts a fact before the stored ones, just before they are all logged.
+    pub(crate) fn prepend(&mut self, first: TimedFact) {
+        self.facts.insert(0, first);
+    }
+
     pub(crate) fn has_file(&self) -> bool {
         self.end > 0
     }

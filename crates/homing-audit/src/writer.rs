@@ -110,6 +110,13 @@ impl Writer {
                     self.commit(draft);
                     self.release(draft);
                 }
+                WriterJob::Begin(first) => {
+                    self.commit(draft);
+                    if self.edges.size() == 0 {
+                        self.pending.prepend(*first);
+                    }
+                    self.release(draft);
+                }
                 WriterJob::Refuse(why) => {
                     self.commit(draft);
                     self.gate = Gate::Refused(why);
@@ -315,7 +322,7 @@ impl Writer {
         }
         self.gate = Gate::Open;
         let facts = self.pending.facts().to_vec();
-        if !self.pending.has_file() {
+        if facts.is_empty() && !self.pending.has_file() {
             return;
         }
         // Facts that exceed the size limit stay pending.
@@ -338,7 +345,7 @@ impl Writer {
 }
 
 /// Sums the file sizes under `dir`, skipping files that the tiler renames or deletes meanwhile.
-fn disk_usage(dir: &Path) -> u64 {
+pub(crate) fn disk_usage(dir: &Path) -> u64 {
     let size = |entry: std::fs::DirEntry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => disk_usage(&entry.path()),
         metadata => metadata.map_or(0, |metadata| metadata.len()),

@@ -261,6 +261,15 @@ pub enum Output {
     },
     /// An instruction for this agent's audit log.
     AuditLog(LogRequest),
+    /// Delivers a request or reply about copies of logs.
+    Keeper {
+        /// The link on which it arrived.
+        link: LinkId,
+        /// The authenticated sender, which may be a stranger.
+        peer: NodeId,
+        /// The message.
+        message: Box<crate::audit::history::wire::KeeperMessage>,
+    },
     /// Challenges a peer, or applies a changed verdict to open streams.
     Attestation(AttestationRequest),
     /// An instruction for the port prediction sockets.

@@ -128,7 +128,7 @@ pub struct Hello {
     /// spread its record. Absent in versions that know no leaves.
     #[n(8)]
     pub leaf: Option<bool>,
-    /// Whether the sender reads [`Message::Availability`].
+    /// Whether the sender reads [`Message::Availability`] and [`Message::Keeper`].
     #[n(9)]
     pub availability: Option<bool>,
 }

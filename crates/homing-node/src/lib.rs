@@ -38,6 +38,7 @@ pub use resources::{
     config, health, home, identity_file, key_format, logs, store, systemd, transport,
 };
 pub use roles::audit::error as audit_error;
+pub use roles::audit::history::gather as audit_history;
 pub use roles::exposure::HeldExposure;
 pub use roles::{anchoring, attestation, fleet, relay};
 

@@ -202,6 +202,9 @@ operations! {
     /// Prove that the audit log extends an earlier checkpoint
     AUDIT_CONSISTENCY = GET "/v1/audit/consistency" ?old -> AuditConsistency
         fn audit_consistency(old: u64) { node.audit_consistency(old).await }
+    /// Prove every place where this agent has lived, or a peer whose logs it keeps
+    AUDIT_HISTORY = GET "/v1/audit/history" ?[peer] -> AuditHistory
+        fn audit_history(peer: Option<&str>) { node.audit_history(peer.as_deref()).await }
 
     // The DHT and gossip
     /// Get the DHT routing table

@@ -6,6 +6,7 @@ mod crash;
 mod disk;
 mod following;
 mod foreign;
+mod history;
 mod pending;
 mod support;
 mod tampering;

@@ -13,6 +13,7 @@ use super::protocols::availability::AvailabilityState;
 use super::protocols::dht::DhtState;
 use super::protocols::fleets::FleetState;
 use super::protocols::gossip::GossipState;
+use super::protocols::keeper::KeeperState;
 use super::protocols::mail::MailState;
 use super::protocols::ports::PortState;
 use super::protocols::references::ReferenceState;
@@ -184,6 +185,9 @@ impl Agent {
             Command::Messages(command) => self.part::<MailState>().on_command(command),
             Command::Reference(command) => self.part::<ReferenceState>().on_command(command),
             Command::Cosign(submission) => self.part::<WitnessState>().cosign(&submission),
+            Command::Keeper { peer, link, message } => {
+                self.part::<KeeperState>().send_to(peer, link, &message)
+            }
             Command::NetworkChanged => {
                 self.effects.changes.push(Change::NetworkChanged);
                 done

@@ -9,9 +9,11 @@ use homing_base::{
 };
 
 use super::access::{Access, Relation};
+use super::dialer::SeedTarget;
 use super::protocols::{availability, dht, gossip};
 use super::{Agent, authorization, naming, statements};
 use crate::audit::NoteKey;
+use crate::audit::history::LogEvidence;
 use crate::fleets::limits::{CARRIED_MAX, CONTACTS_MAX, MEMBERS_MAX};
 use crate::gossip::limits::{ENTRY_BYTES_PUBLIC_MAX, PEERS_MAX};
 use crate::io::{
@@ -274,6 +276,47 @@ impl Agent {
     #[must_use]
     pub fn witness_key(&self) -> &NoteKey {
         self.state.witness.machine.key()
+    }
+
+    /// Returns whether a keeper should store logs for `owner`: it is trusted, or is a member of a
+    /// fleet that this node carries. Unless `fleets` is empty, only those fleets count.
+    #[must_use]
+    pub fn may_keep_logs_of(&self, now: Now, owner: NodeId, fleets: &[FleetId]) -> bool {
+        match self.access(now, owner).relation() {
+            Relation::Pairwise | Relation::Member => true,
+            Relation::Untrusted(TrustState::None) if self.state.settings.public => self
+                .memberships(now, owner)
+                .iter()
+                .any(|entry| fleets.is_empty() || fleets.contains(&entry.membership.fleet())),
+            Relation::Untrusted(_) => false,
+        }
+    }
+
+    /// Finds a linked seed, which may keep this agent's log without being trusted because the
+    /// settings or a fleet name it. Without a `name`, any relay's node will do.
+    #[must_use]
+    pub fn linked_seed(&self, now: Now, name: Option<&PeerRef>) -> Option<NodeId> {
+        let named = name.and_then(|name| self.resolve_locally(now, name).ok());
+        let wanted = self.state.dialer.seeds.iter().filter(|seed| match name {
+            Some(_) => seed.peer == named,
+            None => matches!(seed.target, SeedTarget::Relay(_)),
+        });
+        wanted
+            .filter_map(|seed| seed.peer)
+            .find(|peer| self.state.connections.usable_link(*peer).is_some())
+    }
+
+    /// Lists the linked peers that witness this agent's log.
+    #[must_use]
+    pub fn witnesses(&self) -> Vec<NodeId> {
+        self.state.witness.machine.up().collect()
+    }
+
+    /// Returns the checkpoints that this node has cosigned for `owner`.
+    #[must_use]
+    pub fn witnessed(&self, owner: NodeId) -> Vec<LogEvidence> {
+        let held = self.state.witness.machine.held_for(owner);
+        held.map(|held| LogEvidence::of_checkpoint(&held.delegation, held.note.clone())).collect()
     }
 
     /// Describes the fleets that this agent has joined or administers.

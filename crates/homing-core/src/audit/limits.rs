@@ -28,7 +28,7 @@ pub const BUNDLE_BYTES_MAX: usize = 1_024 * 1_024;
 pub const ANCHORS_MAX: usize = 16;
 /// Logs that a node witnesses; further ones are not cosigned.
 pub const LOGS_WITNESSED_MAX: usize = 1_024;
-/// Witnessed logs per identity, since a lost log is replaced by a new one.
+/// Witnessed logs per identity, since each move begins a new one. A newer log replaces the oldest.
 pub const LOGS_PER_OWNER_MAX: usize = 8;
 /// Checkpoints remembered per log for comparison, about 20 MB across all logs.
 pub const HEADS_SEEN_MAX: usize = 32;
@@ -36,6 +36,12 @@ pub const HEADS_SEEN_MAX: usize = 32;
 pub const HEADS_PER_ROUND_MAX: usize = 64;
 /// Forked logs whose evidence is kept.
 pub const FORKS_MAX: usize = 64;
+/// Logs in one history, whose bundle takes about 3 KiB for each. Older ones are reported missing.
+pub const HISTORY_LOGS_MAX: usize = 200;
+/// Marks, earlier roots, other checkpoints and holders in the evidence about one log.
+pub const HISTORY_PROOFS_MAX: usize = 12;
+/// The leading entries of a log among which links to the previous one count.
+pub const LINK_ENTRIES_MAX: u64 = 16_384;
 
 const _: () = assert!(ENTRY_BYTES_MAX < u16::MAX as usize);
 // No fact has more than three texts.

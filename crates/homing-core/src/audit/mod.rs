@@ -13,6 +13,7 @@
 pub mod bundle;
 pub mod checkpoint;
 pub mod entry;
+pub mod history;
 pub mod limits;
 pub(crate) mod message;
 pub mod note;
@@ -42,11 +43,30 @@ pub fn origin(identity: &homing_base::NodeId, begun: homing_base::Wall) -> Strin
     format!("homing.audit/{identity}/{}", begun.0)
 }
 
+/// Returns the time at which the log with this origin was created.
+#[must_use]
+pub fn begun(origin: &str) -> Option<homing_base::Wall> {
+    checkpoint::decimal(origin.rsplit('/').next()?).map(homing_base::Wall)
+}
+
 /// Returns whether `name` is a valid origin for a log of `identity`.
 #[must_use]
 pub fn is_log_of(name: &str, identity: &homing_base::NodeId) -> bool {
     let begun = name.strip_prefix(&format!("homing.audit/{identity}/"));
     begun.is_some_and(|begun| checkpoint::decimal(begun).is_some())
+}
+
+/// Verifies a delegation and returns the log's owner and key.
+#[must_use]
+pub fn read_log(delegation: &[u8]) -> Option<(homing_base::NodeId, NoteKey)> {
+    let verified = homing_base::derived::Delegation::verify(delegation)
+        .ok()
+        .filter(|d| d.purpose == PURPOSE_LOG)?;
+    if !is_log_of(&verified.name, &verified.identity.node_id()) {
+        return None;
+    }
+    let key = NoteKey::new(&verified.name, note::KeyType::Ed25519, verified.key)?;
+    Some((verified.identity.node_id(), key))
 }
 
 /// Returns the name under which `identity` cosigns.

@@ -53,6 +53,11 @@ impl Watch {
         None
     }
 
+    /// Makes room for a newer log of the same owner.
+    pub(super) fn forget(&mut self, origin: &str) {
+        self.logs.remove(origin);
+    }
+
     fn has_room(&self, owner: NodeId) -> bool {
         let same = self.logs.values().filter(|log| log.owner == owner).count();
         self.logs.len() < LOGS_WITNESSED_MAX && same < LOGS_PER_OWNER_MAX

@@ -28,7 +28,7 @@ pub use super::message::{Cosigned, Fork, Observation, Submission, WitnessMessage
 use super::note::{KeyType, NoteKey, NoteSignature, NoteSigner, SignedNote};
 use super::proof::Consistency;
 use super::watch::Watch;
-use super::{PURPOSE_COSIGNER, PURPOSE_LOG, cosigner_name, is_log_of};
+use super::{PURPOSE_COSIGNER, cosigner_name, read_log};
 use crate::ids::LinkId;
 pub use crate::io::{CosignError, StoredCheckpoint, WitnessWrite};
 
@@ -488,16 +488,6 @@ impl Witness {
     pub fn node_id(&self) -> NodeId {
         self.me
     }
-}
-
-/// Verifies a delegation and returns the log's owner and key.
-fn read_log(delegation: &[u8]) -> Option<(NodeId, NoteKey)> {
-    let verified = Delegation::verify(delegation).ok().filter(|d| d.purpose == PURPOSE_LOG)?;
-    if !is_log_of(&verified.name, &verified.identity.node_id()) {
-        return None;
-    }
-    let key = NoteKey::new(&verified.name, KeyType::Ed25519, verified.key)?;
-    Some((verified.identity.node_id(), key))
 }
 
 /// Verifies a checkpoint and drops all signatures except the log's, so that it fits a message.

@@ -59,7 +59,8 @@ pub struct StoredCheckpoint {
 /// Witness state to persist.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WitnessWrite {
-    /// The newest cosigned checkpoint of a log, by its origin.
+    /// The newest cosigned checkpoint of a log, by its origin. A store needs to keep only the
+    /// [`crate::audit::limits::LOGS_PER_OWNER_MAX`] newest logs of each owner.
     Head {
         /// The origin line that identifies the log.
         origin: String,

@@ -13,6 +13,7 @@ use super::{
     DhtKey, DhtLookup, DialTarget, Draft, FleetCommand, FleetFailure, LinkId, MessageCommand,
     PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView, Replica, Roster,
 };
+use crate::audit::history::wire::KeeperMessage;
 use crate::audit::message::{Cosigned, Submission};
 use crate::message::Refusal;
 
@@ -211,6 +212,15 @@ pub enum Command {
     /// Cosigns a log head submitted to this node's registry if it is consistent with the previous
     /// one.
     Cosign(Box<Submission>),
+    /// Sends a request or reply about copies of logs; nothing changes if there is no link.
+    Keeper {
+        /// The receiver.
+        peer: NodeId,
+        /// For a reply, the link of the request, since two instances may overlap in a move.
+        link: Option<LinkId>,
+        /// The message.
+        message: Box<KeeperMessage>,
+    },
     /// Probes every link after a network change.
     NetworkChanged,
     /// Closes every link; the shell stops after the reply.

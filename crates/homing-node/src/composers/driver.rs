@@ -28,6 +28,7 @@ use crate::resources::store::{DeferredWrite, Outage, Store, StoreError, needs_st
 use crate::resources::transport::{Transport, TransportEvent, Via};
 use crate::roles::attestation::Verifier;
 use crate::roles::audit::AuditLog;
+use crate::roles::audit::history::exchange::Exchange;
 use crate::roles::dht::watch::DhtWatch;
 use crate::roles::message_state::MessageState;
 use crate::roles::missing::Missing;
@@ -53,6 +54,7 @@ pub(crate) struct Driver {
     message_state: Arc<MessageState>,
     verifier: Arc<Verifier>,
     audit: Arc<AuditLog>,
+    keepers: Arc<Exchange>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     /// Whether the settings name a relay.
     has_configured_relay: bool,
@@ -88,6 +90,7 @@ impl Driver {
             message_state: node.message_state.clone(),
             verifier: node.attester.verifier.clone(),
             audit,
+            keepers: node.history.exchange.clone(),
             relay: node.relay.clone(),
             has_configured_relay: !node.config.relays.is_empty(),
             replies: BTreeMap::new(),
@@ -345,6 +348,7 @@ impl Driver {
                 self.streams.enforce_evidence(self.clock.now(), &self.agent)
             }
             Output::AuditLog(request) => self.on_log(self.audit.perform(request)),
+            Output::Keeper { link, peer, message } => self.keepers.on_message(link, peer, *message),
             Output::Audit { time, fact } => self.audit.record(time, *fact).await,
         }
         Ok(())

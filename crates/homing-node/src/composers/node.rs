@@ -25,6 +25,7 @@ use crate::resources::store::StoreCounts;
 use crate::resources::transport::Transport;
 use crate::roles::anchoring::AnchorWatch;
 use crate::roles::attestation::Attester;
+use crate::roles::audit::history::History;
 use crate::roles::cards::Cards;
 use crate::roles::content::Content;
 use crate::roles::exposure::Exposures;
@@ -62,6 +63,7 @@ pub(crate) struct Shared {
     pub(crate) message_state: Arc<MessageState>,
     /// The anchoring backlog of the audit log.
     pub(crate) anchored: AnchorWatch,
+    pub(crate) history: Arc<History>,
     pub(crate) store_counts: Arc<StoreCounts>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) registry: Option<RegistryRole>,

@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::BoxFuture;
 use homing_api::ApiError;
 use homing_base::{IdentityKey, Service};
+use homing_core::audit::history::Link;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
 use homing_core::{Agent, Command};
 use homing_http::Outbound;
@@ -38,6 +39,8 @@ use crate::resources::transport::{
 };
 use crate::roles::attestation::Attester;
 use crate::roles::audit::AuditLog;
+use crate::roles::audit::history::History;
+use crate::roles::audit::marks::Opening;
 use crate::roles::cards::Cards;
 use crate::roles::content::Content;
 use crate::roles::database_watch::DatabaseWatch;
@@ -190,7 +193,7 @@ impl Builder {
         let lock = home.lock()?;
         let fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
         let proxy = self.install_outbound(&home, &config, &fleets)?;
-        let key = load_or_create(&home)?;
+        let (key, is_key_new) = load_or_create(&home)?;
         let losses = preflight::losses(&home, &config);
         layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
@@ -213,6 +216,7 @@ impl Builder {
             clock,
             home,
             key,
+            is_key_new,
             health,
             fleets,
             proxy,
@@ -260,15 +264,16 @@ impl Builder {
     }
 }
 
-/// Loads the home's identity, or generates one if the home has never had any.
-fn load_or_create(home: &Home) -> Result<IdentityKey, StartError> {
+/// Loads the home's identity, or generates one if the home has never had any. Also returns
+/// whether it is new.
+fn load_or_create(home: &Home) -> Result<(IdentityKey, bool), StartError> {
     if let Some(key) = preflight::existing_identity(home)? {
-        return Ok(key);
+        return Ok((key, false));
     }
     let key = identity_file::generate();
     identity_file::create(&home.identity(), &key)?;
     info!(me = %key.node_id().fmt_short(), "new identity");
-    Ok(key)
+    Ok((key, true))
 }
 
 /// The resources that are acquired before any task runs.
@@ -279,6 +284,7 @@ struct Resources {
     clock: Clock,
     home: Home,
     key: IdentityKey,
+    is_key_new: bool,
     health: Arc<Health>,
     fleets: Startup,
     proxy: Option<Proxy>,
@@ -300,7 +306,11 @@ impl Resources {
         let has_relay = !self.relays().is_empty() || !self.fleets.token_relays.is_empty();
         self.health.set("no_relay", !has_relay, String::new);
         let (core, services) = (self.agent(&transport), self.services());
-        let audit = self.open_audit_log().await;
+        let history = self.layers.history()?;
+        let is_alone = !has_relay && self.config.peers.is_empty() && history.keepers.is_empty();
+        let link = self.is_key_new.then_some(Link::First).or(is_alone.then_some(Link::Unanswered));
+        let audit =
+            self.open_audit_log(Opening::new(transport.instance(), history.place()), link).await;
 
         let Self { config, clock, home, health, store, mut fleets, .. } = self;
         let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), clock);
@@ -324,6 +334,10 @@ impl Resources {
         let streams = dialer.streams.clone();
         let exposures = Exposures::load(&home, services, agent.clone(), streams, health.clone());
         let exposures = Arc::new(exposures.with_declared(self.declared.services));
+        let history = History::start(history, &home, &audit, &agent);
+        if link.is_none() {
+            history.find_previous();
+        }
         let (down_sender, down) = watch::channel(false);
         let shared = Shared {
             public_key: self.key.public(),
@@ -348,6 +362,7 @@ impl Resources {
             dht_lookups: AtomicU64::default(),
             relay: self.relay,
             tun: self.tun,
+            history,
             home,
             config,
             settings,
@@ -476,9 +491,14 @@ impl Resources {
     }
 
     /// Opens the audit log, and records the roles that were enabled or disabled since the last run.
-    async fn open_audit_log(&self) -> Arc<AuditLog> {
+    /// A new log begins at once if its `link` is known without asking anyone.
+    async fn open_audit_log(&self, opening: Opening, link: Option<Link>) -> Arc<AuditLog> {
         let (config, now, health) = (&self.config, self.clock.now().wall, self.health.clone());
-        let audit = AuditLog::open(self.home.audit(), &config.audit, &self.key, now, health);
+        let audit =
+            AuditLog::open(self.home.audit(), &config.audit, &self.key, now, opening, health);
+        if let Some(link) = link {
+            audit.link(now, link);
+        }
         let roles = [("relay", config.relay.enabled), ("registry", config.registry.enabled)];
         let on = roles.into_iter().filter(|(_, on)| *on).map(|(role, _)| role).collect();
         audit.record_roles(now, &on).await;

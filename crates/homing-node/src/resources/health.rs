@@ -189,6 +189,12 @@ items! {
     "audit_witness_failed" Warning after 0, None,
         "an external witness is not cosigning the audit log",
         "check audit.witnesses in: " HOMING " config list";
+    "audit_keeper_behind" Warning after 10, None,
+        "a keeper lacks entries of the audit log",
+        "the upload is retried automatically; check audit.keepers in: " HOMING " config list";
+    "audit_copies_full" Warning after 0, None,
+        "this keeper is refusing entries of other agents' audit logs",
+        "remove old logs from audit-copies in the home, or raise audit.keep_bytes_per_agent or audit.keep_bytes_max";
     "audit_failed" Warning after 0, None,
         "the audit log is not recording every event",
         "run " HOMING " audit verify; free space or raise audit.bytes_max, then: " HOMING " restart";

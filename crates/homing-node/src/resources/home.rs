@@ -12,6 +12,7 @@
 //! services.json   exposed services
 //! homing.db       the agent's record, trust, names and peers
 //! audit/          the audit log
+//! audit-copies/   other agents' audit logs, on a keeper
 //! homing.sock     the local API, unless HOMING_SOCKET is set
 //! daemon.log      the log, as JSON lines
 //! daemon.pid      the daemon's process ID and lock
@@ -168,6 +169,12 @@ impl Home {
     #[must_use]
     pub fn audit(&self) -> PathBuf {
         self.dir.join("audit")
+    }
+
+    /// Returns the directory of the logs that this node keeps for others.
+    #[must_use]
+    pub fn audit_copies(&self) -> PathBuf {
+        self.dir.join("audit-copies")
     }
 
     /// Returns the path of the daemon's log.

@@ -4,6 +4,7 @@ mod anchor;
 mod consistency;
 mod deploy;
 mod input;
+mod places;
 mod subjects;
 mod view;
 
@@ -44,13 +45,19 @@ pub(crate) enum AuditCommand {
         #[arg(long, value_name = "FILE")]
         seen: Vec<PathBuf>,
     },
-    /// List all entries about a node ID, reference, key or role
+    /// Show every place where an agent has lived, or list the entries about a subject
     #[command(after_help = help_text!("audit-history"))]
     History {
         /// A node ID, IPNS name, key purpose or role, or a prefix of one; peer and reference names
         /// work while the daemon is running
         #[arg(value_parser = NonEmptyStringValueParser::new())]
-        subject: String,
+        subject: Option<String>,
+        /// Show the places of another agent whose logs this node keeps
+        #[arg(long, value_name = "PEER", conflicts_with = "subject")]
+        of: Option<String>,
+        /// Also write a proof of all places, which `homing verify` checks offline
+        #[arg(long, value_name = "FILE", conflicts_with = "subject")]
+        bundle: Option<PathBuf>,
     },
     /// Create a proof of one entry that can be verified offline
     #[command(after_help = help_text!("audit-prove"))]
@@ -80,7 +87,7 @@ pub(crate) enum AuditCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct LogArgs {
-    /// Show only entries about this subject (see `homing audit history`)
+    /// Show only entries about this subject (see `homing audit history --help`)
     #[arg(long, value_name = "SUBJECT", value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
     /// Show only entries of this kind
@@ -98,7 +105,7 @@ pub(crate) struct LogArgs {
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("verify"))]
 pub(crate) struct VerifyArgs {
-    /// A file from `homing audit prove` or `homing attest --to`, or - for standard input
+    /// A file from `homing audit prove`, `audit history --bundle` or `attest --to`, or - for standard input
     bundle: PathBuf,
     /// Require a cosignature by this witness key; may be repeated
     #[arg(long, value_name = "VKEY")]
@@ -119,7 +126,10 @@ pub(crate) async fn run(session: &Session, command: AuditCommand) -> Outcome {
             log(session, &args, &subjects).await
         }
         AuditCommand::Verify { dir, seen } => verify_log(session, dir.as_deref(), &seen),
-        AuditCommand::History { subject } => history(session, &subject).await,
+        AuditCommand::History { subject: Some(subject), .. } => history(session, &subject).await,
+        AuditCommand::History { subject: None, of, bundle } => {
+            places::run(session, of.as_deref(), bundle.as_deref()).await
+        }
         AuditCommand::Anchor { command } => anchor::run(session, &command).await,
         AuditCommand::Prove { id, to } => prove(session, id, to.as_deref()),
         AuditCommand::Consistency(args) => consistency::run(session, &args),
@@ -232,15 +242,19 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
         None if session.out.format == Format::Jsonl => session.out.line(&bundle),
         None => output::print(&json),
         Some(path) => {
-            std::fs::write(path, &json).map_err(|error| {
-                let text = format!("cannot write {}: {error}", path.display());
-                ApiError::new(io_code(&error, Code::PermissionDenied), text)
-            })?;
+            save(path, &json)?;
             view::proof(session, id, path, &bundle);
             output::inform(&format!("check it: {HOMING} verify {}", path.display()));
         }
     }
     Ok(OK)
+}
+
+fn save(path: &Path, proof: &str) -> Result<(), ApiError> {
+    std::fs::write(path, proof).map_err(|error| {
+        let text = format!("cannot write {}: {error}", path.display());
+        ApiError::new(io_code(&error, Code::PermissionDenied), text)
+    })
 }
 
 fn export_log(session: &Session, dir: &Path) -> Outcome {
@@ -263,6 +277,10 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
             .why(why)
             .hint("ask the log's owner for a new proof")
     };
+    if places::is_bundle(&json) {
+        args.anchors.refuse_for_history(&args.witness)?;
+        return places::show(session, &places::verify(&json).map_err(invalid)?, &[]);
+    }
     let bundle: ProofBundle =
         serde_json::from_str(&json).map_err(|error| invalid(error.to_string()))?;
     let verified = bundle.verify().map_err(|error| invalid(error.to_string()))?;

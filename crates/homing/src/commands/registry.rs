@@ -53,6 +53,9 @@ pub(crate) struct ServeArgs {
     /// A peer to join through; may be repeated
     #[arg(long, value_name = "PEER")]
     peer: Vec<String>,
+    /// Keep copies of the audit logs of fleet members that ask
+    #[arg(long)]
+    keep_logs: bool,
 }
 
 /// The `homing.registry/v1` output, printed once the registry is serving.
@@ -88,6 +91,7 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
         ("registry.peers", list(&args.registry)),
         ("name", args.hostname.as_ref().map(ToString::to_string)),
         ("relays", list(&relays)),
+        ("audit.keep", args.keep_logs.then(|| "true".to_owned())),
         ("peers", list(&args.peer)),
     ];
     all.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()

@@ -61,6 +61,9 @@ pub(crate) struct ServeArgs {
     /// Bytes per second that one client may send [default: no limit]
     #[arg(long, value_name = "BYTES")]
     rate: Option<u32>,
+    /// Keep copies of the audit logs of fleet members that ask
+    #[arg(long)]
+    keep_logs: bool,
 }
 
 fn fleet_id(text: &str) -> Result<FleetId, &'static str> {
@@ -111,6 +114,7 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
         ("relay.access", limited.then(|| "allow".to_owned())),
         ("relay.allow", limited.then(|| ids.join(","))),
         ("relay.fleets", (!fleets.is_empty()).then(|| fleets.join(","))),
+        ("audit.keep", args.keep_logs.then(|| "true".to_owned())),
         ("relay.rate_limit_bytes_per_second", args.rate.map(|r| r.to_string())),
     ];
     all.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()

@@ -65,6 +65,12 @@ pub(crate) struct StartArgs {
     /// Create a network interface that routes to trusted peers; requires CAP_NET_ADMIN
     #[arg(long)]
     pub(crate) tun: bool,
+    /// Copy the audit log to this peer, or to `relay`, so that it survives the disk; may be repeated
+    #[arg(long, value_name = "PEER")]
+    pub(crate) log_keeper: Vec<String>,
+    /// Keep copies of the audit logs of trusted peers and fellow members that ask
+    #[arg(long)]
+    pub(crate) keep_logs: bool,
     /// Set a configuration key; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) set: Vec<Setting>,
@@ -141,6 +147,7 @@ impl StartArgs {
         if self.join.ephemeral {
             settings.push(("ephemeral", "true".to_owned()));
         }
+        settings.extend(self.keeper_settings().into_iter().flatten());
         settings.extend(self.set.iter().cloned());
         settings
     }
@@ -154,6 +161,13 @@ impl StartArgs {
             flag.or(variable.filter(|text| !text.is_empty()).map(|text| (name, text)))
         };
         [EXPOSE, CARD].into_iter().filter_map(value).collect()
+    }
+
+    fn keeper_settings(&self) -> [Option<Setting>; 2] {
+        [
+            (!self.log_keeper.is_empty()).then(|| ("audit.keepers", self.log_keeper.join(","))),
+            self.keep_logs.then(|| ("audit.keep", "true".to_owned())),
+        ]
     }
 
     /// Saves the flags for later starts.
@@ -207,12 +221,14 @@ impl StartArgs {
         self.peer.iter().for_each(|p| push("--peer", p.into()));
         self.expose.iter().for_each(|e| push("--expose", e.into()));
         self.card.iter().for_each(|file| push("--card", file.into()));
+        self.log_keeper.iter().for_each(|keeper| push("--log-keeper", keeper.into()));
         if let Some(listen) = &self.listen {
             push("--listen", listen.to_string());
         }
         self.set.iter().for_each(|(key, value)| push("--set", format!("{key}={value}")));
         let switches = [
             ("--tun", self.tun),
+            ("--keep-logs", self.keep_logs),
             ("--ephemeral", self.join.ephemeral),
             ("--takeover", self.takeover),
         ];
@@ -363,6 +379,7 @@ fn differing_settings(args: &StartArgs, running: &ConfigView) -> Result<Vec<Stri
     let needs_setting = args.join.ephemeral && args.join.token()?.is_none();
     let flags = [listen, tun, needs_setting.then(|| ("ephemeral", "true".to_owned()))];
     let set = args.set.iter().filter(|(key, _)| ![EXPOSE, CARD].contains(key)).cloned();
+    let set = set.chain(args.keeper_settings().into_iter().flatten());
     let wanted: Settings =
         set.chain(flags.into_iter().flatten()).chain(args.declarations()).collect();
     Ok(differing(&wanted, running))

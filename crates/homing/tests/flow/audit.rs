@@ -36,6 +36,9 @@ fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
     assert!(!named["entries"].as_array().unwrap().is_empty(), "{named}");
     assert_eq!(a.failure(&["audit", "history", "nobody"])["code"], "not_found");
     a.kill();
+    let narrow = a.command(&["audit", "log"]).env("COLUMNS", "80").output().unwrap().stdout;
+    let count = a.json(&["audit", "log"])["entries"].as_array().unwrap().len();
+    assert!(String::from_utf8(narrow).unwrap().lines().count() <= count + 2, "one row each");
     assert_eq!(a.json(&["audit", "verify"])["owner"], a.node_id());
     let export = a.path("export").to_str().unwrap().to_owned();
     assert!(a.json(&["audit", "export", &export])["entries"].as_u64() > Some(1));

@@ -20,6 +20,7 @@ mod fleet;
 mod forward;
 mod gateway;
 mod gossip;
+mod history;
 mod homes;
 mod keys;
 mod mcp;

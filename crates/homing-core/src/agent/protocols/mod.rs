@@ -8,6 +8,7 @@ pub(crate) mod availability;
 pub(crate) mod dht;
 pub(crate) mod fleets;
 pub(crate) mod gossip;
+pub(crate) mod keeper;
 pub(crate) mod mail;
 mod outage;
 pub(crate) mod ports;
@@ -45,6 +46,8 @@ macro_rules! with_protocols {
             Port = 18, "port", ports::PortState;
             /// An encoded [`crate::availability::AvailabilityMessage`].
             Availability = 20, "availability", availability::AvailabilityState;
+            /// An encoded [`crate::audit::history::wire`] message.
+            Keeper = 21, "keeper", keeper::KeeperState;
         }
     };
 }

@@ -254,6 +254,7 @@ impl World {
             }
             Output::Close { link, .. } => self.cut(link),
             Output::Heard { .. } | Output::Audit { .. } | Output::AuditLog(_) => {}
+            Output::Keeper { .. } => {}
             Output::ReplicasChanged => {}
             Output::Ports(_) | Output::Attestation(_) | Output::FleetRelays(_) => {}
             Output::Reply { request, answer } => {

@@ -5,6 +5,7 @@
 
 use homing_base::{NodeId, Now};
 
+use super::super::begun;
 use super::super::checkpoint::{Checkpoint, Cosignature};
 use super::super::limits::{FORKS_MAX, LOGS_PER_OWNER_MAX, LOGS_WITNESSED_MAX, PROOF_HASHES_MAX};
 use super::super::note::{NoteKey, SignedNote};
@@ -49,7 +50,7 @@ impl Witness {
     pub fn cosign(&mut self, now: Now, submission: &Submission) -> Result<Cosigned, CosignError> {
         let asked = self.read(submission)?;
         let held = self.logs.get(&asked.head.origin).filter(|log| log.key == asked.key);
-        if held.is_none() && !self.has_room(asked.owner) {
+        if held.is_none() && !self.has_room(asked.owner, &asked.head.origin) {
             return Err(CosignError::Full);
         }
         let empty = Checkpoint::new(&asked.head.origin, 0, Hash::empty());
@@ -105,13 +106,33 @@ impl Witness {
         let write = WitnessWrite::Head { origin: origin.clone(), held: held.clone() };
         self.outputs.push_back(WitnessOutput::Persist(write));
         self.logs.insert(origin, Log { key, owner, held, head });
+        while self.held_for(owner).count() > LOGS_PER_OWNER_MAX
+            && let Some(oldest) = self.oldest(owner).cloned()
+        {
+            self.logs.remove(&oldest);
+            self.watch.forget(&oldest);
+        }
         let delegation = self.delegation.bytes().to_vec();
         Cosigned { text: note.text, line: line.to_string(), delegation }
     }
 
-    fn has_room(&self, owner: NodeId) -> bool {
-        let same = self.logs.values().filter(|log| log.owner == owner).count();
-        self.logs.len() < LOGS_WITNESSED_MAX && same < LOGS_PER_OWNER_MAX
+    /// Returns whether a new log fits or may replace the owner's oldest. A log that was replaced
+    /// is older than all that remain, so it is never cosigned again with another history.
+    fn has_room(&self, owner: NodeId, origin: &str) -> bool {
+        if self.held_for(owner).count() < LOGS_PER_OWNER_MAX {
+            return self.logs.len() < LOGS_WITNESSED_MAX;
+        }
+        self.oldest(owner).is_some_and(|oldest| begun(oldest) < begun(origin))
+    }
+
+    fn oldest(&self, owner: NodeId) -> Option<&String> {
+        let owned = self.logs.iter().filter(|(_, log)| log.owner == owner);
+        owned.map(|(origin, _)| origin).min_by_key(|origin| begun(origin))
+    }
+
+    /// Returns the latest cosigned checkpoint of each of the owner's logs.
+    pub fn held_for(&self, owner: NodeId) -> impl Iterator<Item = &StoredCheckpoint> {
+        self.logs.values().filter(move |log| log.owner == owner).map(|log| &log.held)
     }
 
     /// Returns whether `owner` is this node, a peer, or the owner of a witnessed log.

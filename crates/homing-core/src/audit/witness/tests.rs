@@ -1,6 +1,7 @@
 //! Tests with owners and witnesses connected in memory.
 
 use super::*;
+use crate::audit::PURPOSE_LOG;
 use crate::audit::tree::{Frontier, Hash, consistency_proof};
 
 /// A witness state machine with an in-memory log.
@@ -523,4 +524,23 @@ fn a_split_view_is_detected_among_hubs() {
         run_for_a_minute(120, &mut nodes);
         assert!(nodes[1..=2].iter().all(|node| node.machine.forks().len() == 1));
     }
+}
+
+#[test]
+fn a_newer_log_replaces_the_oldest_which_is_never_cosigned_again() {
+    let (owner, mut witness) = (Node::new(1), Node::new(2));
+    let mut cosign = |begun: u64| {
+        let name = super::super::origin(&owner.id(), Wall(begun));
+        let signer = NoteSigner::new(&name, KeyType::Ed25519, owner.key.derive(PURPOSE_LOG));
+        let signer = signer.unwrap();
+        let delegation = owner.key.delegate(signer.key().key, PURPOSE_LOG, &name, Wall(begun));
+        let note = Checkpoint::new(&name, 1, Hash::leaf(b"x")).sign(&signer).to_string();
+        let delegation = delegation.bytes().to_vec();
+        let submission = Submission { delegation, note, old: 0, proof: Vec::new() };
+        witness.machine.cosign(START, &submission).err()
+    };
+    assert!((1..=12).all(|begun| cosign(begun).is_none()));
+    assert_eq!(cosign(4), Some(CosignError::Full));
+    assert_eq!(witness.machine.held_for(owner.id()).count(), 8);
+    assert!(witness.machine.forks().is_empty());
 }

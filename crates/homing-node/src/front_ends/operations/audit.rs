@@ -1,7 +1,8 @@
 //! Lists the audit log's entries, and creates and verifies proofs.
 
 use homing_api::audit::{
-    AuditConsistency, AuditCosignature, AuditEntry, AuditLog, AuditProof, AuditQuery, VerifiedProof,
+    AuditConsistency, AuditCosignature, AuditEntry, AuditHistory, AuditLog, AuditProof, AuditQuery,
+    VerifiedProof,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_audit::Reader;
@@ -97,6 +98,14 @@ impl Node {
             Ok(AuditConsistency { schema: Schema::new(), old, size, proof })
         })
         .await
+    }
+
+    /// Compiles the proof of every place where this agent has lived, or a `peer` whose logs it keeps.
+    ///
+    /// # Errors
+    /// `not_found` if there is no log of that agent, or `audit_chain_broken`.
+    pub async fn audit_history(&self, peer: Option<&str>) -> Result<AuditHistory, ApiError> {
+        self.shared.history.gather(peer).await
     }
 
     /// Replaces the name of an agent or reference with the ID that the log contains.

@@ -21,6 +21,7 @@ impl Layers {
     /// [`ConfigError::Value`] for the first invalid value.
     pub fn resolve(&self) -> Result<Config, ConfigError> {
         self.check_features()?;
+        self.history()?;
         self.metrics_listen()?;
         self.console_listen()?;
         self.declared_services()?;

@@ -6,6 +6,8 @@
 //! logged.
 
 pub mod error;
+pub(crate) mod history;
+pub(crate) mod marks;
 #[cfg(feature = "anchors")]
 pub(crate) mod witnesses;
 
@@ -18,12 +20,14 @@ use homing_audit::{Cosigned, Log, LogError, Options, ReadError, Reader};
 use homing_base::derived::Delegation;
 use homing_base::{IdentityKey, Wall};
 use homing_core::audit::entry::RoleChange;
+use homing_core::audit::history::Link;
 use homing_core::audit::{Checkpoint, Consistency, Fact, SignedNote};
 use homing_core::io::{LogEvent, LogRequest};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot, watch};
 use tracing::{debug, info, warn};
 
+use self::marks::Opening;
 use crate::primitives::task;
 use crate::resources::config::AuditConfig;
 use crate::resources::health::Health;
@@ -46,6 +50,7 @@ pub(crate) struct AuditLog {
     started: Wall,
     bytes_max: u64,
     head: watch::Sender<Option<SignedNote>>,
+    opening: Mutex<Opening>,
     backlog: Arc<Backlog>,
 }
 
@@ -92,12 +97,14 @@ impl Backlog {
 }
 
 impl AuditLog {
-    /// Opens or creates the log, retrying in the background after a temporary error.
+    /// Opens or creates the log, retrying in the background after a temporary error. A new log
+    /// keeps its facts pending until [`AuditLog::link`].
     pub(crate) fn open(
         dir: PathBuf,
         config: &AuditConfig,
         identity: &IdentityKey,
         now: Wall,
+        opening: Opening,
         health: Arc<Health>,
     ) -> Arc<Self> {
         let state = State { before_open: config.enabled.then(Vec::new), ..State::default() };
@@ -109,6 +116,7 @@ impl AuditLog {
             started: now,
             bytes_max: config.bytes_max,
             head: watch::Sender::new(None),
+            opening: Mutex::new(opening),
             backlog: Arc::new(Backlog {
                 state: Mutex::new(state),
                 changed: Notify::new(),
@@ -142,7 +150,8 @@ impl AuditLog {
         let head = self.head.clone();
         let on_commit =
             Box::new(move |note: &SignedNote| drop(head.send_replace(Some(note.clone()))));
-        let options = Options { held: true, bytes_max: self.bytes_max, on_commit };
+        let options =
+            Options { held: true, awaits_first: true, bytes_max: self.bytes_max, on_commit };
         let log = match Log::open(&self.dir, &self.identity, self.started, options) {
             Ok(log) => self.log.get_or_init(|| log),
             Err(error) if is_temporary(&error) => return Err(error.to_string()),
@@ -162,6 +171,8 @@ impl AuditLog {
         for (time, fact) in state.before_open.take().unwrap_or_default() {
             drop(self.submit(log, time, fact));
         }
+        drop(state);
+        self.write_link();
         Ok(())
     }
 
@@ -258,6 +269,8 @@ impl AuditLog {
     pub(crate) fn perform(&self, order: LogRequest) -> Option<LogEvent> {
         let log = self.log.get()?;
         match order {
+            // A new log has no witnesses to wait for, but its first entry.
+            LogRequest::Release if self.is_new() => {}
             LogRequest::Release => log.release(),
             LogRequest::Refuse(why) => {
                 warn!(%why, "the audit log has stopped signing");
@@ -297,6 +310,7 @@ impl AuditLog {
 
 impl Drop for AuditLog {
     fn drop(&mut self) {
+        self.link(self.started, Link::Unanswered);
         self.flush();
     }
 }

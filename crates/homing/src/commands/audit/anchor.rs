@@ -77,6 +77,16 @@ impl AuditorArgs {
             .why("only proofs from the audit log contain anchors")
             .hint(format!("omit {option}")))
     }
+
+    /// Refuses the checks that a history cannot satisfy, so that none is skipped silently.
+    pub(super) fn refuse_for_history<W>(&self, witnesses: &[W]) -> Result<(), ApiError> {
+        let witness = (!witnesses.is_empty()).then_some("--witness");
+        let option = self.chain_option().or(self.authority_option()).or(witness);
+        let Some(option) = option else { return Ok(()) };
+        Err(ApiError::new(Code::Usage, format!("{option} cannot be used with a history"))
+            .why("only the proof of a single entry contains anchors and cosignatures")
+            .hint(format!("omit {option}")))
+    }
 }
 
 pub(super) async fn run(session: &Session, command: &AnchorCommand) -> Outcome {

@@ -14,7 +14,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::anchor::AnchorView;
+use super::places::to_the_second;
 use crate::commands::{OK, Outcome};
+use crate::render::wrap::columns;
 use crate::render::{Table, fields, listed, words};
 use crate::session::Session;
 
@@ -103,6 +105,9 @@ pub(super) fn list(session: &Session, entries: Vec<EntryView>) -> Outcome {
 }
 
 fn table(entries: &[EntryView]) -> String {
+    if let Some(width) = crate::output::width().filter(|_| !entries.is_empty()) {
+        return narrow_table(entries, width);
+    }
     Table::of(entries)
         .column("ENTRY", |entry| entry.index)
         .column("TIME", |entry| entry.time)
@@ -110,6 +115,35 @@ fn table(entries: &[EntryView]) -> String {
         .column("SUBJECT", EntryView::short_subject)
         .column("CHANGE", EntryView::what)
         .render_or("no entries\n")
+}
+
+/// Keeps one row per entry in a terminal, by cutting what does not fit.
+fn narrow_table(entries: &[EntryView], width: usize) -> String {
+    let subject_max = (width / 6).max(10);
+    let subject = |entry: &EntryView| cut(&entry.short_subject(), subject_max);
+    let table = || {
+        Table::of(entries)
+            .column("ENTRY", |entry| entry.index)
+            .column("TIME", |entry| to_the_second(entry.time))
+            .column("KIND", EntryView::kind)
+            .column("SUBJECT", subject)
+    };
+    let used = table().render().lines().map(columns).max().unwrap_or(0);
+    let room = width.saturating_sub(used + 2).max("CHANGE".len());
+    let mut text = table().column("CHANGE", |entry| cut(&entry.what(), room)).render();
+    if text.contains('…') {
+        text += "--json or a pipe shows the entries in full\n";
+    }
+    text
+}
+
+fn cut(text: &str, width: usize) -> String {
+    if columns(text) <= width {
+        return text.to_owned();
+    }
+    let mut kept: String = text.chars().take(width).collect();
+    while columns(&kept) >= width && kept.pop().is_some() {}
+    kept + "…"
 }
 
 /// Prints the result of `audit verify`.

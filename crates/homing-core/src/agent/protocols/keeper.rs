@@ -1,0 +1,70 @@
+//! Carries [`crate::audit::history::wire`] between links and the shell, which has the logs.
+//!
+//! It uses links instead of streams because a relay's node trusts nobody, and so admits no stream.
+
+use homing_base::{Mono, NodeId};
+
+use super::{Budget, Protocol};
+use crate::agent::change::Change;
+use crate::agent::context::{Context, Outcome, Part};
+use crate::agent::state::Setup;
+use crate::audit::history::wire::KeeperMessage;
+use crate::io::{Answer, LinkId, Output};
+use crate::message::Message;
+
+/// The part has no state: the shell pairs replies with requests.
+pub(crate) struct KeeperState;
+
+impl KeeperState {
+    pub(crate) fn new(_: &mut Setup<'_>) -> Self {
+        Self
+    }
+}
+
+impl Part for Context<'_, KeeperState> {
+    fn on_change(&mut self, _: &Change) {}
+
+    fn tick(&mut self) {}
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        None
+    }
+}
+
+impl Protocol for Context<'_, KeeperState> {
+    const BUDGET: Option<Budget> =
+        Some(Budget { per_second: 64, burst: 512, shed: |c| c.messages_shed += 1 });
+    const HIGH_VOLUME: bool = true;
+
+    fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
+        // A later version may have more kinds of request.
+        if let Some(message) = KeeperMessage::decode(bytes) {
+            self.output(Output::Keeper { link, peer, message: Box::new(message) });
+        }
+    }
+}
+
+impl Context<'_, KeeperState> {
+    /// Sends a message on `link`, or else on the peer's best one. The answer says whether it could.
+    pub(crate) fn send_to(
+        &mut self,
+        peer: NodeId,
+        link: Option<LinkId>,
+        message: &KeeperMessage,
+    ) -> Outcome {
+        let link = match link {
+            Some(link) => self.connections.caller_on(link).map(|_| link),
+            // Versions that read no availability would count this message as unreadable too.
+            None => {
+                self.connections.usable_link(peer).filter(|l| l.reads_availability).map(|l| l.id)
+            }
+        };
+        let encoded = Message::Keeper(message.encode());
+        match (link, message) {
+            (Some(link), KeeperMessage::Request(..)) => self.send_request(link, encoded),
+            (Some(link), KeeperMessage::Reply(..)) => self.send(link, encoded),
+            (None, _) => {}
+        }
+        Ok(Answer::Done { changed: link.is_some() })
+    }
+}

@@ -1,0 +1,168 @@
+//! The proof of a whole history, and the collection from which it is built.
+//!
+//! Links expose a log that was left out before a later one. Only the seal exposes the removal of
+//! the latest logs, so a bundle is as complete as its compiler is honest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use data_encoding::BASE64;
+use homing_base::derived::Delegation;
+use homing_base::{IdentityKey, NodeId, Signature, Wall, cbor};
+use serde::{Deserialize, Serialize};
+
+use super::evidence::{HistoryError, LogEvidence, VerifiedLog, decode};
+use super::places::History;
+use crate::audit::limits::{HISTORY_LOGS_MAX, HISTORY_PROOFS_MAX};
+
+/// The schema this version writes.
+pub const HISTORY_SCHEMA: &str = "homing.audit_history_proof/v1";
+/// The purpose of the derived key that seals bundles.
+const PURPOSE_SEAL: &str = "audit history";
+
+/// A history in its JSON form, untrusted until [`HistoryBundle::verify`] succeeds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HistoryBundle {
+    /// The format version, always [`HISTORY_SCHEMA`].
+    pub schema: String,
+    /// The agent whose history this is.
+    pub owner: NodeId,
+    /// When the bundle was compiled, in Unix milliseconds.
+    pub compiled_ms: u64,
+    /// The logs, oldest first.
+    pub logs: Vec<LogEvidence>,
+    /// The compiler's signature of all of the above.
+    pub seal: Seal,
+}
+
+/// The signature of the node that compiled a bundle.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Seal {
+    /// The delegation of the signing key, in base64.
+    pub delegation: String,
+    /// The signature, in base64.
+    pub signature: String,
+}
+
+impl HistoryBundle {
+    /// Signs the evidence about the logs of `owner`, oldest first.
+    #[must_use]
+    pub fn seal(now: Wall, owner: NodeId, logs: Vec<LogEvidence>, compiler: &IdentityKey) -> Self {
+        let key = compiler.derive(PURPOSE_SEAL);
+        let delegation = compiler.delegate(key.public(), PURPOSE_SEAL, HISTORY_SCHEMA, Wall(0));
+        let seal = Seal {
+            delegation: BASE64.encode(delegation.bytes()),
+            signature: BASE64.encode(&key.sign(&sealed_bytes(owner, now.0, &logs)).0),
+        };
+        Self { schema: HISTORY_SCHEMA.into(), owner, compiled_ms: now.0, logs, seal }
+    }
+
+    /// Verifies the seal and every log. Gaps are part of the result, not errors.
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    pub fn verify(&self) -> Result<History, HistoryError> {
+        if self.schema != HISTORY_SCHEMA || !(1..=HISTORY_LOGS_MAX).contains(&self.logs.len()) {
+            return Err(HistoryError::Shape);
+        }
+        let compiler = self.compiler().ok_or(HistoryError::Seal)?;
+        let mut logs = BTreeMap::new();
+        for evidence in &self.logs {
+            let (begun, log) = evidence.verify(self.owner)?;
+            if logs.last_key_value().is_some_and(|(last, _)| *last >= begun) {
+                return Err(HistoryError::Order);
+            }
+            logs.insert(begun, (evidence.clone(), log));
+        }
+        Ok(History::new(self.owner, compiler, Wall(self.compiled_ms), logs))
+    }
+
+    fn compiler(&self) -> Option<NodeId> {
+        let delegation = Delegation::verify(&decode(&self.seal.delegation)?).ok()?;
+        let signature = Signature(decode(&self.seal.signature)?.try_into().ok()?);
+        let bytes = sealed_bytes(self.owner, self.compiled_ms, &self.logs);
+        (delegation.purpose == PURPOSE_SEAL && delegation.key.verifies(&bytes, &signature))
+            .then(|| delegation.identity.node_id())
+    }
+}
+
+fn sealed_bytes(owner: NodeId, compiled_ms: u64, logs: &[LogEvidence]) -> Vec<u8> {
+    cbor::encode(&(HISTORY_SCHEMA, owner, compiled_ms, logs))
+}
+
+/// Merges what several holders know about the logs of one agent.
+#[derive(Debug)]
+pub struct Collection {
+    owner: NodeId,
+    logs: BTreeMap<Wall, (LogEvidence, VerifiedLog)>,
+}
+
+impl Collection {
+    /// Creates an empty collection.
+    #[must_use]
+    pub fn new(owner: NodeId) -> Self {
+        Self { owner, logs: BTreeMap::new() }
+    }
+
+    /// Returns the agent whose logs are collected.
+    #[must_use]
+    pub fn owner(&self) -> NodeId {
+        self.owner
+    }
+
+    /// Adds the evidence of a keeper or, if it has no copy, of a witness. The longest copy is used,
+    /// and the others must agree with it. Invalid evidence is ignored.
+    pub fn add(&mut self, holder: NodeId, new: LogEvidence) {
+        let Ok((begun, verified)) = new.verify(self.owner) else { return };
+        let (mut merged, size) = match self.logs.get(&begun) {
+            Some((known, log)) => (known.clone(), log.size),
+            None => (LogEvidence { delegation: new.delegation, ..LogEvidence::default() }, 0),
+        };
+        let nodes = if new.copy.is_some() { &mut merged.held_by } else { &mut merged.witnessed_by };
+        if !nodes.contains(&holder) && nodes.len() < HISTORY_PROOFS_MAX {
+            nodes.push(holder);
+        }
+        let shorter = match new.copy {
+            Some(copy) if verified.size >= size => merged.copy.replace(copy),
+            copy => copy,
+        };
+        for note in shorter.map(|copy| copy.checkpoint).into_iter().chain(new.checkpoints) {
+            let is_known = merged.checkpoints.contains(&note)
+                || merged.copy.as_ref().is_some_and(|copy| copy.checkpoint == note);
+            if !is_known && merged.checkpoints.len() < HISTORY_PROOFS_MAX {
+                merged.checkpoints.push(note);
+            }
+        }
+        if let Ok((_, log)) = merged.verify(self.owner) {
+            self.logs.insert(begun, (merged, log));
+        }
+    }
+
+    /// Lists the sizes at which a copy of this log should prove its root.
+    #[must_use]
+    pub fn sizes(&self, begun: Wall) -> Vec<u64> {
+        let linked = self.logs.values().flat_map(|(_, log)| log.previous());
+        let mut sizes: BTreeSet<u64> =
+            linked.filter(|previous| previous.begun == begun).map(|p| p.size).collect();
+        if let Some((_, log)) = self.logs.get(&begun) {
+            sizes.extend(log.claims.iter().map(|(size, _)| *size).chain([log.size]));
+        }
+        sizes.into_iter().filter(|size| *size > 0).take(HISTORY_PROOFS_MAX).collect()
+    }
+
+    /// Returns whether the copy of this log lacks a proof for one of its [`Collection::sizes`].
+    #[must_use]
+    pub fn lacks_proof(&self, begun: Wall) -> bool {
+        let Some((_, log)) = self.logs.get(&begun) else { return false };
+        self.sizes(begun).iter().any(|size| *size < log.size && !log.roots.contains_key(size))
+    }
+
+    /// Seals the latest logs, or returns `None` if there are none.
+    #[must_use]
+    pub fn seal(self, now: Wall, compiler: &IdentityKey) -> Option<HistoryBundle> {
+        let excess = self.logs.len().saturating_sub(HISTORY_LOGS_MAX);
+        let logs: Vec<_> = self.logs.into_values().skip(excess).map(|(log, _)| log).collect();
+        (!logs.is_empty()).then(|| HistoryBundle::seal(now, self.owner, logs, compiler))
+    }
+}

@@ -1,0 +1,203 @@
+//! Derives the places of an agent, and the gaps between them, from verified logs.
+
+use std::collections::BTreeMap;
+
+use homing_base::{NodeId, Wall};
+
+use super::evidence::{LogEvidence, VerifiedLog};
+use super::mark::{Link, Mark};
+use crate::audit::origin;
+
+/// What a verified bundle proves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct History {
+    /// The agent.
+    pub owner: NodeId,
+    /// The node that compiled the bundle and knew no later log.
+    pub compiled_by: NodeId,
+    /// When it did so, by its own clock.
+    pub compiled: Wall,
+    /// One place for each log, oldest first.
+    pub places: Vec<Place>,
+    /// Everything that is missing or contradictory.
+    pub gaps: Vec<Gap>,
+}
+
+/// A home in which the agent has lived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// The log's origin.
+    pub log: String,
+    /// When the log was begun.
+    pub from: Wall,
+    /// The time of its last known entry.
+    pub until: Option<Wall>,
+    /// The instance that began the log.
+    pub instance: Option<String>,
+    /// The owner's label for the host.
+    pub place: Option<String>,
+    /// The number of entries in the longest copy.
+    pub entries: u64,
+    /// How the log ends.
+    pub ended: Ending,
+    /// The nodes that have a copy.
+    pub held_by: Vec<NodeId>,
+    /// The nodes that have cosigned a checkpoint.
+    pub witnessed_by: Vec<NodeId>,
+}
+
+/// How a log ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// Its last entry is a planned stop.
+    Stopped,
+    /// It has no such entry, and a later log exists.
+    Abrupt,
+    /// It has no such entry, and is the latest log.
+    Open,
+    /// No copy has its last entries.
+    Unknown,
+}
+
+/// Something that the history does not prove.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The origin of the log concerned.
+    pub log: String,
+    /// The kind of gap.
+    pub kind: GapKind,
+    /// A description.
+    pub text: String,
+}
+
+/// The kind of a [`Gap`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GapKind {
+    /// The log is named, but there is no copy.
+    MissingLog,
+    /// A checkpoint covers more entries than the copy has.
+    MissingEntries,
+    /// The log is not tied to the one before it, or to a checkpoint of itself.
+    Unlinked,
+    /// The owner signed two versions of the log.
+    Fork,
+}
+
+impl Ending {
+    /// Returns the word used in JSON and tables.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Ending::Stopped => "stopped",
+            Ending::Abrupt => "abrupt",
+            Ending::Open => "open",
+            Ending::Unknown => "unknown",
+        }
+    }
+}
+
+impl GapKind {
+    /// Returns the word used in JSON.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            GapKind::MissingLog => "missing_log",
+            GapKind::MissingEntries => "missing_entries",
+            GapKind::Unlinked => "unlinked",
+            GapKind::Fork => "fork",
+        }
+    }
+}
+
+impl History {
+    pub(super) fn new(
+        owner: NodeId,
+        compiled_by: NodeId,
+        compiled: Wall,
+        mut logs: BTreeMap<Wall, (LogEvidence, VerifiedLog)>,
+    ) -> Self {
+        let named: Vec<_> = logs.values().flat_map(|(_, log)| log.previous()).collect();
+        for previous in named {
+            logs.entry(previous.begun).or_default().1.claims.push((previous.size, previous.root));
+        }
+        let latest = logs.keys().next_back().copied();
+        let (mut places, mut gaps) = (Vec::<Place>::new(), Vec::new());
+        for (begun, (evidence, log)) in logs {
+            let name = origin(&owner, begun);
+            let before = places.last().map(|place| place.from);
+            for (kind, text) in [unlinked(&log, before), missing(&log), conflict(&log)].concat() {
+                gaps.push(Gap { log: name.clone(), kind, text });
+            }
+            places.push(place(name, begun, evidence, &log, latest == Some(begun)));
+        }
+        Self { owner, compiled_by, compiled, places, gaps }
+    }
+}
+
+fn place(
+    name: String,
+    from: Wall,
+    evidence: LogEvidence,
+    log: &VerifiedLog,
+    is_latest: bool,
+) -> Place {
+    let (instance, place) = match log.marks.get(&0) {
+        Some((_, Mark::Began { instance, place, .. })) => (Some(instance.clone()), place.clone()),
+        _ => (None, None),
+    };
+    let last = log.size.checked_sub(1).and_then(|index| log.marks.get(&index));
+    let ended = match last {
+        _ if !missing(log).is_empty() => Ending::Unknown,
+        Some((_, Mark::Stopped)) => Ending::Stopped,
+        _ if is_latest => Ending::Open,
+        _ => Ending::Abrupt,
+    };
+    let reported = evidence.copy.map(|copy| Wall(copy.last_entry_ms));
+    let until = last.map(|(time, _)| *time).or(reported);
+    let LogEvidence { held_by, witnessed_by, .. } = evidence;
+    let entries = log.size;
+    Place { log: name, from, until, instance, place, entries, ended, held_by, witnessed_by }
+}
+
+type Findings = Vec<(GapKind, String)>;
+
+/// Checks that a log names the one `before` it.
+fn unlinked(log: &VerifiedLog, before: Option<Wall>) -> Findings {
+    let link = log.marks.values().filter_map(|(_, mark)| mark.link()).max();
+    let text = match (link, before) {
+        _ if log.size == 0 => return Vec::new(),
+        (Some(Link::Continues(previous)), _) if Some(previous.begun) == before => {
+            return Vec::new();
+        }
+        (Some(Link::Unanswered), _) => "nobody answered when it asked for the log before it",
+        (_, Some(_)) => "it does not name the log before it, so others may lie in between",
+        (_, None) => return Vec::new(),
+    };
+    vec![(GapKind::Unlinked, text.into())]
+}
+
+fn missing(log: &VerifiedLog) -> Findings {
+    let (copied, known) = (log.size, log.claims.iter().map(|(size, _)| *size).max().unwrap_or(0));
+    if copied == 0 {
+        vec![(GapKind::MissingLog, format!("there is no copy of its {known} or more entries"))]
+    } else if known > copied {
+        let text = format!("the copy has {copied} entries, but the log had at least {known}");
+        vec![(GapKind::MissingEntries, text)]
+    } else {
+        Vec::new()
+    }
+}
+
+/// Compares the checkpoints that others name with the copy and with each other.
+fn conflict(log: &VerifiedLog) -> Findings {
+    let mut roots = log.roots.clone();
+    for (size, root) in &log.claims {
+        if roots.entry(*size).or_insert(*root) != root {
+            return vec![(GapKind::Fork, format!("its first {size} entries have two versions"))];
+        }
+    }
+    let is_unproven = |size: &u64| (1..log.size).contains(size) && !log.roots.contains_key(size);
+    let unproven = log.claims.iter().map(|(size, _)| *size).find(is_unproven);
+    let text = |size| format!("the copy is not shown to extend the checkpoint of size {size}");
+    unproven.map(|size| (GapKind::Unlinked, text(size))).into_iter().collect()
+}

@@ -1,0 +1,81 @@
+//! Writes the entries that begin a log, link it to the previous one and end it.
+
+use std::time::Duration;
+
+use homing_base::{InstanceId, Wall};
+use homing_core::audit::history::{Link, Mark};
+use homing_core::audit::limits::LINK_ENTRIES_MAX;
+use homing_core::audit::{Checkpoint, SignedNote};
+
+use super::AuditLog;
+
+/// How often a stop checks whether its entry is durable.
+const SETTLE_POLL: Duration = Duration::from_millis(5);
+
+/// What the first entry says, and what is known about the previous log.
+pub(crate) struct Opening {
+    instance: String,
+    place: Option<String>,
+    /// The best link so far, and when it was learnt.
+    best: Option<(Link, Wall)>,
+    /// The best link that the log has.
+    logged: Option<Link>,
+}
+
+impl Opening {
+    pub(crate) fn new(instance: InstanceId, place: Option<String>) -> Self {
+        let instance = instance.0[..5].iter().map(|byte| format!("{byte:02x}")).collect();
+        Self { instance, place, best: None, logged: None }
+    }
+}
+
+impl AuditLog {
+    /// Begins an empty log with this link. A log that has begun gains an entry if the link says
+    /// more than its earlier ones.
+    pub(crate) fn link(&self, now: Wall, link: Link) {
+        let mut opening = self.opening.lock();
+        opening.best = opening.best.max(Some((link, now)));
+        drop(opening);
+        self.write_link();
+    }
+
+    /// Takes note of the best link that earlier runs have logged.
+    pub(super) fn restore_link(&self, link: Option<Link>) {
+        let mut opening = self.opening.lock();
+        opening.logged = opening.logged.max(link);
+    }
+
+    /// Logs the best link, once the log is open.
+    pub(super) fn write_link(&self) {
+        let mut opening = self.opening.lock();
+        let (Some(log), Some((link, time))) = (self.log.get(), opening.best) else { return };
+        if Some(link) <= opening.logged {
+            return;
+        }
+        let size = self.head.borrow().as_ref().map_or(0, size_of_log);
+        if opening.logged.replace(link).is_none() && self.is_new() {
+            let (instance, place) = (opening.instance.clone(), opening.place.clone());
+            log.begin(self.started, Mark::Began { instance, link, place }.to_fact());
+        } else if link != Link::Unanswered && size < LINK_ENTRIES_MAX {
+            drop(self.enqueue(time, Mark::Linked(link).to_fact()));
+        }
+    }
+
+    /// Returns whether the log was empty when this run opened it.
+    pub(super) fn is_new(&self) -> bool {
+        self.log.get().is_none_or(|log| size_of_log(log.opened_at()) == 0)
+    }
+
+    /// Logs a planned stop, and waits until every fact is durable.
+    pub(super) async fn record_stop(&self, now: Wall) {
+        self.link(now, Link::Unanswered);
+        drop(self.enqueue(now, Mark::Stopped.to_fact()));
+        while self.backlog.state().unwritten > 0 {
+            tokio::time::sleep(SETTLE_POLL).await;
+        }
+    }
+}
+
+fn size_of_log(head: &SignedNote) -> u64 {
+    Checkpoint::parse(&head.text).map_or(0, |head| head.size)
+}
