@@ -49,3 +49,9 @@ func (c *Client) VerifyProof(ctx context.Context, proof AuditProof) (VerifiedPro
 func (c *Client) AuditConsistency(ctx context.Context, old uint64) (AuditConsistency, error) {
 	return get[AuditConsistency](ctx, c, fmt.Sprint("/v1/audit/consistency?old=", old))
 }
+
+// AuditHistory proves every place where this agent has lived or, unless peer is empty, an agent
+// whose logs it keeps. The result's Bundle is a file for "homing verify".
+func (c *Client) AuditHistory(ctx context.Context, peer string) (AuditHistory, error) {
+	return get[AuditHistory](ctx, c, query{"peer": peer}.on("/v1/audit/history"))
+}

@@ -98,6 +98,11 @@ class AgentOperations(Operations):
         """Proves that the log has only grown since it had `old` entries."""
         return await self._call(models.AuditConsistency, get("/v1/audit/consistency", old=old))
 
+    async def audit_history(self, peer: Peer | None = None) -> models.AuditHistory:
+        """Proves every place where this agent has lived, or a peer whose logs it keeps."""
+        request = get("/v1/audit/history", peer=peer and identify(peer))
+        return await self._call(models.AuditHistory, request)
+
     async def metrics(self) -> str:
         """Returns the daemon's metrics in the Prometheus text format."""
         return str(await self.request("GET", "/v1/metrics"))

@@ -119,6 +119,7 @@ class Client(_client.Identity):
     audit_proof = blocking(Async.audit_proof)
     verify_proof = blocking(Async.verify_proof)
     audit_consistency = blocking(Async.audit_consistency)
+    audit_history = blocking(Async.audit_history)
     metrics = blocking(Async.metrics)
     openapi = blocking(Async.openapi)
     request = blocking(Async.request)
