@@ -21,6 +21,7 @@ mod owner;
 mod pool;
 mod problem;
 mod replay;
+mod running;
 mod serve;
 mod socks;
 mod target;

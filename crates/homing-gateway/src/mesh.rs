@@ -13,6 +13,9 @@ pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     /// Marks the stream to be reset on drop instead of closed cleanly.
     fn abort(&mut self);
 
+    /// Notes that the stream carries the requests that [`Mesh::begin_request`] reports.
+    fn on_pooled(&self) {}
+
     /// Returns the agent at the other end, if there is one.
     fn peer(&self) -> Option<NodeId> {
         None
@@ -29,6 +32,10 @@ impl MeshStream for TcpStream {
 impl MeshStream for Box<dyn MeshStream> {
     fn abort(&mut self) {
         (**self).abort();
+    }
+
+    fn on_pooled(&self) {
+        (**self).on_pooled();
     }
 
     fn peer(&self) -> Option<NodeId> {
@@ -99,6 +106,11 @@ pub trait Mesh: Send + Sync + 'static {
         _choice: Choice<'_>,
     ) -> Result<Box<dyn Replica>, ApiError> {
         Err(ApiError::new(Code::NotFound, format!("no member has {}", target.peer)))
+    }
+
+    /// Reports an HTTP request, which is running until the result is dropped.
+    fn begin_request(&self) -> Option<Box<dyn Send + Sync>> {
+        None
     }
 
     /// Opens a stream to a trusted peer's service, with a timeout. For a tag, any member may do.

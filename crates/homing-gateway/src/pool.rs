@@ -136,6 +136,7 @@ impl Slot {
 impl Connection {
     /// Starts HTTP on a stream. It stays open until this is dropped and its requests have ended.
     pub(crate) async fn over(stream: Box<dyn MeshStream>, http2: bool) -> hyper::Result<Self> {
+        stream.on_pooled();
         let io = TokioIo::new(stream);
         if http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());

@@ -26,7 +26,7 @@ use crate::limits::{
 use crate::mesh::Mesh;
 use crate::owner::Owners;
 use crate::upstream::Upstream;
-use crate::{http, problem, socks};
+use crate::{problem, running, socks};
 
 /// The HTTP/2 connection preface (RFC 9113 §3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -131,7 +131,7 @@ async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
 
 /// Serves HTTP/1. Client disconnects are routine and are not logged.
 async fn http1(gateway: Gateway, stream: TcpStream) {
-    let service = service_fn(move |request| http::answer(gateway.clone(), request));
+    let service = service_fn(move |request| running::answer(gateway.clone(), request));
     let _ = server::http1(HEAD_MAX)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service)
@@ -140,7 +140,7 @@ async fn http1(gateway: Gateway, stream: TcpStream) {
 }
 
 async fn http2(gateway: Gateway, stream: TcpStream) {
-    let service = service_fn(move |request| http::answer(gateway.clone(), request));
+    let service = service_fn(move |request| running::answer(gateway.clone(), request));
     let _ = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_header_list_size(HEAD_BYTES_MAX as u32)

@@ -12,10 +12,10 @@ use homing_api::{ApiError, Code};
 
 use crate::commands::timeout::Scope;
 use crate::commands::{
-    a2a, attest, audit, card, completions, config, content, daemon, dht, dns, expose, fetch, find,
-    forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference, registry,
-    relay, resolve, restart, run, send, service, start, status, streams, tools, topic, trust, url,
-    wait,
+    a2a, attest, audit, card, completions, config, content, daemon, dht, dns, drain, expose, fetch,
+    find, forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference,
+    registry, relay, resolve, restart, run, send, service, start, status, streams, tools, topic,
+    trust, url, wait,
 };
 use crate::output::Format;
 
@@ -108,7 +108,11 @@ pub(crate) enum Command {
     Up(start::StartArgs),
     /// Stop this agent's daemon
     #[command(after_help = help_text!("down"))]
-    Down,
+    Down {
+        #[command(flatten)]
+        grace: drain::Grace,
+    },
+    Drain(drain::DrainArgs),
     Restart(restart::RestartArgs),
     Info(info::InfoArgs),
     #[command(alias = "peers")]
@@ -227,7 +231,10 @@ pub(crate) const MAIN_COMMANDS: &[&str] = &[
 pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Start",
-        &["up", "down", "restart", "info", "status", "wait", "doctor", "demo", "daemon", "service"],
+        &[
+            "up", "down", "drain", "restart", "info", "status", "wait", "doctor", "demo", "daemon",
+            "service",
+        ],
     ),
     ("Trust", &["handshake", "pending", "approve", "reject", "trust", "fleet"]),
     (

@@ -101,7 +101,7 @@ func (a *Agent) checkOnline(ctx context.Context) error {
 	return err
 }
 
-// Stop stops the daemon gracefully.
+// Stop stops the daemon gracefully. Running requests get three seconds to finish.
 func (a *Agent) Stop() { a.signal(syscall.SIGTERM) }
 
 // Kill ends the daemon as a crash would.
@@ -124,6 +124,10 @@ func (a *Agent) signal(signal os.Signal) {
 		return
 	}
 	a.daemon.Signal(signal)
+	// A second signal ends the wait for running requests.
+	daemon := a.daemon
+	again := time.AfterFunc(3*time.Second, func() { daemon.Signal(signal) })
+	defer again.Stop()
 	select {
 	case <-a.exited:
 	case <-time.After(timeout):

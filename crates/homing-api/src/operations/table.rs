@@ -377,7 +377,14 @@ operations! {
     /// Stream events as they happen
     EVENTS = GET "/v1/events" -> EventStream<Event> { "*": Event }
         fn events();
+    /// Refuse new streams and wait for running requests, or cancel that
+    DRAIN = POST "/v1/drain" DrainRequest -> DrainStatus
+        fn drain(request) { node.drain(request).await }
+    /// Get whether this agent is draining, and how many requests are running
+    DRAIN_STATUS = GET "/v1/drain" -> DrainStatus
+        fn drain_status() { Ok(node.drain_status()) }
     /// Notify peers and stop the daemon
+    /// Running requests get the configured grace period to finish.
     STOP = POST "/v1/stop" -> Done
         fn stop();
 }
@@ -393,8 +400,9 @@ pub mod types {
     pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};
     pub use crate::{
         agent::*, attestation::*, audit::*, cards::*, console::*, content::*, dht::*, directory::*,
-        error::*, events::*, exposures::*, find::*, fleet_relays::*, fleet_services::*, fleets::*,
-        gossip::*, lab::*, messages::*, network::*, peers::*, references::*, streams::*, trust::*,
+        drain::*, error::*, events::*, exposures::*, find::*, fleet_relays::*, fleet_services::*,
+        fleets::*, gossip::*, lab::*, messages::*, network::*, peers::*, references::*, streams::*,
+        trust::*,
     };
 
     /// A JSON object without a schema.

@@ -30,6 +30,7 @@ use crate::roles::attestation::Verifier;
 use crate::roles::audit::AuditLog;
 use crate::roles::audit::history::exchange::Exchange;
 use crate::roles::dht::watch::DhtWatch;
+use crate::roles::drain::Drain;
 use crate::roles::message_state::MessageState;
 use crate::roles::missing::Missing;
 use crate::roles::reference_watch::ReferenceWatch;
@@ -49,6 +50,7 @@ pub(crate) struct Driver {
     store: Store,
     transport: Transport,
     streams: Arc<Streams>,
+    drain: Arc<Drain>,
     events: Arc<Events>,
     health: Arc<Health>,
     message_state: Arc<MessageState>,
@@ -85,6 +87,7 @@ impl Driver {
             store,
             transport: node.transport.clone(),
             streams: node.streams.clone(),
+            drain: node.drain.clone(),
             events: node.events.clone(),
             health: node.health.clone(),
             message_state: node.message_state.clone(),
@@ -461,6 +464,7 @@ impl Driver {
             self.message_state.on_event(event);
         }
         self.events.notice(&event, &self.agent, self.clock.now());
+        self.drain.on_notice(&event);
     }
 }
 

@@ -54,6 +54,7 @@ pub(crate) struct Shared {
     pub(crate) dialer: Dialer,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
+    pub(crate) drain: Arc<crate::roles::drain::Drain>,
     pub(crate) events: Arc<Events>,
     /// Records received by gossip.
     pub(crate) gossiped: tokio::sync::broadcast::Sender<homing_base::Record>,
@@ -142,7 +143,8 @@ impl Node {
         self.shared.streams.listen(service, protocol, None)
     }
 
-    /// Notifies every peer, stops the node and waits until everything is closed.
+    /// Notifies every peer, stops the node and waits until everything is closed. This cuts running
+    /// requests; [`Node::drain`] lets them finish.
     ///
     /// # Errors
     /// The same as [`Node::stopped`].

@@ -300,6 +300,7 @@ impl Resources {
     async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
         let (settings, relay_fleets) = (self.layers.settings(), self.layers.relay_fleets()?);
         let (console, metrics) = (self.layers.console_listen()?, self.layers.metrics_listen()?);
+        let grace = self.layers.drain_grace()?;
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
@@ -343,6 +344,7 @@ impl Resources {
             public_key: self.key.public(),
             started: clock.now().wall,
             streams: dialer.streams.clone(),
+            drain: crate::roles::drain::Drain::new(grace, &dialer, events.clone()),
             store_counts: store.counts(),
             databases: DatabaseWatch::new(preflight::databases(&home, &config), health.clone()),
             message_state: Arc::new(MessageState::new(agent.clone())),

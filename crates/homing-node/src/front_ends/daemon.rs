@@ -1,5 +1,7 @@
 //! Runs a node until a signal or `homing down` stops it.
 
+use std::time::Duration;
+
 use homing_api::agent::Info;
 use homing_api::{ApiError, Code};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -12,6 +14,8 @@ use crate::resources::systemd;
 
 /// The highest open-file limit that the process requests.
 const OPEN_FILES_MAX: u64 = 65_536;
+/// The time that a service manager is asked to allow for a stop, beyond the grace period.
+const STOP_MARGIN: Duration = Duration::from_secs(15);
 
 /// The reason the daemon stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,8 +27,8 @@ pub enum StopCause {
     Request,
 }
 
-/// Starts the node, calls `ready`, and runs until SIGTERM, SIGINT or `stop`. Peers are notified
-/// before this returns.
+/// Starts the node, calls `ready`, and runs until SIGTERM, SIGINT or `stop`. A signal drains the
+/// node first, and a second one cuts that short. Peers are notified before this returns.
 ///
 /// # Errors
 /// Fails if the node cannot start or has to stop.
@@ -56,12 +60,20 @@ pub async fn run_until_stopped(
         _ = terminate.recv() => info!("stopping: SIGTERM"),
         _ = interrupt.recv() => info!("stopping: SIGINT"),
     }
-    systemd::notify("STOPPING=1", "notifying peers");
-    node.stop().await.map(|()| StopCause::Signal)
+    let drain = &node.shared.drain;
+    let limit_us = (drain.grace + STOP_MARGIN).as_micros();
+    systemd::notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={limit_us}"), "draining");
+    let second_signal = async {
+        tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
+        info!("stopping at once: second signal");
+        drain.stop(Duration::ZERO).await
+    };
+    tokio::select! { _ = drain.stop(drain.grace) => {}, _ = second_signal => {} }
+    node.stopped().await.map(|()| StopCause::Signal)
 }
 
 /// Sends heartbeats only while the driver responds, so the watchdog fires if it hangs.
-async fn send_heartbeats(node: Node, interval: std::time::Duration) {
+async fn send_heartbeats(node: Node, interval: Duration) {
     let mut state = "READY=1";
     while let Ok(info) = node.info().await {
         systemd::notify(state, &status_line(&info));

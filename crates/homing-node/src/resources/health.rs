@@ -78,6 +78,12 @@ items! {
     "attestation_failed" Warning after 0, None,
         "this agent's evidence cannot be renewed",
         "see why with " HOMING " attest, or stop with " HOMING " attest --off";
+    "stopping" Warning after 0, None,
+        "this agent is stopping, and is waiting for running requests",
+        "to stop at once: " HOMING " down --grace 0";
+    "draining" Warning after 0, Some("stopping"),
+        "this agent is draining, so its services take no new streams",
+        "to serve again: " HOMING " drain --cancel";
     "relay_unreachable" Warning after 3, None,
         "no relay is reachable", "check the connection: " HOMING " netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),

@@ -83,6 +83,10 @@ impl Mesh for Dialer {
         self.fleet_names.read().contains(name)
     }
 
+    fn begin_request(&self) -> Option<Box<dyn Send + Sync>> {
+        Some(Box::new(self.streams.begin_call()))
+    }
+
     async fn holder(&self, peer: &Peer) -> Option<Holder> {
         let (now, reference) = (self.agent.now(), peer_ref(&peer.to_string()).ok()?);
         let holder = self.agent.query(move |agent| {
@@ -198,6 +202,10 @@ impl TrustedStream {
 impl MeshStream for TrustedStream {
     fn abort(&mut self) {
         self.stream.cut();
+    }
+
+    fn on_pooled(&self) {
+        self.stream.activity().set_http(true);
     }
 
     fn peer(&self) -> Option<NodeId> {

@@ -18,6 +18,7 @@ pub(crate) mod declared;
 pub(crate) mod descriptors;
 pub(crate) mod dht;
 pub(crate) mod dns;
+pub(crate) mod drain;
 pub(crate) mod exposure;
 pub(crate) mod files;
 pub mod fleet;

@@ -7,17 +7,21 @@ use clap::Subcommand;
 use homing_api::{ApiError, Code, HOMING};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde::Serialize;
 use tokio::time::Instant;
 
 use super::daemon_run::{self, RunArgs};
+use super::drain::{self, Grace};
 use super::service::lifecycle;
 use super::start::{self, DaemonState, StartArgs};
-use super::{OK, Outcome, info};
+use super::{OK, Outcome, info, restart};
 use crate::output;
 use crate::session::Session;
 
-/// Gives the daemon time to notify its peers.
+/// Gives a daemon that has drained time to notify its peers.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a daemon that got a signal, and so may still use its default grace period.
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Manage this agent's daemon
 #[derive(Debug, Subcommand)]
@@ -28,7 +32,10 @@ pub(crate) enum DaemonCommand {
     Start(StartArgs),
     /// Stop the daemon; same as `homing down`
     #[command(after_help = help_text!("daemon-stop"))]
-    Stop,
+    Stop {
+        #[command(flatten)]
+        grace: Grace,
+    },
     /// Show whether the daemon is running
     #[command(after_help = help_text!("daemon-status"))]
     Status {
@@ -61,32 +68,53 @@ impl DaemonCommand {
 pub(crate) async fn run(session: &Session, command: DaemonCommand) -> Outcome {
     match command {
         DaemonCommand::Start(args) => start::up(session, &args).await,
-        DaemonCommand::Stop => stop(session).await,
+        DaemonCommand::Stop { grace } => stop(session, grace).await,
         DaemonCommand::Status { check } => status(session, check).await,
         DaemonCommand::Run(args) => daemon_run::run(session, &args).await,
         DaemonCommand::Logs { follow, lines } => logs(session, follow, lines).await,
     }
 }
 
-pub(crate) async fn stop(session: &Session) -> Outcome {
-    let changed = lifecycle::cancel_restart(session).await? | shut_down(session).await?;
-    let state = DaemonState::new(None, Some(changed));
-    let text =
-        if changed { "✓ daemon stopped\n" } else { "unchanged: the daemon is not running\n" };
-    session.finish(&state, Vec::new, || text.to_owned())
+/// The result of a stop.
+#[derive(Serialize)]
+struct Stopped {
+    #[serde(flatten)]
+    state: DaemonState,
+    /// The running requests that were cut.
+    cut: u64,
 }
 
-/// Stops the daemon, waits for it to exit, and returns whether one was running.
-pub(super) async fn shut_down(session: &Session) -> Result<bool, ApiError> {
-    let changed = match session.client()?.stop().await {
-        Ok(_) => true,
+pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
+    // A daemon that is draining for a restart must stay down.
+    restart::take_request(session);
+    let was_waiting = lifecycle::cancel_restart(session).await?;
+    let cut = drain_and_stop(session, grace).await?;
+    let (changed, cut) = (was_waiting || cut.is_some(), cut.unwrap_or_default());
+    let stopped = Stopped { state: DaemonState::new(None, Some(changed)), cut };
+    session.finish(&stopped, Vec::new, || match (changed, cut) {
+        (false, _) => "unchanged: the daemon is not running\n".to_owned(),
+        (true, 0) => "✓ daemon stopped\n".to_owned(),
+        (true, cut) => format!("daemon stopped; {}\n", drain::describe_cut(cut)),
+    })
+}
+
+/// Stops the daemon, if one is running, so that another can start.
+pub(super) async fn shut_down(session: &Session, grace: Grace) -> Result<(), ApiError> {
+    drain::warn_if_cut(drain_and_stop(session, grace).await?.unwrap_or_default());
+    Ok(())
+}
+
+/// Stops the daemon and waits for it to exit. Returns the requests it cut, if one was running.
+async fn drain_and_stop(session: &Session, grace: Grace) -> Result<Option<u64>, ApiError> {
+    let (cut, limit) = match drain::stop(session, grace).await {
+        Ok(cut) => (Some(cut), STOP_TIMEOUT),
         Err(error) if matches!(error.code, Code::DaemonNotRunning | Code::VersionIncompatible) => {
-            terminate(session)?
+            (terminate(session)?.then_some(0), SIGNAL_TIMEOUT)
         }
         Err(error) => return Err(error),
     };
-    until_gone(session).await?;
-    Ok(changed)
+    until_gone(session, limit).await?;
+    Ok(cut)
 }
 
 /// Sends SIGTERM to the daemon that holds the lock, and returns whether there was one.
@@ -108,8 +136,8 @@ fn terminate(session: &Session) -> Result<bool, ApiError> {
     }
 }
 
-async fn until_gone(session: &Session) -> Result<(), ApiError> {
-    let deadline = Instant::now() + session.timeout.unwrap_or(STOP_TIMEOUT);
+async fn until_gone(session: &Session, limit: Duration) -> Result<(), ApiError> {
+    let deadline = Instant::now() + session.timeout.unwrap_or(limit);
     while let Some(pid) = session.home.holder() {
         if Instant::now() >= deadline {
             let pid = pid.map_or_else(|| "PID".to_owned(), |p| p.to_string());

@@ -1,6 +1,6 @@
 //! Runs a node in this process, for `daemon run`, `relay serve` and `registry serve`.
 //!
-//! SIGTERM, SIGINT and `POST /v1/stop` make the node notify its peers and exit with status 0. A
+//! SIGTERM, SIGINT and `POST /v1/stop` make the node drain and exit with status 0. A
 //! detached daemon reports the result of its start on stdout, where `homing up` reads it.
 
 use std::io::Write;
@@ -190,7 +190,8 @@ pub(crate) async fn serve(
         ready(client);
     };
     let cause = daemon::run_until_stopped(builder, ready).await?;
-    if !restart::take_request(session) {
+    // A signal that arrives while the daemon drains for a restart ends it for good.
+    if !restart::take_request(session) || cause == daemon::StopCause::Signal {
         return Ok(lifecycle::exit_status(cause));
     }
     systemd::notify("RELOADING=1", "restarting");

@@ -15,6 +15,7 @@ pub(crate) mod demo;
 pub(crate) mod dht;
 pub(crate) mod dns;
 pub(crate) mod doctor;
+pub(crate) mod drain;
 pub(crate) mod expose;
 pub(crate) mod fetch;
 pub(crate) mod find;
@@ -82,7 +83,8 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
     selection::check(session, &command).await?;
     match command {
         Command::Up(args) => start::up(session, &args).await,
-        Command::Down => daemon::stop(session).await,
+        Command::Down { grace } => daemon::stop(session, grace).await,
+        Command::Drain(args) => drain::run(session, &args).await,
         Command::Restart(args) => restart::run(session, args).await,
         Command::Info(args) => info::run(session, &args).await,
         Command::Status(args) => status::run(session, &args).await,

@@ -1,4 +1,4 @@
-//! Transfer progress on stderr: one updating line on a terminal, an occasional line elsewhere.
+//! Progress on stderr: one updating line on a terminal, an occasional line elsewhere.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -24,9 +24,19 @@ impl Progress {
         Self { text: None, logged: Instant::now(), terminal: std::io::stderr().is_terminal() }
     }
 
+    /// Works like [`Self::new`], but logs the first line without delay.
+    pub(super) fn prompt() -> Self {
+        let mut progress = Self::new();
+        progress.logged = progress.logged.checked_sub(LOG_INTERVAL).unwrap_or(progress.logged);
+        progress
+    }
+
     pub(super) fn show(&mut self, done: u64, total: u64) {
         let percent = done.saturating_mul(100).checked_div(total).unwrap_or(100);
-        let text = format!("{percent}% ({} of {})", bytes(done), bytes(total));
+        self.show_text(format!("{percent}% ({} of {})", bytes(done), bytes(total)));
+    }
+
+    pub(super) fn show_text(&mut self, text: String) {
         if self.text.as_ref() == Some(&text) {
             return;
         }

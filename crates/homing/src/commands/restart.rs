@@ -17,6 +17,7 @@ use homing_node::config::{ConfigError, outbound};
 use homing_node::fleet::startup::{self, JOIN_FILE_VARIABLE, JOIN_VARIABLE};
 use homing_node::home::{Home, HomeError};
 
+use super::drain::{self, Grace};
 use super::last_start::{self, LastStart, REDACTED};
 use super::preflight::NextStart;
 use super::process::{self, Process, lacks_flag};
@@ -34,10 +35,12 @@ use crate::session::{Session, api_error};
 pub(crate) struct RestartArgs {
     #[command(flatten)]
     start: StartArgs,
+    #[command(flatten)]
+    grace: Grace,
 }
 
 pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
-    let mut args = args.start;
+    let RestartArgs { start: mut args, grace } = args;
     let running = match launch::running(session).await {
         Err(error) if error.code == Code::VersionIncompatible => None,
         running => running?,
@@ -45,13 +48,13 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
     let _kept_home = args.owner.inherit(&session.home, running.as_ref())?;
     let Some(info) = running else {
         args.prepare(session)?;
-        daemon::shut_down(session).await?;
+        daemon::shut_down(session, grace).await?;
         lifecycle::start(session, &args, &[]).await?;
         return start::report_start(session, &args).await;
     };
     session.check_identity().await?;
     let last = LastStart::of_daemon(session, &info).await?;
-    let old = OldDaemon { backup: Backup::take(&session.home), info, last };
+    let old = OldDaemon { backup: Backup::take(&session.home), info, last, grace };
     if lacks_flag(&old.info, "--detached") {
         in_place(session, &args, &old).await?;
     } else {
@@ -65,6 +68,7 @@ struct OldDaemon {
     info: Info,
     last: LastStart,
     backup: Backup,
+    grace: Grace,
 }
 
 impl OldDaemon {
@@ -135,7 +139,7 @@ async fn replace(session: &Session, args: &mut StartArgs, old: &OldDaemon) -> Re
         old.check(session, &next).await.map(|()| inherited)
     };
     let mut variables = prepared.await.map_err(|error| old.keep(session, error))?;
-    daemon::shut_down(session).await?;
+    daemon::shut_down(session, old.grace).await?;
     let error = match lifecycle::start(session, args, &variables).await {
         // After a timeout, the new daemon is still starting.
         Err(error) if error.code != Code::Timeout || session.home.holder().is_none() => error,
@@ -220,7 +224,8 @@ async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Resul
     let path = request_file(session);
     std::fs::write(&path, "").map_err(|source| api_error(HomeError::Directory { path, source }))?;
     let client = session.client()?;
-    client.stop().await.inspect_err(|_| _ = take_request(session))?;
+    let cut = drain::stop(session, old.grace).await.inspect_err(|_| _ = take_request(session))?;
+    drain::warn_if_cut(cut);
     let is_back = async {
         while !client.info().await.is_ok_and(|info| info.instance != old.info.instance) {
             if !matches!(Process::find(old.info.pid), Ok(Some(_))) {

@@ -14,6 +14,7 @@ mod declared;
 mod dht;
 mod disks;
 mod dns;
+mod drain;
 mod evidence;
 mod expose;
 mod fleet;

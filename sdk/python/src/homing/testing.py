@@ -98,11 +98,13 @@ class Agent:
         self.address, self.node_id = self._info.address, self._info.node_id
 
     def stop(self) -> None:
-        """Stops the daemon gracefully."""
+        """Stops the daemon gracefully. Running requests get three seconds to finish."""
         if self._process:
-            self._process.terminate()
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                self._process.wait(WAIT_SECONDS)
+            # A second signal ends the wait for running requests.
+            for seconds in (3, WAIT_SECONDS):
+                self._process.terminate()
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    self._process.wait(seconds)
         self.kill()
 
     def kill(self) -> None:

@@ -5,6 +5,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use homing_api::Schema;
 use homing_api::agent::Done;
+use homing_api::drain::DrainRequest;
 use homing_api::find::Found;
 use homing_api::peers::Pong;
 use serde::Deserialize;
@@ -43,10 +44,8 @@ pub(super) async fn metrics(State(s): AppState) -> Result<Response, ErrorRespons
     Ok(([kind], text).into_response())
 }
 
-/// Responds once peers are notified and the agent has stopped; the process then exits.
+/// Responds once the agent has drained and stopped; the process then exits.
 pub(super) async fn stop(State(s): AppState) -> Answer<Done> {
-    s.node.shared.agent.request_stop().await;
-    s.node.shared.agent.ended().await;
-    s.node.shared.agent.failure().map_or(Ok(()), Err)?;
+    s.node.drain(DrainRequest::and_stop(None)).await?;
     json(Ok(Done { schema: Schema::new(), changed: true }))
 }

@@ -10,6 +10,7 @@ mod console;
 mod content;
 mod dht;
 mod directory;
+mod drain;
 #[cfg(feature = "registry")]
 mod find;
 mod fleet_metrics;

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ impl AsyncRead for Stream {
         let before = buffer.filled().len();
         ready!(AsyncRead::poll_read(Pin::new(&mut self.recv), cx, buffer)).map_err(explain)?;
         let read = buffer.filled().len() - before;
-        self.open.entry.received.fetch_add(read as u64, Ordering::Relaxed);
+        self.open.entry.on_received(read);
         Poll::Ready(Ok(()))
     }
 }
@@ -35,7 +34,7 @@ impl AsyncWrite for Stream {
     ) -> Poll<io::Result<usize>> {
         let written =
             ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes)).map_err(explain)?;
-        self.open.entry.sent.fetch_add(written as u64, Ordering::Relaxed);
+        self.open.entry.on_sent(written);
         Poll::Ready(Ok(written))
     }
 
@@ -52,9 +51,9 @@ impl AsyncWrite for Stream {
 impl Stream {
     /// Sends bytes without a copy.
     pub(crate) async fn write_piece(&mut self, piece: Bytes) -> io::Result<()> {
-        let bytes = piece.len() as u64;
+        let bytes = piece.len();
         self.send.write_chunk(piece).await?;
-        self.open.entry.sent.fetch_add(bytes, Ordering::Relaxed);
+        self.open.entry.on_sent(bytes);
         Ok(())
     }
 

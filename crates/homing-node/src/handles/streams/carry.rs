@@ -7,7 +7,6 @@
 use std::io;
 use std::pin::pin;
 use std::sync::OnceLock;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -48,6 +47,8 @@ impl Drop for Stream {
             let code = self.open.entry.cause.get().copied().unwrap_or_default().code();
             self.send.reset(code).ok();
             self.recv.stop(code).ok();
+        } else {
+            self.watch_delivery();
         }
     }
 }
@@ -147,15 +148,18 @@ impl Transfer<'_> {
                 stop = &mut stopped => break stop,
             };
             if read == 0 {
+                if !self.entry.incoming {
+                    self.entry.activity.on_caller_done();
+                }
                 send.finish().ok();
                 break stopped.await;
             }
             match send.write_all(&buffer[..read]).await {
-                Ok(()) => self.entry.sent.fetch_add(read as u64, Ordering::Relaxed),
+                Ok(()) => self.entry.on_sent(read),
                 Err(WriteError::Stopped(CLOSED)) => break Ok(Some(ResetCause::Unread.code())),
                 Err(WriteError::Stopped(code)) => break Ok(Some(code)),
                 Err(error) => return Err(self.connection_error(&error)),
-            };
+            }
         };
         self.sent.notify_one();
         match stop.map_err(|e| self.connection_error(&e))? {
@@ -200,13 +204,16 @@ impl Transfer<'_> {
                 }
             };
             let Some(read) = read else {
+                if self.entry.incoming {
+                    self.entry.activity.on_caller_done();
+                }
                 if self.loss.get().is_none() {
                     // This fails if the program has read everything and closed.
                     local.shutdown().await.ok();
                 }
                 return Ok(());
             };
-            self.entry.received.fetch_add(read as u64, Ordering::Relaxed);
+            self.entry.on_received(read);
             match local.write_all(&buffer[..read]).await {
                 Ok(()) => {}
                 Err(_) if self.kind == LocalKind::Process => unread += read,

@@ -7,11 +7,13 @@
 //! ```
 //! Trust is checked before the service is looked up, so untrusted nodes cannot discover services.
 //! The core's `Sever` resets all of a peer's streams, and `Confine` resets those outside a changed
-//! grant.
+//! grant. While the agent drains, new streams to users' services are refused.
 
+mod activity;
 mod bytes;
 mod carry;
 mod console;
+mod drain;
 mod evidence;
 mod listener;
 mod outcomes;
@@ -32,6 +34,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, info};
 
+use activity::Load;
+pub(crate) use activity::{Activity, RunningRequest};
 pub(crate) use carry::LocalKind;
 pub(crate) use listener::Group;
 pub use listener::Listener;
@@ -100,12 +104,12 @@ impl Stream {
 
     /// Adds sent datagrams to the stream's byte count.
     pub(crate) fn note_sent(&self, bytes: usize) {
-        self.open.entry.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.open.entry.on_sent(bytes);
     }
 
     /// Adds received datagrams to the stream's byte count.
     pub(crate) fn note_received(&self, bytes: usize) {
-        self.open.entry.received.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.open.entry.on_received(bytes);
     }
 
     /// Resolves after the stream has been idle for between one and two times `idle`.
@@ -162,6 +166,7 @@ pub(crate) struct Entry {
     incoming: bool,
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
+    activity: Arc<Activity>,
     end: Mutex<Option<Result<(), ApiError>>>,
     /// The reason sent to the peer if the stream breaks.
     cause: OnceLock<ResetCause>,
@@ -176,6 +181,18 @@ impl Entry {
             Some(Ok(())) => (StreamState::Closed, None),
             Some(Err(error)) => (StreamState::Broken, Some(error.clone())),
         }
+    }
+
+    fn on_received(&self, bytes: usize) {
+        if bytes > 0 {
+            self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+            self.activity.on_bytes(self.incoming);
+        }
+    }
+
+    fn on_sent(&self, bytes: usize) {
+        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.activity.on_bytes(!self.incoming);
     }
 
     /// Returns the bytes received and sent.
@@ -230,6 +247,10 @@ struct Tables {
     console: Option<mpsc::Sender<Stream>>,
     open: BTreeMap<u64, Arc<Entry>>,
     ended: Outcomes,
+    /// Closed streams whose last bytes the peer has not acknowledged yet.
+    undelivered: BTreeMap<u64, Load>,
+    /// The running HTTP requests of local programs, numbered like streams.
+    calls: BTreeSet<u64>,
     /// The current scopes of peers whose grant has changed.
     scopes: BTreeMap<NodeId, Scope>,
     /// Whether attestation has been enforced in this run.
@@ -246,6 +267,9 @@ pub(crate) struct Streams {
     tables: Mutex<Tables>,
     next_id: AtomicU64,
     answers: Arc<Shares>,
+    draining: watch::Sender<bool>,
+    /// Cloned for each stream that is being accepted, so that a drain does not miss it.
+    admitting: Arc<()>,
     pub(crate) counts: StreamCounts,
 }
 
@@ -257,6 +281,8 @@ impl Streams {
             tables: Mutex::default(),
             next_id: AtomicU64::new(first_id()),
             answers: Shares::of(ANSWERS_PER_PEER_MAX),
+            draining: watch::Sender::new(false),
+            admitting: Arc::default(),
             counts: StreamCounts::default(),
         })
     }
@@ -269,7 +295,13 @@ impl Streams {
 
     async fn admit(&self, incoming: IncomingStream) {
         let service = incoming.header.service.clone();
-        let listener = match self.authorize(&incoming).await {
+        let authorized = self.authorize(&incoming).await;
+        let admitting = self.admitting.clone();
+        let listener = match authorized {
+            Ok(_) if self.refuses(&service) => {
+                debug!(%service, "stream refused while draining");
+                return incoming.refuse_draining();
+            }
             Ok(peer) => self.route(peer, &service).await.map(|listener| (peer, listener)),
             Err(refusal) => Err(refusal),
         };
@@ -291,6 +323,7 @@ impl Streams {
                 incoming.refuse(refusal);
             }
         }
+        drop(admitting);
     }
 
     async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Refusal> {
@@ -341,6 +374,7 @@ impl Streams {
             incoming,
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
+            activity: Activity::new(),
             end: Mutex::new(None),
             cause: OnceLock::new(),
             severed: watch::Sender::new(false),
@@ -507,6 +541,7 @@ mod tests {
             incoming: true,
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
+            activity: Activity::new(),
             end: Mutex::new(None),
             cause: OnceLock::new(),
             severed: watch::Sender::new(false),

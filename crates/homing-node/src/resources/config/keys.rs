@@ -50,6 +50,7 @@ keys! {
     "transport.congestion" Text "auto" "congestion control: auto (chosen by latency), bbr3, cubic or newreno";
     "transport.port_prediction" Bool "true" "predict ports to cross symmetric NATs; both trusted peers must enable it";
     "record_lifetime" Text "24h" "lifetime of the published record, 1m to 24h";
+    "drain.grace" Text "25s" "how long running requests may take to finish when the agent stops, 0s to 10m";
     "log.level" Text "info" "error, warn, info, debug, trace, or directives";
     "relay.enabled" Bool "false" "relay packets for other agents";
     "relay.listen" Text "[::]:3340" "TCP address of the relay";

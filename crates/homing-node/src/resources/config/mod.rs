@@ -13,6 +13,7 @@ pub(crate) mod declaration;
 mod declared;
 mod dht;
 mod dns;
+mod drain;
 mod error;
 pub(crate) mod features;
 mod file;

@@ -25,6 +25,7 @@ impl Layers {
         self.metrics_listen()?;
         self.console_listen()?;
         self.declared_services()?;
+        self.drain_grace()?;
         Ok(Config {
             name: self.maybe("name", spelling::name)?,
             listen: self.optional("listen")?,

@@ -72,6 +72,15 @@ impl Events {
         self.publish(kind, None, message, detail);
     }
 
+    /// Reports that the agent drains for a `cause`, or no longer does.
+    pub(crate) fn draining(&self, cause: Option<&str>) {
+        let (kind, message) = match cause {
+            Some(cause) => ("draining", format!("this agent takes no new streams ({cause})")),
+            None => ("draining_ended", "this agent takes new streams again".to_owned()),
+        };
+        self.publish(kind, None, message, json!({"cause": cause}));
+    }
+
     /// Reports that a link's path changed.
     pub(crate) fn path(&self, peer: &PeerView, path: &PathView) {
         let path = crate::resources::transport::paths::of_view(path);

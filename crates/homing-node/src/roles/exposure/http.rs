@@ -1,16 +1,18 @@
 //! Serves HTTP on a peer's stream, from a web server, a directory or an MCP server on stdio.
 
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
 
 use homing_api::{ApiError, Code};
 use http_body_util::Either;
-use hyper::body::Incoming;
+use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode, Version};
+use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tracing::debug;
 
@@ -21,6 +23,7 @@ use super::headers;
 use super::limits::{HEADER_BYTES_MAX, HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
 use super::problem::problem;
 use super::replay::ReplayStream;
+use crate::handles::streams::{Activity, RunningRequest};
 
 type Body = Either<super::announced::UpstreamBody, FileBody>;
 
@@ -28,7 +31,9 @@ type Body = Either<super::announced::UpstreamBody, FileBody>;
 pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {
     let ended = context.ended();
     let stopped = io.stream.send.stopped();
-    let connection = connection(TokioIo::new(io), first, context);
+    let activity = io.stream.activity();
+    activity.set_http(true);
+    let connection = connection(TokioIo::new(io), first, context, activity);
     tokio::select! {
         served = connection => {
             if let Err(error) = served {
@@ -41,16 +46,16 @@ pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Ar
     }
 }
 
-/// Drives a connection, and ends it after its running requests once the service drains. hyper's
+/// Drives a connection, and ends it after its running requests once `$closing` resolves. hyper's
 /// connection types share no public trait for this.
 macro_rules! serve_or_drain {
-    ($connection:expr, $context:expr) => {{
+    ($connection:expr, $closing:expr) => {{
         let mut connection = $connection;
         tokio::select! {
             // A request that has already arrived is read first, and so is still answered.
             biased;
             ended = connection.as_mut() => ended,
-            () = $context.draining() => {
+            () = $closing => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
@@ -62,12 +67,19 @@ async fn connection(
     io: TokioIo<ReplayStream>,
     first: DetectedProtocol,
     context: Arc<StreamContext>,
+    activity: Arc<Activity>,
 ) -> hyper::Result<()> {
+    let closing = async {
+        tokio::select! {
+            () = context.draining() => {}
+            () = context.host.streams.may_close(&activity) => {}
+        }
+    };
     let (host, knows_chunks) = (context.clone(), AtomicBool::new(true));
     let answer = service_fn(|request: Request<Incoming>| {
-        let context = host.clone();
+        let (context, activity) = (host.clone(), activity.clone());
         knows_chunks.fetch_and(request.version() != Version::HTTP_10, Ordering::Relaxed);
-        async move { Ok::<_, Infallible>(answer(request, &context).await) }
+        async move { Ok::<_, Infallible>(answer_counted(request, &context, &activity).await) }
     });
     if first == DetectedProtocol::Http2 {
         let mut server = http2::Builder::new(TokioExecutor::new());
@@ -79,18 +91,67 @@ async fn connection(
             .keep_alive_timeout(HTTP2_PING)
             .serve_connection(io, answer);
         let mut served = pin!(served);
-        return serve_or_drain!(served.as_mut(), context);
+        return serve_or_drain!(served.as_mut(), closing);
     }
     let mut server = homing_http::server::http1(HEADER_TIMEOUT);
     // A peer that half-closes after its request still expects the response.
     server.half_close(true).max_buf_size(HEADER_BYTES_MAX);
     let mut served = pin!(server.serve_connection(io, answer).with_upgrades());
-    let ended = serve_or_drain!(served.as_mut(), context);
+    let ended = serve_or_drain!(served.as_mut(), closing);
     // A close-delimited response (RFC 9112 §6.3) needs a reset to show that it was truncated.
     if ended.as_ref().is_err_and(hyper::Error::is_user) && !knows_chunks.load(Ordering::Relaxed) {
         context.cut(ApiError::new(Code::StreamBroken, "the response was truncated"));
     }
     ended
+}
+
+/// Answers a request, which counts as running until its response is complete. While the agent
+/// drains, the response tells the client not to use the connection again.
+async fn answer_counted(
+    request: Request<Incoming>,
+    context: &Arc<StreamContext>,
+    activity: &Arc<Activity>,
+) -> Response<CountedBody> {
+    let mut running = activity.request();
+    let (is_get, is_http1) =
+        (request.method() == Method::GET, request.version() != Version::HTTP_2);
+    let mut response = answer(request, context).await;
+    let kind = response.headers().get(CONTENT_TYPE);
+    if is_get && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
+        running = running.into_feed();
+    }
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        activity.set_http(false);
+    } else if is_http1 && context.host.streams.is_draining() {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    response.map(|body| CountedBody { body, _running: running })
+}
+
+/// A response body that keeps its request counted as running.
+struct CountedBody {
+    body: Body,
+    _running: RunningRequest,
+}
+
+impl hyper::body::Body for CountedBody {
+    type Data = <Body as hyper::body::Body>::Data;
+    type Error = <Body as hyper::body::Body>::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
 }
 
 async fn answer(request: Request<Incoming>, context: &Arc<StreamContext>) -> Response<Body> {

@@ -11,6 +11,7 @@ use homing_node::fleet::startup;
 
 use super::target::Target;
 use super::{lifecycle, systemctl};
+use crate::commands::drain::Grace;
 use crate::commands::start::{self, StartArgs};
 use crate::commands::{daemon, launch, process};
 use crate::output;
@@ -55,7 +56,7 @@ pub(super) async fn activate(
     if starts {
         unit.scope.reload().await?;
         unit.control("stop").await?;
-        daemon::shut_down(session).await?;
+        daemon::shut_down(session, Grace::default()).await?;
         if let Err(error) = lifecycle::start_unit(session, unit).await? {
             account.impersonate(|| previous.write().map_err(api_error))?;
             save(&old_variables)?;

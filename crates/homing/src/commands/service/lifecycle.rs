@@ -8,6 +8,7 @@ use homing_node::daemon::StopCause;
 use homing_node::systemd;
 
 use super::systemctl::{Scope, Unit};
+use crate::commands::drain::Grace;
 use crate::commands::start::StartArgs;
 use crate::commands::{OK, daemon, launch};
 use crate::output;
@@ -79,7 +80,7 @@ pub(crate) async fn cancel_restart(session: &Session) -> Result<bool, ApiError> 
 pub(crate) async fn take_over(session: &Session) -> Result<(), ApiError> {
     if systemd::is_service() && launch::running(session).await?.is_some() {
         output::inform("taking over from the daemon that is already running");
-        daemon::shut_down(session).await?;
+        daemon::shut_down(session, Grace::default()).await?;
     }
     Ok(())
 }

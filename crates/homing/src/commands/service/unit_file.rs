@@ -70,7 +70,8 @@ SuccessExitStatus={STOPPED_EXIT}
 RestartPreventExitStatus={STOPPED_EXIT} {too_new}
 WatchdogSec=30
 TimeoutStartSec=10min
-TimeoutStopSec=30
+# Covers the default grace period; the daemon asks for more if drain.grace is longer.
+TimeoutStopSec=40
 KillMode=mixed
 # A core dump would contain the key. Unlike 0, this limit also applies to crash handlers.
 LimitCORE={CORE_BYTES}
