@@ -15,6 +15,9 @@ struct ProvenEndpoint {
     peer: NodeId,
     admitted: bool,
     leaves: Option<Mono>,
+    /// When its latest drain ends. Two young instances outbid each other, so it may come back
+    /// and be replaced again before its link is up.
+    drain_ends: Mono,
 }
 
 /// The proven endpoints of all peers.
@@ -38,6 +41,7 @@ impl Admission {
             peer,
             admitted: false,
             leaves: None,
+            drain_ends: Mono::default(),
         });
         entry.leaves = None;
         let fresh = trusted && !entry.admitted;
@@ -68,7 +72,7 @@ impl Admission {
     }
 
     /// Schedules the removal of a moved peer's endpoints except `kept`: after [`DRAIN`] if they
-    /// still have a link, otherwise immediately.
+    /// still have a link, otherwise immediately unless an earlier drain is still running.
     pub(crate) fn drain(
         &mut self,
         now: Mono,
@@ -78,7 +82,10 @@ impl Admission {
     ) {
         for (endpoint, entry) in &mut self.endpoints {
             if entry.peer == peer && *endpoint != kept && entry.leaves.is_none() {
-                entry.leaves = Some(if is_linked(*endpoint) { now.after(DRAIN) } else { now });
+                if is_linked(*endpoint) {
+                    entry.drain_ends = now.after(DRAIN);
+                }
+                entry.leaves = Some(entry.drain_ends.max(now));
             }
         }
     }

@@ -227,6 +227,16 @@ fn the_old_runs_endpoints_drain_and_the_new_ones_stay() {
 }
 
 #[test]
+fn a_run_that_is_replaced_again_before_its_link_is_up_keeps_its_drain() {
+    let mut admission = Admission::default();
+    admission.note(endpoint(1), peer(1), true);
+    admission.drain(at(0), peer(1), endpoint(2), |_| true);
+    admission.note(endpoint(1), peer(1), true);
+    admission.drain(at(100), peer(1), endpoint(2), |_| false);
+    assert_eq!(admission.deadline(), Some(at(0).after(DRAIN)));
+}
+
+#[test]
 fn only_the_identity_can_bind_an_endpoint_to_its_run() {
     let (key, other) = (IdentityKey::from_seed([1; 32]), IdentityKey::from_seed([2; 32]));
     let (run, main) = (endpoint(1), endpoint(2));
