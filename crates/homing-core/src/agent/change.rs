@@ -70,6 +70,8 @@ pub(crate) enum Change {
     PromoteLink(LinkId),
     /// Probe a peer's links with a short deadline.
     ProbePeer(NodeId),
+    /// Find out within seconds whether a peer's links still work.
+    DoubtPeer(NodeId),
     /// Send our candidates again, because the peer has ignored them so far.
     ResendCandidates(NodeId),
     /// Give a message to its protocol again, because what it was waiting for has happened.

@@ -209,13 +209,16 @@ impl Fleets {
     }
 
     pub(super) fn entry(&self, now: Now, directory: &Directory, member: &Member) -> RosterEntry {
-        let Member { membership, mut presence, .. } = member.clone();
+        let (membership, mut presence) = (member.membership.clone(), member.presence.clone());
         if membership.node_id() == self.me {
             (presence.online, presence.software) = (true, Some(self.software.clone()));
         } else if let Some(peer) = self.peers.get(&membership.node_id()) {
-            (presence.online, presence.software) = (true, peer.info.software.clone());
+            (presence.online, presence.software) = (!peer.is_silent, peer.info.software.clone());
         } else {
             presence.online = self.is_online(membership.fleet(), membership.node_id());
+        }
+        if presence.online && member.status.running {
+            member.status.write_to(&mut presence);
         }
         RosterEntry {
             holds_name: directory.holds_name(now.wall, &membership),

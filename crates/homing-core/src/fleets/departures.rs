@@ -50,7 +50,8 @@ impl Fleets {
         if !std::mem::replace(&mut member.left, true) {
             self.write_member(id, node);
             self.notify(id, FleetChange::Left { member: node });
-            self.announce_departure(now, id, node);
+            self.announce_status(now, id, node);
+            self.note_replica(id, node);
         }
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! The invitation with the closest pattern reserves a name. Among the members that are left,
 //! it belongs to one set of tags: the set that it is named after (`db-1` for `db`), or else the
-//! set that claimed it first. Among members with those tags, the last to join holds it. The order of
-//! claims is observed locally or by a seed, because a token holder can put any past date in its
-//! membership.
+//! set that claimed it first. The order of claims is observed locally or by a seed, because a token
+//! holder can put any past date in its membership. Among members with those tags, one that runs goes
+//! before one that drains, and that before one that has stopped. Among equals the last to join wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -13,7 +13,8 @@ use homing_base::fleet::{FleetError, Ledger, Membership, NamePattern, Notice, Pa
 use homing_base::{Mono, Name, NodeId, Service, Wall};
 use minicbor::bytes::ByteVec;
 
-use crate::io::Presence;
+use super::Status;
+use crate::io::{Availability, Presence};
 use crate::message::LookupKey;
 
 /// A known member, whose membership may have become invalid.
@@ -26,9 +27,20 @@ pub(super) struct Member {
     /// Its signature for `left`, if that has arrived in this run.
     pub departure: Option<ByteVec>,
     pub presence: Presence,
+    /// Whether it runs, according to the best source.
+    pub status: Status,
+    /// What holds while there is no link to it, if anything is known in this run.
+    pub reported: Option<Status>,
     /// A confirmation that it has not used yet.
     pub pending: Option<Notice>,
     pub used: Mono,
+}
+
+impl Member {
+    /// Orders members by when they joined; the greatest is the newest.
+    fn join_order(&self) -> (Wall, NodeId) {
+        (self.membership.since, self.membership.node_id())
+    }
 }
 
 #[derive(Debug)]
@@ -36,11 +48,12 @@ pub(super) struct Directory {
     pub ledger: Ledger,
     members: BTreeMap<NodeId, Member>,
     claims: BTreeSet<(Name, NodeId)>,
+    tags: BTreeSet<(Name, NodeId)>,
 }
 
 impl Directory {
     pub(super) fn new(ledger: Ledger) -> Self {
-        Self { ledger, members: BTreeMap::new(), claims: BTreeSet::new() }
+        Self { ledger, members: BTreeMap::new(), claims: BTreeSet::new(), tags: BTreeSet::new() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -83,6 +96,7 @@ impl Directory {
         let id = member.membership.node_id();
         let previous = self.remove(id);
         self.claims.extend(member.membership.name.clone().map(|name| (name, id)));
+        self.tags.extend(member.membership.tags.iter().map(|tag| (tag.clone(), id)));
         self.members.insert(id, member);
         previous
     }
@@ -92,12 +106,70 @@ impl Directory {
         if let Some(name) = member.membership.name.clone() {
             self.claims.remove(&(name, id));
         }
+        for tag in &member.membership.tags {
+            self.tags.remove(&(tag.clone(), id));
+        }
         Some(member)
+    }
+
+    /// Lists the members with a tag whose node IDs are greater than `after`.
+    pub(super) fn tagged(
+        &self,
+        tag: &Name,
+        after: NodeId,
+    ) -> impl Iterator<Item = &Member> + use<'_> {
+        let last = Bound::Included((tag.clone(), NodeId([0xff; 32])));
+        let range = (Bound::Excluded((tag.clone(), after)), last);
+        self.tags.range(range).filter_map(|(_, id)| self.member(*id))
     }
 
     pub(super) fn claimants(&self, name: &Name) -> impl Iterator<Item = &Member> + Clone + use<'_> {
         let range = (name.clone(), NodeId([0; 32]))..=(name.clone(), NodeId([0xff; 32]));
         self.claims.range(range).filter_map(|(_, id)| self.member(*id))
+    }
+
+    /// Lists the other members with an equal claim to a name.
+    fn twins(&self, claim: &Membership) -> impl Iterator<Item = &Member> {
+        let claimants = claim.name.iter().flat_map(|name| self.claimants(name));
+        claimants.filter(|other| are_twins(claim, &other.membership))
+    }
+
+    /// Returns whether another member has an equal claim to the name.
+    pub(super) fn is_shared(&self, claim: &Membership) -> bool {
+        self.twins(claim).next().is_some()
+    }
+
+    /// Lists the names that have several claimants.
+    pub(super) fn shared_names(&self) -> impl Iterator<Item = &Name> {
+        let pairs = self.claims.iter().zip(self.claims.iter().skip(1));
+        let repeated = pairs.filter(|(a, b)| a.0 == b.0).map(|((name, _), _)| name);
+        repeated.collect::<BTreeSet<_>>().into_iter()
+    }
+
+    /// Returns whether a member can hold its name only because its twins are not available.
+    pub(super) fn is_second_choice(&self, id: NodeId) -> bool {
+        self.member(id).is_some_and(|member| {
+            self.twins(&member.membership).any(|twin| {
+                member.status.availability.draining || twin.join_order() > member.join_order()
+            })
+        })
+    }
+
+    /// Lists the twins that would keep a member with this status from holding its name, going by
+    /// what was last reported of them.
+    pub(super) fn reported_above(&self, id: NodeId, status: &Status) -> Vec<NodeId> {
+        let Some(member) = self.member(id) else { return Vec::new() };
+        let presumed = Status::running(Availability::default());
+        let above = self.twins(&member.membership).filter(|twin| {
+            let theirs = twin.reported.as_ref().unwrap_or(&presumed);
+            (theirs.rank(), twin.join_order()) > (status.rank(), member.join_order())
+        });
+        above.map(|twin| twin.membership.node_id()).collect()
+    }
+
+    /// Returns whether a rule of the policy applies to the holder of a name as a caller.
+    pub(super) fn is_named_as_caller(&self, name: &Name) -> bool {
+        self.ledger.policy().is_some_and(|(_, policy)| policy.names_caller(name))
     }
 
     /// Gives a new claim the rank of earlier claims with the same tags, or else the last rank.
@@ -127,7 +199,7 @@ impl Directory {
             (!named_after_tag, member.seniority)
         })?;
         let same = eligible.filter(|member| member.membership.has_tags(&first.membership.tags));
-        same.max_by_key(|member| member.membership.since)
+        same.max_by_key(|member| (member.status.rank(), member.join_order()))
     }
 
     /// Returns the current holder of the name in `claim`.
@@ -188,11 +260,27 @@ impl Directory {
             .expect("the array of readings is not empty")
     }
 
-    /// Describes a member for the policy, including its name only if it holds that name.
+    /// Describes a member for the policy, including its name only if it holds that name, or has
+    /// given it up only by draining. Its running requests would otherwise lose their access.
     pub(super) fn party<'a>(&self, now: Wall, membership: &'a Membership) -> Party<'a> {
         let party = membership.party();
-        Party { name: party.name.filter(|_| self.holds_name(now, membership)), ..party }
+        let holder = party.name.and_then(|name| self.holder(now, name));
+        let own = self.member(membership.node_id());
+        let is_named = own.zip(holder).is_some_and(|(own, holder)| {
+            own.join_order() == holder.join_order()
+                || (own.status.availability.draining
+                    && own.join_order() > holder.join_order()
+                    && are_twins(membership, &holder.membership))
+        });
+        Party { name: party.name.filter(|_| is_named), ..party }
     }
+}
+
+/// Returns whether two claimants of a name differ only in when they joined and whether they run.
+fn are_twins(a: &Membership, b: &Membership) -> bool {
+    a.node_id() != b.node_id()
+        && a.has_tags(&b.tags)
+        && a.invitation().names == b.invitation().names
 }
 
 fn is_named_after(name: &Name, tag: &Name) -> bool {

@@ -25,8 +25,32 @@ pub const ENDED_KEPT: Duration = Duration::from_secs(30 * 86_400);
 pub const BATCH_BYTES_MAX: usize = 48 * 1_024;
 /// Bytes of notices that one peer can request per [`ROUND`].
 pub const SYNC_BYTES_MAX: usize = 4 * LEDGER_BYTES_MAX;
-/// Names whose changes are pushed to one peer; the oldest is dropped.
+/// Names whose changes are pushed to one peer, and likewise tags; the oldest is dropped.
 pub const WATCHES_MAX: usize = 256;
+/// Tags that an agent follows per fleet; the least recently used is dropped.
+pub const TAGS_MAX: usize = 32;
+/// Members that an agent knows per tag; those that run come first.
+pub const REPLICAS_MAX: usize = 256;
+/// Pages that are fetched for one tag. An older relay sends the whole roster.
+pub const TAG_PAGES_MAX: usize = 256;
+/// How long a tag is followed after its last use.
+pub const TAG_IDLE: Duration = Duration::from_secs(600);
+/// Interval at which a tag's members are listed again, to make up for lost messages.
+pub const TAG_RENEWAL: Duration = Duration::from_secs(300);
+/// The age from which a use of a tag fetches the roster again, if no relay announces changes.
+pub const TAG_POLL: Duration = Duration::from_secs(5);
+/// Minimum interval between messages with changed members, which keeps them within the budget.
+pub const CHANGES_INTERVAL: Duration = Duration::from_millis(50);
+/// Changed members that wait for one watcher; further ones wait for its renewal.
+pub const CHANGES_QUEUED_MAX: usize = 2 * REPLICAS_MAX;
+/// How long a dial or a probe may go unanswered before the relay is asked to probe the member.
+pub const SUSPECT_AFTER: Duration = Duration::from_millis(300);
+/// Time for a member in doubt to answer a probe, before it counts as stopped. Its link has longer.
+pub const DOUBT_TIMEOUT: Duration = Duration::from_millis(700);
+/// Interval at which a member in doubt is checked for an answer.
+pub const DOUBT_POLL: Duration = Duration::from_millis(100);
+/// How long a member is dialled before it counts as stopped, if no relay can tell.
+pub const GIVE_UP_AFTER: Duration = Duration::from_millis(1_500);
 /// Peers that one query is sent to.
 pub const SOURCES_MAX: usize = 4;
 /// Time allowed for the answer to a lookup.
@@ -75,6 +99,13 @@ const _: () =
     assert!(PAGE_MEMBERS_MAX * (MEMBERSHIP_BYTES_MAX + RECORD_BYTES_MAX + 540) < MESSAGE_BYTES_MAX);
 const _: () = assert!(
     2 * FLEETS_MAX * MEMBERSHIP_BYTES_MAX + (CARRIED_MAX + FLEETS_MAX) * 128 < MESSAGE_BYTES_MAX
+);
+const _: () = assert!(FLEETS_MAX * TAGS_MAX <= WATCHES_MAX);
+const _: () = assert!(
+    crate::limits::SILENCE_PROBE.as_millis()
+        + SUSPECT_AFTER.as_millis()
+        + DOUBT_TIMEOUT.as_millis()
+        < 2_000
 );
 const _: () = assert!(2 * REPORTS_PER_RECEIPT <= REPORTS_IN_FLIGHT_MAX);
 const _: () = assert!(HANDOVER.as_millis() < EPHEMERAL_GRACE.as_millis());

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use homing_base::fleet::{FleetError, FleetId, Membership};
 use homing_base::{NodeId, Now, Record};
 
-use super::Fleets;
 use super::directory::{Directory, Member};
 use super::limits::{ENDED_KEPT, MEMBERS_CACHED_MAX, MEMBERS_MAX};
+use super::{Fleets, Status};
 use crate::io::FleetChange;
 
 /// Whether a membership is important enough to evict another.
@@ -41,8 +41,13 @@ impl Fleets {
         let Some(directory) = self.fleets.get(&id).map(|fleet| &fleet.directory) else { return };
         let name = directory.member(node).and_then(|member| member.membership.name.as_ref());
         let claimants = name.into_iter().flat_map(|name| directory.claimants(name));
-        for node in claimants.map(|member| member.membership.node_id()).chain([node]) {
-            self.affected.everyone |= node == self.me;
+        let claimants = claimants.map(|member| member.membership.node_id());
+        for node in claimants.chain([node]).collect::<Vec<_>>() {
+            if node == self.me {
+                self.affected.everyone = true;
+                self.touch_replicas();
+            }
+            self.touch_replica(node);
             if self.pinned.contains(&node) || self.peers.contains_key(&node) {
                 self.affected.members.insert(node);
             }
@@ -54,6 +59,11 @@ impl Fleets {
         let node = record.node_id();
         if interest == Interest::Needed && self.peers.contains_key(&node) {
             self.report(node);
+        }
+        if interest == Interest::Needed {
+            for id in self.fleets.keys().copied().collect::<Vec<_>>() {
+                self.note_replica(id, node);
+            }
         }
         let is_wanted = |(id, fleet): (FleetId, &super::Fleet)| {
             let contested =
@@ -85,6 +95,10 @@ impl Fleets {
             if let Some(member) = self.fleet_mut(id).directory.member_mut(node) {
                 member.presence.moved = Some(now.wall);
                 self.write_member(id, node);
+            }
+            if !self.public && !self.has_informed_seed(id) {
+                // What was known of the previous instance says nothing about this one.
+                self.set_reported(now, id, node, None);
             }
         }
     }
@@ -153,6 +167,10 @@ impl Fleets {
         if self.fleets[&id].directory.member(node).is_none() && self.is_full(id) {
             self.evict(now, id);
         }
+        // The watchers of tags that the member gives up must hear of it too.
+        self.queue_change(id, node);
+        let reported = self.first_report(&membership);
+        let status = self.current_status(id, node, reported.as_ref());
         let directory = &mut self.fleet_mut(id).directory;
         let old = directory.member(node);
         let is_renewal = old.is_some_and(|old| {
@@ -170,6 +188,8 @@ impl Fleets {
             left: false,
             departure: None,
             presence,
+            status,
+            reported,
             pending: None,
             used: now.mono,
         });
@@ -177,6 +197,7 @@ impl Fleets {
         let is_contested = previous_holder.is_some_and(|holder| holder != node);
         let has_new_holder = directory.holder_for(now.wall, &membership) != previous_holder;
         self.write_member(id, node);
+        self.note_replica(id, node);
         if self.peers.contains_key(&node) {
             self.report(node);
         }
@@ -203,16 +224,33 @@ impl Fleets {
         }
     }
 
+    /// Returns what to believe of a member whose membership has just arrived. A new claimant may have
+    /// stopped long ago, so it does not take a name before the relay says that it runs.
+    fn first_report(&self, claim: &Membership) -> Option<Status> {
+        let (id, directory) = (claim.fleet(), &self.fleets[&claim.fleet()].directory);
+        if let Some(known) = directory.member(claim.node_id()) {
+            return known.reported.clone();
+        }
+        let awaits_word = !self.public && directory.is_shared(claim) && self.has_informed_seed(id);
+        awaits_word.then(Status::default)
+    }
+
     fn is_full(&self, id: FleetId) -> bool {
         let fleet = &self.fleets[&id];
         let keeps_all =
             (self.public || fleet.administered) && self.membership_count() < MEMBERS_MAX;
-        !keeps_all && fleet.directory.len() >= MEMBERS_CACHED_MAX + self.pinned.len()
+        let exempt = self.pinned.len() + fleet.replica_count();
+        !keeps_all && fleet.directory.len() >= MEMBERS_CACHED_MAX + exempt
+    }
+
+    /// Returns whether a member is neither this agent, nor pinned, nor connected.
+    pub(super) fn is_unrelated(&self, node: NodeId) -> bool {
+        node != self.me && !self.pinned.contains(&node) && !self.peers.contains_key(&node)
     }
 
     fn is_evictable(&self, member: &Member) -> bool {
-        let node = member.membership.node_id();
-        node != self.me && !self.pinned.contains(&node) && !self.peers.contains_key(&node)
+        let (id, node) = (member.membership.fleet(), member.membership.node_id());
+        self.is_unrelated(node) && !self.fleets[&id].is_replica(node)
     }
 
     /// Evicts a sixteenth of a directory: ended memberships, absent members, then the least recently used.
@@ -255,6 +293,7 @@ impl Fleets {
                 && has_run_out()
                 && (member.left || !directory.can_return(now.wall, member))
         };
+        self.fleets.values_mut().for_each(|fleet| fleet.sweep_tags(now));
         let mut ended = Vec::new();
         for (id, fleet) in &self.fleets {
             let members = fleet.directory.iter();

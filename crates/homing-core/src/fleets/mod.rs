@@ -7,6 +7,8 @@
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `queries`, `watches` | lookups and the roster, and the later changes of a name |
+//! | `status` | whether a member runs and takes calls |
+//! | `tags`, `tag_watchers` | the members with a tag, for a caller and on its relay |
 //! | `peering` | what carriers tell each other about members |
 //! | `departures` | members that leave |
 //! | `relays` | the relays to use and to peer with |
@@ -26,7 +28,10 @@ mod peering;
 mod queries;
 mod relays;
 mod rows;
+mod status;
 mod sync;
+mod tag_watchers;
+mod tags;
 mod watches;
 pub mod wire;
 
@@ -36,7 +41,8 @@ use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId};
 use homing_base::{IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef};
 
 use crate::io::{
-    Failure, FleetCause, FleetChange, FleetEvent, FleetFailure, FleetWrite, RequestId, Roster,
+    Availability, Failure, FleetCause, FleetChange, FleetEvent, FleetFailure, FleetWrite,
+    RequestId, Roster,
 };
 use directory::Directory;
 use limits::ROUND;
@@ -44,6 +50,7 @@ pub use members::{Affected, Interest};
 pub use queries::Need;
 pub use relays::{RelayCandidates, stored_relay_candidates};
 pub use rows::stored_memberships;
+pub use status::Status;
 use wire::{Exchange, FleetMessage};
 
 /// The fleets that one node has joined, administers or carries.
@@ -65,8 +72,14 @@ pub struct Fleets {
     /// The peers that are seeds, public nodes or administrators. A carrier has thousands of others,
     /// which it must not go through for each join.
     hubs: BTreeSet<NodeId>,
-    /// The entries of every [`Peer::watches`], by name.
-    watchers: BTreeSet<(FleetId, Name, NodeId)>,
+    /// The peers that have looked up each name.
+    watchers: watches::Watchers,
+    tag_watchers: tag_watchers::TagWatchers,
+    /// The number of pages of tags that have been requested.
+    tag_queries: u64,
+    replicas_changed: bool,
+    /// What this agent says about the calls that it takes.
+    availability: Availability,
     affected: Affected,
     /// Members that are exempt from eviction.
     pinned: BTreeSet<NodeId>,
@@ -85,6 +98,14 @@ struct Fleet {
     watched: BTreeMap<Name, NodeId>,
     /// The carriers that this one exchanges reports with.
     peerings: BTreeMap<NodeId, peering::Peering>,
+    /// The members of carriers that were lost, each with the time until which it counts as running.
+    stranded: BTreeMap<NodeId, Mono>,
+    /// The tags that this agent calls.
+    tags: BTreeMap<Name, tags::TagWatch>,
+    /// Whether a link to one of its seeds has closed in this run.
+    has_lost_seed: bool,
+    /// The time until which a new seed may not have heard from all running members.
+    settles_at: Option<Mono>,
     /// Whether a seed followed the fleet at the last wakeup.
     had_seed: bool,
     /// The time until which another seed is expected to replace the last one.
@@ -127,7 +148,9 @@ struct Peer {
     revision: u8,
     /// Its memberships that await a notice authorising their signer.
     unverified: Vec<Membership>,
-    watches: VecDeque<(FleetId, Name)>,
+    availability: Availability,
+    /// Whether it was in doubt, and has not answered a probe in time.
+    is_silent: bool,
     /// Bytes of notices and memberships that it has requested in this round.
     synced_bytes: usize,
 }
@@ -143,6 +166,8 @@ pub enum FleetsOutput {
     Notify(FleetEvent),
     /// Delivers the verified record of a member that was looked up.
     Record(Box<Record>),
+    /// Asks whether a connected peer still answers; [`Fleets::set_silent`] takes the result.
+    Doubt(NodeId),
     /// A lookup has ended, successfully or not.
     Found(RequestId),
     /// Answers a request for the roster.
@@ -157,6 +182,10 @@ impl Fleet {
             administered: false,
             watched: BTreeMap::new(),
             peerings: BTreeMap::new(),
+            stranded: BTreeMap::new(),
+            tags: BTreeMap::new(),
+            has_lost_seed: false,
+            settles_at: None,
             had_seed: false,
             handover_ends: Mono::default(),
         }
@@ -190,7 +219,11 @@ impl Fleets {
             peers: BTreeMap::new(),
             token_relays: BTreeMap::new(),
             hubs: BTreeSet::new(),
-            watchers: BTreeSet::new(),
+            watchers: watches::Watchers::default(),
+            tag_watchers: tag_watchers::TagWatchers::default(),
+            tag_queries: 0,
+            replicas_changed: false,
+            availability: Availability::default(),
             affected: Affected::default(),
             pinned: BTreeSet::new(),
             queries: BTreeMap::new(),
@@ -227,9 +260,10 @@ impl Fleets {
             }
             Exchange::Find(query, key) => self.on_find(now, from, id, query, key),
             Exchange::List(query, after) => self.on_list(now, from, id, query, after),
-            Exchange::Members(query, listings) => {
-                self.on_members(now, from, id, RequestId(query), listings)
-            }
+            Exchange::Members(query, listings) => match self.tag_of_query(from, id, query) {
+                Some(tag) => self.on_tag_page(now, from, id, &tag, &listings),
+                None => self.on_members(now, from, id, RequestId(query), listings),
+            },
             Exchange::Holder(listing) => self.on_holder(now, from, id, &listing),
             Exchange::Apply(application) => self.on_application(now, from, id, &application),
             Exchange::Certificate(certificate) => {
@@ -243,6 +277,10 @@ impl Fleets {
             Exchange::Report(number, listings) => self.on_report(now, from, id, number, &listings),
             Exchange::Received(number) => self.on_receipt(from, id, number),
             Exchange::Resend => self.on_resend(from, id),
+            Exchange::Tagged(query, tag, after) => self.on_tagged(now, from, id, query, tag, after),
+            Exchange::Changed(listings) => self.on_changed(now, from, id, &listings),
+            Exchange::Unwatch(tag) => self.tag_watchers.watchers.remove(from, id, &tag),
+            Exchange::Suspect(node) => self.on_suspect(now, from, id, node),
         }
     }
 
@@ -252,7 +290,10 @@ impl Fleets {
             self.renew(now, id);
             self.apply(now, id);
             self.track_seed(now, id);
+            self.finish_settling(now, id);
+            self.review_tags(now, id);
         }
+        self.give_up_on_stranded(now);
         self.finish_queries(now);
         if self.next_round <= now.mono {
             self.next_round = now.mono.after(ROUND);
@@ -261,6 +302,7 @@ impl Fleets {
             self.check_reports();
         }
         self.send_reports(now);
+        self.send_changes(now);
     }
 
     /// Returns when [`Fleets::handle_wakeup`] is next needed.
@@ -271,11 +313,13 @@ impl Fleets {
                 self.renewal(now, fleet).map(|due| now.mono.after(due.at.since(now.wall)));
             let retry = fleet.application.as_ref().and_then(|open| open.retry);
             let handover = Some(fleet.handover_ends).filter(|at| *at > now.mono);
-            renewal.into_iter().chain(retry).chain(handover)
+            renewal.into_iter().chain(retry).chain(handover).chain(fleet.settles_at)
         });
         let round = (!self.fleets.is_empty()).then_some(self.next_round);
         let queries = self.queries.values().map(|query| query.next_wakeup(now));
-        own.chain(round).chain(queries).chain(self.report_deadline()).min()
+        let carried =
+            [self.report_deadline(), self.stranded_deadline(), self.tag_watchers.deadline()];
+        own.chain(round).chain(queries).chain(carried.into_iter().flatten()).min()
     }
 
     /// Estimates the memory in use. Signed objects are held both encoded and parsed, and tree nodes

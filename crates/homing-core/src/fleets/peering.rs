@@ -14,12 +14,13 @@ use homing_base::fleet::{FleetError, FleetId};
 use homing_base::{Mono, NodeId, Now};
 
 use super::limits::{
-    PAGE_MEMBERS_MAX, PEERED_STRANGERS_MAX, REPORT_INTERVAL, REPORTS_IN_FLIGHT_MAX,
-    REPORTS_PER_RECEIPT,
+    EPHEMERAL_GRACE, PAGE_MEMBERS_MAX, PEERED_STRANGERS_MAX, REPORT_INTERVAL,
+    REPORTS_IN_FLIGHT_MAX, REPORTS_PER_RECEIPT,
 };
 use super::queries::printable;
 use super::wire::{Exchange, Listing};
-use super::{Fleet, Fleets, Interest};
+use super::{Fleet, Fleets, Interest, Status};
+use crate::io::Availability;
 use crate::limits::LINKS_PUBLIC_MAX;
 
 /// The reports about one fleet that go to and come from one carrier.
@@ -37,8 +38,8 @@ pub(super) struct Peering {
     sent_at: Mono,
     acknowledged: u64,
     received: u64,
-    /// The members that are linked to the carrier.
-    linked: BTreeSet<NodeId>,
+    /// The members that are linked to the carrier, and what they have told it.
+    linked: BTreeMap<NodeId, Availability>,
     /// Whether it has reported a member whose signer is not in the ledger yet.
     is_incomplete: bool,
     /// Whether it has reported members while it was not a seed.
@@ -54,13 +55,22 @@ impl Peering {
 
 impl Fleet {
     /// Stops believing a carrier. Its members count as seen just now, which keeps the ephemeral ones
-    /// listed while they move to other carriers.
+    /// listed while they move to other carriers. They keep their names for as long.
     fn end_peering(&mut self, now: Now, carrier: NodeId) {
-        for node in self.peerings.remove(&carrier).into_iter().flat_map(|peering| peering.linked) {
+        let Some(peering) = self.peerings.remove(&carrier) else { return };
+        for (node, availability) in peering.linked {
             if let Some(member) = self.directory.member_mut(node) {
                 member.presence.last_seen = Some(now.wall);
+                member.reported = Some(Status::running(availability));
+                self.stranded.insert(node, now.mono.after(EPHEMERAL_GRACE));
             }
         }
+    }
+
+    /// Lists the carriers that have a link to a member.
+    pub(super) fn carriers_of(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+        let linked = self.peerings.iter().filter(move |(_, it)| it.linked.contains_key(&node));
+        linked.map(|(carrier, _)| *carrier)
     }
 }
 
@@ -103,8 +113,35 @@ impl Fleets {
 
     /// Returns whether a member is linked to this node or to a carrier that reports to it.
     pub(super) fn is_online(&self, id: FleetId, node: NodeId) -> bool {
-        let mut peerings = self.fleets.get(&id).into_iter().flat_map(|f| f.peerings.values());
-        self.peers.contains_key(&node) || peerings.any(|peering| peering.linked.contains(&node))
+        self.peers.contains_key(&node)
+            || self.fleets.get(&id).is_some_and(|fleet| fleet.carriers_of(node).next().is_some())
+    }
+
+    /// Returns what a member has told the carriers that it is linked to. A seed's report comes first,
+    /// and a stranger cannot contradict a report that the member takes calls.
+    pub(super) fn peered_status(&self, id: FleetId, node: NodeId) -> Option<Status> {
+        let peerings = self.fleets[&id].peerings.iter();
+        let reports = peerings.filter_map(|(carrier, it)| Some((*carrier, it.linked.get(&node)?)));
+        let (_, best) = reports.min_by_key(|(carrier, said)| {
+            (!self.is_seed(id, *carrier), said.draining, said.down.len())
+        })?;
+        Some(Status::running(best.clone()))
+    }
+
+    /// Takes the members of a lost carrier for stopped, unless they have linked to another in time.
+    pub(super) fn give_up_on_stranded(&mut self, now: Now) {
+        let mut due = Vec::new();
+        for (id, fleet) in &mut self.fleets {
+            let ended = fleet.stranded.extract_if(.., |_, until| *until <= now.mono);
+            due.extend(ended.map(|(node, _)| (*id, node)));
+        }
+        for (id, node) in due {
+            self.set_reported(now, id, node, Some(Status::default()));
+        }
+    }
+
+    pub(super) fn stranded_deadline(&self) -> Option<Mono> {
+        self.fleets.values().flat_map(|fleet| fleet.stranded.values()).min().copied()
     }
 
     /// Queues a report of a peer whose link, record or membership has changed.
@@ -160,7 +197,8 @@ impl Fleets {
         let listings = page.into_iter().filter_map(|node| {
             let member = directory.member(node)?;
             let mut listing = self.listing(now, directory, member);
-            listing.presence.online = self.peers.contains_key(&node);
+            let linked = self.linked_status(node).filter(|_| node != self.me);
+            linked.unwrap_or_default().write_to(&mut listing.presence);
             listing.seniority = Some(member.seniority);
             listing.departure.clone_from(&member.departure);
             Some(listing)
@@ -261,7 +299,8 @@ impl Fleets {
 
     fn accept_presence(&mut self, now: Now, from: NodeId, id: FleetId, listing: &Listing) {
         let (node, reported) = (listing.member, &listing.presence);
-        let was_linked = self.peering_mut(id, from).is_some_and(|p| p.linked.remove(&node));
+        let was_linked =
+            self.peering_mut(id, from).is_some_and(|p| p.linked.remove(&node).is_some());
         let is_believed = self.is_seed(id, from) || !self.is_online(id, node);
         let Fleet { directory, peerings, .. } = self.fleet_mut(id);
         let Some((member, peering)) = directory.member_mut(node).zip(peerings.get_mut(&from))
@@ -270,10 +309,11 @@ impl Fleets {
         };
         let presence = &mut member.presence;
         if reported.online && peering.linked.len() < LINKS_PUBLIC_MAX {
-            peering.linked.insert(node);
+            peering.linked.insert(node, Status::of(reported).availability);
             member.used = now.mono;
         } else if was_linked {
             presence.last_seen = Some(now.wall);
+            member.reported = Some(Status::default());
         }
         if is_believed {
             presence.last_seen = presence.last_seen.max(reported.last_seen.min(Some(now.wall)));
@@ -282,6 +322,7 @@ impl Fleets {
                 presence.software = reported.software.as_deref().map(printable);
             }
         }
+        self.update_status(now, id, node);
     }
 
     /// Takes an earlier sighting of a claim. Every carrier ends with the earliest, and so with the

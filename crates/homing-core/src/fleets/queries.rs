@@ -205,6 +205,19 @@ impl Fleets {
         }
     }
 
+    /// Describes a member for those who call it. Unlike in the roster, it is online for as long as it
+    /// counts as running.
+    pub(super) fn current_listing(
+        &self,
+        now: Now,
+        directory: &Directory,
+        member: &Member,
+    ) -> Listing {
+        let mut listing = self.listing(now, directory, member);
+        member.status.write_to(&mut listing.presence);
+        listing
+    }
+
     /// Lists the valid members and, with `absent`, those that can return.
     fn listings_after(&self, now: Now, id: FleetId, after: NodeId, absent: bool) -> Vec<Listing> {
         let directory = &self.fleets[&id].directory;
@@ -246,35 +259,36 @@ impl Fleets {
         let directory = &self.fleets[&id].directory;
         let found = directory
             .find(now.wall, &key)
-            .map(|member| (member, self.listing(now, directory, member)));
+            .map(|member| (member, self.current_listing(now, directory, member)));
         let name = found.as_ref().and_then(|(member, _)| member.membership.name.clone());
         let listings = found.into_iter().map(|(_, listing)| listing).collect();
         if let Some(name) = name {
-            self.watch(from, id, name);
+            self.watchers.add(from, id, name);
         }
         self.send(from, id, Exchange::Members(query, listings));
     }
 
-    /// Asks the seeds who holds a newly claimed name, if other tags claim it or a rule mentions it.
+    /// Asks the seeds who holds a newly claimed name, if other tags claim it, a rule mentions it, or
+    /// this agent works with one of its claimants.
     pub(super) fn confirm_claim(&mut self, now: Now, claim: &Membership) {
         let (id, Some(name)) = (claim.fleet(), &claim.name) else { return };
-        let directory = &self.fleets[&id].directory;
-        let is_relevant = directory.ledger.policy().is_some_and(|(_, p)| p.names_caller(name))
-            || directory.claimants(name).any(|other| !other.membership.has_tags(&claim.tags));
+        let fleet = &self.fleets[&id];
+        let is_relevant = fleet.directory.is_named_as_caller(name)
+            || fleet.directory.claimants(name).any(|other| !other.membership.has_tags(&claim.tags))
+            || self.follows_name(fleet, name);
         if is_relevant && self.has_seed(id) && !self.public {
-            for seed in self.sources(now, id) {
-                self.send(seed, id, Exchange::Find(u64::MAX, LookupKey::Name(name.clone())));
-            }
+            self.ask_about_name(id, name, &self.sources(now, id));
         }
     }
 
-    /// Notifies a newly connected peer if the name it claims is held by another member.
+    /// Tells a newly connected peer who holds the name that it claims, if it could not tell itself.
     pub(super) fn correct_claim(&mut self, now: Now, node: NodeId, id: FleetId) {
         let listing = self.fleets.get(&id).and_then(|fleet| {
             let name = fleet.directory.member(node)?.membership.name.as_ref()?;
-            Some(self.listing(now, &fleet.directory, fleet.directory.holder(now.wall, name)?))
+            let holder = fleet.directory.holder(now.wall, name)?;
+            Some(self.current_listing(now, &fleet.directory, holder))
         });
-        if let Some(listing) = listing.filter(|holder| holder.member != node) {
+        if let Some(listing) = listing.filter(|holder| self.is_news_to(node, id, holder)) {
             self.send(node, id, Exchange::Holder(Box::new(listing)));
         }
     }
@@ -347,7 +361,7 @@ impl Fleets {
         Some(membership)
     }
 
-    fn accept_found(
+    pub(super) fn accept_found(
         &mut self,
         now: Now,
         from: NodeId,
@@ -377,6 +391,7 @@ impl Fleets {
                 self.mark_left(now, id, listing.member, None);
             }
         }
+        self.accept_status(now, from, id, listing);
         Some(membership)
     }
 
@@ -422,6 +437,10 @@ impl Page {
             new.membership = std::cmp::max_by_key(old.membership, new.membership, |m| m.from);
             new.holds_name &= from_seed || old.holds_name;
             new.record = new.record.into_iter().chain(old.record).max_by(Record::precedence);
+            if old.presence.online {
+                (new.presence.draining, new.presence.down) =
+                    (old.presence.draining, old.presence.down);
+            }
             new.presence.online |= old.presence.online;
             new.presence.last_seen = new.presence.last_seen.max(old.presence.last_seen);
             new.presence.moved = new.presence.moved.max(old.presence.moved);

@@ -7,7 +7,7 @@ use homing_base::{NodeId, Now, PublicKey};
 use minicbor::bytes::ByteVec;
 
 use super::directory::Member;
-use super::{Application, Fleet, Fleets, FleetsOutput};
+use super::{Application, Fleet, Fleets, FleetsOutput, Status};
 use crate::io::{FleetWrite, Presence};
 
 /// The subject of a row.
@@ -61,8 +61,18 @@ impl Row {
 fn parse_member(value: &[u8]) -> Option<Member> {
     let (bytes, seniority, left, presence): StoredMember = minicbor::decode(value).ok()?;
     let membership = Membership::parse(&bytes).ok()?;
-    let used = Default::default();
-    Some(Member { membership, seniority, left, departure: None, presence, pending: None, used })
+    let (departure, status, reported, pending, used) = Default::default();
+    Some(Member {
+        membership,
+        seniority,
+        left,
+        departure,
+        presence,
+        status,
+        reported,
+        pending,
+        used,
+    })
 }
 
 /// Returns this agent's stored memberships and applications, which may need renewing.
@@ -111,7 +121,9 @@ impl Fleets {
                     self.uses.insert((id, invitation, member));
                 }
                 (Row::Own | Row::Member(_), _) => {
-                    let Some(member) = parse_member(value) else { continue };
+                    let Some(mut member) = parse_member(value) else { continue };
+                    let running = !self.public || matches!(row, Row::Own);
+                    member.status = Status { running, ..Status::default() };
                     self.open(id, member.membership.fleet_name()).directory.insert(member);
                 }
                 (Row::Application, Some(fleet)) => {
@@ -135,7 +147,10 @@ impl Fleets {
         match row {
             Row::Member(node) => self.note_affected(id, node),
             Row::Confirmation(_) | Row::Use(..) => {}
-            _ => self.affected.everyone = true,
+            _ => {
+                self.affected.everyone = true;
+                self.touch_replicas();
+            }
         }
         let write = FleetWrite { key: row.key(id), value: value.map(<[u8]>::to_vec) };
         self.outputs.push_back(FleetsOutput::Persist(write));
@@ -157,6 +172,7 @@ impl Fleets {
     /// Deletes a fleet, except for the counted uses, which must survive a later return.
     pub(super) fn forget(&mut self, id: FleetId) {
         let Some(fleet) = self.fleets.remove(&id) else { return };
+        self.replicas_changed |= !fleet.tags.is_empty();
         let notices = fleet.directory.ledger.notices().map(|notice| Row::Notice(notice.id()));
         for row in notices.chain([Row::Application, Row::Administered]) {
             self.write(id, row, None);

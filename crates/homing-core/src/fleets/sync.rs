@@ -36,7 +36,6 @@ impl Fleets {
         self.send_hello(node, HelloKind::Open);
         self.reopen_queries(node);
         self.restart_reports(node);
-        self.report(node);
     }
 
     /// Forgets a peer whose last link has closed.
@@ -46,11 +45,11 @@ impl Fleets {
         self.unwatch(node);
         self.update_peerings(now, node);
         self.report(node);
+        self.watchers.forget(node);
+        self.tag_watchers.watchers.forget(node);
+        self.on_link_lost(now, node, &peer);
         if !self.pinned.contains(&node) {
             self.affected.members.remove(&node);
-        }
-        for (id, name) in peer.watches {
-            self.watchers.remove(&(id, name, node));
         }
         for member in self.fleets.values_mut().filter_map(|fleet| fleet.directory.member_mut(node))
         {
@@ -100,7 +99,10 @@ impl Fleets {
     }
 
     fn unwatch(&mut self, source: NodeId) {
-        self.fleets.values_mut().for_each(|fleet| fleet.watched.retain(|_, at| *at != source));
+        for fleet in self.fleets.values_mut() {
+            fleet.watched.retain(|_, at| *at != source);
+            fleet.forget_tag_source(source);
+        }
     }
 
     /// Sends the ledger digests to a peer that speaks this protocol.
@@ -187,12 +189,16 @@ impl Fleets {
         if hello.reply || is_first {
             self.send_hello(from, HelloKind::Reply);
         }
+        if is_first {
+            self.update_statuses(now, from);
+            self.report(from);
+        }
         for Summary { fleet: id, digest, .. } in hello.fleets {
             if !hello.reply && self.ledger(id).is_some_and(|ledger| ledger.digest() != digest) {
                 self.send_have(from, id, true);
             }
             if is_first {
-                self.correct_claim(now, from, id);
+                self.on_follower(now, from, id);
             }
             self.offer_confirmations(now, from, id);
             if let Some(application) = self.fleets.get_mut(&id).and_then(|f| f.application.as_mut())
@@ -200,6 +206,21 @@ impl Fleets {
                 application.retry = application.retry.and(Some(now.mono));
             }
         }
+    }
+
+    /// Brings a peer that has a new link, and this node, up to date on the names that concern both.
+    fn on_follower(&mut self, now: Now, from: NodeId, id: FleetId) {
+        let Some(fleet) = self.fleets.get(&id) else { return };
+        let claim = fleet.directory.member(from).map(|member| &member.membership);
+        let name = claim.filter(|claim| fleet.directory.is_shared(claim) && !self.public);
+        let name = name.and_then(|claim| claim.name.clone());
+        if let Some(name) = name.filter(|name| fleet.directory.is_named_as_caller(name)) {
+            self.ask_about_name(id, &name, &self.seeds_of(id).collect::<Vec<_>>());
+        }
+        if self.is_seed(id, from) {
+            self.on_new_seed(now, from, id);
+        }
+        self.correct_claim(now, from, id);
     }
 
     fn on_presented(&mut self, now: Now, from: NodeId, bytes: &[u8]) {
@@ -345,6 +366,7 @@ impl Fleets {
             tracing::warn!(fleet = %before.name(), "{undone}");
             changes.push(undone);
         }
+        let has_removals = changes.iter().any(|change| removed_member(change).is_some());
         dropped.into_iter().for_each(|notice| self.write(id, Row::Notice(notice), None));
         added
             .iter()
@@ -362,6 +384,10 @@ impl Fleets {
             self.on_presented(now, membership.node_id(), membership.bytes());
         }
         self.complete_reports(id);
+        self.fleet_mut(id).complete_tags(now);
+        if has_removals {
+            self.ask_about_names(id, &self.seeds_of(id).collect::<Vec<_>>());
+        }
         true
     }
 }

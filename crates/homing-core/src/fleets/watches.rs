@@ -1,56 +1,130 @@
-//! Tells the peers that have looked up a name when its holder changes.
+//! Tells the peers that have looked up a name when its holder changes, and asks to be told.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use homing_base::fleet::FleetId;
 use homing_base::{Name, NodeId, Now};
 
-use super::Fleets;
-use super::limits::WATCHES_MAX;
+use super::limits::{REPEATS_MAX, WATCHES_MAX};
 use super::wire::{Exchange, Listing};
+use super::{Fleet, Fleets};
+use crate::message::LookupKey;
 
-impl Fleets {
-    pub(super) fn watch(&mut self, node: NodeId, id: FleetId, name: Name) {
-        let Some(peer) = self.peers.get_mut(&node) else { return };
-        let watch = (id, name.clone());
-        peer.watches.retain(|other| *other != watch);
-        peer.watches.push_front(watch);
-        self.watchers.insert((id, name, node));
-        if peer.watches.len() > WATCHES_MAX
-            && let Some((id, name)) = peer.watches.pop_back()
+/// The peers that follow each name or tag.
+#[derive(Default)]
+pub(super) struct Watchers {
+    /// Newest first.
+    by_peer: BTreeMap<NodeId, VecDeque<(FleetId, Name)>>,
+    by_subject: BTreeSet<(FleetId, Name, NodeId)>,
+}
+
+impl Watchers {
+    /// Adds or renews a watch. At the limit, the peer's oldest is dropped.
+    pub(super) fn add(&mut self, node: NodeId, id: FleetId, subject: Name) {
+        self.remove(node, id, &subject);
+        let watches = self.by_peer.entry(node).or_default();
+        watches.push_front((id, subject.clone()));
+        self.by_subject.insert((id, subject, node));
+        if watches.len() > WATCHES_MAX
+            && let Some((id, subject)) = watches.pop_back()
         {
-            self.watchers.remove(&(id, name, node));
+            self.by_subject.remove(&(id, subject, node));
         }
     }
 
-    /// Announces a name's holder to its watchers and other claimants.
+    pub(super) fn remove(&mut self, node: NodeId, id: FleetId, subject: &Name) {
+        if self.by_subject.remove(&(id, subject.clone(), node))
+            && let Some(watches) = self.by_peer.get_mut(&node)
+        {
+            watches.retain(|(fleet, other)| *fleet != id || other != subject);
+        }
+    }
+
+    pub(super) fn forget(&mut self, node: NodeId) {
+        for (id, subject) in self.by_peer.remove(&node).unwrap_or_default() {
+            self.by_subject.remove(&(id, subject, node));
+        }
+    }
+
+    pub(super) fn of(&self, id: FleetId, subject: &Name) -> impl Iterator<Item = NodeId> {
+        let at = |byte| (id, subject.clone(), NodeId([byte; 32]));
+        self.by_subject.range(at(0)..=at(0xff)).map(|(.., node)| *node)
+    }
+}
+
+impl Fleets {
+    /// Announces a name's holder to its watchers and claimants.
     pub(super) fn announce_holder(&mut self, now: Now, id: FleetId, name: &Name) {
         let directory = &self.fleets[&id].directory;
         let Some(holder) = directory.holder(now.wall, name) else { return };
-        let listing = self.listing(now, directory, holder);
-        self.announce(id, name, &listing);
+        let listing = self.current_listing(now, directory, holder);
+        self.announce(id, &listing);
     }
 
-    /// Announces that a member has left, and who holds its name instead.
-    pub(super) fn announce_departure(&mut self, now: Now, id: FleetId, node: NodeId) {
+    /// Announces that a member has started, drains, has stopped or has left, and who holds its name.
+    pub(super) fn announce_status(&mut self, now: Now, id: FleetId, node: NodeId) {
+        for listing in self.status_and_holder(now, id, node) {
+            self.announce(id, &listing);
+        }
+    }
+
+    /// Lists the holder of a member's name, and then the member if that is another.
+    pub(super) fn status_and_holder(&self, now: Now, id: FleetId, node: NodeId) -> Vec<Listing> {
         let directory = &self.fleets[&id].directory;
-        let Some(member) = directory.member(node) else { return };
-        let Some(name) = member.membership.name.clone() else { return };
-        let listing = self.listing(now, directory, member);
-        self.announce(id, &name, &listing);
-        self.announce_holder(now, id, &name);
+        let Some(member) = directory.member(node) else { return Vec::new() };
+        let holder = directory.holder_for(now.wall, &member.membership).filter(|it| *it != node);
+        let listed = holder.and_then(|holder| directory.member(holder)).into_iter().chain([member]);
+        listed.map(|member| self.current_listing(now, directory, member)).collect()
     }
 
-    fn announce(&mut self, id: FleetId, name: &Name, listing: &Listing) {
-        let range = (id, name.clone(), NodeId([0; 32]))..=(id, name.clone(), NodeId([0xff; 32]));
-        let watchers = self.watchers.range(range).map(|(.., node)| *node);
-        let claimants = self.fleets[&id].directory.claimants(name);
-        let concerned: BTreeSet<NodeId> = watchers
-            .chain(claimants.map(|member| member.membership.node_id()))
-            .filter(|node| *node != listing.member && self.follows(*node, id))
+    fn announce(&mut self, id: FleetId, listing: &Listing) {
+        let directory = &self.fleets[&id].directory;
+        let member = directory.member(listing.member);
+        let Some(name) = member.and_then(|member| member.membership.name.as_ref()) else { return };
+        let claimants = directory.claimants(name).map(|member| member.membership.node_id());
+        let concerned: BTreeSet<NodeId> = (self.watchers.of(id, name).chain(claimants))
+            .filter(|node| self.follows(*node, id) && self.is_news_to(*node, id, listing))
             .collect();
         for node in concerned {
             self.send(node, id, Exchange::Holder(Box::new(listing.clone())));
+        }
+    }
+
+    /// Returns whether a peer needs a listing. It needs its own only to learn that it holds a name
+    /// which it would leave to another.
+    pub(super) fn is_news_to(&self, node: NodeId, id: FleetId, listing: &Listing) -> bool {
+        node != listing.member
+            || (self.public
+                && listing.holds_name
+                && self.fleets[&id].directory.is_second_choice(node))
+    }
+
+    /// Returns whether it matters here which of several claimants holds a name.
+    pub(super) fn follows_name(&self, fleet: &Fleet, name: &Name) -> bool {
+        let Fleet { directory, watched, .. } = fleet;
+        let mut claimants = directory.claimants(name).map(|member| member.membership.node_id());
+        claimants.clone().nth(1).is_some()
+            && (watched.contains_key(name)
+                || directory.is_named_as_caller(name)
+                || claimants.any(|node| !self.is_unrelated(node)))
+    }
+
+    /// Asks seeds who holds a name, which also makes them announce its changes.
+    pub(super) fn ask_about_name(&mut self, id: FleetId, name: &Name, seeds: &[NodeId]) {
+        for seed in seeds {
+            self.send(*seed, id, Exchange::Find(u64::MAX, LookupKey::Name(name.clone())));
+        }
+    }
+
+    /// Asks about the names that are followed, because a new seed does not know of that.
+    pub(super) fn ask_about_names(&mut self, id: FleetId, seeds: &[NodeId]) {
+        if self.public {
+            return;
+        }
+        let fleet = &self.fleets[&id];
+        let names = fleet.directory.shared_names().filter(|name| self.follows_name(fleet, name));
+        for name in names.take(REPEATS_MAX).cloned().collect::<Vec<_>>() {
+            self.ask_about_name(id, &name, seeds);
         }
     }
 }

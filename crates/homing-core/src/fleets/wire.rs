@@ -12,8 +12,9 @@ use crate::io::Presence;
 use crate::message::LookupKey;
 
 /// The revision of this protocol. Revision 1 added confirmations, and absent members in lists.
-/// Revision 2 added reports between carriers, and signed departures.
-pub const REVISION: u8 = 2;
+/// Revision 2 added reports between carriers, and signed departures. Revision 3 added watches of
+/// tags, and names that follow running members.
+pub const REVISION: u8 = 3;
 
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
@@ -94,7 +95,7 @@ pub enum Exchange {
     /// Answers the query with this ID. A full page means that more members may follow.
     #[n(5)]
     Members(#[n(0)] u64, #[n(1)] Vec<Listing>),
-    /// Announces the new holder of a watched name.
+    /// Announces the holder of a watched name, or a change to another claimant.
     #[n(6)]
     Holder(#[n(0)] Box<Listing>),
     /// Asks an invitation's counter to sign this membership.
@@ -127,6 +128,18 @@ pub enum Exchange {
     /// Announces, with its signature, that the sender has left the fleet.
     #[n(16)]
     Departure(#[n(0)] ByteVec),
+    /// Works like `List` for the members with a tag, which is then watched.
+    #[n(17)]
+    Tagged(#[n(0)] u64, #[n(1)] Name, #[n(2)] NodeId),
+    /// Announces changes to members with a watched tag.
+    #[n(18)]
+    Changed(#[n(0)] Vec<Listing>),
+    /// Ends the watch of a tag.
+    #[n(19)]
+    Unwatch(#[n(0)] Name),
+    /// Asks a carrier to probe a member that does not answer the sender.
+    #[n(20)]
+    Suspect(#[n(0)] NodeId),
 }
 
 /// One member in an answer.
@@ -179,9 +192,12 @@ impl FleetMessage {
             Self::FleetHello(FleetHello { fleets, memberships, .. }) => {
                 fleets.len() <= CARRIED_MAX + FLEETS_MAX && memberships.len() <= 2 * FLEETS_MAX
             }
-            Self::About(_, Exchange::Members(_, listings) | Exchange::Report(_, listings)) => {
-                listings.len() <= PAGE_MEMBERS_MAX
-            }
+            Self::About(
+                _,
+                Exchange::Members(_, listings)
+                | Exchange::Report(_, listings)
+                | Exchange::Changed(listings),
+            ) => listings.len() <= PAGE_MEMBERS_MAX,
             Self::About(_, Exchange::Unconfirmed(page) | Exchange::Confirm(page)) => {
                 page.len() <= PAGE_MEMBERS_MAX
             }
@@ -193,9 +209,12 @@ impl FleetMessage {
     /// Returns the members that the message lists.
     pub fn listings_mut(&mut self) -> &mut [Listing] {
         match self {
-            Self::About(_, Exchange::Members(_, listings) | Exchange::Report(_, listings)) => {
-                listings
-            }
+            Self::About(
+                _,
+                Exchange::Members(_, listings)
+                | Exchange::Report(_, listings)
+                | Exchange::Changed(listings),
+            ) => listings,
             Self::About(_, Exchange::Holder(listing)) => std::slice::from_mut(listing),
             _ => &mut [],
         }

@@ -222,7 +222,7 @@ impl Liveness {
     }
 
     /// Returns when a probe was sent during the current silence.
-    fn unanswered_probe(&self) -> Option<Mono> {
+    pub(crate) fn unanswered_probe(&self) -> Option<Mono> {
         self.probe.map(|(_, sent)| sent).filter(|sent| *sent > self.since)
     }
 }

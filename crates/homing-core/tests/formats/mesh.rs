@@ -234,6 +234,10 @@ fn fleet_messages_match_their_vectors() {
     };
     let reported =
         Listing { left: true, seniority: Some(5), departure: Some(opaque()), ..listing.clone() };
+    let mut draining = listing.clone();
+    draining.presence.online = true;
+    draining.presence.draining = Some(true);
+    draining.presence.down = Some(vec!["web".parse().unwrap()]);
     let about = |exchange| FleetMessage::About(fleet, exchange);
     let valid = [
         (
@@ -261,6 +265,10 @@ fn fleet_messages_match_their_vectors() {
         ("received", about(Exchange::Received(8))),
         ("resend", about(Exchange::Resend)),
         ("departure", about(Exchange::Departure(opaque()))),
+        ("tagged", about(Exchange::Tagged(3, "worker".parse().unwrap(), member))),
+        ("changed", about(Exchange::Changed(vec![draining]))),
+        ("unwatch", about(Exchange::Unwatch("worker".parse().unwrap()))),
+        ("suspect", about(Exchange::Suspect(member))),
     ]
     .map(|(name, message)| {
         let bytes = message.encode();

@@ -6,6 +6,7 @@ use homing_base::fleet::{
     Action, Body, FleetId, Invitation, Ledger, Membership, Policy, Rule, Selector, Token,
 };
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Seq};
+use homing_core::fleets::limits::{MEMBERS_MAX, PAGE_MEMBERS_MAX, REPORT_INTERVAL};
 use homing_core::fleets::{Interest, Need};
 use homing_core::io::RequestId;
 use homing_core::message::LookupKey;
@@ -172,6 +173,7 @@ impl Fleet {
             self.network.advance(Duration::from_millis(1));
             self.start_member(slot);
         }
+        self.exchange_reports();
         for _ in 0..due(ACTIONS_PER_HOUR) {
             let random = &mut self.network.world.random;
             match (random.index(members), random.index(self.honest)) {
@@ -184,6 +186,24 @@ impl Fleet {
         let waking = (second as usize % 60..members).step_by(60).map(|slot| self.node(slot));
         for node in waking.chain(self.relays.iter().copied()).collect::<Vec<_>>() {
             self.network.call(node, |fleets, now| fleets.handle_wakeup(now));
+        }
+    }
+
+    /// Lets the relays tell each other who has come and gone, which decides who holds a name.
+    fn exchange_reports(&mut self) {
+        for _ in 0..MEMBERS_MAX / PAGE_MEMBERS_MAX {
+            let now = self.network.world.now();
+            let is_due = |relay: &NodeId| {
+                let wakeup = self.network.nodes[relay].fleets.next_wakeup(now);
+                wakeup.is_some_and(|at| at <= now.mono.after(REPORT_INTERVAL))
+            };
+            if self.relays.len() == 1 || !self.relays.iter().any(is_due) {
+                return;
+            }
+            self.network.advance(REPORT_INTERVAL);
+            for relay in &self.relays {
+                self.network.call(*relay, |fleets, now| fleets.handle_wakeup(now));
+            }
         }
     }
 

@@ -110,6 +110,7 @@ impl Part for Context<'_, Connections> {
             | Change::RequestSent(peer)
             | Change::StreamPermitted { peer, .. } => self.use_links_of(*peer),
             Change::ProbePeer(peer) => self.put_on_trial(self.connections.links.ids_of(*peer)),
+            Change::DoubtPeer(peer) => self.doubt_links_of(*peer),
             Change::NetworkChanged => self.put_on_trial(self.connections.links.ids()),
             Change::EndpointChanged { moved, .. } => {
                 self.send_candidates_to_all();

@@ -192,7 +192,13 @@ impl Context<'_, FleetState> {
     /// If so, dropping it makes the streams that are still opening fail, so that they are retried.
     fn review_name(&mut self, peer: NodeId) -> bool {
         let named = self.fleets.machine.name_of(self.now, peer).is_some();
+        let is_draining = self.fleets.machine.is_draining(peer);
         let Some(contact) = self.own().contacts.get_mut(&peer) else { return false };
+        if is_draining {
+            // It is finishing its streams, and closes its link itself.
+            (contact.named, contact.replaced) = (false, false);
+            return false;
+        }
         let just_replaced = std::mem::replace(&mut contact.named, named) && !named;
         contact.replaced = !named && (contact.replaced || just_replaced);
         let is_replaced = contact.replaced;

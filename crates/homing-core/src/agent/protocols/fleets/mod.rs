@@ -1,17 +1,20 @@
 //! Connects [`crate::fleets`] to the agent.
 //!
 //! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
-//! `successors` finds members for the time without a relay.
+//! `replicas` lists the members that can stand for a tag, `silence` has those checked that do not
+//! answer, and `successors` finds members for the time without a relay.
 
 mod contacts;
 mod lookups;
 mod replicas;
+mod silence;
 mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use homing_base::fleet::{Ledger, Notice};
+use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_base::{Mono, NodeId, Record};
 
 use super::{Budget, Protocol, gossip};
@@ -27,6 +30,9 @@ use crate::io::{
 };
 use crate::message::Message;
 pub(crate) use contacts::wanted_members;
+
+/// Room for the encoding of [`Message::Fleet`] around its payload.
+const ENVELOPE_BYTES: usize = 16;
 
 /// The agent's fleet state.
 pub(crate) struct FleetState {
@@ -44,6 +50,8 @@ pub(crate) struct FleetState {
     /// The peers with open streams.
     in_use: BTreeSet<NodeId>,
     commands: BTreeMap<RequestId, lookups::MemberCommand>,
+    replica_commands: BTreeMap<RequestId, replicas::ReplicaCommand>,
+    silence: silence::Silence,
     /// The time until which a relay or seed is expected to connect.
     startup_ends: Mono,
     successors_due: Mono,
@@ -68,6 +76,8 @@ impl FleetState {
             review: contacts::Review::default(),
             in_use: BTreeSet::new(),
             commands: BTreeMap::new(),
+            replica_commands: BTreeMap::new(),
+            silence: silence::Silence::default(),
             startup_ends: now.mono.after(STARTUP),
             successors_due: now.mono,
             unaudited: BTreeMap::new(),
@@ -107,16 +117,24 @@ impl Part for Context<'_, FleetState> {
                 self.own().unsettled.insert(record.node_id());
                 self.own().machine.handle_move(now, record.node_id());
             }
+            Change::AvailabilityChanged(peer) if *peer == self.me => {
+                self.update_availability(*peer)
+            }
             Change::LinkUp { peer, .. }
             | Change::LinkDown { peer, .. }
-            | Change::PeerChanged(peer) => {
+            | Change::PeerChanged(peer)
+            | Change::AvailabilityChanged(peer) => {
                 self.own().unsettled.insert(*peer);
+                self.own().machine.touch_replica(*peer);
             }
             Change::LinkPromoted { peer, .. } => {
                 self.own().unsettled.insert(*peer);
                 self.update_peers();
             }
-            Change::StatementsChanged(peer) => self.review_soon(*peer),
+            Change::StatementsChanged(peer) => {
+                self.review_soon(*peer);
+                self.own().machine.touch_replica(*peer);
+            }
             Change::TrustChanged { peer, .. } => {
                 self.review_soon(*peer);
                 self.look_up_namesake(*peer);
@@ -126,7 +144,10 @@ impl Part for Context<'_, FleetState> {
                     self.audit(Fact::Fleet(fact));
                 }
             }
-            Change::PeerNeeded(peer) => self.add_contact(*peer),
+            Change::PeerNeeded(peer) => {
+                self.add_contact(*peer);
+                self.expect_link(*peer);
+            }
             Change::StreamPermitted { peer, service } => self.note_stream(*peer, service),
             Change::FindMember { request, reference, command, ends } => {
                 self.track_command(*request, reference, command, *ends)
@@ -142,9 +163,11 @@ impl Part for Context<'_, FleetState> {
         let now = self.now;
         self.own().needs_tick = false;
         self.update_peers();
+        self.review_silence();
         self.own().machine.handle_wakeup(now);
         self.review_contacts();
         self.advance_commands();
+        self.answer_replica_commands();
         self.request_successors();
         self.pump();
         self.update_own_memberships();
@@ -152,12 +175,17 @@ impl Part for Context<'_, FleetState> {
 
     fn next_wakeup(&self) -> Option<Mono> {
         let (now, state) = (self.now, &self.fleets);
-        let is_waiting = !state.machine.is_empty() || !state.commands.is_empty();
+        let is_waiting = !state.machine.is_empty()
+            || !state.commands.is_empty()
+            || !state.replica_commands.is_empty();
+        let has_work = state.machine.has_output() || state.machine.have_replicas_changed();
         let all = [
-            (state.needs_tick || state.machine.has_output()).then_some(now.mono),
+            (state.needs_tick || has_work).then_some(now.mono),
             state.machine.next_wakeup(now),
             Some(state.startup_ends).filter(|at| is_waiting && *at > now.mono),
             state.commands.values().map(lookups::MemberCommand::deadline).min(),
+            state.replica_commands.values().map(|command| command.deadline).min(),
+            state.silence.deadline(now.mono),
             self.contacts_deadline(),
         ];
         all.into_iter().flatten().min()
@@ -289,10 +317,16 @@ impl Context<'_, FleetState> {
             self.own().up.insert(peer, (id, seed));
             self.own().machine.handle_peer_up(peer, PeerInfo { seed, public, software });
         }
+        self.update_availability(peer);
         if seed {
             let listed_as = self.dialer.listed_as(peer);
             self.own().machine.set_listed_as(peer, listed_as);
         }
+    }
+
+    fn update_availability(&mut self, peer: NodeId) {
+        let (now, said) = (self.now, self.availability.of(peer).cloned().unwrap_or_default());
+        self.own().machine.set_availability(now, peer, said);
     }
 
     /// Sends a hello to the peers whose links are new.
@@ -337,6 +371,7 @@ impl Context<'_, FleetState> {
                 FleetsOutput::Record(record) => {
                     self.emit(Change::RecordFound { record, from: None })
                 }
+                FleetsOutput::Doubt(peer) => self.doubt(peer),
                 FleetsOutput::Found(request) => self.resume_command(request),
                 FleetsOutput::Roster(request, roster) if successors::is_own_request(request) => {
                     self.on_successors(roster)
@@ -363,7 +398,7 @@ impl Context<'_, FleetState> {
         let is_request = match &message {
             FleetMessage::About(
                 _,
-                Exchange::Find(..) | Exchange::List(..) | Exchange::Apply(_),
+                Exchange::Find(..) | Exchange::List(..) | Exchange::Tagged(..) | Exchange::Apply(_),
             ) => true,
             // A relay would otherwise probe all its members after each notice.
             FleetMessage::About(_, Exchange::Notices { notices, .. }) => {
@@ -371,10 +406,18 @@ impl Context<'_, FleetState> {
             }
             _ => false,
         };
+        let mut bytes = message.encode();
+        if bytes.len() > MESSAGE_BYTES_MAX - ENVELOPE_BYTES {
+            // A page of the largest memberships and records has no room for long lists of targets.
+            for listing in message.listings_mut() {
+                listing.presence.down = None;
+            }
+            bytes = message.encode();
+        }
         if is_request {
-            self.send_request(link, Message::Fleet(message.encode()));
+            self.send_request(link, Message::Fleet(bytes));
         } else {
-            self.send(link, Message::Fleet(message.encode()));
+            self.send(link, Message::Fleet(bytes));
         }
     }
 
@@ -441,7 +484,15 @@ fn is_routine(message: &FleetMessage) -> bool {
         FleetMessage::FleetHello(hello) => !hello.reply && hello.memberships.is_empty(),
         FleetMessage::About(_, Exchange::Notices { notices, .. }) => notices.is_empty(),
         FleetMessage::About(_, exchange) => {
-            matches!(exchange, Exchange::Find(..) | Exchange::List(..) | Exchange::Received(_))
+            matches!(
+                exchange,
+                Exchange::Find(..)
+                    | Exchange::List(..)
+                    | Exchange::Received(_)
+                    | Exchange::Tagged(..)
+                    | Exchange::Unwatch(_)
+                    | Exchange::Suspect(_)
+            )
         }
     }
 }

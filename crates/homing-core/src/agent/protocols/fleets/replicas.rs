@@ -1,22 +1,145 @@
-//! Answers which members can stand for a tag.
+//! Answers which members can stand for a tag, and says when the answer may have changed.
 
+use std::collections::BTreeMap;
+use std::mem::take;
 use std::time::Duration;
 
-use homing_base::Service;
-use homing_base::fleet::TagRef;
+use homing_base::fleet::{FleetId, Membership, TagRef};
+use homing_base::{Mono, Service};
 
 use super::FleetState;
-use crate::agent::context::Context;
-use crate::io::{Answer, RequestId};
+use super::lookups::awaits_seed;
+use crate::agent::context::{Context, Outcome};
+use crate::fleets::Status;
+use crate::fleets::limits::HANDOVER;
+use crate::io::{
+    Answer, Failure, FleetCause, FleetFailure, Output, Replica, ReplicaHealth, RequestId,
+};
+use crate::limits::COMMANDS_MAX;
+
+/// A request for the replicas of a tag.
+pub(super) struct ReplicaCommand {
+    tag: TagRef,
+    service: Option<Service>,
+    /// When it stops waiting for a seed's list, early enough to leave time to connect.
+    pub deadline: Mono,
+}
 
 impl Context<'_, FleetState> {
+    /// Queues the command for the tick that follows it.
     pub(crate) fn find_replicas(
         &mut self,
         request: RequestId,
-        _tag: TagRef,
-        _service: Option<Service>,
-        _timeout: Duration,
+        tag: TagRef,
+        service: Option<Service>,
+        timeout: Duration,
     ) {
-        self.finish(request, Ok(Answer::Replicas(Vec::new())));
+        if self.fleets.replica_commands.len() >= COMMANDS_MAX {
+            let limit = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
+            return self.finish(request, Err(limit));
+        }
+        let deadline = self.now.mono.after(HANDOVER.min(timeout / 2));
+        self.own().replica_commands.insert(request, ReplicaCommand { tag, service, deadline });
+    }
+
+    /// Reports changes before it answers, so that an answer is not taken for outdated.
+    pub(super) fn answer_replica_commands(&mut self) {
+        if self.own().machine.take_replicas_changed() {
+            self.output(Output::ReplicasChanged);
+        }
+        for (request, command) in take(&mut self.own().replica_commands) {
+            let outcome = match self.check_active().and_then(|()| self.watch(&command.tag)) {
+                Ok(false) if self.now.mono < command.deadline && self.is_active() => {
+                    self.own().replica_commands.insert(request, command);
+                    continue;
+                }
+                Ok(_) => self.list_replicas(&command),
+                Err(failure) => Err(failure),
+            };
+            self.finish(request, outcome);
+        }
+    }
+
+    /// Follows a tag in its fleets, and returns whether there is nothing more to wait for.
+    fn watch(&mut self, tag: &TagRef) -> Result<bool, Failure> {
+        let (now, awaits_seed) = (self.now, awaits_seed(self));
+        let machine = &mut self.own().machine;
+        let fleets: Vec<FleetId> = machine.ids(tag.fleet.as_ref()).collect();
+        // After a start with only the key, a seed may yet return the membership.
+        let mut is_ready = !fleets.is_empty() || !awaits_seed;
+        for id in fleets {
+            let has_policy = machine.ledger(id).is_some_and(|ledger| ledger.policy().is_some());
+            let is_listed = machine.watch_tag(now, id, &tag.tag)? && has_policy;
+            is_ready &= is_listed || !(awaits_seed || machine.expects_seed(now, id));
+        }
+        Ok(is_ready)
+    }
+
+    fn list_replicas(&self, ReplicaCommand { tag, service, .. }: &ReplicaCommand) -> Outcome {
+        let (now, machine) = (self.now, &self.fleets.machine);
+        if machine.ids(tag.fleet.as_ref()).next().is_none() {
+            return Err(match tag.fleet.clone() {
+                Some(fleet) => {
+                    Failure::Fleet(Box::new(FleetFailure { fleet, cause: FleetCause::Unknown }))
+                }
+                None => Failure::Invalid(format!(
+                    "{tag} means members of a fleet, and this agent is not in one"
+                )),
+            });
+        }
+        let (mut replicas, mut denial) = (BTreeMap::new(), None);
+        for id in machine.ids(tag.fleet.as_ref()) {
+            let has_relay = machine.expects_seed(now, id);
+            for (membership, status) in machine.replicas(now, id, &tag.tag) {
+                let (peer, service) = (membership.node_id(), service.as_ref());
+                let access = self.access(now, peer);
+                let verdict = match service {
+                    Some(service) => access.outgoing(service).check().map(drop),
+                    None => access.check_ping(),
+                };
+                if let Err(failure) = verdict {
+                    denial.get_or_insert(failure);
+                    continue;
+                }
+                let replica = || self.replica(membership, status, service, has_relay);
+                replicas.entry(peer).or_insert_with(replica);
+            }
+        }
+        match denial {
+            Some(failure) if replicas.is_empty() => Err(failure),
+            _ => Ok(Answer::Replicas(replicas.into_values().collect())),
+        }
+    }
+
+    fn replica(
+        &self,
+        membership: &Membership,
+        status: &Status,
+        service: Option<&Service>,
+        has_relay: bool,
+    ) -> Replica {
+        let peer = membership.node_id();
+        let record = self.newest_record(peer);
+        let can_be_found = has_relay
+            || self.connections.links.is_connected(peer)
+            || record.is_some_and(|record| record.check_lifetime(self.now).is_ok());
+        let health = if !status.running || !can_be_found || self.fleets.silence.is_in_doubt(peer) {
+            ReplicaHealth::Offline
+        } else if status.availability.draining {
+            ReplicaHealth::Draining
+        } else if service.is_some_and(|service| status.availability.down.contains(service)) {
+            ReplicaHealth::TargetDown
+        } else {
+            ReplicaHealth::Ready
+        };
+        let is_listed = |service: &Service| record.is_some_and(|it| it.services.contains(service));
+        let link = self.connections.main_link(peer).filter(|link| link.is_confirmed());
+        Replica {
+            peer,
+            name: membership.name.clone(),
+            health,
+            lists_service: service.is_none_or(is_listed),
+            link: link.map(|link| link.id),
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of fleets, with a relay that is not a member.
 
 mod access;
+mod failover;
 mod handshakes;
 mod idle;
 mod lifecycle;
@@ -9,6 +10,7 @@ mod messages;
 mod names;
 mod peering;
 mod relays;
+mod replicas;
 mod years;
 
 use homing_base::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};
@@ -132,6 +134,20 @@ impl Fleet {
         let severs =
             |output: &Output| matches!(output, Output::Sever { peer } if *peer == id(other));
         self.world.log.iter().any(|(who, output)| *who == n && severs(output))
+    }
+
+    fn set_draining(&mut self, n: u8, draining: bool) {
+        self.world.command(n, Command::SetDraining(draining)).unwrap();
+        self.world.run_for(millis(100));
+    }
+
+    /// Restarts the relay's node.
+    fn restart_relay(&mut self) {
+        self.runs += 1;
+        let run = self.runs.into();
+        self.world.kill(9);
+        self.world
+            .start(9, Settings { public: true, main: instance(9, run, 1), ..relayed(9, run) });
     }
 
     fn roster(&mut self, n: u8) -> Vec<RosterEntry> {

@@ -7,8 +7,8 @@ use crate::fleets::wire::{Exchange, FleetMessage, Listing};
 use crate::message::Message;
 
 const FIRST: u8 = 9;
-const SECOND: u8 = 10;
-const THIRD: u8 = 11;
+pub(super) const SECOND: u8 = 10;
+pub(super) const THIRD: u8 = 11;
 /// A member on the second relay.
 const FAR: u8 = 20;
 
@@ -26,19 +26,19 @@ fn start_at(fleet: &mut Fleet, n: u8, name: &str, at: u8) {
     fleet.world.start(n, Settings { name, relays, ..member(n, fleet.runs.into()) });
 }
 
-fn add_at(fleet: &mut Fleet, n: u8, name: &str, at: u8, token: &Token) {
+pub(super) fn add_at(fleet: &mut Fleet, n: u8, name: &str, at: u8, token: &Token) {
     start_at(fleet, n, name, at);
     fleet.join(n, token).unwrap();
     fleet.world.run_for(millis(1_200));
 }
 
-fn add_seed(fleet: &mut Fleet, n: u8, seed: u8) {
+pub(super) fn add_seed(fleet: &mut Fleet, n: u8, seed: u8) {
     let hint = PeerHint::At { peer: None, direct: vec![addr(seed)] };
     fleet.world.command(n, Command::AddPeer(hint)).unwrap();
 }
 
 /// Starts three linked relays, with `far` on the second. Returns the tokens of `db` and `worker`.
-fn three_relays() -> (Fleet, Token, Token) {
+pub(super) fn three_relays() -> (Fleet, Token, Token) {
     let (mut fleet, db, worker) = Fleet::new(member);
     start_carrier(&mut fleet, SECOND, &[FIRST]);
     start_carrier(&mut fleet, THIRD, &[FIRST, SECOND]);
