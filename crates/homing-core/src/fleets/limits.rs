@@ -46,7 +46,7 @@ pub const CHANGES_QUEUED_MAX: usize = 2 * REPLICAS_MAX;
 /// How long a dial or a probe may go unanswered before the relay is asked to probe the member.
 pub const SUSPECT_AFTER: Duration = Duration::from_millis(300);
 /// Time for a member in doubt to answer a probe, before it counts as stopped. Its link has longer.
-pub const DOUBT_TIMEOUT: Duration = Duration::from_millis(700);
+pub const DOUBT_TIMEOUT: Duration = Duration::from_millis(600);
 /// Interval at which a member in doubt is checked for an answer.
 pub const DOUBT_POLL: Duration = Duration::from_millis(100);
 /// How long a member is dialled before it counts as stopped, if no relay can tell.
