@@ -129,6 +129,8 @@ pub const EPHEMERAL_RECORD_LIFETIME: Duration = Duration::from_secs(20 * 60);
 pub const CLOCK_BACK_MAX: Duration = Duration::from_secs(60);
 /// A higher sequence of this identity seen this early in a run is attributed to an earlier run.
 pub const ADOPT_WINDOW: Duration = Duration::from_secs(15);
+/// How far a successor's clock may be ahead for its record to count as signed during this run.
+pub const SUCCESSOR_SKEW_MAX: Duration = Duration::from_millis(250);
 /// How many times a run may override a higher sequence of its own identity.
 pub const ADOPTIONS_MAX: u8 = 2;
 /// Minimum interval between clock skew events.

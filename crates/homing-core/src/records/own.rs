@@ -3,8 +3,9 @@
 //! ```text
 //! facts, settings ──► wanted content ──differs, half its life gone, clock set back──► sign (seq+1)
 //! a higher sequence of this identity from elsewhere:
-//!    first 15 s of the run, at most twice ──► outbid it   (clock set back, store lost)
-//!    otherwise                            ──► superseded, until that instance stops
+//!    signed during this run by a new instance ──► superseded
+//!    first 15 s of the run, at most twice     ──► outbid it   (clock set back, store lost)
+//!    otherwise                                ──► superseded, until that instance stops
 //! ```
 //! `sequence = max(previous + 1, unix ms)`. The trust floor only rises.
 
@@ -14,11 +15,14 @@ use homing_base::cbor::CborError;
 use homing_base::fleet::Membership;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORD_LIFETIME_MAX, RELAYS_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
-use homing_base::{AgentRecord, IdentityKey, Mono, Now, Record, RecordError, Seq, Service, Wall};
+use homing_base::{
+    AgentRecord, IdentityKey, InstanceId, Mono, Now, Record, RecordError, Seq, Service, Wall,
+};
 
 use crate::io::{EndpointFacts, Settings};
 use crate::limits::{
     ADOPT_WINDOW, ADOPTIONS_MAX, CLOCK_BACK_MAX, EPHEMERAL_RECORD_LIFETIME, PUBLISH_INTERVAL,
+    SUCCESSOR_SKEW_MAX,
 };
 
 /// The state of this agent's own record.
@@ -48,6 +52,8 @@ pub(crate) struct OwnRecord {
     pub attestation: Option<[u8; 32]>,
     started: Mono,
     published: Option<Mono>,
+    /// The instance that ran before this one, which may still be signing records.
+    pub replaced: Option<InstanceId>,
     adoptions: u8,
     superseded: Option<Record>,
     superseded_at: Mono,
@@ -88,6 +94,7 @@ impl OwnRecord {
             started: now.mono,
             published: None,
             adoptions: 0,
+            replaced: stored.map(|record| record.instance),
             superseded: None,
             superseded_at: now.mono,
             resumed_step: None,
@@ -149,7 +156,11 @@ impl OwnRecord {
         if self.superseded.as_ref().unwrap_or(own).precedence(seen).is_ge() {
             return OwnRecordOutcome::Old;
         }
-        let early = now.mono.since(self.started) < ADOPT_WINDOW;
+        let age = now.mono.since(self.started);
+        let is_later_run = self.replaced != Some(seen.instance)
+            && now.wall.since(seen.issued) < age
+            && seen.issued <= now.wall.after(SUCCESSOR_SKEW_MAX);
+        let early = age < ADOPT_WINDOW && !is_later_run;
         if self.superseded.is_none() && early && self.adoptions < ADOPTIONS_MAX {
             self.adoptions += 1;
             self.previous = self.previous.max(seen.sequence);

@@ -162,6 +162,12 @@ fn a_higher_sequence_is_outbid_early_and_obeyed_late() {
     let late = at(ADOPT_WINDOW.as_secs());
     assert_eq!(own.on_seen(late, &higher, &settings), OwnRecordOutcome::Superseded);
     assert_eq!(own.on_seen(late, &higher, &settings), OwnRecordOutcome::Old);
+    let successor = record(1, WALL * 2, at(2).wall, None);
+    assert_eq!(fresh().on_seen(at(2), &successor, &settings), OwnRecordOutcome::Superseded);
+    assert_eq!(fresh().on_seen(at(1), &successor, &settings), OwnRecordOutcome::Outbid);
+    let mut own = fresh();
+    own.replaced = Some(successor.instance);
+    assert_eq!(own.on_seen(at(2), &successor, &settings), OwnRecordOutcome::Outbid);
     let lower = record(1, 5, Wall(WALL), None);
     assert_eq!(fresh().on_seen(at(1), &lower, &settings), OwnRecordOutcome::Old);
 }

@@ -196,6 +196,7 @@ impl Context<'_, Instance> {
         {
             self.own().earlier_sequence = seen.sequence;
             self.own().predecessor = Some(seen.clone());
+            self.own().own.replaced = Some(seen.instance);
         }
     }
 

@@ -87,7 +87,7 @@ fn reclaim(
     how: Reclaim,
     place: Place,
 ) -> Result<String> {
-    story.move_on_to(day, how == Reclaim::Takeover)?;
+    story.move_on_to(day)?;
     let mut next = story.next_instance(place)?;
     let traffic = Traffic::start(&story.peers, day);
     traffic.until_answered_by(story.current().server.name())?;

@@ -32,9 +32,6 @@ const BOOT: [&str; 7] = [
     "mcp=http://127.0.0.1:8080/mcp",
 ];
 
-/// A daemon contests a takeover in its first 15 s. Each step of the clock adds 0.9 s to its age.
-const STEPS_BEFORE_TAKEOVER: usize = 17;
-
 /// One of the worker's hosts.
 pub(super) struct Instance {
     pub(super) server: Server,
@@ -113,18 +110,14 @@ impl Story {
     }
 
     /// Moves the clock, and waits until the fleet has renewed what expired in the jump.
-    pub(super) fn move_on_to(&mut self, day: usize, is_before_takeover: bool) -> Result<()> {
-        let steps = if is_before_takeover { STEPS_BEFORE_TAKEOVER } else { 1 };
-        for _ in 0..steps {
-            self.clock.step_to(day.try_into()?);
-            wake(self.relay.home());
-            let members = [&self.admin.agent, self.current().agent()];
-            for agent in members.into_iter().chain(self.peers.iter().map(Caller::agent)) {
-                wake(agent.home());
-            }
-            self.until_all_reach(self.current())?;
+    pub(super) fn move_on_to(&mut self, day: usize) -> Result<()> {
+        self.clock.step_to(day.try_into()?);
+        wake(self.relay.home());
+        let members = [&self.admin.agent, self.current().agent()];
+        for agent in members.into_iter().chain(self.peers.iter().map(Caller::agent)) {
+            wake(agent.home());
         }
-        Ok(())
+        self.until_all_reach(self.current())
     }
 
     pub(super) fn until_all_reach(&self, instance: &Instance) -> Result<()> {
