@@ -58,6 +58,8 @@ pub(crate) enum Change {
     PeerChanged(NodeId),
     /// This agent or a linked peer began or ceased to drain, or to have a target down.
     AvailabilityChanged(NodeId),
+    /// A seed has reported that a member drained, and stopped this long ago.
+    StopReported { peer: NodeId, ago: std::time::Duration },
     /// A message that expects an answer was sent to the peer.
     RequestSent(NodeId),
     /// A link carried a message that its protocol could not read.

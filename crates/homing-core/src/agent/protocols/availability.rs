@@ -2,6 +2,7 @@
 //! of them, so that callers know when a successor is worth waiting for.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use homing_base::limits::SERVICES_MAX;
 use homing_base::{InstanceId, Mono, Name, NodeId, Now, Service};
@@ -22,7 +23,7 @@ pub(crate) struct AvailabilityState {
     own: AvailabilityMessage,
     /// Only peers that have a link, and have said something.
     peers: BTreeMap<NodeId, (InstanceId, AvailabilityMessage)>,
-    /// Related peers that have drained and gone, oldest first.
+    /// Peers that have drained and gone, oldest first: related ones, or any for a public node.
     drained: VecDeque<Drained>,
 }
 
@@ -41,6 +42,11 @@ impl AvailabilityState {
 
     pub(crate) fn is_draining(&self) -> bool {
         self.own.availability.draining
+    }
+
+    /// Returns whether a peer has drained and stopped so recently that its successor is awaited.
+    pub(crate) fn has_just_drained(&self, now: Mono, peer: NodeId) -> bool {
+        self.drained.iter().any(|gone| gone.peer == peer && gone.until > now)
     }
 
     /// Returns what this agent or a linked peer has last said. `None` means that it takes all calls,
@@ -78,8 +84,10 @@ impl Part for Context<'_, AvailabilityState> {
                 self.tell(*link)
             }
             Change::LinkDown { peer, was_last: true, .. } => self.forget(*peer),
-            Change::AvailabilityChanged(peer) => {
-                tracing::debug!(peer = %peer.fmt_short(), now = ?self.availability.of(*peer), "availability");
+            Change::StopReported { peer, ago }
+                if !self.availability.has_just_drained(self.now.mono, *peer) =>
+            {
+                self.await_successor(*peer, SUCCESSOR_WAIT.saturating_sub(*ago))
             }
             Change::PeerMoved(record) => {
                 let (peer, settled) = (record.node_id(), self.now.mono.after(SUCCESSOR_SETTLING));
@@ -155,13 +163,19 @@ impl Context<'_, AvailabilityState> {
 
     fn forget(&mut self, peer: NodeId) {
         let Some((_, said)) = self.own().peers.remove(&peer) else { return };
-        if said.availability.draining && self.is_related(peer) {
+        if said.availability.draining {
+            self.await_successor(peer, SUCCESSOR_WAIT);
+        }
+        self.emit(Change::AvailabilityChanged(peer));
+    }
+
+    fn await_successor(&mut self, peer: NodeId, wait: Duration) {
+        if self.settings.public || self.is_related(peer) {
             let (now, name) = (self.now.mono, naming::claimed_name(self, peer).cloned());
             let drained = &mut self.own().drained;
             drained.retain(|gone| gone.until > now && gone.peer != peer);
             drained.truncate(DRAINED_MAX - 1);
-            drained.push_back(Drained { peer, name, until: now.after(SUCCESSOR_WAIT) });
+            drained.push_back(Drained { peer, name, until: now.after(wait) });
         }
-        self.emit(Change::AvailabilityChanged(peer));
     }
 }

@@ -23,7 +23,7 @@ use crate::agent::context::{Context, Part};
 use crate::agent::state::Setup;
 use crate::audit::entry::{Fact, FleetFact};
 use crate::fleets::limits::{MEMBERS_CACHED_MAX, STARTUP};
-use crate::fleets::wire::{Exchange, FleetMessage};
+use crate::fleets::wire::{Exchange, FleetMessage, Listing};
 use crate::fleets::{Fleets, FleetsOutput, Interest, PeerInfo};
 use crate::io::{
     Answer, Batch, Event, Failure, FleetChange, FleetCommand, FleetEvent, LinkId, RequestId, Write,
@@ -224,6 +224,9 @@ impl Protocol for Context<'_, FleetState> {
         if !self.settings.public || is_new || is_seed || !is_routine(&message) {
             self.own().needs_tick = true;
         }
+        if is_seed {
+            self.note_planned_stops(message.listings_mut());
+        }
         self.own().machine.handle_message(now, peer, message);
         if is_hello {
             self.review_soon(peer);
@@ -389,10 +392,25 @@ impl Context<'_, FleetState> {
         self.persist(batch);
     }
 
+    /// Lets a caller that had no link to a draining member wait for its successor too.
+    fn note_planned_stops(&mut self, listings: &[Listing]) {
+        for Listing { member, presence, .. } in listings {
+            if !presence.online && presence.draining == Some(true) {
+                let ago = presence.last_seen.map(|at| self.now.wall.since(at)).unwrap_or_default();
+                self.emit(Change::StopReported { peer: *member, ago });
+            }
+        }
+    }
+
     fn send_message(&mut self, to: NodeId, mut message: FleetMessage) {
         for listing in message.listings_mut() {
             listing.record =
                 self.newest_record(listing.member).map(|record| record.bytes().to_vec().into());
+            if !listing.presence.online
+                && self.availability.has_just_drained(self.now.mono, listing.member)
+            {
+                listing.presence.draining = Some(true);
+            }
         }
         let Some(&(link, _)) = self.fleets.up.get(&to) else { return };
         let is_request = match &message {

@@ -67,6 +67,22 @@ fn a_name_passes_on_when_its_holder_is_killed_and_returns_with_it() {
 }
 
 #[test]
+fn a_caller_without_a_link_learns_from_the_relay_that_a_stop_was_planned() {
+    for (is_planned, delay, expected) in [(true, 1, true), (true, 11, false), (false, 1, false)] {
+        let (mut fleet, ..) = Fleet::new(member);
+        fleet.set_policy(BY_NAME);
+        fleet.world.command(DB, Command::SetDraining(is_planned)).unwrap();
+        fleet.world.run_for(millis(100));
+        fleet.world.command(DB, Command::Stop).unwrap();
+        fleet.world.run_for(secs(delay));
+        let ping = Command::Ping { peer: name("postgres"), timeout: secs(1) };
+        assert!(fleet.world.command(WORKER, ping).is_err());
+        let now = fleet.world.clock(WORKER);
+        assert_eq!(fleet.world.agent(WORKER).expects_successor(now, &name("postgres")), expected);
+    }
+}
+
+#[test]
 fn the_newest_keeps_a_name_that_no_running_member_claims() {
     let mut fleet = Fleet::with_twins();
     fleet.world.kill(TWIN);
