@@ -217,6 +217,7 @@ impl From<FleetMembers> for FullFleetMembers {
             confirmation: None,
             confirmer: None,
             inviter: None,
+            draining: false,
         };
         Self { schema, fleet, members: members.into_iter().map(full).collect(), complete: false }
     }
@@ -243,6 +244,9 @@ pub struct FullFleetMember {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub inviter: Option<PublicKey>,
+    /// Whether it is online but takes no new calls.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub draining: bool,
 }
 
 impl std::ops::Deref for FullFleetMember {

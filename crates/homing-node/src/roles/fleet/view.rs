@@ -66,6 +66,7 @@ pub(crate) fn member(
         confirmation: held.or(confirmation).map(roster::encode_id),
         confirmer: held.map(|_| notice.signer()),
         inviter: notice.inviter(),
+        draining: entry.presence.online && entry.presence.draining == Some(true),
     }
 }
 

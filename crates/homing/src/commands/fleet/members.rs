@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_api::HOMING;
 use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers};
-use homing_api::fleets::{FleetMember, Membership};
+use homing_api::fleets::Membership;
 use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
 use homing_base::fleet::limits::NEVER;
@@ -89,7 +89,10 @@ pub(super) fn duration(membership: &Membership, confirmed: Option<bool>) -> Stri
     }
 }
 
-fn state(member: &FleetMember) -> &'static str {
+fn state(member: &FullFleetMember) -> &'static str {
+    if member.draining {
+        return "draining";
+    }
     let presence = Presence::of(member.path.as_ref(), member.online, TrustState::Mutual);
     if member.is_self { "this agent" } else { words::presence(presence) }
 }
