@@ -2,6 +2,7 @@
 
 mod errors;
 mod help;
+mod help_pages;
 mod lab;
 mod options;
 mod secrets;
