@@ -1,4 +1,4 @@
-//! Checks every `homing ...` command that a message in the source suggests against the real parser.
+//! Checks every `homing ...` command that a message suggests or a guide prints against the parser.
 
 use std::path::{Path, PathBuf};
 
@@ -18,6 +18,33 @@ fn every_suggested_command_parses() {
             checked += 1;
             if let Err(why) = check(&mut parser, &line, is_hint) {
                 wrong.push(format!("{file}: {line}: {why}"));
+            }
+        }
+    }
+    assert!(checked > 200, "only {checked} commands found");
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// Covers the blocks that `tests/flow/guides.rs` cannot run.
+#[test]
+fn every_command_in_a_guide_parses() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let guides = std::fs::read_dir(root.join("docs/guides")).unwrap();
+    let (mut parser, mut checked, mut wrong) = (command(), 0, Vec::new());
+    parser.build();
+    for file in guides.map(|entry| entry.unwrap().path()).chain([root.join("README.md")]) {
+        let page = std::fs::read_to_string(&file).unwrap().replace("\\\n", "");
+        for block in page.split("```").skip(1).step_by(2) {
+            let lines = block.lines().filter_map(|line| match block.lines().next() {
+                Some("sh") => Some(line),
+                Some("console") => Some(line.split_once("$ ")?.1),
+                _ => None,
+            });
+            for line in lines.flat_map(shell_commands) {
+                checked += 1;
+                if let Err(why) = check(&mut parser, &line, true) {
+                    wrong.push(format!("{}: {line}: {why}", file.display()));
+                }
             }
         }
     }
@@ -116,6 +143,21 @@ fn commands(text: &str) -> Vec<String> {
     // Signature domains end in a version, and completion scripts pass the program's name to a shell.
     let is_other = |line: &str| line.ends_with(" v1") || line.contains("__fish");
     starts.map(command).filter(|line| !is_other(line)).collect()
+}
+
+/// Extracts the commands in a line of shell, with `X` in place of each text in double quotes.
+fn shell_commands(line: &str) -> Vec<String> {
+    let line =
+        line.split(" # ").next().unwrap().replace("; homing", " && homing").replace("%h", "X");
+    let before = ["$(", "='", "' ", "&& ", "-- ", "sudo ", "exec worker "];
+    let starts = line.match_indices("homing ").map(|(at, _)| at);
+    let starts = starts.filter(|at| *at == 0 || before.iter().any(|b| line[..*at].ends_with(b)));
+    let command = |at: usize| {
+        let text = line[at..].split('"').step_by(2).collect::<Vec<_>>().join("X");
+        let end = if line[..at].ends_with('\'') { '\'' } else { ')' };
+        text.split(end).next().unwrap().trim_end_matches('&').to_owned()
+    };
+    starts.map(command).collect()
 }
 
 struct Literal {

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use crate::flow::python::{self, Program, python, script};
 use crate::support::{Finished, Home, agent, converse_with, establish_trust, finished, relay};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/mcp.md");
 const REVISIONS: [(&str, &str); 2] = [("auto", "2026-07-28"), ("legacy", "2025-11-25")];
 
 /// Builds the SDK client command, which starts `homing` with `args` as its stdio server.
@@ -398,48 +397,4 @@ fn an_entry_is_merged_into_a_clients_file_once_and_nothing_else_changes() {
     home.json(&["mcp", "install", "fd3a::1", "--write", "--file", fresh.to_str().unwrap()]);
     let made: Value = serde_json::from_slice(&std::fs::read(&fresh).unwrap()).unwrap();
     assert!(made["mcpServers"]["fd3a--1"].is_object(), "{made}");
-}
-
-#[test]
-fn the_quick_start_in_the_docs_produces_a_working_client() {
-    let Some(python) = python() else { return python::skip("the page's five minutes") };
-    let (_relay, url) = relay();
-    let homes = [("agent-b", Home::new()), ("my-agent", Home::new())];
-    for (_, home) in &homes {
-        let config = format!("listen = \"127.0.0.1:0\"\nrelays = [\"{url}\"]\n");
-        std::fs::write(home.path("config.toml"), config).unwrap();
-    }
-    std::fs::copy(script("mcp_server.py"), homes[0].1.path("server.py")).unwrap();
-    let page = std::fs::read_to_string(PAGE).unwrap();
-    let lines = page.lines().filter_map(|line| line.split_once("$ homing "));
-    let commands: Vec<_> = lines.filter(|(host, _)| !host.is_empty()).collect();
-    assert_eq!(commands.len(), 6, "the page promises six commands: {commands:?}");
-    let programs =
-        [python.parent().unwrap(), Path::new(env!("CARGO_BIN_EXE_homing")).parent().unwrap()];
-    let path = programs.map(|p| p.display().to_string()).join(":");
-    for (host, command) in commands {
-        let home = &homes.iter().find(|(name, _)| *name == host.trim()).unwrap().1;
-        until(&format!("{host}: homing {command}"), || {
-            let mut shell = Command::new("sh");
-            shell
-                .args(["-c", &format!("homing {command}")])
-                .current_dir(home.dir())
-                .stdin(Stdio::null());
-            shell
-                .env("HOMING_HOME", home.dir())
-                .env("HOME", home.dir())
-                .env_remove("XDG_CONFIG_HOME");
-            shell.env("PATH", format!("{path}:{}", std::env::var("PATH").unwrap_or_default()));
-            let done = finished(shell.output().unwrap());
-            if done.code == 0 { Ok(()) } else { Err(done) }
-        });
-    }
-    let entry: Value =
-        serde_json::from_slice(&std::fs::read(homes[1].1.path(".cursor/mcp.json")).unwrap())
-            .unwrap();
-    let args = &entry["mcpServers"]["agent-b"]["args"];
-    let args: Vec<_> = args.as_array().unwrap().iter().map(|a| a.as_str().unwrap()).collect();
-    let answers =
-        ask(&homes[1].1, "auto", &json!([call("add", json!({ "a": 20, "b": 22 }))]), &args);
-    assert_eq!(answers[0]["structuredContent"]["result"], 42);
 }

@@ -21,6 +21,7 @@ mod fleet;
 mod forward;
 mod gateway;
 mod gossip;
+mod guides;
 mod history;
 mod homes;
 mod keys;

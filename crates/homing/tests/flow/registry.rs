@@ -1,14 +1,8 @@
-//! Tests the registry tutorial and `homing find`.
+//! Tests `homing find` against a registry.
 
 use std::io::{Read, Write};
-use std::path::Path;
-use std::process::Command;
 
-use homing_testing::skip;
-
-use crate::support::{self, Home};
-
-const TUTORIAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/registry.md");
+use crate::support::Home;
 
 /// Starts a loopback registry and returns its home and URL.
 fn registry() -> (Home, String) {
@@ -17,36 +11,6 @@ fn registry() -> (Home, String) {
     let info = home.until_ok(&["info"]);
     let url = info["serving_registry"]["url"].as_str().unwrap().to_owned();
     (home, url)
-}
-
-/// Concatenates the tutorial's `sh` blocks.
-fn script() -> String {
-    let page = std::fs::read_to_string(TUTORIAL).unwrap();
-    let blocks = page.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap());
-    std::iter::once("set -eu\n").chain(blocks).collect()
-}
-
-#[test]
-fn the_tutorial_commands_work_as_written() {
-    if Command::new("curl").arg("--version").output().is_err() {
-        return skip("the registry's tutorial", "`curl` is missing");
-    }
-    let (_home, url) = registry();
-    let folder = tempfile::tempdir().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_homing")).parent().unwrap().display().to_string();
-    let path = std::env::var("PATH").unwrap_or_default();
-    let done = Command::new("sh")
-        .args(["-c", &script()])
-        .current_dir(folder.path())
-        .env("REGISTRY", url)
-        .env("PATH", format!("{program}:{path}"))
-        .output()
-        .unwrap();
-    let done = support::finished(done);
-    assert_eq!(done.code, 0, "{done:?}");
-    for said in ["\"status\":\"active\"", "\"status\":\"withdrawn\"", "weather", "410"] {
-        assert!(done.stdout.contains(said), "{said} is not in {done:?}");
-    }
 }
 
 #[test]

@@ -15,7 +15,6 @@ mod policy;
 mod relays;
 mod removals;
 mod scale;
-mod spot_guide;
 mod tags;
 mod token_files;
 mod tokens;
