@@ -120,7 +120,7 @@ const (
 type DeliveryState string
 
 const (
-	// The recipient is offline.
+	// The recipient is offline or draining.
 	DeliveryStateWaiting DeliveryState = "waiting"
 	// The message was sent but is not yet acknowledged.
 	DeliveryStateSending DeliveryState = "sending"

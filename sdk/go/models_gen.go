@@ -262,6 +262,14 @@ type AuditEntry struct {
 	Fact map[string]any `json:"fact"`
 }
 
+// AuditHistory is the proof of every place where an agent has lived.
+type AuditHistory struct {
+	// The text of a file for homing verify.
+	Bundle string `json:"bundle"`
+	// The keepers and copies that could not be read, with the reasons.
+	Problems []string `json:"problems"`
+}
+
 // AuditLog is one page of the audit log.
 type AuditLog struct {
 	// The matching entries. A page can be empty although more pages follow.
@@ -643,6 +651,30 @@ type Done struct {
 	Changed bool `json:"changed"`
 }
 
+// DrainRequest is the body of POST /v1/drain.
+type DrainRequest struct {
+	// How long to wait for running requests, at most 600,000 ms; defaults to drain.grace.
+	GraceMs uint64 `json:"grace_ms,omitzero"`
+	// Whether to take new streams again instead of draining.
+	Cancel bool `json:"cancel,omitzero"`
+	// Whether to stop the daemon afterwards, which cuts the requests that are still running.
+	Stop bool `json:"stop,omitzero"`
+}
+
+// DrainStatus is the response to GET /v1/drain and POST /v1/drain.
+type DrainStatus struct {
+	// Whether the agent refuses new streams to its services.
+	Draining bool `json:"draining"`
+	// Whether the request changed anything.
+	Changed bool `json:"changed"`
+	// The requests that are still running.
+	Running uint64 `json:"running"`
+	// The requests that were cut when the daemon stopped.
+	Cut uint64 `json:"cut"`
+	// The configured grace period, drain.grace.
+	GraceMs uint64 `json:"grace_ms"`
+}
+
 // Event is a change that a user or operator would notice.
 type Event struct {
 	// When the event occurred.
@@ -935,6 +967,8 @@ type FleetMember struct {
 	Confirmer string `json:"confirmer,omitzero"`
 	// The key that signed its invitation, if known. Revoking that delegate ends the membership.
 	Inviter string `json:"inviter,omitzero"`
+	// Whether it is online but takes no new calls.
+	Draining bool `json:"draining,omitzero"`
 }
 
 // FleetMembers is the response to GET /v1/fleets/members.
@@ -991,6 +1025,28 @@ type FleetRemoval struct {
 	NodeID string `json:"node_id"`
 	// When it was removed.
 	At time.Time `json:"at"`
+}
+
+// FleetService is a service, and the members of one fleet that offer it.
+type FleetService struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The service's name.
+	Service string `json:"service"`
+	// Every tag that one of the replicas has.
+	Tags []string `json:"tags"`
+	// The number of replicas that can take a call.
+	Ready int `json:"ready"`
+	// The members that offer it, by name.
+	Replicas []ServiceReplica `json:"replicas"`
+}
+
+// FleetServices is the response to GET /v1/fleets/services.
+type FleetServices struct {
+	// The services that members list in their records, by fleet and name.
+	Services []FleetService `json:"services"`
+	// Whether other nodes answered for the whole list of members.
+	Complete bool `json:"complete"`
 }
 
 // FleetStanding: How this agent's fleets bear on trust with a peer.
@@ -1544,7 +1600,7 @@ type OutboxMessage struct {
 	// The delivery state of a message.
 	State DeliveryState `json:"state"`
 	// inbox_full, not_trusted, scope_denied, too_large, file_changed, file_corrupt, gave_up,
-	// expired or cancelled.
+	// expired, cancelled or draining.
 	Why string `json:"why,omitzero"`
 	// The type of the body; unknown once the message has left the outbox.
 	Kind BodyKind `json:"kind,omitzero"`
@@ -2122,7 +2178,7 @@ type RevokeInvitation struct {
 // SendRequest is the request body of POST /v1/messages; exactly one of text, json and file
 // must be set.
 type SendRequest struct {
-	// The recipient's name, address or node ID.
+	// The recipient's name, address or node ID, or tag:TAG for one member with that tag.
 	Peer string `json:"peer,omitzero"`
 	// A text body, at most 32 KiB.
 	Text string `json:"text,omitzero"`
@@ -2138,7 +2194,7 @@ type SendRequest struct {
 type Sent struct {
 	// The message's ID.
 	ID string `json:"id"`
-	// The message's recipient.
+	// The message's recipient. For a tag, another member gets it if this one is away or draining.
 	To PeerSummary `json:"to"`
 }
 
@@ -2174,6 +2230,20 @@ type ServedRelay struct {
 	Clients uint64 `json:"clients"`
 	// The node IDs that may use the relay; empty allows all.
 	Allowed []string `json:"allowed"`
+}
+
+// ServiceReplica is a member that offers a service.
+type ServiceReplica struct {
+	// The member's node ID.
+	NodeID string `json:"node_id"`
+	// The name in its membership, which other members may share.
+	Name string `json:"name,omitzero"`
+	// Its tags.
+	Tags []string `json:"tags"`
+	// ready, target_down, draining or offline.
+	Health string `json:"health"`
+	// Whether it is this agent.
+	IsSelf bool `json:"is_self"`
 }
 
 // ServiceRequirement is the request body of POST /v1/attestation/services, and an entry of

@@ -25,6 +25,7 @@ __all__ = [
     "AuditConsistency",
     "AuditCosignature",
     "AuditEntry",
+    "AuditHistory",
     "AuditLog",
     "AuditProof",
     "BodyKind",
@@ -54,6 +55,7 @@ __all__ = [
     "DhtValue",
     "Doctor",
     "Done",
+    "DrainStatus",
     "Event",
     "Exposed",
     "ExtendedInvitation",
@@ -72,6 +74,8 @@ __all__ = [
     "FleetRelay",
     "FleetRelays",
     "FleetRemoval",
+    "FleetService",
+    "FleetServices",
     "FleetStanding",
     "FollowReady",
     "Found",
@@ -138,6 +142,7 @@ __all__ = [
     "ServedGateway",
     "ServedRegistry",
     "ServedRelay",
+    "ServiceReplica",
     "ServiceRequirement",
     "ServiceView",
     "Services",
@@ -576,6 +581,17 @@ class AuditEntry(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class AuditHistory(Model):
+    """The proof of every place where an agent has lived."""
+
+    schema = "homing.audit_history_bundle/v1"
+    bundle: str
+    """The text of a file for `homing verify`."""
+    problems: list[str]
+    """The keepers and copies that could not be read, with the reasons."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class AuditLog(Model):
     """One page of the audit log."""
 
@@ -972,6 +988,23 @@ class Done(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class DrainStatus(Model):
+    """The response to `GET /v1/drain` and `POST /v1/drain`."""
+
+    schema = "homing.drain/v1"
+    draining: bool
+    """Whether the agent refuses new streams to its services."""
+    changed: bool
+    """Whether the request changed anything."""
+    running: int
+    """The requests that are still running."""
+    cut: int
+    """The requests that were cut when the daemon stopped."""
+    grace_ms: int
+    """The configured grace period, `drain.grace`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Event(Model):
     """A change that a user or operator would notice."""
 
@@ -1245,6 +1278,8 @@ class FleetMember(Model):
     inviter: str | None = None
     """The key that signed its invitation, if known. Revoking that delegate ends the
     membership."""
+    draining: bool = False
+    """Whether it is online but takes no new calls."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1314,6 +1349,33 @@ class FleetRemoval(Model):
     """The former member."""
     at: datetime
     """When it was removed."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetService(Model):
+    """A service, and the members of one fleet that offer it."""
+
+    fleet: str
+    """The fleet's name."""
+    service: str
+    """The service's name."""
+    tags: list[str]
+    """Every tag that one of the replicas has."""
+    ready: int
+    """The number of replicas that can take a call."""
+    replicas: list[ServiceReplica]
+    """The members that offer it, by name."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetServices(Model):
+    """The response to `GET /v1/fleets/services`."""
+
+    schema = "homing.fleet_services/v1"
+    services: list[FleetService]
+    """The services that members list in their records, by fleet and name."""
+    complete: bool
+    """Whether other nodes answered for the whole list of members."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1834,7 +1896,7 @@ class OutboxMessage(Model):
     """The delivery state of a message."""
     why: str | None = None
     """`inbox_full`, `not_trusted`, `scope_denied`, `too_large`, `file_changed`,
-    `file_corrupt`, `gave_up`, `expired` or `cancelled`."""
+    `file_corrupt`, `gave_up`, `expired`, `cancelled` or `draining`."""
     kind: BodyKind | None = None
     """The type of the body; unknown once the message has left the outbox."""
     topic: str | None = None
@@ -2370,7 +2432,8 @@ class Sent(Model):
     id: str
     """The message's ID."""
     to: PeerSummary
-    """The message's recipient."""
+    """The message's recipient. For a tag, another member gets it if this one is away or
+    draining."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2411,6 +2474,22 @@ class ServedRelay(Model):
     """Connected clients."""
     allowed: list[str]
     """The node IDs that may use the relay; empty allows all."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ServiceReplica(Model):
+    """A member that offers a service."""
+
+    node_id: str
+    """The member's node ID."""
+    name: str | None = None
+    """The name in its membership, which other members may share."""
+    tags: list[str]
+    """Its tags."""
+    health: str
+    """`ready`, `target_down`, `draining` or `offline`."""
+    is_self: bool
+    """Whether it is this agent."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
