@@ -209,13 +209,14 @@ fn names(fleet: &Fleet, results: &mut Results) -> Result<()> {
             fleet.until_answered("db.bench", &label)?;
             thread::sleep(MARGIN / 2);
             let began = Instant::now();
-            if how == "down" {
-                holder.stop()?;
-            } else {
-                holder.daemon.kill()?;
-            }
-            fleet.until_answered("db.bench", "twin")?;
-            times.push(ms(began.elapsed()));
+            // `down` returns only when the holder's idle connections have closed.
+            thread::scope(|scope| {
+                let stop = || if how == "down" { holder.stop() } else { holder.daemon.kill() };
+                let stopping = scope.spawn(stop);
+                fleet.until_answered("db.bench", "twin")?;
+                times.push(ms(began.elapsed()));
+                stopping.join().expect("stopping does not panic")
+            })?;
         }
         let row = vec![
             ("after", json!(how)),

@@ -170,6 +170,9 @@ impl Messages {
     fn receipt(&mut self, from: NodeId, id: MessageId, verdict: Verdict) -> Receipt {
         let unread = self.inbox.find(from, id).filter(|_| verdict.is_success());
         let is_kept = unread.is_some_and(|m| m.is_complete() && m.parcel.topic.is_none());
+        if is_kept {
+            self.reports.on_receipt(from);
+        }
         Receipt { inbox: is_kept.then(|| self.inbox_id()), ..Receipt::new(id, verdict) }
     }
 

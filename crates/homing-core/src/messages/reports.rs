@@ -14,7 +14,7 @@ use super::wire::Mail;
 use super::{Messages, MessagesOutput};
 use crate::io::{InboxId, MessageWrite};
 
-/// The connected senders that have asked about their copies.
+/// The connected senders that keep copies, or may begin to.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     senders: BTreeMap<NodeId, Report>,
@@ -25,15 +25,27 @@ pub(super) struct Reports {
 struct Report {
     taken: Vec<MessageId>,
     not_before: Mono,
+    has_asked: bool,
+}
+
+impl Report {
+    fn is_waiting(&self) -> bool {
+        self.has_asked && !self.taken.is_empty()
+    }
 }
 
 impl Reports {
+    /// Starts to note what is taken, because a sender's first question can cross a later receipt.
+    pub(super) fn on_receipt(&mut self, sender: NodeId) {
+        self.senders.entry(sender).or_default();
+    }
+
     pub(super) fn on_down(&mut self, peer: NodeId) {
         self.senders.remove(&peer);
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        let waiting = self.senders.values().filter(|report| !report.taken.is_empty());
+        let waiting = self.senders.values().filter(|report| report.is_waiting());
         waiting.map(|report| report.not_before).min()
     }
 }
@@ -57,14 +69,16 @@ impl Messages {
 
     /// Answers a sender. A message that was in this inbox can only have left it by being taken.
     pub(super) fn on_check(&mut self, from: NodeId, inbox: InboxId, mut ids: Vec<MessageId>) {
-        self.reports.senders.entry(from).or_default();
+        self.reports.senders.entry(from).or_default().has_asked = true;
         let own = self.inbox_id();
         ids.retain(|id| inbox == own && self.inbox.find(from, *id).is_none());
         self.transmit(from, Mail::Taken(own, ids));
     }
 
     pub(super) fn on_taken(&mut self, from: NodeId, id: MessageId) {
-        if let Some(report) = self.reports.senders.get_mut(&from) {
+        if let Some(report) = self.reports.senders.get_mut(&from)
+            && (report.has_asked || report.taken.len() < COPIES_PEER_MAX)
+        {
             report.taken.push(id);
         }
         self.outputs.push_back(MessagesOutput::Call(from));
@@ -73,7 +87,7 @@ impl Messages {
     pub(super) fn send_reports(&mut self, now: Mono) {
         let mut due = Vec::new();
         for (peer, report) in &mut self.reports.senders {
-            if !report.taken.is_empty() && report.not_before <= now {
+            if report.is_waiting() && report.not_before <= now {
                 report.not_before = now.after(REPORT_INTERVAL);
                 due.push((*peer, take(&mut report.taken)));
             }

@@ -7,7 +7,7 @@ use crate::io::LinkId;
 use crate::io::ReplicaHealth::{Draining, Offline, Ready, TargetDown};
 
 /// A time by which links measured at zero have settled.
-const LATER: Mono = Mono(6_000);
+const LATER: Mono = Mono(6_000_000);
 
 fn id(number: u8) -> NodeId {
     NodeId([number; 32])
@@ -81,7 +81,7 @@ fn a_failing_replica_is_avoided_for_a_growing_time_until_its_health_changes() {
     for pause in [250, 500, 1_000, 2_000, 4_000, 8_000, 8_000] {
         chooser.on_failure(now, id(1));
         chooser.on_failure(now, id(1));
-        now.0 += pause;
+        now = now.after(Duration::from_millis(pause));
         assert_eq!(used(&mut chooser, Mono(now.0 - 1)), [0].into());
         assert_eq!(used(&mut chooser, now), [0, 1].into());
     }
@@ -148,7 +148,7 @@ proptest! {
         let (mut chooser, mut shares) = (ready(9, 3), [0; 3]);
         let mut open: Vec<(Mono, NodeId, u64)> = Vec::new();
         for (step, noise) in (0_u64..).zip(noise) {
-            let now = Mono(5 * step);
+            let now = Mono(5_000 * step);
             for (_, peer, took) in open.extract_if(.., |(ends, ..)| *ends <= now) {
                 chooser.on_answer(peer, Duration::from_millis(took));
                 chooser.on_end(peer);
@@ -157,7 +157,7 @@ proptest! {
             chooser.on_begin(peer);
             chooser.on_path(now, peer, path(step < 400 && peer == id(2), noise));
             let took = noise % slowest_ms;
-            open.push((Mono(now.0 + took), peer, took));
+            open.push((now.after(Duration::from_millis(took)), peer, took));
             shares[usize::from(peer.0[0])] += 1;
         }
         prop_assert!(shares.iter().all(|share| (500..=840).contains(share)), "{:?}", shares);

@@ -131,7 +131,7 @@ items! {
         "start the agent that counts the invitation's uses";
     "fleet_name_taken" Warning after 0, None,
         "another fleet member holds this agent's name",
-        "this agent gets the name back when the other stops; to rename it: " HOMING " restart --hostname NAME --join TOKEN";
+        "it returns when the other member stops; to rename this agent: " HOMING " restart --hostname NAME --join TOKEN";
     "fleet_policy_conflict" Warning after 0, None,
         "two fleet policies conflict, and one of them is not in force",
         "see it: " HOMING " fleet policy show --overridden; then sign what should apply: " HOMING " fleet policy edit";
