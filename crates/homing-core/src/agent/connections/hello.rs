@@ -27,7 +27,10 @@ impl Context<'_, Connections> {
             _ if crowded => self.close(up.link, ByeReason::Overload),
             None => self.send_hello(up.link),
             // A superseded run waits for its successor's `Hello`, and redirects everyone else.
-            Some(successor) if up.remote == successor.instance && up.dial.is_some() => {}
+            // QUIC shows the successor the link's stream only once something is sent on it.
+            Some(successor) if up.remote == successor.instance && up.dial.is_some() => {
+                self.send(up.link, Message::Ping(0))
+            }
             Some(successor) => {
                 self.emit(Change::StandbyReached);
                 self.send_record(up.link, successor.bytes());
