@@ -316,7 +316,9 @@ impl Failure {
         let error = find::<ApiError>(cause).cloned().unwrap_or_else(|| {
             ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
                 .why(with_causes(cause))
-                .hint("check that the service supports this version of HTTP")
+                .hint(
+                    "the peer stopped during the request, or does not support this version of HTTP",
+                )
         });
         // The peer's daemon resets a stream in these ways before its program is reached.
         let is_unreached = matches!(error.code, Code::TargetDown | Code::LimitReached);

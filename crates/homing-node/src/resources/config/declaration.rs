@@ -229,6 +229,7 @@ impl Arguments {
         match (self.target.take(), self.command.take()) {
             (None, None) => Err(FORM.into()),
             (Some(_), Some(_)) => Err("a service has either a target or a command".into()),
+            (None, Some(argv)) if argv.is_empty() => Err("the command must not be empty".into()),
             (None, Some(argv)) => {
                 let cwd = absolute(base, Path::new(self.cwd.as_deref().unwrap_or_default()));
                 Ok(Target::Command { argv, cwd: Some(cwd) })
