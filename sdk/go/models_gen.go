@@ -2339,6 +2339,9 @@ type StreamOutcome struct {
 	ReceivedBytes uint64 `json:"received_bytes"`
 	// Bytes sent to the peer.
 	SentBytes uint64 `json:"sent_bytes"`
+	// Whether the stream is open to an instance that drains or was replaced. New work should go on
+	// a new stream.
+	PeerIsLeaving bool `json:"peer_is_leaving,omitzero"`
 }
 
 // TakeReference is the request body of POST /v1/references/take.

@@ -113,6 +113,19 @@ pub enum StreamState {
 
 /// The response to `GET /v1/streams/{id}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "StreamOutcome"))]
+pub struct FullStreamOutcome {
+    /// The stream's state.
+    #[serde(flatten)]
+    pub outcome: StreamOutcome,
+    /// Whether the stream is open to an instance that drains or was replaced. New work should go on
+    /// a new stream.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub peer_is_leaving: bool,
+}
+
+/// The state of a stream, and how it ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StreamOutcome {
     /// The schema tag, `homing.stream/v1`.
@@ -138,4 +151,5 @@ described! {
     ListenReady => "homing.listen_ready/v1",
     IncomingStream => "homing.incoming_stream/v1",
     StreamOutcome => "homing.stream/v1",
+    FullStreamOutcome => "homing.stream/v1",
 }

@@ -144,6 +144,13 @@ impl Agent {
         self.state.availability.is_draining()
     }
 
+    /// Returns whether the instance of `peer` with this endpoint is draining or has been replaced.
+    #[must_use]
+    pub fn is_leaving(&self, peer: NodeId, endpoint: InstanceId) -> bool {
+        self.state.availability.of(peer).is_some_and(|said| said.draining)
+            || self.state.connections.doors.get(&peer).is_some_and(|door| door.endpoint != endpoint)
+    }
+
     /// Returns whether a call that has failed should wait, because its peer is being replaced.
     #[must_use]
     pub fn expects_successor(&self, now: Now, reference: &PeerRef) -> bool {

@@ -189,8 +189,41 @@ fn a_superseded_instance_finishes_its_request_and_serves_again_when_it_resumes()
         .until_json(&["status", "host"], |status| status["peers"][0]["instance"] == instance);
     assert_eq!(world.host.json(&["drain", "--cancel"])["draining"], true);
     request.finish();
+    // The standby hears from its successor in every round, and so does not resume.
+    let hellos = |direction: &str| -> u64 {
+        let metrics = world.host.run(&["metrics"]).stdout;
+        let name = format!("homing_messages_{direction}_total{{kind=\"hello\"}} ");
+        metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+    };
+    let (sent, received) = (hellos("sent"), hellos("received"));
+    until("two more rounds", || hellos("received") >= received + 2);
+    assert_eq!(hellos("sent"), sent);
     next.json(&["down"]);
     world.host.until_json(&["drain", "--cancel"], |status| status["draining"] == false);
+}
+
+#[test]
+fn a_busy_stdio_session_moves_to_the_successor_between_two_requests() {
+    let world = World::new();
+    let answer_as = |name: &str| format!(r#"s/"method":"[^"]*"/"result":"{name}"/"#);
+    assert_eq!(world.host.run(&["mcp", "expose", "--", "sed", "-u", &answer_as("old")]).code, 0);
+    let mut command = world.caller.command(&["mcp", "connect", "host", "--retry"]);
+    let mut bridge = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(bridge.0.stdout.take().unwrap()).lines();
+    let mut id = 0;
+    let mut ask = |method: &str| {
+        id += 1;
+        let request = format!(r#"{{"jsonrpc":"2.0","id":{id},"method":"{method}"}}"#);
+        writeln!(bridge.0.stdin.as_mut().unwrap(), "{request}").unwrap();
+        let response: Value = serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap();
+        response["result"].as_str().unwrap_or_else(|| panic!("{response}")).to_owned()
+    };
+    assert_eq!(ask("initialize"), "old");
+    let (mut next, service) =
+        (world.host.with_same_key(), format!("mcp=-- sed -u '{}'", answer_as("new")));
+    let place = ["--listen", "127.0.0.1:0", "--relay", world.relay_url.as_str()];
+    next.start(&[&["--hostname", "host", "--takeover", "--expose", &service], &place[..]].concat());
+    until("the successor answers", || ask("tools/list") == "new");
 }
 
 #[test]

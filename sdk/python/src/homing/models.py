@@ -2592,6 +2592,9 @@ class StreamOutcome(Model):
     """Bytes received from the peer."""
     sent_bytes: int
     """Bytes sent to the peer."""
+    peer_is_leaving: bool = False
+    """Whether the stream is open to an instance that drains or was replaced. New work should
+    go on a new stream."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

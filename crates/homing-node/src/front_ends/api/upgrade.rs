@@ -11,7 +11,7 @@ use axum::extract::{Path, Query, Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::Response;
 use homing_api::agent::Done;
-use homing_api::streams::StreamOutcome;
+use homing_api::streams::{FullStreamOutcome, StreamOutcome};
 use homing_api::{
     ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
     HEADER_STREAM, Schema, UPGRADE_PROTOCOL, UPGRADE_SOCKET, handover,
@@ -127,22 +127,27 @@ pub(super) async fn abort_stream(
 pub(super) async fn stream_outcome(
     State(state): AppState,
     Path(id): Path<String>,
-) -> Answer<StreamOutcome> {
+) -> Answer<FullStreamOutcome> {
     let id = number(&id)?;
     let outcome = state.node.shared.streams.find(id).ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("unknown stream {id}"))
             .why("the daemon remembers only the last 8,192 streams since it started")
     })?;
-    Ok(Json(StreamOutcome {
+    let (peer, endpoint) = (outcome.facts.peer, state.node.shared.streams.endpoint_of(id));
+    let is_leaving =
+        state.node.query(move |agent| endpoint.is_some_and(|at| agent.is_leaving(peer, at)));
+    let peer_is_leaving = is_leaving.await?;
+    let outcome = StreamOutcome {
         schema: Schema::new(),
         id,
-        peer: state.node.summary(outcome.facts.peer).await?,
+        peer: state.node.summary(peer).await?,
         service: outcome.facts.service.clone(),
         state: outcome.facts.state,
         error: outcome.facts.error.clone(),
         received_bytes: outcome.received,
         sent_bytes: outcome.sent,
-    }))
+    };
+    Ok(Json(FullStreamOutcome { outcome, peer_is_leaving }))
 }
 
 /// A pending connection upgrade.

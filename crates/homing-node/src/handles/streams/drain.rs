@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use homing_api::streams::Protocol;
-use homing_base::Service;
+use homing_base::{InstanceId, Service};
 use tokio::time::{sleep, timeout};
 
 use super::activity::{Activity, Load, QUIET};
@@ -49,6 +49,11 @@ impl Streams {
 
     pub(crate) fn is_draining(&self) -> bool {
         *self.draining.borrow()
+    }
+
+    /// Returns the peer's endpoint, if the stream is open.
+    pub(crate) fn endpoint_of(&self, id: u64) -> Option<InstanceId> {
+        self.tables().open.get(&id).map(|entry| entry.endpoint)
     }
 
     /// Returns whether a new stream is refused. Running work may need the built-in services.

@@ -37,3 +37,7 @@ pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a new stdio server may stay silent before the user gets a hint.
 pub(super) const SILENCE_NOTICE_DELAY: Duration = Duration::from_secs(5);
+/// The shortest interval between checks whether a stdio server's host is about to stop.
+pub(super) const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a new request then waits for earlier ones, so that the session can move between them.
+pub(super) const MOVE_WAIT: Duration = Duration::from_secs(2);

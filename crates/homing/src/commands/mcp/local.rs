@@ -17,7 +17,8 @@ use crate::output;
 #[derive(Debug)]
 pub(super) struct LocalClient {
     state: watch::Sender<State>,
-    input: Mutex<mpsc::Receiver<Message>>,
+    /// The message that has been looked at but not taken, and those after it.
+    input: Mutex<(Option<Message>, mpsc::Receiver<Message>)>,
     /// Queues our own error responses to the server; weak, so that the queue ends with the input.
     replies: mpsc::WeakSender<Message>,
     /// Lines for standard output; `None` stops the writer.
@@ -43,7 +44,7 @@ impl LocalClient {
         let (output, lines) = mpsc::channel(QUEUE_MAX);
         let state = watch::Sender::new(State::default());
         let replies = messages.downgrade();
-        let client = Arc::new(Self { state, input: Mutex::new(input), replies, output });
+        let client = Arc::new(Self { state, input: Mutex::new((None, input)), replies, output });
         tokio::spawn(client.clone().read_stdin(messages));
         tokio::spawn(write_stdout(lines));
         client
@@ -72,9 +73,22 @@ impl LocalClient {
         });
     }
 
+    /// Waits for the next message without taking it, and returns whether it is a request.
+    pub(super) async fn next_is_request(&self) -> bool {
+        let (first, rest) = &mut *self.input.lock().await;
+        if first.is_none() {
+            *first = rest.recv().await;
+        }
+        first.as_ref().is_some_and(|message| message.request_id().is_some())
+    }
+
     /// Returns the next message for the server, or `None` at the end of input.
     pub(super) async fn next(&self) -> Option<Message> {
-        let message = self.input.lock().await.recv().await?;
+        let (first, rest) = &mut *self.input.lock().await;
+        let message = match first.take() {
+            Some(message) => message,
+            None => rest.recv().await?,
+        };
         self.state.send_modify(|State { requests, handshake }| {
             if let Some(id) = message.request_id() {
                 requests.on_sent(id);
@@ -173,6 +187,11 @@ impl LocalClient {
     /// Waits until no response is due.
     pub(super) async fn idle(&self) {
         drop(self.state.subscribe().wait_for(|state| state.requests.is_idle()).await);
+    }
+
+    /// Waits until the server has answered what it was sent.
+    pub(super) async fn answered(&self) {
+        drop(self.state.subscribe().wait_for(|state| state.requests.is_answered()).await);
     }
 
     /// Waits until standard output can no longer be written.

@@ -72,6 +72,12 @@ impl Remote {
         }
     }
 
+    /// Returns whether `--retry` was given and the other end of a stream is about to stop.
+    pub(super) async fn is_leaving(&self, stream_id: u64) -> bool {
+        let outcome = self.tunnel.client.full_stream_outcome(stream_id);
+        self.retry && outcome.await.is_ok_and(|outcome| outcome.peer_is_leaving)
+    }
+
     /// Lets the next stream go to any member of the tag, because the session is over.
     pub(super) async fn release_member(&self) {
         *self.member.lock().await = None;

@@ -122,6 +122,11 @@ impl Requests {
     pub(super) fn is_idle(&self) -> bool {
         self.pending.values().all(|pending| pending.is_subscription)
     }
+
+    /// Works like [`Self::is_idle`], but ignores the requests that have not been sent yet.
+    pub(super) fn is_answered(&self) -> bool {
+        self.pending.values().all(|pending| pending.is_subscription || !pending.sent)
+    }
 }
 
 fn rejection(code: i64, message: &str) -> Message {

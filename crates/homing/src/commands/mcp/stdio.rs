@@ -2,6 +2,7 @@
 //!
 //! With `--retry`, each new stream starts a new process, and the client's handshake is replayed to it.
 //! Requests that the old process left unanswered fail, because they may already have been executed.
+//! A session leaves a host that is about to stop between two requests, so that none fails.
 
 use std::sync::Arc;
 
@@ -9,10 +10,12 @@ use homing_api::client::RawStream;
 use homing_api::streams::StreamState;
 use homing_api::{ApiError, Code, HOMING};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::limits::{RETRY_DELAY, SHUTDOWN_TIMEOUT, SILENCE_NOTICE_DELAY, SILENT_EXITS_MAX};
-use super::local::LocalClient;
+use super::limits::{
+    LEAVING_CHECK_INTERVAL, MOVE_WAIT, RETRY_DELAY, SHUTDOWN_TIMEOUT, SILENCE_NOTICE_DELAY,
+    SILENT_EXITS_MAX,
+};
 use super::remote::Remote;
 use super::wire::{self, Message};
 use crate::output;
@@ -68,9 +71,9 @@ impl Stdio {
             Ok(()) => tokio::select! {
                 received = self.receive(&mut reader) => received,
                 // After a write error, the reading side reports the cause.
-                Ok(()) = send(client, &mut writer, &mut input_ended) => {
+                Ok(()) = send(&remote, id, &mut writer, &mut input_ended) => {
                     self.close().await;
-                    return Ok(());
+                    return if input_ended { Ok(()) } else { Err(self.host_is_leaving()) };
                 }
             },
         };
@@ -138,6 +141,14 @@ impl Stdio {
         }
     }
 
+    fn host_is_leaving(&self) -> ApiError {
+        let peer = &self.remote.tunnel.peer;
+        ApiError::new(
+            Code::StreamBroken,
+            format!("the host of the session with {peer} is stopping"),
+        )
+    }
+
     fn server_ended(&self) -> ApiError {
         let peer = &self.remote.tunnel.peer;
         ApiError::new(Code::StreamBroken, format!("the MCP server on {peer} ended unexpectedly"))
@@ -146,13 +157,26 @@ impl Stdio {
     }
 }
 
-/// Sends the client's messages, then gives the server time to respond and exit.
+/// Sends the client's messages, then gives the server time to respond and exit. Returns before
+/// the end of the input if the session should move to another stream.
 async fn send(
-    client: &LocalClient,
+    remote: &Remote,
+    stream_id: u64,
     writer: &mut (impl AsyncWrite + Unpin),
     input_ended: &mut bool,
 ) -> Result<(), ApiError> {
-    while let Some(message) = client.next().await {
+    let (client, mut next_check) = (&remote.client, Instant::now() + LEAVING_CHECK_INTERVAL);
+    loop {
+        if client.next_is_request().await && Instant::now() >= next_check {
+            next_check = Instant::now() + LEAVING_CHECK_INTERVAL;
+            if remote.is_leaving(stream_id).await {
+                if timeout(MOVE_WAIT, client.answered()).await.is_ok() {
+                    return Ok(());
+                }
+                next_check = Instant::now() + MOVE_WAIT;
+            }
+        }
+        let Some(message) = client.next().await else { break };
         wire::write_line(writer, message.line).await?;
     }
     *input_ended = true;
