@@ -15,6 +15,8 @@
 pub mod agent;
 pub mod attestation;
 pub mod audit;
+pub mod call_map;
+pub mod calls;
 pub mod cards;
 pub mod client;
 pub mod console;
@@ -25,6 +27,7 @@ pub mod drain;
 pub mod error;
 pub mod events;
 pub mod exact_json;
+pub mod explain;
 pub mod exposures;
 pub mod find;
 pub mod fleet_admin;

@@ -37,6 +37,7 @@ pub mod message;
 pub mod multibase;
 pub mod name;
 pub mod node_id;
+pub mod permit;
 pub mod rate;
 pub mod record;
 pub mod reference;

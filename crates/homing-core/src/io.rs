@@ -278,6 +278,8 @@ pub enum Output {
     FleetRelays(Vec<Vec<RelayRef>>),
     /// Says that [`Command::Replicas`] may give another answer than before.
     ReplicasChanged,
+    /// A grant, policy or membership has changed, so the permits of open streams may differ now.
+    PermitsChanged,
     /// Reports a new, verified record from gossip so that a registry can list it.
     Heard {
         /// The record.

@@ -32,6 +32,7 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         "Connection" => (one_of(&["Upgrade"]), "Requests the upgrade."),
         "Upgrade" => (one_of(&[UPGRADE_PROTOCOL, UPGRADE_SOCKET]), "How the stream is carried."),
         "cause" => (text, "The name of a reset code (`spec/19-stream-errors.md`)."),
+        "denied" => (json!({"type": "boolean"}), "Selects calls that were denied or limited."),
         "drain_ms" => (number, "How long open streams may outlast the hold, at most 600,000 ms."),
         "filter" => (text, "The name of a property of `AgentCounts`; defaults to `all`."),
         "fleet" => (text, "The fleet's name or ID."),
@@ -55,7 +56,9 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         "start" => (number, "The index to start at, such as the previous page's `next`."),
         "subject" => (text, "A prefix of the subject, or the name of a peer or reference."),
         "timeout_ms" => (number, "The timeout, at most 60,000 ms; defaults to 10,000."),
+        "tool" => (text, "The name of an MCP tool."),
         "topic" => (text, "The topic's name."),
+        "window_s" => (number, "How far to look back, at most a day; defaults to an hour."),
         _ => panic!("add the parameter {name} of {path} to openapi/parameters.rs"),
     }
 }

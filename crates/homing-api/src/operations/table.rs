@@ -188,6 +188,17 @@ operations! {
         { "progress": FetchProgress, "done": Fetched, "error": ApiError }
         fn fetch_content(..);
 
+    // Calls
+    /// List the latest calls that this agent made or received
+    CALLS = GET "/v1/calls" ?[peer] ?[service] ?[tool] ?[denied] ?[since] ?[limit] -> CallList
+        fn calls(request: &CallQuery) { node.calls(&request).await }
+    /// Get who calls whom, from the summaries of a fleet's members
+    CALL_MAP = GET "/v1/calls/map" ?[fleet] ?[window_s] -> CallMap
+        fn call_map(request: &CallMapQuery) { node.call_map(&request).await }
+    /// Explain step by step why a call does or does not work
+    EXPLAIN = POST "/v1/explain" ExplainRequest -> Explanation
+        fn explain(request) { node.explain(request).await }
+
     // The audit log
     /// List entries of the audit log
     AUDIT = GET "/v1/audit" ?[start] ?[limit] ?[kind] ?[subject] ?[since] ?[reverse] -> AuditLog
@@ -399,10 +410,10 @@ pub mod types {
     /// These requests have further fields, but are published under the plain names.
     pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};
     pub use crate::{
-        agent::*, attestation::*, audit::*, cards::*, console::*, content::*, dht::*, directory::*,
-        drain::*, error::*, events::*, exposures::*, find::*, fleet_relays::*, fleet_services::*,
-        fleets::*, gossip::*, lab::*, messages::*, network::*, peers::*, references::*, streams::*,
-        trust::*,
+        agent::*, attestation::*, audit::*, call_map::*, calls::*, cards::*, console::*,
+        content::*, dht::*, directory::*, drain::*, error::*, events::*, explain::*, exposures::*,
+        find::*, fleet_relays::*, fleet_services::*, fleets::*, gossip::*, lab::*, messages::*,
+        network::*, peers::*, references::*, streams::*, trust::*,
     };
 
     /// A JSON object without a schema.

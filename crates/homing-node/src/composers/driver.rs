@@ -343,6 +343,7 @@ impl Driver {
                 self.transport.set_fleet_relays(relays);
             }
             Output::ReplicasChanged => self.replicas_changed.send_replace(()),
+            Output::PermitsChanged => self.streams.refresh_permits(self.clock.now(), &self.agent),
             Output::Ports(request) => self.transport.ports(request),
             Output::Attestation(AttestationRequest::Challenge(challenge)) => {
                 self.verifier.spawn_challenge(challenge)

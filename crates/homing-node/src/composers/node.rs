@@ -54,6 +54,7 @@ pub(crate) struct Shared {
     pub(crate) dialer: Dialer,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
+    pub(crate) calls: Arc<crate::resources::calls::CallLog>,
     pub(crate) drain: Arc<crate::roles::drain::Drain>,
     pub(crate) events: Arc<Events>,
     /// Records received by gossip.

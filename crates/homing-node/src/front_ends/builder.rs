@@ -344,6 +344,7 @@ impl Resources {
             public_key: self.key.public(),
             started: clock.now().wall,
             streams: dialer.streams.clone(),
+            calls: dialer.streams.calls.clone(),
             drain: crate::roles::drain::Drain::new(grace, &dialer, events.clone()),
             store_counts: store.counts(),
             databases: DatabaseWatch::new(preflight::databases(&home, &config), health.clone()),

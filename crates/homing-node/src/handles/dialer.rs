@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use homing_api::calls::Direction;
 use homing_api::{ApiError, Code};
 use homing_base::{Name, NodeId, Service};
 use homing_core::io::DialTarget;
@@ -207,7 +208,7 @@ impl Dialer {
         let timeout = timeout.saturating_sub(CORE_AHEAD);
         let command = Command::Connect { peer: peer_ref(peer)?, service: service.clone(), timeout };
         expect_answer!(Answer::Connected { peer, target, .. } = self.command(peer, command).await?);
-        Ok(self.open(peer, &target, service).await)
+        self.open(peer, &target, service).await
     }
 
     async fn open(
@@ -215,11 +216,17 @@ impl Dialer {
         peer: NodeId,
         target: &DialTarget,
         service: &Service,
-    ) -> Result<Stream, StreamError> {
+    ) -> Result<Result<Stream, StreamError>, ApiError> {
         let header = StreamHeader { service: service.clone() };
-        let opened = self.transport.open_stream(target, header).await?;
-        self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        Ok(self.streams.register(peer, service.clone(), opened, false))
+        let (opened, party) = tokio::join!(
+            self.transport.open_stream(target, header),
+            self.streams.party(peer, service, Direction::Out)
+        );
+        let party = party?;
+        Ok(opened.map(|opened| {
+            self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            self.streams.register(party, service.clone(), opened, Direction::Out)
+        }))
     }
 
     /// Works like [`Dialer::connect`], but a `no_such_service` error lists the available services.

@@ -1,5 +1,6 @@
 //! What a node runs on: its network, files, settings and reports.
 
+pub(crate) mod calls;
 pub mod config;
 pub(crate) mod events;
 pub mod health;

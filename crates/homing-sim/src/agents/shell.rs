@@ -71,7 +71,10 @@ impl Mesh {
             Output::Reply { request, answer } => self.reply(run, request, answer),
             Output::Notify(notice) => self.notice(run, &notice),
             // Registries and the relay lists of fleets are not simulated.
-            Output::Heard { .. } | Output::FleetRelays(_) | Output::ReplicasChanged => {}
+            Output::Heard { .. }
+            | Output::FleetRelays(_)
+            | Output::ReplicasChanged
+            | Output::PermitsChanged => {}
             Output::Audit { time, fact } => self.log_fact(run, time, &fact),
             Output::AuditLog(order) => self.order_log(run, order),
             Output::Keeper { .. } => {}
@@ -332,7 +335,8 @@ impl Mesh {
             Output::Confine { .. }
             | Output::Attestation(_)
             | Output::FleetRelays(_)
-            | Output::ReplicasChanged => return,
+            | Output::ReplicasChanged
+            | Output::PermitsChanged => return,
             Output::Admit { endpoint, .. } => (37, endpoint.0.to_vec()),
             Output::Expel { endpoint } => (38, endpoint.0.to_vec()),
             Output::Reply { request, .. } => (39, request.0.to_be_bytes().to_vec()),

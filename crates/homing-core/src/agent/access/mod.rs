@@ -18,6 +18,7 @@ mod membership;
 mod tests;
 
 use homing_base::fleet::{self, Reason};
+use homing_base::permit::Permit;
 use homing_base::statement::SignedStatement;
 use homing_base::{InstanceId, Name, NodeId, Now, Scope, Service};
 
@@ -77,6 +78,8 @@ pub struct Decision {
     pub evidence: Evidence,
     /// Whether a full grant decided, so that no policy applies.
     pub replaces_policy: bool,
+    /// What the caller may do at the service, whatever the evidence.
+    pub permit: Permit,
 }
 
 /// Whether a call may go ahead.
@@ -108,12 +111,21 @@ pub enum Basis {
 
 impl Decision {
     fn new(relation: Relation, basis: Basis, denial: Option<Failure>, evidence: Evidence) -> Self {
+        let rule = match &basis {
+            Basis::NoTrust => "no trust".to_owned(),
+            Basis::Grant(_) => "grant".to_owned(),
+            Basis::Policy { fleet, reason } => match reason.rule() {
+                Some(number) => format!("{fleet} rule {number}"),
+                None => format!("{fleet} {}", reason.label()),
+            },
+        };
+        let permit = Permit::whole(denial.is_none(), &rule);
         let verdict = match denial {
             Some(failure) => Verdict::Deny(failure),
             None if evidence.status == EvidenceStatus::Verified => Verdict::Allow,
             None => Verdict::NeedsEvidence,
         };
-        Self { relation, verdict, basis, evidence, replaces_policy: false }
+        Self { relation, verdict, basis, evidence, replaces_policy: false, permit }
     }
 
     /// Returns whether a grant or policy permits the call, whatever the evidence.

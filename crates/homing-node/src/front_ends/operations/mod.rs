@@ -5,12 +5,14 @@ mod agent;
 #[cfg(feature = "attestation")]
 mod attestation;
 mod audit;
+mod calls;
 #[cfg(feature = "console")]
 mod console;
 mod content;
 mod dht;
 mod directory;
 mod drain;
+mod explain;
 #[cfg(feature = "registry")]
 mod find;
 mod fleet_metrics;

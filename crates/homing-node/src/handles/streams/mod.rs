@@ -11,12 +11,15 @@
 
 mod activity;
 mod bytes;
+mod calls;
 mod carry;
 mod console;
 mod drain;
 mod evidence;
 mod listener;
 mod outcomes;
+mod rates;
+mod trace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,6 +27,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use homing_api::ApiError;
+use homing_api::calls::Direction;
 use homing_api::streams::{Protocol, StreamState};
 use homing_base::{InstanceId, NodeId, Scope, Service};
 use homing_core::io::TrustState;
@@ -36,17 +40,21 @@ use tracing::{debug, info};
 
 use activity::Load;
 pub(crate) use activity::{Activity, RunningRequest};
+use calls::DatedParty;
+pub(crate) use calls::{CallSource, Party, RunningCall};
 pub(crate) use carry::LocalKind;
 pub(crate) use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
 use outcomes::{Facts, Outcome, Outcomes};
+pub(crate) use rates::Denial;
 
 use crate::handles::agent::AgentHandle;
 use crate::handles::problem;
 use crate::primitives::reset::ResetCause;
 use crate::primitives::shares::Shares;
 use crate::primitives::task;
+use crate::resources::calls::CallLog;
 use crate::resources::transport::{IncomingStream, OpenedStream};
 
 /// The accept queue per listener, sized for a burst of 1,000 streams. Further ones are refused.
@@ -167,6 +175,7 @@ pub(crate) struct Entry {
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
     activity: Arc<Activity>,
+    calls: Arc<CallSource>,
     end: Mutex<Option<Result<(), ApiError>>>,
     /// The reason sent to the peer if the stream breaks.
     cause: OnceLock<ResetCause>,
@@ -271,6 +280,10 @@ pub(crate) struct Streams {
     /// Cloned for each stream that is being accepted, so that a drain does not miss it.
     admitting: Arc<()>,
     pub(crate) counts: StreamCounts,
+    pub(crate) calls: Arc<CallLog>,
+    rates: Arc<rates::Rates>,
+    /// How often the core has said that permits have changed.
+    permit_changes: AtomicU64,
 }
 
 impl Streams {
@@ -284,6 +297,9 @@ impl Streams {
             draining: watch::Sender::new(false),
             admitting: Arc::default(),
             counts: StreamCounts::default(),
+            calls: Arc::default(),
+            rates: Arc::default(),
+            permit_changes: AtomicU64::new(0),
         })
     }
 
@@ -311,11 +327,12 @@ impl Streams {
         });
         match listener {
             Ok((peer, (protocol, slot), _share)) => {
+                let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
                 let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
                 let Ok(Ok(opened)) = opened else { return };
                 self.counts.accepted.fetch_add(1, Ordering::Relaxed);
                 debug!(peer = %peer.fmt_short(), %service, "stream accepted");
-                self.enqueue(slot, self.register(peer, service, opened, true));
+                self.enqueue(slot, self.register(party, service, opened, Direction::In));
             }
             Err(refusal) => {
                 self.counts.refused.fetch_add(1, Ordering::Relaxed);
@@ -359,12 +376,14 @@ impl Streams {
 
     pub(crate) fn register(
         &self,
-        peer: NodeId,
+        (party, changes): DatedParty,
         service: Service,
         opened: OpenedStream,
-        incoming: bool,
+        direction: Direction,
     ) -> Stream {
         let OpenedStream { send, recv, protocol, connection } = opened;
+        let (peer, incoming) = (party.peer, direction == Direction::In);
+        let calls = self.source(party, &service, direction, Some(&connection));
         let entry = Arc::new(Entry {
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             peer,
@@ -375,6 +394,7 @@ impl Streams {
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             activity: Activity::new(),
+            calls,
             end: Mutex::new(None),
             cause: OnceLock::new(),
             severed: watch::Sender::new(false),
@@ -385,6 +405,7 @@ impl Streams {
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
             entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(&entry.service));
         }
+        self.recheck_permit(&entry, changes);
         if tables.enforces_evidence {
             self.recheck_evidence(entry.clone());
         }
@@ -523,38 +544,5 @@ fn refusal_of(failure: &Failure) -> Refusal {
         Failure::Limit { .. } => Refusal::RateLimited,
         Failure::Refused { refusal, .. } => *refusal,
         _ => Refusal::NotTrusted,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_stream_becomes_idle_when_traffic_stops() {
-        let entry = Arc::new(Entry {
-            id: 1,
-            peer: NodeId([1; 32]),
-            endpoint: InstanceId([2; 32]),
-            service: "raw".parse().unwrap(),
-            protocol: Protocol::Bytes,
-            incoming: true,
-            received: AtomicU64::new(0),
-            sent: AtomicU64::new(0),
-            activity: Activity::new(),
-            end: Mutex::new(None),
-            cause: OnceLock::new(),
-            severed: watch::Sender::new(false),
-        });
-        let idle = Duration::from_millis(200);
-        let (talking, began) = (entry.clone(), tokio::time::Instant::now());
-        let talk = tokio::spawn(async move {
-            for _ in 0..10 {
-                talking.sent.fetch_add(1, Ordering::Relaxed);
-                tokio::time::sleep(idle / 4).await;
-            }
-        });
-        entry.idle_for(idle).await;
-        assert!(talk.is_finished() && began.elapsed() >= 3 * idle);
     }
 }

@@ -16,7 +16,7 @@ use super::headers::Identity;
 use super::process::Caller;
 use super::proxy::{Proxy, ShutdownSignal};
 use crate::handles::agent::AgentHandle;
-use crate::handles::streams::Streams;
+use crate::handles::streams::{CallSource, Streams};
 use crate::primitives::reset::ResetCause;
 use crate::primitives::shares::Share;
 
@@ -49,6 +49,7 @@ pub(super) struct StreamContext {
     pub(super) identity: Identity,
     pub(super) ended: ShutdownSignal,
     pub(super) id: u64,
+    pub(super) calls: Arc<CallSource>,
     pub(super) _permit: Permits,
 }
 

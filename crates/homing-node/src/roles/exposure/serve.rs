@@ -148,6 +148,7 @@ async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
         membership: fleets.into_iter().next(),
         ended: stream.severed().boxed().shared(),
         id,
+        calls: stream.calls(),
         _permit: place,
         host: host.clone(),
     });

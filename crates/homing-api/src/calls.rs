@@ -1,0 +1,217 @@
+//! The call log: who called what, and what came of it.
+
+use homing_base::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::Stamp;
+use crate::schema::{Schema, described};
+
+/// One stream, request or message, as one of its two sides saw it. It holds no body, argument,
+/// query string or credential.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Call {
+    /// Its number in this agent's call log.
+    pub id: u64,
+    /// When it began.
+    pub at: Stamp,
+    /// Whether this agent was called or made the call.
+    pub direction: Direction,
+    /// What kind of call it was.
+    pub kind: CallKind,
+    /// The other side's node ID, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub peer: Option<NodeId>,
+    /// The other side's alias or name at the time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_name: Option<String>,
+    /// The other side's tags in the fleets that both were in.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peer_tags: Vec<String>,
+    /// The service that was called.
+    pub service: String,
+    /// The HTTP method, or the JSON-RPC method of a tool call or task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The HTTP path, without its query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// The name of the MCP tool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tool: Option<String>,
+    /// The ID of the A2A task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub task: Option<String>,
+    /// The HTTP status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<u16>,
+    /// What came of it.
+    pub outcome: CallOutcome,
+    /// The code of the error, such as `policy_denied`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The grant or rule that decided, such as `research rule 3`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
+    /// The bytes that this agent received.
+    pub received_bytes: u64,
+    /// The bytes that this agent sent.
+    pub sent_bytes: u64,
+    /// How long it took.
+    pub duration_ms: f64,
+    /// How the two sides were connected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub route: Option<CallRoute>,
+    /// The W3C trace ID.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trace_id: Option<String>,
+    /// The ID of the span that this agent exported for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub span_id: Option<String>,
+    /// The ID of the span that made the call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent_span_id: Option<String>,
+}
+
+impl Call {
+    /// Creates a call that succeeded, with no further details.
+    #[must_use]
+    pub fn new(at: Stamp, direction: Direction, kind: CallKind, service: &str) -> Self {
+        Self {
+            id: 0,
+            at,
+            direction,
+            kind,
+            peer: None,
+            peer_name: None,
+            peer_tags: Vec::new(),
+            service: service.to_owned(),
+            method: None,
+            path: None,
+            tool: None,
+            task: None,
+            status: None,
+            outcome: CallOutcome::Ok,
+            error: None,
+            rule: None,
+            received_bytes: 0,
+            sent_bytes: 0,
+            duration_ms: 0.0,
+            route: None,
+            trace_id: None,
+            span_id: None,
+            parent_span_id: None,
+        }
+    }
+}
+
+/// Declares an enum whose variants have one name in JSON, metrics and tables.
+macro_rules! labels {
+    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident = $label:literal,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
+        #[serde(rename_all = "snake_case")]
+        pub enum $name {
+            $($(#[$about])* $variant,)*
+        }
+
+        impl $name {
+            /// Returns its name in JSON.
+            #[must_use]
+            pub fn label(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $label,)*
+                }
+            }
+        }
+    };
+}
+
+labels! {
+    /// The side of a call that this agent was on.
+    Direction {
+        /// A peer called this agent.
+        In = "in",
+        /// This agent called a peer.
+        Out = "out",
+    }
+}
+
+labels! {
+    /// The kinds of call. A stream has a record, and so has each request on it.
+    CallKind {
+        /// A connection to a service.
+        Stream = "stream",
+        /// An HTTP request that is neither a tool call nor a task.
+        Http = "http",
+        /// A call of an MCP tool.
+        Tool = "tool",
+        /// An A2A request that starts, continues or reads a task.
+        Task = "task",
+        /// A message.
+        Message = "message",
+    }
+}
+
+labels! {
+    /// What came of a call.
+    CallOutcome {
+        /// It was served. An HTTP status below 500 counts as served.
+        Ok = "ok",
+        /// A grant or rule does not allow it.
+        Denied = "denied",
+        /// It was over a rate or another limit.
+        Limited = "limited",
+        /// It was allowed, but did not reach the service, broke or ended in an error.
+        Failed = "failed",
+    }
+}
+
+labels! {
+    /// How the two sides of a call were connected.
+    CallRoute {
+        /// From host to host.
+        Direct = "direct",
+        /// Through a relay.
+        Relayed = "relayed",
+    }
+}
+
+/// The query of `GET /v1/calls`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct CallQuery {
+    /// Selects a peer by name, alias, address, node ID or `tag:NAME`.
+    pub peer: Option<String>,
+    /// Selects a service.
+    pub service: Option<String>,
+    /// Selects a tool.
+    pub tool: Option<String>,
+    /// Selects the calls that were denied or limited.
+    pub denied: bool,
+    /// Selects calls from this time on.
+    pub since: Option<Stamp>,
+    /// The maximum number of calls; defaults to 100.
+    pub limit: Option<u32>,
+}
+
+/// The response to `GET /v1/calls`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct CallList {
+    /// The schema tag, `homing.calls/v1`.
+    pub schema: Schema<CallList>,
+    /// The latest matching calls, oldest first.
+    pub calls: Vec<Call>,
+    /// The number of calls that could not be recorded since the daemon started.
+    pub dropped: u64,
+}
+
+described! {
+    CallList => "homing.calls/v1",
+}
