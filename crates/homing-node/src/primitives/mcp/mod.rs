@@ -3,5 +3,6 @@
 //! They are public for the command-line program only, and may change in any release.
 
 pub mod headers;
+pub mod observe;
 pub mod scan;
 pub mod wire;

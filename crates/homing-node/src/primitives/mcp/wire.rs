@@ -28,6 +28,8 @@ pub const INITIALIZE: &str = "initialize";
 pub const INITIALIZED: &str = "notifications/initialized";
 pub const CANCELLED: &str = "notifications/cancelled";
 pub const LISTEN: &str = "subscriptions/listen";
+pub const CALL_TOOL: &str = "tools/call";
+pub const LIST_TOOLS: &str = "tools/list";
 
 /// A request, response or notification.
 #[derive(Clone, Debug)]

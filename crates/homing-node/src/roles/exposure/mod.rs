@@ -36,6 +36,7 @@ mod serve;
 mod startup;
 #[cfg(test)]
 mod tests;
+mod tools;
 
 use std::collections::{BTreeMap, btree_map};
 use std::path::PathBuf;

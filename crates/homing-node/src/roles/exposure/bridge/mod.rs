@@ -20,7 +20,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use data_encoding::HEXLOWER;
 use homing_base::NodeId;
-use hyper::body::Incoming;
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
@@ -28,7 +27,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use self::limits::{BODY_BUDGET_BYTES, KEEP_ALIVE_PERIOD};
-use self::request::Post;
+use self::request::{Post, PostBody};
 use self::response::{EVENT_STREAM, Rejection, Response};
 pub(super) use self::session::reserve_slot;
 use self::session::{Key, Session};
@@ -73,13 +72,17 @@ impl Bridge {
         self.has_answered.load(Ordering::Relaxed)
     }
 
-    pub(super) async fn answer(&self, request: Request<Incoming>, caller: Caller<'_>) -> Response {
+    pub(super) async fn answer(
+        &self,
+        request: Request<impl PostBody>,
+        caller: Caller<'_>,
+    ) -> Response {
         self.dispatch(request, caller).await.unwrap_or_else(|e| e.into_response(&Value::Null))
     }
 
     async fn dispatch(
         &self,
-        request: Request<Incoming>,
+        request: Request<impl PostBody>,
         caller: Caller<'_>,
     ) -> Result<Response, Rejection> {
         let (head, body) = request.into_parts();

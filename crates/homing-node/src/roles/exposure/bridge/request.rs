@@ -1,10 +1,11 @@
 //! Checks the HTTP requests to the bridge, and reads their bodies.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use homing_gateway::ZONE;
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body, Bytes};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName, ORIGIN};
 use hyper::{HeaderMap, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -22,6 +23,11 @@ use crate::primitives::mcp::wire::{
 /// The protocol versions that have a handshake.
 const SESSION_VERSIONS: [&str; 4] = ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"];
 
+/// The body of a request, as it arrives or as the rules for tools have left it.
+pub(crate) trait PostBody: Body<Data = Bytes, Error: Display + Send> + Send + Unpin {}
+
+impl<B: Body<Data = Bytes, Error: Display + Send> + Send + Unpin> PostBody for B {}
+
 /// A valid POST.
 pub(super) struct Post {
     /// At least one message.
@@ -35,7 +41,7 @@ pub(super) struct Post {
 impl Post {
     pub(super) async fn read(
         headers: &HeaderMap,
-        body: Incoming,
+        body: impl PostBody,
         budget: &Arc<Semaphore>,
     ) -> Result<Self, Rejection> {
         // Read first: a client that is still sending would not see the rejection.
@@ -63,7 +69,7 @@ impl Post {
 }
 
 async fn collect(
-    mut body: Incoming,
+    mut body: impl PostBody,
     budget: &Arc<Semaphore>,
 ) -> Result<(Vec<u8>, OwnedSemaphorePermit), Rejection> {
     let reserve = |bytes: usize| {

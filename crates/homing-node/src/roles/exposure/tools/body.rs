@@ -1,0 +1,82 @@
+//! The body of a request on its way to a service: counted, and watched or held if it may be a call.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, ready};
+
+use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
+
+/// Sees each piece of a body as it passes.
+type Watcher = Box<dyn FnMut(&[u8]) + Send + Sync>;
+
+/// The body of a peer's request.
+pub(in crate::roles::exposure) struct RequestBody {
+    source: Source,
+    received: Arc<AtomicU64>,
+    watcher: Option<Watcher>,
+}
+
+enum Source {
+    Streamed(Incoming),
+    /// It has been read and judged. Empty once it has been passed on.
+    Held(Bytes),
+}
+
+impl RequestBody {
+    /// Wraps a body, and adds to `received` the bytes that are read from the peer.
+    pub(in crate::roles::exposure) fn new(body: Incoming, received: Arc<AtomicU64>) -> Self {
+        Self { source: Source::Streamed(body), received, watcher: None }
+    }
+
+    pub(super) fn watch(&mut self, watcher: impl FnMut(&[u8]) + Send + Sync + 'static) {
+        self.watcher = Some(Box::new(watcher));
+    }
+
+    /// Replaces what is left of the body, including its trailers.
+    pub(super) fn replace(&mut self, bytes: Bytes) {
+        self.source = Source::Held(bytes);
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let this = self.get_mut();
+        let frame = match &mut this.source {
+            Source::Streamed(body) => ready!(Pin::new(body).poll_frame(cx)),
+            Source::Held(bytes) if bytes.is_empty() => return Poll::Ready(None),
+            Source::Held(bytes) => {
+                return Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes)))));
+            }
+        };
+        if let Some(Ok(frame)) = &frame
+            && let Some(data) = frame.data_ref()
+        {
+            this.received.fetch_add(data.len() as u64, Ordering::Relaxed);
+            if let Some(watcher) = &mut this.watcher {
+                watcher(data);
+            }
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.source {
+            Source::Streamed(body) => body.is_end_stream(),
+            Source::Held(bytes) => bytes.is_empty(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.source {
+            Source::Streamed(body) => body.size_hint(),
+            Source::Held(bytes) => SizeHint::with_exact(bytes.len() as u64),
+        }
+    }
+}
