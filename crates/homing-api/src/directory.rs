@@ -18,8 +18,15 @@ use crate::trust::TrustState;
 pub struct AgentQuery {
     /// Part of a name, service, tag or fleet, or the beginning of an address or node ID.
     pub q: String,
-    /// One of the fields of [`AgentCounts`]; the default is `all`.
+    /// One of the fields of [`AgentCounts`], or `online` for trusted agents that are not away; the
+    /// default is `all`.
     pub filter: Option<String>,
+    /// Selects the members of the fleet with this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fleet: Option<String>,
+    /// Selects the agents with this tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tag: Option<String>,
     /// `name`, `rtt` (slowest first) or `seen` (latest first); by default peers come first.
     pub sort: Option<String>,
     /// The number of matches to skip.
@@ -89,6 +96,13 @@ pub struct KnownAgent {
     pub outdated: bool,
     /// When it was last heard from or, failing that, when it signed its record.
     pub last_seen: Option<Stamp>,
+}
+
+/// Returns whether an agent counts as trusted. An open request does not end a member's trust.
+#[must_use]
+pub fn is_trusted(trust: TrustState, is_member: bool) -> bool {
+    let is_open = matches!(trust, TrustState::None | TrustState::Requested | TrustState::Pending);
+    trust == TrustState::Mutual || (is_member && is_open)
 }
 
 /// The response to `GET /v1/agents/{peer}`.

@@ -25,6 +25,14 @@ use crate::streams::Protocol;
 pub const ARGUMENTS_MAX: usize = 256;
 /// The maximum total size of a command's arguments.
 pub const ARGUMENT_BYTES_MAX: usize = 32 * 1_024;
+/// The default ports of common servers that do not speak HTTP.
+pub const NOT_HTTP_PORTS: &[u16] = &[
+    21, 22, 23, 3389, 5900, // FTP, SSH, Telnet, RDP, VNC
+    25, 110, 143, 465, 587, 993, 995, // mail
+    53, 389, 445, 636, 2049, // DNS, LDAP, SMB, LDAPS, NFS
+    1433, 1521, 3306, 5432, 6379, 11211, 27017, // databases and caches
+    1883, 4222, 5672, 9092, // MQTT, NATS, AMQP, Kafka
+];
 
 /// The local resource behind a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,13 +23,16 @@ const READS: &[&str] = &[
     op::ATTESTATION,
     op::AUDIT,
     op::AUDIT_PROOF,
+    op::CALLS,
     op::CONFIG,
     op::CONTENT,
     op::DHT_PEERS,
     op::DHT_STATS,
     op::FLEETS,
+    op::FLEET_DETAILS,
     op::FLEET_MEMBERS,
     op::FLEET_POLICY,
+    op::FLEET_SERVICES,
     op::HISTORY,
     op::INFO,
     op::LAB_PLAN,
@@ -109,7 +112,7 @@ async fn call(session: &Session, head: &Parts, body: Body) -> Result<Response, A
     let is_json = guard::text(&head.headers, "content-type") == Some("application/json");
     match head.uri.path() {
         _ if !is_json || head.headers.contains_key("origin") => return Err(unavailable()),
-        op::DHT_LOOKUP => {}
+        op::DHT_LOOKUP | op::FLEET_POLICY_TEST => {}
         path if WRITES.contains(&path) => check_admin(session)?,
         _ => return Err(unavailable()),
     }

@@ -1,6 +1,7 @@
 //! The input and output of a screen.
 
 use homing_api::agent::Info;
+use homing_api::attestation::AttestationStatus;
 use homing_api::trust::{FullPending, PendingRequest, WithFleet};
 use homing_api::{ApiError, operations as op};
 use homing_base::NodeId;
@@ -39,6 +40,8 @@ pub(crate) struct Visit {
     pub(crate) query: Fields,
     pub(crate) info: Info,
     pub(crate) pending: Vec<WithFleet<PendingRequest>>,
+    /// The verdicts on peers, which are part of every agent's state.
+    pub(crate) attestation: AttestationStatus,
 }
 
 impl Visit {
@@ -49,7 +52,8 @@ impl Visit {
     ) -> Result<Self, ApiError> {
         let info = session.backend.fetch(op::INFO).await?;
         let pending = session.backend.fetch::<FullPending>(op::PENDING).await?.requests;
-        Ok(Self { session, path: path.to_owned(), query, info, pending })
+        let attestation = session.backend.fetch(op::ATTESTATION).await.unwrap_or_default();
+        Ok(Self { session, path: path.to_owned(), query, info, pending, attestation })
     }
 
     pub(crate) async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {

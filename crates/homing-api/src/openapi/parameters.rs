@@ -34,7 +34,10 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         "cause" => (text, "The name of a reset code (`spec/19-stream-errors.md`)."),
         "denied" => (json!({"type": "boolean"}), "Selects calls that were denied or limited."),
         "drain_ms" => (number, "How long open streams may outlast the hold, at most 600,000 ms."),
-        "filter" => (text, "The name of a property of `AgentCounts`; defaults to `all`."),
+        "filter" => (text, "The name of a property of `AgentCounts`, or `online`."),
+        "fleet" if path == "/v1/agents" => {
+            (text, "Selects the members of the fleet with this name.")
+        }
         "fleet" => (text, "The fleet's name or ID."),
         "from" => (text, "Selects one sender by name, address or node ID."),
         "group" => (text, "Shares the service with other callers that name the same group."),
@@ -55,6 +58,7 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         "sort" => (one_of(&["name", "rtt", "seen"]), "The order; by default, peers come first."),
         "start" => (number, "The index to start at, such as the previous page's `next`."),
         "subject" => (text, "A prefix of the subject, or the name of a peer or reference."),
+        "tag" => (text, "Selects the agents with this tag."),
         "timeout_ms" => (number, "The timeout, at most 60,000 ms; defaults to 10,000."),
         "tool" => (text, "The name of an MCP tool."),
         "topic" => (text, "The topic's name."),

@@ -354,7 +354,7 @@ operations! {
 
     // The console
     /// List every agent that this node knows
-    AGENTS = GET "/v1/agents" ?[q] ?[filter] ?[sort] ?[offset] ?[limit] -> AgentList
+    AGENTS = GET "/v1/agents" ?[q] ?[filter] ?[fleet] ?[tag] ?[sort] ?[offset] ?[limit] -> AgentList
         fn agents(request: &AgentQuery) { node.agents(&request).await }
     /// Get an agent's path from both ends, record, card and history
     AGENT = GET "/v1/agents/{peer}" -> FullAgentDetails

@@ -1,26 +1,33 @@
 //! A map of the peers around this agent, at distances that show their round-trip times.
 
-use homing_api::directory::KnownAgent;
+use homing_api::directory::{KnownAgent, is_trusted};
 use homing_api::peers::PathKind;
 use maud::{Markup, html};
 
 use super::{Point, figure, line};
 use crate::ui::format::truncate;
+use crate::ui::state::State;
 use crate::ui::{Tone, peers};
+use crate::visit::Visit;
 
 /// Beyond this number of peers, labels would overlap.
 const LABELS_MAX: usize = 24;
-/// The radius at which disconnected peers and all labels are drawn.
+/// The radius at which labels are drawn.
 const RIM: f64 = 165.0;
 
-pub(crate) fn draw(me: &str, agents: &[KnownAgent]) -> Markup {
-    let linked: Vec<_> = agents.iter().filter_map(|a| Some((a, a.path.as_ref()?.kind))).collect();
+/// Draws the trusted agents that have a link.
+pub(crate) fn draw(visit: &Visit, agents: &[KnownAgent]) -> Markup {
+    let me = visit.label();
+    let trusted = agents.iter().filter(|agent| is_trusted(agent.trust, !agent.fleets.is_empty()));
+    let mut linked: Vec<_> = trusted.filter_map(|a| Some((a, a.path.as_ref()?.kind))).collect();
+    linked.retain(|(_, kind)| matches!(kind, PathKind::Direct | PathKind::Relay));
+    linked.sort_by_key(|(agent, _)| agent.peer.node_id);
     let centre = Point(0, 0);
     let shapes = html! {
         @for ms in [1_000, 100, 10, 1] { (centre.dot("zone", radius(f64::from(ms)) as i32)) }
         @for (index, (agent, kind)) in linked.iter().enumerate() {
             @let turn = (index as f64 + 0.5) / linked.len() as f64;
-            g.(peers::tone((*kind).into())) {
+            g.(tone(visit, agent, *kind)) {
                 title { (agent.peer.label()) }
                 (spoke(turn, agent.rtt_ms.map_or(RIM, radius), *kind))
                 @if linked.len() <= LABELS_MAX {
@@ -29,15 +36,23 @@ pub(crate) fn draw(me: &str, agents: &[KnownAgent]) -> Markup {
             }
         }
         @for ms in [100, 10, 1] { (Point::polar(0.0, radius(f64::from(ms))).text("note", &format!("{ms} ms"))) }
-        g.info { title { (me) } (centre.node(10)) }
+        g.quiet { title { (me) } (centre.node(10)) }
     };
     let key = [
-        (Tone::Info, me),
-        (Tone::Good, "Direct"),
+        (Tone::Info, "Direct"),
         (Tone::Warn, "Relayed (dashed)"),
-        (Tone::Quiet, "No link"),
+        (Tone::Bad, State::FailedAttestation.word()),
     ];
-    figure("Peers by path and round-trip time", "-300 -200 600 400", shapes, &key)
+    let has_failed = linked.iter().any(|(agent, kind)| tone(visit, agent, *kind) == Tone::Bad);
+    let key = &key[..2 + usize::from(has_failed)];
+    figure("Peers by path and round-trip time", "-300 -200 600 400", shapes, key)
+}
+
+fn tone(visit: &Visit, agent: &KnownAgent, kind: PathKind) -> Tone {
+    match State::of_agent(visit, agent) {
+        State::FailedAttestation => Tone::Bad,
+        _ => peers::tone(kind.into()),
+    }
 }
 
 /// Maps a round-trip time to a radius on a logarithmic scale.
@@ -49,10 +64,8 @@ fn spoke(turn: f64, radius: f64, kind: PathKind) -> Markup {
     let (peer, relay) = (Point::polar(turn, radius), Point::polar(turn + 0.05, radius * 0.6));
     html! {
         (line("guide", &format!("M{peer}L{}", Point::polar(turn, RIM + 8.0))))
-        @match kind {
-            PathKind::Direct => { (line("link", &format!("M0 0L{peer}"))) (peer.node(5)) }
-            PathKind::Relay => { (line("link dashed", &format!("M0 0Q{relay} {peer}"))) (peer.node(5)) }
-            PathKind::Connecting | PathKind::Offline => (peer.dot("hollow", 5)),
-        }
+        @if kind == PathKind::Direct { (line("link", &format!("M0 0L{peer}"))) }
+        @else { (line("link dashed", &format!("M0 0Q{relay} {peer}"))) }
+        (peer.node(5))
     }
 }

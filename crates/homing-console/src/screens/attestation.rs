@@ -1,21 +1,20 @@
 //! Attestation verdicts, for the trust screen and for one agent.
 
-use homing_api::attestation::{
-    AttestationStatus, PeerAttestation, VerdictState, used_measurements,
-};
-use homing_api::{ApiError, operations as op};
+use homing_api::attestation::{PeerAttestation, VerdictState, used_measurements};
 use homing_base::NodeId;
 use homing_base::attestation::EvidenceKind;
 use maud::{Markup, html};
 
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{NONE, time_or, untrusted};
+use crate::ui::state::failed_attestation;
 use crate::ui::{self, Tone, card, cells, peers};
 use crate::visit::Visit;
 
 /// Lists the verdicts on all peers, if there are any.
-pub(super) async fn of_all(visit: &Visit) -> Result<Markup, ApiError> {
-    let verdicts = visit.fetch::<AttestationStatus>(op::ATTESTATION).await?.peers;
+pub(super) fn of_all(visit: &Visit) -> Markup {
+    let mut verdicts: Vec<_> = visit.attestation.peers.iter().collect();
+    verdicts.sort_by_key(|peer| failed_attestation(visit, peer.peer.node_id).is_none());
     let rows = html! { @for peer in verdicts.iter().skip(visit.offset("verdicts")).take(PAGE_ROWS) {
         tr {
             (cells(&[
@@ -23,22 +22,19 @@ pub(super) async fn of_all(visit: &Visit) -> Result<Markup, ApiError> {
             ]))
         }
     } };
-    Ok(html! { @if !verdicts.is_empty() { (card("Attestation", html! {
+    html! { @if !verdicts.is_empty() { (card("Attestation", html! {
         (ui::table("Verdicts", &["Agent", "Verdict", "Reason", "Checked"], rows, html! {}))
         (ui::pager(visit, "verdicts", verdicts.len()))
-    })) } })
+    })) } }
 }
 
 /// Shows the verdict on one peer with its measurements, if there is one.
-pub(super) async fn of_peer(visit: &Visit, id: NodeId) -> Result<Markup, ApiError> {
-    let verdicts = visit.fetch::<AttestationStatus>(op::ATTESTATION).await?.peers;
-    let Some(peer) = verdicts.iter().find(|peer| peer.peer.node_id == id) else {
-        return Ok(html! {});
-    };
+pub(super) fn of_peer(visit: &Visit, id: NodeId) -> Markup {
+    let Some(peer) = visit.attestation.verdict_on(id) else { return html! {} };
     let rows = html! { @for claims in &peer.claims { @for (name, value) in used_measurements(claims) {
         tr { (cells(&[&claims.kind.as_str(), &untrusted(name), &ui::identifier(value)])) }
     } } };
-    Ok(card(
+    card(
         "Attestation",
         html! {
             (ui::facts(&[
@@ -52,7 +48,7 @@ pub(super) async fn of_peer(visit: &Visit, id: NodeId) -> Result<Markup, ApiErro
             ]))
             (ui::table("Measurements", &["Evidence", "Measurement", "Value"], rows, html! {}))
         },
-    ))
+    )
 }
 
 fn verdict(peer: &PeerAttestation) -> Markup {

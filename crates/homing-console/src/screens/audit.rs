@@ -1,8 +1,9 @@
 //! The audit log. The browser verifies each entry as it scrolls into view.
 
+use std::collections::BTreeMap;
+
 use homing_api::audit::{AuditEntry, AuditLog};
 use homing_api::client::with_query;
-use homing_api::fleets::{FleetList, FleetMembers};
 use homing_api::references::ReferenceList;
 use homing_api::trust::TrustList;
 use homing_api::words::count;
@@ -10,16 +11,16 @@ use homing_api::{ApiError, Stamp, operations as op};
 use homing_base::Wall;
 use maud::{Markup, html};
 
-use super::fleets;
+use super::rosters;
 use crate::drawings::timeline::{self, Mark};
-use crate::ui::format::{self, abbreviate, capitalize, untrusted};
+use crate::ui::format::{self, NONE, abbreviate, capitalize, untrusted};
 use crate::ui::proofs::{self, signed, signed_as};
 use crate::ui::{self, Tone, forms};
 use crate::visit::{Screen, Visit};
 
 const KINDS: [(&str, Tone); 7] = [
-    ("trust", Tone::Good),
-    ("fleet", Tone::Good),
+    ("trust", Tone::Info),
+    ("fleet", Tone::Info),
     ("record", Tone::Info),
     ("reference", Tone::Warn),
     ("evidence", Tone::Info),
@@ -28,7 +29,7 @@ const KINDS: [(&str, Tone); 7] = [
 ];
 
 /// The local names of the node IDs and IPNS names that entries refer to.
-pub(super) struct Names(Vec<(String, String)>);
+pub(super) struct Names(BTreeMap<String, String>);
 
 impl Names {
     pub(super) async fn load(visit: &Visit) -> Result<Self, ApiError> {
@@ -36,10 +37,8 @@ impl Names {
         for entry in visit.fetch::<TrustList>(op::TRUST).await?.entries {
             names.push((entry.peer.node_id.to_string(), entry.peer.label()));
         }
-        for fleet in visit.fetch::<FleetList>(op::FLEETS).await?.fleets {
-            let list =
-                visit.fetch::<FleetMembers>(&fleets::source(op::FLEET_MEMBERS, &fleet)).await;
-            for member in list.into_iter().flat_map(|list| list.members) {
+        for roster in rosters::load(visit).await? {
+            for member in &roster.members {
                 names
                     .extend(member.membership.full_name().map(|n| (member.node_id.to_string(), n)));
             }
@@ -47,16 +46,60 @@ impl Names {
         for reference in visit.fetch::<ReferenceList>(op::REFERENCES).await?.references {
             names.extend(reference.ipns.map(|ipns| (ipns, reference.reference)));
         }
-        Ok(Self(names))
+        // The first name of an identifier wins.
+        Ok(Self(names.into_iter().rev().collect()))
     }
 
     /// Shows an entry's subject. The name is not signed, so the identifier stays next to it.
     pub(super) fn subject(&self, entry: &AuditEntry) -> Markup {
-        let shown = html! { @match self.0.iter().find(|(id, _)| *id == entry.subject) {
-            Some((id, name)) => { span.name { (name) } " " span.muted { (ui::code(&format::truncate(id, 10))) } }
-            None => (ui::code(&abbreviate(&entry.subject))),
+        let id = entry.subject.as_str();
+        let is_invitation = field(entry, "kind") == "fleet"
+            && matches!(field(entry, "event"), "invited" | "revoked" | "extended" | "closed");
+        let name = self.0.get(id).map(String::as_str).or(is_invitation.then_some("invitation"));
+        let shown = html! { @match name {
+            Some(name) => { span.name { (name) } " " span.muted { (ui::code(&format::truncate(id, 10))) } }
+            None => (ui::code(&abbreviate(id))),
         } };
-        signed_as("subject", &entry.subject, shown)
+        signed_as("subject", id, shown)
+    }
+
+    /// Names who caused an entry, as far as the kind of change tells.
+    pub(super) fn actor(&self, entry: &AuditEntry) -> Markup {
+        let name = |id: &str| self.0.get(id).cloned().unwrap_or_else(|| format!("{id:.10}"));
+        let (from, to) = (field(entry, "from"), field(entry, "to"));
+        let actor = match (field(entry, "kind"), field(entry, "event")) {
+            ("trust", _) if to == "expired" => NONE.to_owned(),
+            ("trust", _) if trust_change(from, to).1 => name(&entry.subject),
+            ("fleet", "admitted" | "left") => name(&entry.subject),
+            ("fleet", _) => "a fleet signer".to_owned(),
+            _ => name(&entry.author.to_string()),
+        };
+        html! { span.actor { (untrusted(&actor)) } }
+    }
+
+    /// Replaces the short ID of an entry's subject in `text` with its name.
+    fn spell_out(&self, entry: &AuditEntry, text: &str) -> String {
+        match self.0.get(&entry.subject) {
+            Some(name) => text.replace(&format!("{:.10}", entry.subject), name),
+            None => text.to_owned(),
+        }
+    }
+}
+
+/// Describes a change of trust, and returns whether the peer made it.
+fn trust_change(from: &str, to: &str) -> (&'static str, bool) {
+    match (from, to) {
+        (_, "pending") => ("Asked for trust", true),
+        (_, "requested") => ("Asked for trust", false),
+        ("requested", "mutual") => ("Approved", true),
+        ("mutual", "mutual") => ("Changed the terms", false),
+        (_, "mutual") => ("Approved", false),
+        (_, "rejected_by_peer") => ("Rejected", true),
+        (_, "rejected_by_us") => ("Rejected", false),
+        (_, "revoked_by_peer") => ("Revoked", true),
+        (_, "revoked_by_us") => ("Revoked", false),
+        (_, "expired") => ("Expired", false),
+        _ => ("Changed", false),
     }
 }
 
@@ -136,11 +179,12 @@ fn table(visit: &Visit, names: &Names, entries: &[AuditEntry]) -> Markup {
             &signed_as("owner", &visit.node_id().to_string(), verdict),
             &signed_as("time", &entry.time.to_string(), format::time(entry.time)),
             &html! { span.tag { (signed("kind", field(entry, "kind"))) } },
+            &names.actor(entry),
             &names.subject(entry),
-            &change(entry),
+            &change(names, entry),
         ])) }
     } };
-    let columns = ["Entry", "Proof", "When", "Kind", "Subject", "Change"];
+    let columns = ["Entry", "Proof", "When", "Kind", "By", "Subject", "Change"];
     ui::table("Entries", &columns, rows, ui::empty("No entry matches these filters.", ""))
 }
 
@@ -149,7 +193,7 @@ pub(super) fn field<'e>(entry: &'e AuditEntry, name: &str) -> &'e str {
 }
 
 /// Describes an entry's fact.
-pub(super) fn change(entry: &AuditEntry) -> Markup {
+pub(super) fn change(names: &Names, entry: &AuditEntry) -> Markup {
     let text = |name| signed(name, field(entry, name));
     let short =
         |name| signed_as(name, field(entry, name), ui::code(&abbreviate(field(entry, name))));
@@ -158,12 +202,21 @@ pub(super) fn change(entry: &AuditEntry) -> Markup {
         signed_as(name, &is_set.to_string(), untrusted(if is_set { yes } else { no }))
     };
     html! { @match field(entry, "kind") {
-        "trust" => { (text("from")) " → " (text("to")) }
-        "record" => { (flag("withdrawn", "withdrawn", "new endpoints")) " " (short("new")) }
-        "reference" => { "points to " (short("value")) }
+        "trust" => {
+            (trust_change(field(entry, "from"), field(entry, "to")).0) " "
+            span.muted { "(" (text("from")) " → " (text("to")) ")" }
+        }
+        "record" => (flag("withdrawn", "Withdrew its record", "Published new endpoints")),
+        "reference" => { "Points to " (short("value")) }
         "evidence" => { (text("evidence")) ": " (text("verdict")) }
-        "fleet" => { (text("name")) ": " (text("detail")) }
-        "role" => (flag("on", "enabled", "disabled")),
+        "fleet" => {
+            @let detail = field(entry, "detail");
+            (text("name")) ": " (signed_as("detail", detail, untrusted(&names.spell_out(entry, detail))))
+            @if field(entry, "event") == "policy" {
+                " " a href=(with_query("/policy", &[("fleet", Some(field(entry, "name")))])) { "Current policy" }
+            }
+        }
+        "role" => (flag("on", "Enabled", "Disabled")),
         _ => (text("event")),
     } }
 }

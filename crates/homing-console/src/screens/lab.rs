@@ -10,6 +10,8 @@ use crate::ui::{self, Tone, card, cells, forms};
 use crate::visit::{Screen, Visit};
 
 const MODELS: [&str; 5] = ["exponential", "weibull", "log-normal", "pareto", "fixed"];
+const BOUND: &str = "The score rates the worst failure rate that these lookups leave possible. \
+                     Without a failure, it rises with the number of lookups.";
 const EXAMPLE: PlanRequest = PlanRequest {
     agents: 200,
     lifetime_s: 3_600,
@@ -106,25 +108,48 @@ fn report(plan: &Value) -> Markup {
             (card("Reasoning", html! { (list(&advice["steps"])) h3 { "Limitations" } (list(&advice["limits"])) }))
             (card("Settings", html! { p.inline { code { "config.toml" } (ui::copy(config)) } pre { (config) } }))
         }
-        (card("Evidence", html! { @for candidate in items(&advice["candidates"]) {
-            details open[candidate["strategy"] == advice["strategy"]] {
-                summary { span.strategy { (text(&candidate["strategy"])) } (score(&candidate["total"])) }
-                (scores(candidate))
+        (card("Evidence", evidence(advice)))
+    }
+}
+
+/// Compares the DHT's modes. References are simulated too, but they are no alternative to a mode.
+fn evidence(advice: &Value) -> Markup {
+    let is_chosen = |candidate: &Value| candidate["strategy"] == advice["strategy"];
+    let (references, mut modes): (Vec<&Value>, Vec<&Value>) =
+        items(&advice["candidates"]).iter().partition(|c| text(&c["strategy"]).starts_with("ipns"));
+    let is_tied = modes.first().is_some_and(|best| !is_chosen(best));
+    modes.sort_by_key(|candidate| !is_chosen(candidate));
+    html! {
+        @for candidate in modes { details open[is_chosen(candidate)] {
+            summary {
+                span.strategy { (text(&candidate["strategy"])) } (score(&candidate["total"]))
+                @if is_chosen(candidate) { " " (ui::badge(Tone::Good, "Recommended")) }
             }
-        } }))
+            (scores(candidate))
+        } }
+        @if is_tied { p.muted { "The scores are too close to tell apart, so the default is recommended." } }
+        @if !references.is_empty() {
+            h3 { "References" }
+            p.muted { "They work on top of either mode, so they are not ranked against the modes." }
+            @for candidate in references { details {
+                summary { span.strategy { (text(&candidate["strategy"])) } }
+                (scores(candidate))
+            } }
+        }
     }
 }
 
 fn scores(candidate: &Value) -> Markup {
     let rows = html! { @for item in items(&candidate["scores"]) {
-        tr { (cells(&[&text(&item["criterion"]), &score(&item["points"]), &text(&item["evidence"])])) }
+        @let is_bound = item["criterion"] == "churn resistance";
+        tr { (cells(&[
+            &text(&item["criterion"]),
+            &html! { (score(&item["points"])) @if is_bound { " or more" } },
+            &html! { (text(&item["evidence"])) @if is_bound { p.muted { (BOUND) } } },
+        ])) }
     } };
-    ui::table(
-        text(&candidate["strategy"]),
-        &["Criterion", "Score out of 10", "Evidence"],
-        rows,
-        html! {},
-    )
+    let columns = ["Criterion", "Score out of 10", "Evidence"];
+    ui::table(text(&candidate["strategy"]), &columns, rows, html! {})
 }
 
 fn score(points: &Value) -> Markup {

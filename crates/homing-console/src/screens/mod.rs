@@ -12,6 +12,8 @@ mod overview;
 mod proof;
 mod references;
 mod requests;
+mod rosters;
+mod services;
 mod settings;
 mod trust;
 
@@ -25,6 +27,7 @@ pub(crate) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         [] => overview::render(visit).await,
         ["agents"] => agents::render(visit).await,
         ["agents", peer] => agent::render(visit, peer).await,
+        ["services"] => services::render(visit).await,
         ["trust"] => trust::render(visit).await,
         ["references"] => references::render(visit).await,
         ["references", ref name @ ..] => references::render_one(visit, &name.join("/")).await,

@@ -4,6 +4,7 @@ use homing_api::agent::RelayLink;
 use homing_api::directory::AgentList;
 use homing_api::network::Netcheck;
 use homing_api::peers::{PathKind, PeerStatus, Status};
+use homing_api::trust::TrustState;
 use homing_api::{ApiError, operations as op};
 use maud::{Markup, html};
 
@@ -15,9 +16,9 @@ use crate::visit::{Screen, Visit};
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let check: Netcheck = visit.fetch(op::NETCHECK).await?;
-    let agents = visit.fetch::<AgentList>(op::AGENTS).await?.agents;
+    let agents = visit.fetch::<AgentList>(&format!("{}?sort=rtt", op::AGENTS)).await?.agents;
     let mut relayed = visit.fetch::<Status>(op::STATUS).await?.peers;
-    relayed.retain(|peer| peer.path.kind == PathKind::Relay && peer.why.is_some());
+    relayed.retain(|peer| peer.path.kind == PathKind::Relay && is_obstacle(peer));
     let (nat, summary) = match check.nat.as_str() {
         "none" => ("None", "This node is not behind a NAT, so direct paths should work."),
         "cone" => ("Cone", "This network keeps its port mappings, so most paths can be direct."),
@@ -50,7 +51,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         (card("What blocks a direct path", obstacles(visit, &relayed)))
         div.columns {
             (card("Paths", html! {
-                (map::draw(&visit.label(), &agents))
+                (map::draw(visit, &agents))
                 p { a href="/agents?sort=rtt" { "Show as a table" } }
             }))
             div.stack {
@@ -62,6 +63,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
                         @else { "Only trusted peers learn these." }
                     }
                     p { a href="/audit?kind=record" { "History of this agent's endpoints" } }
+                    p { a href="/dht" { "This agent's place in the DHT" } }
                 }))
             }
         }
@@ -69,6 +71,14 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     Ok(Screen::new("Network", summary, body)
         .source("homing netcheck", op::NETCHECK)
         .source("homing status", op::STATUS))
+}
+
+/// Returns whether something lasting keeps a trusted peer on the relay. Strangers belong there.
+fn is_obstacle(peer: &PeerStatus) -> bool {
+    let code = peer.why_code.as_deref().unwrap_or_default();
+    peer.trust.state == TrustState::Mutual
+        && peer.why.is_some()
+        && !["punching", "connecting", "relay_forced"].contains(&code)
 }
 
 fn obstacles(visit: &Visit, relayed: &[PeerStatus]) -> Markup {
@@ -83,7 +93,7 @@ fn obstacles(visit: &Visit, relayed: &[PeerStatus]) -> Markup {
             "Relayed peers",
             &["Agent", "Round trip", "Reason", "What to try"],
             rows,
-            empty("No peer is relayed.", "")
+            empty("Nothing keeps a trusted agent on a relay.", "")
         ))
         (ui::pager(visit, "offset", relayed.len()))
     }

@@ -28,8 +28,9 @@ pub(super) async fn render(visit: &Visit, index: u64) -> Result<Screen, ApiError
                 ("Number", &signed("index", &index.to_string())),
                 ("Time", &signed("time", &entry.time.to_string())),
                 ("Kind", &signed("kind", field(entry, "kind"))),
+                ("By", &names.actor(entry)),
                 ("Subject", &names.subject(entry)),
-                ("Change", &change(entry)),
+                ("Change", &change(&names, entry)),
                 ("Log owner", &signed_as("owner", &owner, ui::identifier(&owner))),
             ])))
             (card("Verification", proofs::checks("audit", &text)))

@@ -46,10 +46,23 @@ pub(super) fn beyond_policy() -> Markup {
     } }
 }
 
+/// Says why a request must be approved alone and with a second click, if it must.
+fn risk(request: &WithFleet<PendingRequest>) -> Option<&'static str> {
+    let mut services = request.services.iter().flatten();
+    if request.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_some()) {
+        Some("This is not the member with that name. Check its address with its owner first.")
+    } else if services.any(|service| service.as_str() == Service::CONSOLE_ADMIN) {
+        Some("With console-admin, it can grant any service of this agent to anyone.")
+    } else {
+        None
+    }
+}
+
 fn item(request: &WithFleet<PendingRequest>, is_admin: bool) -> Markup {
     let (id, name) = (request_id(request), request.peer.label());
+    let risk = risk(request);
     html! { li id={ "request-" (id) } {
-        @if is_admin {
+        @if is_admin && risk.is_none() {
             label.check { input type="checkbox" name="request" value=(id); span.unseen { "Select " (name) } }
         }
         div.request {
@@ -76,7 +89,15 @@ fn item(request: &WithFleet<PendingRequest>, is_admin: bool) -> Markup {
             @if let Some(reason) = &request.reason { blockquote { (untrusted(reason)) } }
         }
         @if is_admin { div.inline {
-            button.primary name="only" value=(id) aria-label={ "Approve " (name) } { "Approve" }
+            @if let Some(risk) = risk {
+                details.confirm {
+                    summary.button { "Approve" span.unseen { " " (name) } "…" }
+                    p.muted { (risk) }
+                    button.danger name="only" value=(id) { "Approve " (name) " anyway" }
+                }
+            } @else {
+                button.primary name="only" value=(id) aria-label={ "Approve " (name) } { "Approve" }
+            }
             button name="only" value=(id) formaction="/reject" aria-label={ "Reject " (name) } { "Reject" }
         } }
     } }

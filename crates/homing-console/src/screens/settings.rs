@@ -1,5 +1,7 @@
 //! Every setting with its value and origin.
 
+use std::collections::BTreeMap;
+
 use homing_api::agent::{ConfigValue, ConfigView, Origin};
 use homing_api::words::count_as;
 use homing_api::{ApiError, operations as op};
@@ -18,8 +20,15 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             (forms::field("Search", "q", visit.query.text("q"), "key or description"))
             button.unscripted { "Search" }
         }
-        (table(visit, "Configured", &changed))
-        (table(visit, "Defaults", &defaults))
+        (card("Configured", table(visit, "Configured", &changed)))
+        (card("Defaults", html! {
+            @if visit.query.optional("q").is_some() { (table(visit, "Defaults", &defaults)) }
+            @else { (folded(visit, &defaults)) }
+        }))
+        p.muted {
+            "For developers: the " a href="/dht" { "DHT" } " shows lookups step by step, and the "
+            a href="/lab" { "Lab" } " finds discovery settings by simulation."
+        }
     };
     let count = count_as(changed.len(), "setting is", "settings are");
     let summary = format!(
@@ -29,6 +38,19 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     Ok(Screen::new("Settings", &summary, body)
         .source("homing config list", op::CONFIG)
         .source("homing config set KEY VALUE", ""))
+}
+
+/// Folds settings by the first part of their keys.
+fn folded(visit: &Visit, settings: &[&ConfigValue]) -> Markup {
+    let mut sections = BTreeMap::<&str, Vec<&ConfigValue>>::new();
+    for setting in settings.iter().copied() {
+        let section = setting.key.split_once('.').map_or("general", |(section, _)| section);
+        sections.entry(section).or_default().push(setting);
+    }
+    html! { div.folds { @for (section, settings) in &sections { details id={ "section-" (section) } {
+        summary { code.name { (section) } " " span.muted { (settings.len()) } }
+        (table(visit, section, settings))
+    } } } }
 }
 
 fn table(visit: &Visit, title: &str, settings: &[&ConfigValue]) -> Markup {
@@ -46,15 +68,9 @@ fn table(visit: &Visit, title: &str, settings: &[&ConfigValue]) -> Markup {
             } }
         } }
     } };
-    card(
-        title,
-        ui::table(
-            title,
-            &["Setting", "Value", "Origin"],
-            rows,
-            ui::empty("No setting matches.", ""),
-        ),
-    )
+    let none =
+        if wanted.is_empty() { "Every setting has its default." } else { "No setting matches." };
+    ui::table(title, &["Setting", "Value", "Origin"], rows, ui::empty(none, ""))
 }
 
 fn value(setting: &Value) -> Markup {

@@ -1,15 +1,15 @@
 //! Who can reach this agent, why, and until when.
 
-use homing_api::fleets::FleetList;
 use homing_api::trust::{FullTrustList, GrantEffect, TrustEntry, TrustState, WithFleet};
 use homing_api::words::{count, grant_effect};
 use homing_api::{ApiError, operations as op};
 use homing_base::Service;
 use maud::{Markup, html};
 
-use super::{attestation, fleets, requests};
+use super::{attestation, requests};
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{NONE, time, time_or, untrusted};
+use crate::ui::state::{State, failed_attestation};
 use crate::ui::{self, Tone, card, empty, peers};
 use crate::visit::{Screen, Visit};
 
@@ -17,37 +17,26 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let mut entries = visit.fetch::<FullTrustList>(op::TRUST).await?.entries;
     entries.retain(|entry| entry.trust.state != TrustState::Pending);
     entries.sort_by_cached_key(|entry| (!is_trusted(entry), entry.peer.label()));
-    let joined = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
-    let mut cards = Vec::new();
-    for fleet in &joined {
-        cards.push(fleets::render(visit, fleet).await);
-    }
-    if joined.is_empty() {
-        let text =
-            "This agent is not in a fleet. Fleet members trust each other without approvals.";
-        cards.push(card("Fleets", empty(text, "homing fleet create NAME")));
-    }
-    cards.push(attestation::of_all(visit).await?);
     let body = html! {
         (requests::render(visit))
         (card("Peers", table(visit, &entries)))
-        @for card in &cards { (card) }
+        (attestation::of_all(visit))
+        p.muted {
+            "Members of a " a href="/fleet" { "fleet" } " need no approval. Its "
+            a href="/policy" { "policy" } " decides what they may use."
+        }
     };
     let summary = format!(
-        "{} has {}, {} and {}.",
+        "{} has {} and {}.",
         visit.label(),
         count(entries.iter().filter(|entry| is_trusted(entry)).count(), "trusted peer"),
-        count(joined.len(), "fleet"),
         count(visit.pending.len(), "pending request"),
     );
-    let screen = Screen::new("Trust and fleets", &summary, body)
+    Ok(Screen::new("Trust", &summary, body)
         .source("homing pending", op::PENDING)
         .source("homing approve PEER --allow mcp --expires 30d", "")
-        .source("homing trust list", op::TRUST);
-    Ok(joined.iter().fold(screen, |screen, fleet| {
-        let command = format!("homing fleet members {}", fleet.name);
-        screen.source(&command, &fleets::source(op::FLEET_MEMBERS, fleet))
-    }))
+        .source("homing trust list", op::TRUST)
+        .source("homing attest status", op::ATTESTATION))
 }
 
 fn is_trusted(entry: &TrustEntry) -> bool {
@@ -80,7 +69,10 @@ fn table(visit: &Visit, entries: &[WithFleet<TrustEntry>]) -> Markup {
                 (peers::link(&entry.peer))
                 @for warning in entry.warnings() { p.muted { "Warning: " (warning) "." } }
             },
-            &peers::trust(entry.trust.state),
+            &html! { p.inline {
+                (peers::trust(entry.trust.state))
+                @if failed_attestation(visit, entry.peer.node_id).is_some() { (State::FailedAttestation) }
+            } },
             &access(entry, entry.trust.allowed.as_deref(), entry.our_effect()),
             &access(entry, entry.trust.allowed_by_peer.as_deref(), entry.their_effect()),
             &untrusted(reason.unwrap_or(NONE)),
@@ -93,7 +85,7 @@ fn table(visit: &Visit, entries: &[WithFleet<TrustEntry>]) -> Markup {
         ])) }
     } };
     let columns =
-        ["Agent", "State", "It may use", "We may use", "Reason given", "Decided", "Expires"];
+        ["Agent", "Trust", "It may use", "We may use", "Reason given", "Decided", "Expires"];
     html! {
         (ui::table("Peers", &columns, rows, empty("No peer has been approved yet.", "")))
         (ui::pager(visit, "offset", entries.len()))

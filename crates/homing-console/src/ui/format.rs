@@ -42,6 +42,14 @@ pub(crate) fn millis(ms: Option<f64>) -> String {
     ms.map_or(NONE.to_owned(), words::millis)
 }
 
+/// Formats a part of a whole, such as `10 of 12`.
+pub(crate) fn share(part: usize, whole: usize) -> String {
+    match whole {
+        0 => "0".to_owned(),
+        _ => format!("{} of {}", words::number(part), words::number(whole)),
+    }
+}
+
 pub(crate) fn time(stamp: Stamp) -> Markup {
     let exact = stamp.to_string();
     html! { time datetime=(exact) title=(exact) { (words::relative(stamp)) } }

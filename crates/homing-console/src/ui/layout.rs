@@ -7,21 +7,33 @@ use super::format::untrusted;
 use super::{Tone, badge, callout, command, identifier, problem};
 use crate::visit::{Screen, Visit};
 
-/// The path, label and icon of each section. Icons are SVG paths on a 16 × 16 grid.
-const SECTIONS: [(&str, &str, &str); 9] = [
-    ("/", "Overview", "M2 2h5v6H2zM10 2h4v3h-4zM2 11h5v3H2zM10 8h4v6h-4z"),
-    ("/agents", "Agents", "M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1"),
-    (
-        "/trust",
-        "Trust and fleets",
-        "M8 1.5l5.5 2v4Q13.5 12 8 14.5 2.5 12 2.5 7.5v-4zM6 8l1.5 1.5L10 6",
-    ),
-    ("/references", "References", "M4 2h8v12l-4-3-4 3z"),
-    ("/audit", "Audit", "M3 1.5h7l3 3v10H3zM6 8h4M6 11h4"),
-    ("/dht", "DHT", "M8 2a6 6 0 1 0 .01 0M8 2q0 6 5 9M8 2q0 5-5.5 8"),
-    ("/network", "Network", "M6 2h4v4H6zM1.5 10h4v4h-4zM10.5 10h4v4h-4zM7 6l-3 4M9 6l3 4"),
-    ("/lab", "Lab", "M5 2h6M6 2v4l-4 8h12l-4-8V2M4 10h8"),
-    ("/settings", "Settings", "M2 4h12M2 8h12M2 12h12M5 2.5v3M11 6.5v3M7 10.5v3"),
+/// The path, label and icon of a section. Icons are SVG paths on a 16 × 16 grid.
+type Section = (&'static str, &'static str, &'static str);
+
+/// The sections for watching a fleet, for governing it, and for this agent alone.
+const GROUPS: [&[Section]; 3] = [
+    &[
+        ("/", "Overview", "M2 2h5v6H2zM10 2h4v3h-4zM2 11h5v3H2zM10 8h4v6h-4z"),
+        ("/agents", "Agents", "M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1"),
+        ("/services", "Services", "M8 1.5l6 3v7l-6 3-6-3v-7zM2 4.5l6 3 6-3M8 7.5v7"),
+        ("/calls", "Calls", "M2 5h12l-3-3M14 11H2l3 3"),
+        ("/map", "Map", "M1.5 6.5h3v3h-3zM11.5 2h3v3h-3zM11.5 11h3v3h-3zM4.5 7l7-3M4.5 9l7 3"),
+    ],
+    &[
+        (
+            "/fleet",
+            "Fleet",
+            "M6 2.5a2.5 2.5 0 1 0 .01 0M1.5 14q0-4 4.5-4t4.5 4M11 3q3 2 0 4M13 10.5l1.5 3.5",
+        ),
+        ("/policy", "Policy", "M2 4l1.5 1.5L6 2.5M9 4h5M2 10l3.5 3.5M5.5 10L2 13.5M9 12h5"),
+        ("/trust", "Trust", "M8 1.5l5.5 2v4Q13.5 12 8 14.5 2.5 12 2.5 7.5v-4zM6 8l1.5 1.5L10 6"),
+    ],
+    &[
+        ("/references", "References", "M4 2h8v12l-4-3-4 3z"),
+        ("/audit", "Audit", "M3 1.5h7l3 3v10H3zM6 8h4M6 11h4"),
+        ("/network", "Network", "M6 2h4v4H6zM1.5 10h4v4h-4zM10.5 10h4v4h-4zM7 6l-3 4M9 6l3 4"),
+        ("/settings", "Settings", "M2 4h12M2 8h12M2 12h12M5 2.5v3M11 6.5v3M7 10.5v3"),
+    ],
 ];
 
 pub(crate) fn page(visit: &Visit, screen: &Screen) -> Markup {
@@ -96,7 +108,7 @@ fn brand() -> Markup {
 
 fn navigation(visit: &Visit) -> Markup {
     let section = visit.path.split('/').nth(1).unwrap_or_default();
-    html! { nav #sections aria-label="Sections" { @for (path, label, icon) in SECTIONS {
+    html! { nav #sections aria-label="Sections" { @for group in GROUPS { div { @for (path, label, icon) in group.iter().copied() {
         a href=(path) aria-current=[(path[1..] == *section).then_some("page")] {
             svg viewBox="0 0 16 16" aria-hidden="true" { path d=(icon) {} }
             (label)
@@ -104,7 +116,7 @@ fn navigation(visit: &Visit) -> Markup {
                 span.count { (visit.pending.len()) span.unseen { " pending" } }
             }
         }
-    } } }
+    } } } } }
 }
 
 fn sources(screen: &Screen) -> Markup {

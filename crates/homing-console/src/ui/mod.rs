@@ -5,6 +5,7 @@ pub(crate) mod forms;
 pub(crate) mod layout;
 pub(crate) mod peers;
 pub(crate) mod proofs;
+pub(crate) mod state;
 
 use homing_api::ApiError;
 use homing_api::words::number;

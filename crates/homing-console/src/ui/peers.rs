@@ -1,15 +1,43 @@
-//! Components that describe peers: names, paths, trust and scopes.
+//! Components that describe peers: names, paths, trust and scopes. Their state is in
+//! [`super::state`], and none of these is green.
 
 use homing_api::events::Event;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{PeerSummary, Presence};
 use homing_api::trust::TrustState;
 use homing_api::words;
-use homing_base::Service;
+use homing_base::{NodeId, Service};
 use maud::{Markup, html};
 
 use super::format::{capitalize, time, untrusted};
+use super::state::State;
 use super::{Tone, badge, cells, empty, table};
+use crate::visit::Visit;
+
+/// An agent in a compact list.
+pub(crate) struct Pill {
+    state: State,
+    name: String,
+    id: NodeId,
+}
+
+impl Pill {
+    pub(crate) fn new(state: State, name: Option<String>, id: NodeId) -> Self {
+        Self { state, name: name.unwrap_or_else(|| id.fmt_short()), id }
+    }
+}
+
+/// Names at most `limit` agents, the most urgent first, and links to the `full` list for the rest.
+pub(crate) fn pills(visit: &Visit, mut agents: Vec<Pill>, limit: usize, full: &str) -> Markup {
+    agents.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
+    html! { @if !agents.is_empty() { ul.pills {
+        @for Pill { state, name, id } in agents.iter().take(limit) { li.key.(state.tone()) {
+            @if *id == visit.node_id() { (untrusted(name)) } @else { a href={ "/agents/" (id) } { (untrusted(name)) } }
+            " " small.unseen[*state == State::Online] { (state.word()) }
+        } }
+        @if agents.len() > limit { li { a href=(full) { "and " (words::number(agents.len() - limit)) " more" } } }
+    } } }
+}
 
 pub(crate) fn link(peer: &PeerSummary) -> Markup {
     html! { a.name href={ "/agents/" (peer.node_id) } { (peer.label()) } }
@@ -17,23 +45,22 @@ pub(crate) fn link(peer: &PeerSummary) -> Markup {
 
 pub(crate) fn tone(presence: Presence) -> Tone {
     match presence {
-        Presence::Direct => Tone::Good,
+        Presence::Direct => Tone::Info,
         Presence::Relayed => Tone::Warn,
-        Presence::Connecting | Presence::Idle => Tone::Info,
         _ => Tone::Quiet,
     }
 }
 
+/// Says how an agent is reached.
 pub(crate) fn presence(presence: Presence) -> Markup {
-    badge(tone(presence), &capitalize(words::presence(presence)))
+    html! { span.muted { (words::presence(presence)) } }
 }
 
 pub(crate) fn trust(state: TrustState) -> Markup {
     let tone = match state {
         TrustState::None | TrustState::RejectedByUs | TrustState::RevokedByUs => Tone::Quiet,
-        TrustState::Requested => Tone::Info,
+        TrustState::Requested | TrustState::Mutual => Tone::Info,
         TrustState::Pending => Tone::Warn,
-        TrustState::Mutual => Tone::Good,
         TrustState::Expired | TrustState::RejectedByPeer | TrustState::RevokedByPeer => Tone::Bad,
     };
     badge(tone, &capitalize(words::trust_state(state)))
@@ -42,9 +69,9 @@ pub(crate) fn trust(state: TrustState) -> Markup {
 /// Lists services, where `None` means all.
 pub(crate) fn scope(services: Option<&[Service]>) -> Markup {
     html! { @match services {
-        None => span.tag { "all services" },
+        None => span.service { "all services" },
         Some([]) => span.muted { "none" },
-        Some(services) => @for service in services { span.tag.warn[service.is_console()] { (service) } " " },
+        Some(services) => @for service in services { span.service.warn[service.is_console()] { (service) } " " },
     } }
 }
 
@@ -54,7 +81,7 @@ pub(crate) fn network(facts: Option<&NetworkFacts>) -> (Tone, &'static str) {
         Some((Some(false), Some(true), _)) => (Tone::Info, "IPv6 only"),
         Some((Some(false), ..)) => (Tone::Bad, "UDP blocked"),
         Some((.., Some(true))) => (Tone::Warn, "Symmetric NAT"),
-        Some((Some(true), ..)) => (Tone::Good, "UDP works"),
+        Some((Some(true), ..)) => (Tone::Info, "UDP works"),
         _ => (Tone::Quiet, "Not measured"),
     }
 }

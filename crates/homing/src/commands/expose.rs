@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Origin};
 use homing_api::attestation::AttestationStatus;
 use homing_api::exposures::{
-    ExposeRequest, Exposed, Mode, ServiceView, Services, Target, UnexposeRequest,
+    ExposeRequest, Exposed, Mode, NOT_HTTP_PORTS, ServiceView, Services, Target, UnexposeRequest,
 };
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema};
@@ -19,14 +19,6 @@ use crate::pipes::address::bracketed;
 use crate::render::{Table, words, yes_no};
 use crate::session::{Session, daemon_stopped};
 
-/// The default ports of common servers that do not speak HTTP.
-const NOT_HTTP_PORTS: [u16; 28] = [
-    21, 22, 23, 3389, 5900, // FTP, SSH, Telnet, RDP, VNC
-    25, 110, 143, 465, 587, 993, 995, // mail
-    53, 389, 445, 636, 2049, // DNS, LDAP, SMB, LDAPS, NFS
-    1433, 1521, 3306, 5432, 6379, 11211, 27017, // databases and caches
-    1883, 4222, 5672, 9092, // MQTT, NATS, AMQP, Kafka
-];
 /// How the socket names of PostgreSQL, MySQL and Redis begin.
 const NOT_HTTP_SOCKETS: [&str; 4] = [".s.PGSQL.", "mysql.sock", "mysqld.sock", "redis"];
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use data_encoding::BASE64;
 use homing_api::cards::CARD_BYTES_MAX;
 use homing_api::directory::{
-    AgentCounts, AgentDetails, AgentList, AgentQuery, History, KnownAgent,
+    AgentCounts, AgentDetails, AgentList, AgentQuery, History, KnownAgent, is_trusted,
 };
 use homing_api::fleets::FleetMember;
 use homing_api::peers::{PathKind, PeerStatus, PeerSummary, WithPresence};
@@ -33,14 +33,15 @@ const CARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Filter = fn(&KnownAgent) -> bool;
 
-/// The filters, in the order of the fields of [`AgentCounts`].
-const FILTERS: [(&str, Filter); 6] = [
+/// The filters, in the order of the fields of [`AgentCounts`], and then those without a count.
+const FILTERS: [(&str, Filter); 7] = [
     ("all", |_| true),
     ("direct", |agent| has_path(agent, PathKind::Direct)),
     ("relayed", |agent| has_path(agent, PathKind::Relay)),
-    ("away", |agent| agent.trust == TrustState::Mutual && !agent.online),
-    ("untrusted", |agent| agent.trust != TrustState::Mutual),
+    ("away", |agent| has_trust(agent) && !agent.online),
+    ("untrusted", |agent| !has_trust(agent)),
     ("outdated", |agent| agent.outdated),
+    ("online", |agent| has_trust(agent) && agent.online),
 ];
 
 impl Node {
@@ -53,10 +54,14 @@ impl Node {
         let wanted = query.filter.as_deref().unwrap_or("all");
         let (_, filter) =
             FILTERS.into_iter().find(|(name, _)| *name == wanted).ok_or_else(|| {
-                usage("the filter must be all, direct, relayed, away, untrusted or outdated")
+                usage(
+                    "the filter must be all, online, direct, relayed, away, untrusted or outdated",
+                )
             })?;
         let rank: fn(&KnownAgent) -> u64 = match query.sort.as_deref() {
-            None => |agent| agent.path.is_some().into(),
+            None => {
+                |agent| u64::from(has_trust(agent)) + u64::from(agent.trust != TrustState::None)
+            }
             Some("name") => |_| 0,
             Some("rtt") => |agent| agent.rtt_ms.map_or(0, |ms| (ms * 1_000.0) as u64),
             Some("seen") => |agent| agent.last_seen.map_or(0, |seen| seen.0.0),
@@ -68,7 +73,14 @@ impl Node {
         }
         let (known, text) = (self.known_agents().await?, query.q.trim().to_lowercase());
         let mut found: Vec<_> = known.values().filter(|agent| matches(agent, &text)).collect();
-        let [all, direct, relayed, away, untrusted, outdated] =
+        if let Some(fleet) = &query.fleet {
+            found.retain(|agent| agent.fleets.iter().any(|name| name.as_str() == fleet));
+        }
+        if let Some(tag) = &query.tag {
+            let tag = tag.strip_prefix("tag:").unwrap_or(tag);
+            found.retain(|agent| agent.tags.iter().any(|other| other == tag));
+        }
+        let [all, direct, relayed, away, untrusted, outdated, _] =
             FILTERS.map(|(_, filter)| found.iter().filter(|agent| filter(agent)).count());
         found.retain(|agent| filter(agent));
         found.sort_by_key(|&a| (Reverse(rank(a)), a.peer.name.is_none(), a.peer.name.as_ref()));
@@ -231,6 +243,8 @@ fn add_membership(agent: &mut KnownAgent, member: &FleetMember) {
     agent.peer.name = agent.peer.name.take().or_else(|| member.membership.name.clone());
     agent.fleets.push(member.membership.fleet.clone());
     agent.tags.extend_from_slice(&member.membership.tags);
+    agent.tags.sort_unstable();
+    agent.tags.dedup();
     agent.online |= member.online;
     agent.last_seen = agent.last_seen.max(member.last_seen);
     agent.software = agent.software.take().or_else(|| member.software.clone());
@@ -238,6 +252,10 @@ fn add_membership(agent: &mut KnownAgent, member: &FleetMember) {
     if agent.trust == TrustState::None {
         agent.trust = TrustState::Mutual;
     }
+}
+
+fn has_trust(agent: &KnownAgent) -> bool {
+    is_trusted(agent.trust, !agent.fleets.is_empty())
 }
 
 fn has_path(agent: &KnownAgent, kind: PathKind) -> bool {

@@ -1,57 +1,127 @@
-//! One agent: its path from both ends, identity, services, access and history.
+//! One agent: its state, membership, services, access, path, identity and history.
+
+mod access;
+
+use std::time::Duration;
 
 use homing_api::directory::FullAgentDetails;
 use homing_api::events::Event;
+use homing_api::fleet_admin::FullFleetMember;
 use homing_api::peers::{PathKind, PeerStatus, Presence};
-use homing_api::trust::TrustState;
 use homing_api::{ApiError, Stamp, operations as op, words};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::attestation;
+use super::{attestation, rosters};
 use crate::drawings::timeline::Mark;
 use crate::drawings::{path, timeline};
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{self, NONE, untrusted};
-use crate::ui::{self, Tone, card, cells, empty, forms, peers, proofs};
+use crate::ui::state::{State, failed_attestation};
+use crate::ui::{self, Tone, card, cells, empty, peers, proofs};
 use crate::visit::{Screen, Visit};
+
+/// A membership that can be renewed for longer than this has no end worth showing.
+const LASTING: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError> {
     let source = op::AGENT.replace("{peer}", peer);
     let agent: FullAgentDetails = visit.fetch(&source).await?;
     let peer = &agent.status.peer;
-    let presence = agent.status.presence.unwrap_or(agent.status.path.kind.into());
-    let evidence = attestation::of_peer(visit, peer.node_id).await?;
-    let body = html! { div.columns {
-        div.stack {
-            (card("Path", both_ends(visit, &agent, presence)))
-            (card("Paths and moves", html! {
-                (timeline::draw(
-                    "Paths and moves over time", &marks(&agent.history, agent.status.path.kind), Stamp::now().0
-                ))
-                (peers::events(&agent.history, PAGE_ROWS))
+    let id = peer.node_id;
+    let rosters = if agent.fleets.is_empty() { Vec::new() } else { rosters::load(visit).await? };
+    let all = || rosters.iter().flat_map(|roster| &roster.members);
+    let memberships: Vec<_> = all().filter(|member| member.node_id == id).collect();
+    let member = memberships.first().map(|full| &full.member);
+    let state = State::of_peer(visit, &agent.status, member);
+    let presence = agent.status.presence.unwrap_or_else(|| {
+        let online = member.is_some_and(|member| member.online);
+        Presence::of(Some(&agent.status.path), online, agent.status.trust.state)
+    });
+    let members = all().count();
+    let verdicts = access::Verdicts::load(visit, &agent, members).await;
+    let name = access::name(visit, &agent, member).await;
+    let body = html! {
+        p.inline {
+            (state)
+            a href={ "/calls?peer=" (id) } { "Calls" }
+            a href={ "/explain?from=" (visit.node_id()) "&to=" (name) } { "Explain a call" }
+            a href={ "/audit?subject=" (id) } { "Audit history" }
+        }
+        @if let Some(reason) = failed_attestation(visit, id) {
+            (ui::callout(Tone::Bad, "It cannot use anything that requires evidence", html! {
+                p { (untrusted(&format::capitalize(reason))) }
             }))
-            @if let Some(document) = &agent.card { (card("Agent card", agent_card(document))) }
         }
-        div.stack {
-            (card("Identity", identity(&agent)))
-            (evidence)
-            (card("Services", services(visit, &agent)))
-            (card("Access", access(visit, &agent)))
+        div.columns {
+            div.stack {
+                @for member in &memberships { (membership(member)) }
+                (card("Services", access::services(visit, &agent, &name, &verdicts)))
+                (card("Access", access::grants(visit, &agent, &name, &verdicts)))
+                (attestation::of_peer(visit, id))
+                @if let Some(document) = &agent.card { (card("Agent card", agent_card(document))) }
+            }
+            div.stack {
+                (card("Path", both_ends(visit, &agent, presence)))
+                (card("Identity", identity(&agent)))
+                (card("Paths and moves", html! {
+                    (timeline::draw(
+                        "Paths and moves over time", &marks(&agent.history, agent.status.path.kind), Stamp::now().0
+                    ))
+                    (peers::events(&agent.history, PAGE_ROWS))
+                }))
+            }
         }
-    } };
-    Ok(Screen::new(&peer.label(), &summary(&agent.status, presence), body)
+    };
+    Ok(Screen::new(&peer.label(), &summary(&agent.status, state, presence), body)
         .source(&format!("homing netcheck {}", peer.address), &source)
         .source(&format!("homing resolve {}", peer.address), ""))
 }
 
-fn summary(status: &PeerStatus, presence: Presence) -> String {
-    let state = format::capitalize(words::presence(presence));
+fn summary(status: &PeerStatus, state: State, presence: Presence) -> String {
+    let path = match presence {
+        Presence::Direct => " The path is direct",
+        Presence::Relayed => " The path is relayed",
+        Presence::Connecting => " A link is being set up",
+        Presence::Idle => return format!("{}. It is idle, and connects on demand.", state.word()),
+        _ => " There is no link",
+    };
     let rtt = status.rtt_ms.map(|ms| format!(", with a round trip of {}", words::millis(ms)));
     // An agent that is only known by its record has never been dialled, so nothing has failed.
     let is_tried = presence != Presence::Unlinked || status.last_seen.is_some();
     let why = status.why.as_ref().filter(|_| is_tried).map(|why| format!(": {why}"));
-    format!("{state}{}{}.", rtt.unwrap_or_default(), why.unwrap_or_default())
+    format!("{}.{path}{}{}.", state.word(), rtt.unwrap_or_default(), why.unwrap_or_default())
+}
+
+fn membership(member: &FullFleetMember) -> Markup {
+    let terms = &member.membership;
+    let is_lasting = terms.renewable_until.0 > Stamp::now().0.after(LASTING);
+    let facts = ui::facts(&[
+        ("Name", &ui::code(terms.full_name().as_deref().unwrap_or(NONE))),
+        ("Tags", &html! { (ui::tags(&terms.tags)) @if terms.tags.is_empty() { (NONE) } }),
+        ("Joined", &format::time(terms.since)),
+        (
+            "Invitation",
+            &terms.invitation.as_deref().map_or_else(|| html! { (NONE) }, ui::identifier),
+        ),
+        (
+            "Ends",
+            &html! {
+                @if is_lasting { "when it is removed" } @else { (format::time(terms.renewable_until)) }
+                @if member.confirmed == Some(false) { ", unless it is confirmed" }
+                @if terms.ephemeral { "; it is ephemeral" }
+            },
+        ),
+    ]);
+    card(
+        &format!("Member of {}", terms.fleet),
+        html! {
+            (facts)
+            @if let Some(limit) = &terms.may_use { p { "It may use only " (peers::scope(Some(limit.as_slice()))) } }
+            @if let Some(limit) = &terms.may_offer { p { "It may offer only " (peers::scope(Some(limit.as_slice()))) } }
+            @if member.draining { p { (State::Draining) " It takes no new calls." } }
+        },
+    )
 }
 
 fn both_ends(visit: &Visit, agent: &FullAgentDetails, presence: Presence) -> Markup {
@@ -129,19 +199,6 @@ fn identity(agent: &FullAgentDetails) -> Markup {
     } }
 }
 
-fn services(visit: &Visit, agent: &FullAgentDetails) -> Markup {
-    let address = agent.status.peer.address;
-    let rows = html! { @for service in &agent.services {
-        @let target = match &visit.info.gateway {
-            Some(gateway) => format!("{}/@{address}/{service}/", gateway.url),
-            None => format!("homing connect {address} {service}"),
-        };
-        tr { td { span.tag { (service) } } td { (ui::command(&target)) } }
-    } };
-    let from = format!("How to reach it from {}, if allowed", visit.label());
-    ui::table("Services", &["Service", &from], rows, empty("Its record lists no services.", ""))
-}
-
 fn agent_card(document: &Value) -> Markup {
     let text = |value: &Value| untrusted(value.as_str().unwrap_or(NONE));
     let skills = html! { @for skill in document["skills"].as_array().into_iter().flatten().take(PAGE_ROWS) {
@@ -150,48 +207,5 @@ fn agent_card(document: &Value) -> Markup {
     html! {
         (ui::facts(&[("Name", &text(&document["name"])), ("Description", &text(&document["description"]))]))
         (ui::table("Skills", &["Skill", "Description"], skills, html! {}))
-    }
-}
-
-fn access(visit: &Visit, agent: &FullAgentDetails) -> Markup {
-    let PeerStatus { peer, trust, .. } = &agent.status.rest;
-    let (id, name) = (peer.node_id.to_string(), peer.label());
-    let values = [("peer", id.as_str()), ("name", name.as_str())];
-    html! {
-        p.inline {
-            @if agent.fleets.is_empty() || trust.state != TrustState::None { (peers::trust(trust.state)) }
-            @for fleet in &agent.fleets { (ui::badge(Tone::Info, &format!("Member of {fleet}"))) }
-            a href={ "/audit?subject=" (id) } { "Audit history" }
-            @if trust.state == TrustState::Pending { a href="/trust" { "Review its request" } }
-        }
-        @if !agent.fleets.is_empty() && trust.state != TrustState::None && !trust.is_by_fleet() {
-            (forms::action(visit, "/reset", &values, html! { button { "Return to the fleet's policy" } }))
-        }
-        @let is_open = matches!(trust.state, TrustState::None | TrustState::Requested | TrustState::Pending);
-        @if trust.is_by_fleet() || (is_open && !agent.fleets.is_empty()) {
-            p { "The " a href="/trust" { "fleet's policy" } " decides what it may use." }
-        } @else if trust.state == TrustState::Mutual {
-            (ui::facts(&[
-                ("It may use", &peers::scope(trust.allowed.as_deref())),
-                ("We may use", &peers::scope(trust.allowed_by_peer.as_deref())),
-                ("Expires", &format::time_or(trust.expires, "never")),
-            ]))
-            (forms::action(visit, "/grant", &values, html! { div.toolbar {
-                (forms::field("Allowed services", "services", "", "unchanged"))
-                (forms::field("Expires after", "expiry", "", "unchanged"))
-                @if !agent.fleets.is_empty() { (super::requests::beyond_policy()) }
-                button { "Update access" }
-            } }))
-            (forms::action(
-                visit,
-                "/revoke",
-                &values,
-                forms::confirm("Revoke", &name, "Its open streams close immediately.")
-            ))
-        }
-        @for fleet in &agent.fleets {
-            @let confirm = forms::confirm("Remove", &format!("from {fleet}"), "This requires the fleet's key.");
-            (forms::action(visit, "/remove", &[values[0], values[1], ("fleet", fleet.as_str())], confirm))
-        }
     }
 }

@@ -1,0 +1,127 @@
+//! The overview: who is online, which services work, and what needs a decision.
+
+mod ending;
+mod failing;
+mod members;
+
+use homing_api::agent::{HealthItem, Severity};
+use homing_api::directory::History;
+use homing_api::peers::FullStatus;
+use homing_api::trust::TrustState;
+use homing_api::words::{count_as, number};
+use homing_api::{ApiError, operations as op};
+use maud::{Markup, html};
+
+use super::services::Offers;
+use super::{requests, rosters};
+use crate::ui::state::State;
+use crate::ui::{self, Tone, card, peers};
+use crate::visit::{Screen, Visit};
+
+/// Events that links cause by themselves as they open and close.
+const ROUTINE_EVENTS: [&str; 3] = ["peer_connected", "peer_disconnected", "path_changed"];
+/// The rows of each of the overview's tables.
+const ROWS: usize = 8;
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let rosters = rosters::load(visit).await?;
+    let has_fleet = rosters.iter().any(rosters::Roster::is_current);
+    let offers = Offers::load(visit).await;
+    let mut trusted = visit.fetch::<FullStatus>(op::STATUS).await?.peers;
+    trusted.retain(|status| {
+        let mut members = rosters.iter().flat_map(|roster| &roster.members);
+        status.trust.state == TrustState::Mutual
+            && !status.trust.is_by_fleet()
+            && !members.any(|member| member.node_id == status.peer.node_id)
+    });
+    let mut events = visit.fetch::<History>(op::HISTORY).await?.events;
+    events.retain(|event| !ROUTINE_EVENTS.contains(&event.kind.as_str()));
+    let denied = failing::denied(visit).await;
+    let ending = ending::load(visit, &rosters).await?;
+
+    let failures = failing::list(visit, &offers);
+    let (notes, warnings): (Vec<_>, Vec<_>) =
+        visit.info.health.iter().partition(|item| item.severity == Severity::Info);
+    let problems = warnings.len() + failures.len();
+    let (label, (online, all)) = if has_fleet {
+        ("Members online", members::online(&rosters))
+    } else {
+        ("Peers online", members::linked(&trusted))
+    };
+    let services = offers.states(visit);
+    let working = services.iter().filter(|state| **state != State::Down).count();
+    let link = |path: &str, text: &str| html! { a href=(path) { (text) } };
+    let body = html! {
+        div #health .stack { @for item in &warnings { (health(item)) } }
+        (ui::tiles(&[
+            (label, &ui::format::share(online, all), &link("/agents", "show the agents")),
+            ("Services up", &ui::format::share(working, services.len()), &link("/services", "show the services")),
+            ("Denied calls", &failing::count(denied.as_deref()), &link("/calls?denied=true", "here, in the last hour")),
+            ("Ending soon", &number(ending.len()), &"within seven days"),
+        ]))
+        @if !failures.is_empty() { (card("Failing", failing::table(&failures))) }
+        @if !visit.pending.is_empty() { (requests::render(visit)) }
+        div #activity .columns {
+            div.stack {
+                @for roster in &rosters { (members::fleet(visit, roster)) }
+                @if !has_fleet || !trusted.is_empty() { (members::peers(visit, &trusted)) }
+                (card("Recent changes", peers::events(&events, ROWS)))
+            }
+            div.stack {
+                (card("Services", offers.summary(visit, ROWS)))
+                @if let Some(calls) = denied.as_deref().filter(|calls| !calls.is_empty()) {
+                    (card("Denied calls", failing::calls(calls)))
+                }
+                (card("Ending soon", ending::table(&ending)))
+            }
+        }
+        div #notes .stack { @for item in &notes { (health(item)) } }
+    };
+    let summary = format!("{} {}", headline(visit, &rosters), attention(visit, problems));
+    let mut screen = Screen::new("Overview", &summary, body).source("homing status", op::STATUS);
+    for roster in rosters.iter().filter(|roster| roster.is_current()) {
+        let command = format!("homing fleet members {}", roster.fleet.name);
+        screen = screen.source(&command, &rosters::source(op::FLEET_MEMBERS, &roster.fleet));
+    }
+    Ok(screen.source("homing pending", op::PENDING).source("homing events", op::HISTORY))
+}
+
+fn headline(visit: &Visit, rosters: &[rosters::Roster]) -> String {
+    let (online, all) = members::online(rosters);
+    let members = format!("{} of {} online", number(online), count_as(all, "member", "members"));
+    let listed: Vec<_> = rosters.iter().filter(|roster| !roster.members.is_empty()).collect();
+    match listed[..] {
+        _ if !visit.info.online => format!("{} is not reachable.", visit.label()),
+        [] => format!("{} is online.", visit.label()),
+        [only] => format!("{members} in {}.", only.fleet.name),
+        _ => format!("{members} in {} fleets.", listed.len()),
+    }
+}
+
+fn attention(visit: &Visit, problems: usize) -> String {
+    let problems = match problems {
+        0 => "No problems are known".to_owned(),
+        n => count_as(n, "problem needs attention", "problems need attention"),
+    };
+    match visit.pending.len() {
+        0 => format!("{problems}."),
+        n => {
+            let requests = count_as(n, "request is", "requests are");
+            format!("{problems}. {requests} waiting for approval.")
+        }
+    }
+}
+
+fn health(item: &HealthItem) -> Markup {
+    let (tone, word) = match item.severity {
+        Severity::Info => (Tone::Info, "Note"),
+        Severity::Warning => (Tone::Warn, "Warning"),
+        Severity::Error => (Tone::Bad, "Error"),
+    };
+    ui::callout(tone, &format!("{word}: {}", item.title), html! { p { (ui::hint(&item.text)) } })
+}
+
+/// Says how many rows a table has left out.
+fn rest(total: usize) -> Markup {
+    html! { @if total > ROWS { p.muted { "and " (number(total - ROWS)) " more" } } }
+}
