@@ -9,7 +9,7 @@ import (
 type AgentQuery struct {
 	// Part of a name, service, tag or fleet, or the beginning of an address or node ID.
 	Search string `json:"q"`
-	// One of "all", "direct", "relayed", "away", "untrusted" or "outdated".
+	// One of "all", "online", "direct", "relayed", "away", "untrusted" or "outdated".
 	Filter string
 	// One of "name", "rtt" or "seen"; by default, peers come first.
 	Sort string
@@ -17,12 +17,17 @@ type AgentQuery struct {
 	Offset int
 	// The maximum number of agents, at most 10,000.
 	Limit int
+	// Selects the members of the fleet with this name.
+	Fleet string
+	// Selects the agents with this tag.
+	Tag string
 }
 
 // Agents lists the peers, fleet members and other agents that the daemon knows.
 func (c *Client) Agents(ctx context.Context, q AgentQuery) (AgentList, error) {
 	parameters := query{
 		"q": q.Search, "filter": q.Filter, "sort": q.Sort, "offset": q.Offset, "limit": q.Limit,
+		"fleet": q.Fleet, "tag": q.Tag,
 	}
 	return get[AgentList](ctx, c, parameters.on("/v1/agents"))
 }

@@ -173,11 +173,10 @@ test("a fleet member gets in only through a rule that names the console, until i
 
   const page = await browser.signIn(admin);
   await page.goto("/agents?q=research");
-  await page.getByRole("link", { name: "worker" }).click();
+  await page.locator("#agent-table a.name", { hasText: "worker" }).click();
   await sees(page, "Member of research");
-  await page.goto("/trust");
   await page.locator("summary").click();
-  await press(page, "Remove worker");
+  await press(page, "Remove from research");
   await sees(page, "Removed worker from the fleet");
   await eventually(async () => assert(!(await admin.run("fleet", "members", "--json")).includes(worker.id)));
   await page.goto("/audit?kind=fleet");

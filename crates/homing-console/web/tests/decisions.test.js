@@ -27,6 +27,7 @@ test("a request appears, is approved, lets a call through, and its audit entry v
   await page.getByRole("link", { name: "Audit", exact: true }).click();
   const row = page.getByRole("row").filter({ hasText: "pending → mutual" });
   await sees(row, /^Verified$/);
+  await sees(row.locator(".actor"), "owner");
   await row.getByRole("link").click();
   await sees(page.locator(".verdict"), /^Verified$/);
 
@@ -84,6 +85,20 @@ test("without JavaScript the approve button works, but only for the terms that w
   await press(page, "Approve plain");
   await sees(page, "Approved plain");
   assert.equal((await trustIn(peer)).state, "mutual");
+});
+
+test("a stranger with a member's name is flagged, and approved only after a confirmation", async () => {
+  const admin = await mesh.agent("keeper");
+  await admin.run("fleet", "create", "research");
+  const stranger = await mesh.agent("keeper", { HOMING_HOME: `${mesh.dir}/stranger` });
+  await stranger.ask(admin);
+  const page = await browser.signIn(admin);
+  await sees(page, "Claims a member's name");
+  assert.equal(await page.locator(".requests input, .requests .primary").count(), 0);
+  await page.locator(".requests summary").click();
+  await page.locator(".requests .danger").click();
+  await page.locator("#notice .good").waitFor();
+  assert.equal((await admin.json("trust", "show", stranger.id)).trust.state, "mutual");
 });
 
 test("a reference is verified and renewed", async () => {

@@ -12,7 +12,7 @@ import { buildScene, challenge, runPlan, SCREENS } from "./support/scene.js";
 const MARKUP = `"><img src=x id=injected><script>throw 1</script>`;
 const AWKWARD = `${MARKUP}\u202eשלום\u200f`;
 const texts = { title: AWKWARD, description: AWKWARD.padEnd(10_000, "W"), reason: AWKWARD.padEnd(260, "W") };
-const { planner, indexer } = await buildScene(mesh, texts);
+const { planner, indexer, worker } = await buildScene(mesh, texts);
 cleanUpAfterTests();
 
 /** A fact that each screen must show. */
@@ -20,6 +20,7 @@ const FACTS = {
   overview: MARKUP,
   agents: "indexer",
   agent: MARKUP,
+  services: "No service is exposed",
   trust: MARKUP,
   references: "200.0 kB",
   reference: "/ipfs/",
@@ -42,9 +43,54 @@ test("a lab plan runs from the form to its report", async () => {
 test("an agent's screen shows its attestation verdict and a URL for each service", async () => {
   const page = await browser.sharedPage(planner);
   await page.goto(SCREENS.agent);
-  await sees(page, `${planner.info.gateway.url}/@${indexer.info.address}/search/`);
+  await sees(page, `${planner.info.gateway.url}/@indexer/search/`);
   await challenge(planner, indexer);
   await sees(page.locator("#card-attestation"), /^Rejected$/);
+});
+
+test("a peer that failed attestation is marked on every screen, and never green", async () => {
+  const page = await browser.sharedPage(planner);
+  await challenge(planner, indexer);
+  for (const path of ["/", "/agents", "/trust", "/network", SCREENS.agent]) {
+    await page.goto(path);
+    await sees(page, "Failed attestation");
+    const mentions = page.locator("tr, li, g").filter({ hasText: "indexer" });
+    assert.equal(await mentions.and(page.locator(".good, :has(.good)")).count(), 0, path);
+  }
+});
+
+test("the overview counts members and not relays or strangers, and the list filters them", async () => {
+  const page = await browser.sharedPage(planner);
+  await page.goto("/");
+  await sees(page.locator(".heading"), "2 of 2 members online in research");
+  await sees(page.locator("#card-ending-soon"), "indexer");
+  const filters = {
+    "fleet=research": ["worker-1"],
+    "tag=worker": ["worker-1"],
+    "tag=work": [],
+    "filter=online&sort=name": ["indexer", "worker-1"],
+  };
+  for (const [query, names] of Object.entries(filters)) {
+    await eventually(async () => {
+      await page.goto(`/agents?${query}`);
+      assert.deepEqual(await page.locator("#agent-table a.name").allInnerTexts(), names);
+    });
+  }
+  await page.setViewportSize({ width: 1360, height: 900 });
+  assert(await page.locator("#agent-table").evaluate((box) => box.scrollWidth <= box.clientWidth));
+});
+
+test("a member's services are listed with their state, and its screen says who may use them", async () => {
+  const page = await browser.sharedPage(planner);
+  await worker.run("expose", "--name", "ssh", "--", "cat");
+  await page.goto("/services");
+  await sees(page.getByRole("row").filter({ hasText: "ssh" }), "1 of 1");
+  await page.goto(`/agents/${worker.id}`);
+  await sees(page.locator("#card-member-of-research"), /^worker$/);
+  const services = page.locator("#card-services");
+  await sees(services, "homing connect worker-1.research ssh");
+  await sees(services, /^Denied$/);
+  assert.doesNotMatch(await services.innerText(), /http:/);
 });
 
 for (const [name, path] of Object.entries(SCREENS)) {
@@ -88,7 +134,8 @@ test("without JavaScript, every screen shows its facts as text, its command and 
 test("a new agent's screens say what to do next, and bad input says what is wrong", async () => {
   const page = await browser.signIn(await mesh.isolated("new", { HOMING_DHT_ENABLED: "false" }));
   const states = [
-    ["/", 200, "No other agents yet"],
+    ["/", 200, "No trusted agents yet"],
+    ["/services", 200, "homing expose 8080"],
     ["/references", 200, "homing publish NAME"],
     ["/network", 200, "homing relay serve"],
     ["/dht", 200, "The DHT is off"],

@@ -11,6 +11,7 @@ export const SCREENS = {
   overview: "/",
   agents: "/agents",
   agent: "/agents/indexer",
+  services: "/services",
   trust: "/trust",
   references: "/references",
   reference: "/references/models/current",

@@ -18,15 +18,26 @@ class ConsoleOperations(Operations):
         q: str | None = None,
         *,
         filter: str | None = None,
+        fleet: str | None = None,
+        tag: str | None = None,
         sort: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
     ) -> models.AgentList:
         """Lists the agents that this node knows, or those that match the text `q`.
 
-        `filter` is a field of `models.AgentCounts`, and `sort` is `name`, `rtt` or `seen`.
+        `filter` is `online` or a field of `models.AgentCounts`. `sort` is `name`, `rtt` or `seen`.
         """
-        request = get("/v1/agents", q=q, filter=filter, sort=sort, offset=offset, limit=limit)
+        request = get(
+            "/v1/agents",
+            q=q,
+            filter=filter,
+            fleet=fleet,
+            tag=tag,
+            sort=sort,
+            offset=offset,
+            limit=limit,
+        )
         return await self._call(models.AgentList, request)
 
     async def agent(self, peer: Peer) -> models.AgentDetails:
