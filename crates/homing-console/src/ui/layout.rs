@@ -108,15 +108,18 @@ fn brand() -> Markup {
 
 fn navigation(visit: &Visit) -> Markup {
     let section = visit.path.split('/').nth(1).unwrap_or_default();
-    html! { nav #sections aria-label="Sections" { @for group in GROUPS { div { @for (path, label, icon) in group.iter().copied() {
-        a href=(path) aria-current=[(path[1..] == *section).then_some("page")] {
+    let link = |&(path, label, icon): &Section| {
+        html! { a href=(path) aria-current=[(path[1..] == *section).then_some("page")] {
             svg viewBox="0 0 16 16" aria-hidden="true" { path d=(icon) {} }
             (label)
             @if path == "/trust" && !visit.pending.is_empty() {
                 span.count { (visit.pending.len()) span.unseen { " pending" } }
             }
-        }
-    } } } } }
+        } }
+    };
+    html! { nav #sections aria-label="Sections" { @for group in GROUPS {
+        div { @for entry in group { (link(entry)) } }
+    } } }
 }
 
 fn sources(screen: &Screen) -> Markup {

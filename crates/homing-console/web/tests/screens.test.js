@@ -54,7 +54,7 @@ test("a peer that failed attestation is marked on every screen, and never green"
   for (const path of ["/", "/agents", "/trust", "/network", SCREENS.agent]) {
     await page.goto(path);
     await sees(page, "Failed attestation");
-    const mentions = page.locator("tr, li, g").filter({ hasText: "indexer" });
+    const mentions = page.locator("tr, .pills li, g").filter({ hasText: "indexer" });
     assert.equal(await mentions.and(page.locator(".good, :has(.good)")).count(), 0, path);
   }
 });

@@ -192,7 +192,9 @@ impl Node {
         let found = self.query(move |agent| (agent.peer(now, id), agent.gossiped(&id).cloned()));
         let (mut view, gossiped) = found.await?;
         let member = members.iter().find(|(member, _)| member.node_id == view.node_id);
-        view.record = view.record.take().or(gossiped).or_else(|| member?.1.clone());
+        // Without a link, the fleet's list can have a newer record than this agent.
+        let records = [view.record.take(), gossiped, member.and_then(|(_, listed)| listed.clone())];
+        view.record = records.into_iter().flatten().max_by(Record::precedence);
         view.name = view.name.take().or_else(|| view.record.as_ref()?.name.clone());
         if view.record.is_some() || member.is_some() { Ok(view) } else { self.view(what).await }
     }
