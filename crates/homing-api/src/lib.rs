@@ -31,6 +31,7 @@ pub mod explain;
 pub mod exposures;
 pub mod find;
 pub mod fleet_admin;
+pub mod fleet_preview;
 pub mod fleet_relays;
 pub mod fleet_services;
 pub mod fleets;

@@ -8,7 +8,7 @@ macro_rules! assets {
 }
 
 const ASSETS: &[(&str, &str)] = assets! {
-    "layout.css" "components.css" "drawings.css" "icon.svg"
+    "layout.css" "components.css" "drawings.css" "fleet.css" "icon.svg"
     "main.js" "dom.js" "live.js" "table.js" "proofs.js"
     "verify/audit.js" "verify/bytes.js" "verify/cbor.js" "verify/crypto.js" "verify/record.js"
     "verify/reference.js" "verify/report.js" "verify/tlog.js"

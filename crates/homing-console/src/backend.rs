@@ -4,7 +4,7 @@
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{Request, Response, header};
-use homing_api::{ApiError, BODY_BYTES_MAX, Client, Code};
+use homing_api::{ApiError, BODY_BYTES_MAX, Client, Code, operations as op};
 use homing_base::NodeId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -18,9 +18,16 @@ pub(crate) struct Backend {
     pub(crate) client: Client,
     /// The peer and the name of its console service; `None` for this agent.
     pub(crate) remote: Option<(NodeId, &'static str)>,
+    /// Whether the results go to a peer, through the tunnel.
+    pub(crate) serves_peer: bool,
 }
 
 impl Backend {
+    /// Returns whether the user signed in on the machine of the agent that is shown.
+    pub(crate) fn is_local(&self) -> bool {
+        self.remote.is_none() && !self.serves_peer
+    }
+
     pub(crate) async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
         parse(&self.call(path, None).await?)
     }
@@ -36,6 +43,9 @@ impl Backend {
         body: Option<Vec<u8>>,
     ) -> Result<Vec<u8>, ApiError> {
         let method = if body.is_some() { "POST" } else { "GET" };
+        if !self.is_local() && is_local_only(method, path) {
+            return Err(local_only());
+        }
         let exchange = Box::pin(async {
             let Some(remote) = self.remote else {
                 return self.client.raw(method, path, body).await.map(|r| (r.status, r.body));
@@ -87,10 +97,48 @@ impl Backend {
     }
 }
 
+/// Returns whether an operation is beyond `console` and `console-admin`. Neither scope covers who
+/// called what, tokens, or any signature for a fleet other than a removal.
+fn is_local_only(method: &str, path: &str) -> bool {
+    let signing = [
+        op::FLEET_CLOSE,
+        op::FLEET_EXTEND,
+        op::FLEET_INVITE,
+        op::FLEET_POLICY_SET,
+        op::FLEET_PREVIEW,
+        op::FLEET_REVOKE,
+    ];
+    [op::CALLS, op::EXPLAIN].iter().any(|prefix| path.starts_with(prefix))
+        || (method == "POST" && signing.contains(&path))
+}
+
+pub(crate) fn local_only() -> ApiError {
+    ApiError::new(Code::PermissionDenied, "this is not available from another agent")
+        .why("calls, tokens and signing need a console that was opened on the agent's own machine")
+        .hint("on that machine: homing console")
+}
+
 pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(json).map_err(|error| unreadable(&error))
 }
 
 fn unreadable(error: &dyn std::fmt::Display) -> ApiError {
     ApiError::new(Code::AgentFailed, "cannot read the agent's response").why(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_reads_the_policy_and_removes_members_but_gets_no_calls_and_no_tokens() {
+        assert!(!is_local_only("GET", op::FLEET_POLICY));
+        assert!(!is_local_only("POST", op::FLEET_REMOVE));
+        for path in ["/v1/calls?denied=true", op::CALL_MAP] {
+            assert!(is_local_only("GET", path), "{path}");
+        }
+        for path in [op::FLEET_INVITE, op::FLEET_POLICY_SET, op::EXPLAIN] {
+            assert!(is_local_only("POST", path), "{path}");
+        }
+    }
 }

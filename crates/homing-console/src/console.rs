@@ -30,7 +30,8 @@ impl Console {
     /// Creates a console that uses `client` for everything. `describe` explains a setting.
     #[must_use]
     pub fn new(client: Client, describe: fn(&str) -> Option<&'static str>) -> Self {
-        let (backend, notices) = (Backend { client, remote: None }, Arc::default());
+        let backend = Backend { client, remote: None, serves_peer: false };
+        let notices = Arc::default();
         let template = Session { backend, role: Role::Admin, csrf: secret(), notices, describe };
         Self { template, ports: Mutex::default() }
     }
@@ -100,7 +101,8 @@ impl Console {
     /// Answers one request from a peer that the caller has authorised for `role`.
     pub async fn serve_peer(&self, stream: Box<dyn Connection>, peer: NodeId, role: Role) {
         let csrf = hash(&format!("{peer}{role:?}{}", self.template.csrf));
-        let session = Session { role, csrf, ..self.template.clone() };
+        let mut session = Session { role, csrf, ..self.template.clone() };
+        session.backend.serves_peer = true;
         server::serve(stream, Entrance::Tunnel(session)).await;
     }
 }

@@ -12,6 +12,7 @@ mod actions;
 mod assets;
 mod backend;
 mod console;
+mod diff;
 mod drawings;
 mod guard;
 mod limits;

@@ -11,12 +11,14 @@ use maud::Markup;
 
 use crate::guard::{self, denied};
 use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
-use crate::session::{Role, Session, hash};
+use crate::screens::policy_editor::{self, Outcome};
+use crate::session::{Notice, Role, Session, hash};
 use crate::ui::{self, layout};
 use crate::visit::{Fields, Screen, Visit};
 use crate::{actions, screens};
 
-/// The operations whose results the screens show. Messages, streams and files stay out of reach.
+/// The operations whose results the screens show. Messages, streams and files stay out of reach,
+/// and the backend keeps the call log from peers.
 const READS: &[&str] = &[
     op::AGENT,
     op::AGENTS,
@@ -24,6 +26,7 @@ const READS: &[&str] = &[
     op::AUDIT,
     op::AUDIT_PROOF,
     op::CALLS,
+    op::CALL_MAP,
     op::CONFIG,
     op::CONTENT,
     op::DHT_PEERS,
@@ -100,10 +103,21 @@ async fn submit(session: &Session, path: &str, form: &Fields) -> Result<Response
         return Err(denied("the form's CSRF token is missing or out of date")
             .hint("reload the page and try again"));
     }
-    let notice = session.notices.put(actions::perform(&session.backend, path, form).await);
-    let back = form.optional("back").filter(|back| is_local_path(back)).unwrap_or("/");
+    if path == policy_editor::PATH {
+        let visit = Visit::load(session.clone(), path, Fields::parse(b"")).await?;
+        return Ok(match policy_editor::submit(&visit, form).await {
+            Outcome::Signed { notice, next } => redirect(session, &next, vec![Ok(notice)]),
+            Outcome::Editing(screen) => html(StatusCode::OK, layout::page(&visit, &screen)),
+        });
+    }
+    let back = form.optional("next").or(form.optional("back")).filter(|back| is_local_path(back));
+    Ok(redirect(session, back.unwrap_or("/"), actions::perform(&session.backend, path, form).await))
+}
+
+fn redirect(session: &Session, back: &str, notice: Notice) -> Response {
+    let notice = session.notices.put(notice);
     let separator = if back.contains('?') { '&' } else { '?' };
-    Ok(Redirect::to(&format!("{back}{separator}notice={notice}")).into_response())
+    Redirect::to(&format!("{back}{separator}notice={notice}")).into_response()
 }
 
 /// Forwards a `POST` from a peer's daemon. Browsers add `Origin` to every `POST`, so its absence
@@ -120,7 +134,7 @@ async fn call(session: &Session, head: &Parts, body: Body) -> Result<Response, A
     Ok(json(StatusCode::OK, session.backend.call(head.uri.path(), Some(body)).await?))
 }
 
-fn check_admin(session: &Session) -> Result<(), ApiError> {
+pub(crate) fn check_admin(session: &Session) -> Result<(), ApiError> {
     match session.role {
         Role::Admin => Ok(()),
         Role::Viewer => Err(denied("this console is read-only")

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::ApiError;
+use maud::Markup;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -35,8 +36,8 @@ pub(crate) struct Session {
     pub(crate) describe: fn(&str) -> Option<&'static str>,
 }
 
-/// The results of one action, as messages or errors.
-pub(crate) type Notice = Vec<Result<String, ApiError>>;
+/// The results of one action, as reports or errors.
+pub(crate) type Notice = Vec<Result<Markup, ApiError>>;
 
 /// Carries an action's results across the redirect that follows it.
 #[derive(Default)]

@@ -28,6 +28,11 @@ impl Fields {
         self.all(name).into_iter().find(|value| !value.is_empty())
     }
 
+    /// Returns a field's value with the white space around it.
+    pub(crate) fn verbatim(&self, name: &str) -> &str {
+        self.0.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
+    }
+
     pub(crate) fn text(&self, name: &str) -> &str {
         self.optional(name).unwrap_or_default()
     }

@@ -325,6 +325,9 @@ operations! {
     /// List what publishing such changes would undo
     FLEET_CHECK = POST "/v1/fleets/check" CheckUpdate -> FleetLosses
         fn check_fleet_update(request) { node.check_fleet_update(&request).await }
+    /// Show what a policy, a removal or a revocation would do, without signing it
+    FLEET_PREVIEW = POST "/v1/fleets/preview" PreviewFleetChange -> FleetPreview
+        fn preview_fleet_change(request) { node.fleet_admin().preview(&request).await }
     /// Get a fleet's access policy
     FLEET_POLICY = GET "/v1/fleets/policy" ?[fleet] -> FleetPolicy
         fn fleet_policy(fleet: Option<&str>) { node.fleet_admin().policy(fleet.as_deref()).await }
@@ -407,6 +410,7 @@ pub mod types {
     pub use crate::fleet_admin::{
         FullApplyUpdate as ApplyUpdate, FullInviteRequest as InviteRequest, *,
     };
+    pub use crate::fleet_preview::*;
     /// These requests have further fields, but are published under the plain names.
     pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};
     pub use crate::{

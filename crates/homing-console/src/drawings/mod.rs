@@ -5,6 +5,7 @@ pub(crate) mod merkle;
 pub(crate) mod path;
 pub(crate) mod ring;
 pub(crate) mod timeline;
+pub(crate) mod traffic;
 
 use std::f64::consts::TAU;
 use std::fmt;

@@ -1,89 +1,213 @@
-//! A fleet's policy and members, for the trust screen.
+//! A fleet's members and invitations, and what all screens about one fleet share.
 
 use homing_api::client::with_query;
-use homing_api::fleets::{Fleet, FleetMember, FleetMembers, FleetPolicy};
-use homing_api::peers::{PeerSummary, Presence};
-use homing_api::trust::TrustState;
-use homing_api::{operations as op, words};
+use homing_api::fleet_admin::{FullFleetDetails, FullFleetMember, FullFleetMembers};
+use homing_api::fleets::{Fleet, FleetList, FleetMember};
+use homing_api::peers::PeerSummary;
+use homing_api::words::{self, count, number};
+use homing_api::{ApiError, Code, operations as op};
+use homing_base::fleet::limits::NEVER;
 use maud::{Markup, html};
 
+use super::invitations;
+use super::rosters::source;
+use crate::backend::local_only;
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{capitalize, time};
+use crate::ui::state::State;
 use crate::ui::{self, Tone, cells, forms, peers};
-use crate::visit::Visit;
+use crate::visit::{Screen, Visit};
 
-/// Returns the API path of an operation on `fleet`.
-pub(super) fn source(operation: &str, fleet: &Fleet) -> String {
-    with_query(operation, &[("fleet", Some(&fleet.id))])
+/// Finds the fleet that the parameter `fleet` names, or else the first, with links to the others.
+pub(super) async fn choose(visit: &Visit) -> Result<Option<(Fleet, Markup)>, ApiError> {
+    let fleets = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
+    let chosen = match visit.query.optional("fleet") {
+        Some(wanted) => Some(find(&fleets, wanted)?),
+        None => fleets.first(),
+    };
+    Ok(chosen.map(|chosen| {
+        let links = html! { @if fleets.len() > 1 { nav.inline aria-label="Fleets" { @for fleet in &fleets {
+            @let current = (fleet.id == chosen.id).then_some("true");
+            a.chip href=(source(&visit.path, fleet)) aria-current=[current] { (fleet.name) }
+        } } } };
+        (chosen.clone(), links)
+    }))
 }
 
-pub(super) async fn render(visit: &Visit, fleet: &Fleet) -> Markup {
-    let members = visit.fetch::<FleetMembers>(&source(op::FLEET_MEMBERS, fleet)).await;
-    let policy = visit.fetch::<FleetPolicy>(&source(op::FLEET_POLICY, fleet)).await;
-    let tone = if fleet.state == "member" { Tone::Good } else { Tone::Warn };
-    ui::card(
-        &format!("Fleet {}", fleet.name),
-        html! {
-            p.inline {
-                (ui::badge(tone, &capitalize(words::membership(&fleet.state))))
-                span { (words::count(fleet.members, "member")) }
-                (ui::identifier(&fleet.id))
-                @if !fleet.can_sign { span.muted { "Removing members requires the fleet's key." } }
-            }
-            @match &members {
-                Ok(list) => (member_table(visit, fleet, &list.members)),
-                Err(error) => (ui::problem(error)),
-            }
-            h3 { "Policy" }
-            @match &policy { Ok(policy) => (rules(policy)), Err(error) => (ui::problem(error)), }
-        },
-    )
+pub(super) fn find<'f>(fleets: &'f [Fleet], wanted: &str) -> Result<&'f Fleet, ApiError> {
+    let found = fleets.iter().find(|fleet| fleet.id == wanted || fleet.name.as_str() == wanted);
+    found.ok_or_else(|| {
+        ApiError::new(Code::NotFound, format!("this agent knows no fleet {wanted:.64}"))
+            .hint("homing fleet list")
+    })
 }
 
-fn member_table(visit: &Visit, fleet: &Fleet, members: &[FleetMember]) -> Markup {
-    let page = format!("fleet-{}", fleet.name);
-    let rows = html! { @for member in members.iter().skip(visit.offset(&page)).take(PAGE_ROWS) {
-        tr id={ (page) "-" (member.node_id) } { (row(visit, fleet, member)) }
+pub(super) fn without_fleet(title: &str) -> Screen {
+    let text = "Fleet members trust each other without approvals, under one signed policy.";
+    let body = ui::card("No fleet yet", ui::empty(text, "homing fleet create NAME"));
+    Screen::new(title, "This agent is not in a fleet.", body)
+        .source("homing fleet list", op::FLEETS)
+}
+
+/// Fails with the reason why this user cannot sign for the fleet.
+pub(super) fn check_signer(visit: &Visit, fleet: &Fleet) -> Result<(), ApiError> {
+    if !fleet.can_sign {
+        let message = format!("this agent has no signing key for fleet {}", fleet.name);
+        return Err(ApiError::new(Code::PermissionDenied, message)
+            .why("changes are made where the fleet's key or a delegate key is")
+            .hint("to create a key for this machine, run there: homing fleet delegate NAME"));
+    }
+    if !visit.session.backend.is_local() {
+        return Err(local_only());
+    }
+    crate::routes::check_admin(&visit.session)
+}
+
+/// Shows the controls, or in their place why this user has none.
+pub(super) fn for_signer(visit: &Visit, fleet: &Fleet, verb: &str, controls: Markup) -> Markup {
+    let Err(error) = check_signer(visit, fleet) else { return controls };
+    let details = html! {
+        @if let Some(why) = &error.why { p { (capitalize(why)) "." } }
+        @if let Some(hint) = &error.hint { p { (ui::hint(hint)) } }
+    };
+    ui::callout(Tone::Quiet, &format!("You cannot {verb} here: {}", error.message), details)
+}
+
+pub(super) fn summary(member: &FleetMember) -> PeerSummary {
+    let FleetMember { node_id, address, membership, .. } = member;
+    PeerSummary { name: membership.name.clone(), address: *address, node_id: *node_id }
+}
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let Some((fleet, switcher)) = choose(visit).await? else { return Ok(without_fleet("Members")) };
+    let roster = visit.fetch::<FullFleetMembers>(&source(op::FLEET_MEMBERS, &fleet)).await;
+    let details = visit.fetch::<FullFleetDetails>(&source(op::FLEET_DETAILS, &fleet)).await;
+    let members = html! { @match &roster {
+        Ok(roster) => (member_list(visit, &fleet, roster)),
+        Err(error) => (ui::problem(error)),
     } };
-    let columns = ["Member", "Tags", "Path", "Address", "Joined", "Expires", "Action"];
+    let invitations = html! {
+        (for_signer(visit, &fleet, "invite", invitations::form(visit, &fleet)))
+        @match &details {
+            Ok(details) => (invitations::table(visit, &fleet, &details.invitations)),
+            Err(error) => (ui::problem(error)),
+        }
+    };
+    let body = html! {
+        (switcher)
+        @if fleet.state != "member" {
+            (ui::callout(Tone::Warn, &format!("This agent: {}", words::membership(&fleet.state)), html! {}))
+        }
+        (ui::card("Members", members))
+        (ui::card("Invitations", invitations))
+        (ui::card("Changing tags or a name", retagging(&fleet)))
+    };
+    let known = roster.as_ref().map_or(&[][..], |roster| &roster.members[..]);
+    let online = number(known.iter().filter(|member| is_online(member)).count());
+    let name = &fleet.name;
+    let summary = format!("{online} of {} online.", count(known.len(), "member"));
+    Ok(Screen::new(&format!("Members of {name}"), &summary, body)
+        .source(&format!("homing fleet members {name}"), &source(op::FLEET_MEMBERS, &fleet))
+        .source(&format!("homing fleet show {name}"), &source(op::FLEET_DETAILS, &fleet))
+        .source(&format!("homing fleet invite {name} --tag worker"), ""))
+}
+
+fn is_online(member: &FleetMember) -> bool {
+    member.online || member.is_self
+}
+
+/// Returns whether every word of a lower-case search describes the member.
+fn is_found(member: &FleetMember, search: &str) -> bool {
+    let membership = &member.membership;
+    let ids = [
+        member.node_id.to_string(),
+        member.address.to_string(),
+        membership.invitation.clone().unwrap_or_default(),
+    ];
+    search.split_whitespace().all(|word| match word.strip_prefix("tag:") {
+        Some(wanted) => membership.tags.iter().any(|tag| tag == wanted),
+        None => {
+            membership.name.as_ref().is_some_and(|name| name.as_str().contains(word))
+                || membership.tags.iter().any(|tag| tag.contains(word))
+                // Short words such as `db` would match many IDs by chance.
+                || (word.len() >= 6 && ids.iter().any(|id| id.starts_with(word)))
+        }
+    })
+}
+
+fn member_list(visit: &Visit, fleet: &Fleet, roster: &FullFleetMembers) -> Markup {
+    let search = visit.query.text("q").to_lowercase();
+    let mut found: Vec<_> = roster.members.iter().filter(|m| is_found(m, &search)).collect();
+    let online = found.iter().filter(|member| is_online(member)).count();
+    let chips = [
+        ("", "All", found.len()),
+        ("online", "Online", online),
+        ("offline", "Offline", found.len() - online),
+    ];
+    match visit.query.text("filter") {
+        "online" => found.retain(|member| is_online(member)),
+        "offline" => found.retain(|member| !is_online(member)),
+        _ => {}
+    }
+    let may_remove = fleet.can_sign && visit.is_admin();
+    let rows = html! { @for member in found.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
+        tr id={ "member-" (member.node_id) } {
+            (row(visit, member))
+            @if may_remove { td { @if !member.is_self {
+                (change_link(fleet, "Remove", &member.node_id.to_string(), &summary(member).label()))
+            } } }
+        }
+    } };
+    let mut columns = vec!["Member", "State", "Tags", "Address", "Joined", "Invitation", "Stays"];
+    columns.extend(may_remove.then_some("Action"));
     html! {
-        (ui::table("Members", &columns, rows, ui::empty("No members are known.", "")))
-        (ui::pager(visit, &page, members.len()))
+        form.toolbar role="search" data-instant {
+            (forms::field("Search", "q", visit.query.text("q"), "name, tag, address or invitation"))
+            @for name in ["fleet", "filter"] { (forms::hidden(name, visit.query.text(name))) }
+            button.unscripted { "Search" }
+            div.chips { @for (filter, label, total) in chips {
+                (forms::chip(visit, "filter", filter, html! { (label) " " b { (number(total)) } }))
+            } }
+        }
+        div.long { (ui::table("Members", &columns, rows, ui::empty("No member matches.", ""))) }
+        (ui::pager(visit, "offset", found.len()))
+        @if !roster.complete { p.muted { "The list may be incomplete until a relay or another member answers." } }
     }
 }
 
-fn row(visit: &Visit, fleet: &Fleet, member: &FleetMember) -> Markup {
-    let FleetMember { node_id, address, membership, .. } = member;
-    let peer = PeerSummary { name: membership.name.clone(), address: *address, node_id: *node_id };
-    let (id, name) = (node_id.to_string(), peer.label());
-    let values = [("fleet", fleet.id.as_str()), ("peer", &id), ("name", &name)];
-    let presence = Presence::of(member.path.as_ref(), member.online, TrustState::Mutual);
-    let presence = peers::presence(presence);
-    let remove = forms::confirm("Remove", &name, "It loses access to every member.");
+fn row(visit: &Visit, member: &FullFleetMember) -> Markup {
+    let (peer, membership) = (summary(member), &member.membership);
+    let state = State::of_member(visit, member);
+    let stays = member.confirmed == Some(true) || membership.renewable_until.0 >= NEVER;
     cells(&[
-        &html! { @if member.is_self { span.name { (name) } } @else { (peers::link(&peer)) } },
+        &html! { @if member.is_self { span.name { (peer.label()) } } @else { (peers::link(&peer)) } },
+        &html! { @if member.is_self { (ui::badge(Tone::Info, "This agent")) } @else { (state) } },
         &ui::tags(&membership.tags),
-        &html! { @if member.is_self { (ui::badge(Tone::Info, "This agent")) } @else { (presence) } },
-        &ui::identifier(&address.to_string()),
+        &ui::identifier(&member.address.to_string()),
         &time(membership.since),
-        &time(membership.expires),
-        &html! { @if fleet.can_sign && !member.is_self { (forms::action(visit, "/remove", &values, remove)) } },
+        &html! { @if let Some(id) = &membership.invitation {
+            a href=(visit.link("q", id)) { (ui::code(&format!("{id:.10}"))) }
+        } },
+        &html! { @if stays { "until removed" } @else { "ends " (time(membership.renewable_until)) } },
     ])
 }
 
-fn rules(policy: &FleetPolicy) -> Markup {
-    let action = |text: &str| {
-        ui::badge(if text == "allow" { Tone::Good } else { Tone::Bad }, &capitalize(text))
-    };
-    let rows = html! {
-        @for rule in &policy.rules { tr { (cells(&[
-            &rule.number, &action(&rule.action), &ui::tags(&rule.from), &ui::tags(&rule.to),
-            &html! {
-                (peers::scope(rule.services.as_deref()))
-                @if let Some(evidence) = &rule.require { " if attested: " (ui::code(evidence)) }
-            },
-        ])) } }
-        tr { (cells(&[&"Otherwise", &action(&policy.default), &"any member", &"any member", &peers::scope(None)])) }
-    };
-    ui::table("Policy", &["Rule", "Action", "From", "To", "Services"], rows, html! {})
+/// Links to the screen that confirms a change to the member or invitation `id`.
+pub(super) fn change_link(fleet: &Fleet, verb: &str, id: &str, object: &str) -> Markup {
+    let query = [("fleet", Some(fleet.id.as_str())), ("id", Some(id))];
+    let target = with_query(&format!("/fleet/{}", verb.to_lowercase()), &query);
+    html! { a.button href=(target) aria-label={ (verb) " " (object) } { (verb) "…" } }
+}
+
+fn retagging(fleet: &Fleet) -> Markup {
+    html! { ul.prose {
+        li {
+            "Tags come from the invitation. To change them, invite with the new tags and run "
+            (ui::code("homing fleet join TOKEN")) " on the member. It keeps its address."
+        }
+        li {
+            "To rename a member of " (fleet.name) ", run "
+            (ui::code("homing restart --hostname NAME --join TOKEN")) " on it."
+        }
+    } }
 }

@@ -4,11 +4,18 @@ mod agent;
 mod agents;
 mod attestation;
 mod audit;
+mod calls;
+mod confirmation;
 mod dht;
+mod explain;
 mod fleets;
+mod invitations;
 mod lab;
+mod map;
 mod network;
 mod overview;
+mod policy;
+pub(crate) mod policy_editor;
 mod proof;
 mod references;
 mod requests;
@@ -19,6 +26,7 @@ mod trust;
 
 use homing_api::{ApiError, Code};
 
+use crate::backend::local_only;
 use crate::visit::{Screen, Visit};
 
 pub(crate) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
@@ -34,6 +42,16 @@ pub(crate) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         ["audit"] => audit::render(visit).await,
         ["audit", "verify"] => Ok(proof::render_blank()),
         ["audit", index] => proof::render(visit, index.parse().map_err(|_| missing())?).await,
+        ["fleet"] => fleets::render(visit).await,
+        ["fleet", verb @ ("remove" | "revoke" | "close" | "extend")] => {
+            confirmation::render(visit, verb).await
+        }
+        ["policy"] => policy::render(visit).await,
+        ["policy", "edit"] => policy_editor::render(visit).await,
+        ["calls" | "map" | "explain"] if !visit.session.backend.is_local() => Err(local_only()),
+        ["calls"] => calls::render(visit).await,
+        ["map"] => map::render(visit).await,
+        ["explain"] => explain::render(visit).await,
         ["dht"] => dht::render(visit).await,
         ["network"] => network::render(visit).await,
         ["lab"] => lab::render(visit).await,

@@ -4,7 +4,7 @@ use homing_api::ApiError;
 use maud::{DOCTYPE, Markup, html};
 
 use super::format::untrusted;
-use super::{Tone, badge, callout, command, identifier, problem};
+use super::{Tone, badge, command, identifier, problem};
 use crate::visit::{Screen, Visit};
 
 /// The path, label and icon of a section. Icons are SVG paths on a 16 × 16 grid.
@@ -54,7 +54,7 @@ pub(crate) fn page(visit: &Visit, screen: &Screen) -> Markup {
         main #main tabindex="-1" {
             div #connection role="alert" {}
             div #notice role="status" tabindex="-1" { @for result in &notice { @match result {
-                Ok(message) => (callout(Tone::Good, message, html! {})),
+                Ok(report) => (report),
                 Err(error) => (problem(error)),
             } } }
             div #screen {
@@ -93,7 +93,7 @@ fn document(title: &str, head: Markup, body: Markup) -> Markup {
             meta name="color-scheme" content="light dark";
             title { (title) " · Homing" }
             link rel="icon" href="/assets/icon.svg";
-            @for name in ["layout", "components", "drawings"] {
+            @for name in ["layout", "components", "drawings", "fleet"] {
                 link rel="stylesheet" href={ "/assets/" (name) ".css" };
             }
             (head)

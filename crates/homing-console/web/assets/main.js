@@ -43,13 +43,15 @@ enhance(document);
 document.addEventListener("submit", async (event) => {
   const { target: form, submitter } = event;
   if (!(form instanceof HTMLFormElement) || form.method !== "post") return;
+  // These buttons lead to another screen.
+  if (submitter?.hasAttribute("data-native")) return;
   event.preventDefault();
   if (document.body.classList.contains("loading")) return;
   document.body.classList.add("loading");
   await live.submit(submitter?.getAttribute("formaction") ?? form.action, fields(form, submitter));
   document.body.classList.remove("loading");
-  // Leftover terms must not apply to the next approval.
-  if (!document.querySelector("#notice .bad")) form.reset();
+  // Leftover terms must not apply to the next approval. A draft keeps what was typed meanwhile.
+  if (!document.querySelector("#notice .bad") && !form.querySelector("textarea")) form.reset();
 });
 
 document.addEventListener("input", ({ target }) => {

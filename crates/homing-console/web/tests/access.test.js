@@ -175,8 +175,8 @@ test("a fleet member gets in only through a rule that names the console, until i
   await page.goto("/agents?q=research");
   await page.locator("#agent-table a.name", { hasText: "worker" }).click();
   await sees(page, "Member of research");
-  await page.locator("summary").click();
-  await press(page, "Remove from research");
+  await page.getByRole("link", { name: "Remove from research" }).click();
+  await press(page, "Remove worker");
   await sees(page, "Removed worker from the fleet");
   await eventually(async () => assert(!(await admin.run("fleet", "members", "--json")).includes(worker.id)));
   await page.goto("/audit?kind=fleet");

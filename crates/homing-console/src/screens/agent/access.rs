@@ -21,8 +21,6 @@ use crate::visit::Visit;
 const MEMBERS_LISTED_MAX: usize = 1_000;
 /// Names of services that do not speak HTTP. A record does not give a service's protocol.
 const NOT_HTTP_NAMES: [&str; 8] = ["ssh", "sftp", "postgres", "mysql", "redis", "db", "vnc", "rdp"];
-const REMOVAL: &str = "This requires the fleet's key. Its invitation still admits new keys until \
-                       you revoke it on the Fleet page.";
 
 /// The daemon's verdicts on calls between this agent and a fellow member.
 pub(super) struct Verdicts {
@@ -173,9 +171,9 @@ pub(super) fn grants(
             ))
         }
         @if !agent.fleets.is_empty() { (offered(visit, caller, verdicts)) }
-        @for fleet in &agent.fleets {
-            @let confirm = forms::confirm("Remove", &format!("from {fleet}"), REMOVAL);
-            (forms::action(visit, "/remove", &[values[0], values[1], ("fleet", fleet.as_str())], confirm))
+        @for fleet in agent.fleets.iter().filter(|_| visit.is_admin()) {
+            @let link = with_query("/fleet/remove", &[("fleet", Some(fleet.as_str())), ("id", Some(id.as_str()))]);
+            p { a.button href=(link) { "Remove from " (fleet) "…" } }
         }
     }
 }

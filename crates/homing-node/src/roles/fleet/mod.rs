@@ -25,6 +25,7 @@ mod policy_conflict;
 pub mod policy_file;
 mod policy_review;
 mod policy_tests;
+mod preview;
 mod relays;
 mod removals;
 pub(crate) mod roster;

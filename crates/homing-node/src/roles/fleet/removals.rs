@@ -34,7 +34,7 @@ pub struct Plan {
     pub(super) retained: Vec<NoticeId>,
     pub(super) retires: Option<Retired>,
     bodies: Vec<Body>,
-    invitation: Option<String>,
+    pub(super) invitation: Option<String>,
 }
 
 /// A key that stops signing.

@@ -1,24 +1,38 @@
 //! Turns submitted forms into API calls.
 
+mod fleet;
+
 use homing_api::trust::{Pending, PendingRequest};
 use homing_api::{ApiError, Code, operations as op};
 use homing_base::Service;
 use homing_base::time::parse_duration;
+use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::backend::Backend;
 use crate::session::{Notice, hash};
+use crate::ui::{Tone, callout};
 use crate::visit::Fields;
-
-const OUTLIVING: &str = ". Grants beyond the policy, here or at other members, stay until revoked";
+pub(crate) use fleet::signed;
 
 /// Performs the action at `path` and describes the results.
 pub(crate) async fn perform(backend: &Backend, path: &str, form: &Fields) -> Notice {
     let results = match path {
         "/approve" | "/reject" => decide(backend, form, path == "/approve").await,
-        _ => change(backend, path, form).await.map(|message| vec![Ok(message)]),
+        "/invite" => fleet::invite(backend, form).await,
+        "/fleet/extend" => fleet::extend(backend, form).await,
+        "/fleet/close" => {
+            Ok(vec![fleet::close(backend, form.text("fleet"), form.text("id")).await])
+        }
+        "/fleet/revoke" => fleet::revoke(backend, form).await,
+        "/fleet/remove" | "/remove" => fleet::remove(backend, form).await,
+        _ => change(backend, path, form).await.map(|message| vec![Ok(done(&message))]),
     };
     results.unwrap_or_else(|error| vec![Err(error)])
+}
+
+fn done(message: &str) -> Markup {
+    callout(Tone::Good, message, html! {})
 }
 
 /// Identifies a request together with its terms, so that a peer cannot widen them unseen.
@@ -55,12 +69,12 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
             Err(error) => results.push(Err(error)),
         }
     }
-    results.extend((!names.is_empty()).then(|| Ok(format!("{verb} {}", names.join(", ")))));
+    results.extend((!names.is_empty()).then(|| Ok(done(&format!("{verb} {}", names.join(", "))))));
     Ok(results)
 }
 
 async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, ApiError> {
-    let (peer, name, fleet) = (form.text("peer"), form.text("name"), form.text("fleet"));
+    let (peer, name) = (form.text("peer"), form.text("name"));
     let (operation, body, message) = match path {
         "/grant" if form.optional("services").or(form.optional("expiry")).is_none() => {
             return Err(ApiError::new(
@@ -76,10 +90,6 @@ async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, 
         "/revoke" => (op::REVOKE, json!({"peer": peer}), format!("Revoked trust in {name}")),
         "/reset" => {
             (op::TRUST_RESET, json!({"peer": peer}), format!("Reset trust in {name} to the policy"))
-        }
-        "/remove" => {
-            let body = json!({"fleet": fleet, "member": peer});
-            (op::FLEET_REMOVE, body, format!("Removed {name} from the fleet{OUTLIVING}"))
         }
         "/renew" => (op::REFERENCE_RENEW, json!({"name": name}), format!("Renewed {name}")),
         "/plan" => (op::LAB_PLAN, plan(form)?, "Started the simulations".to_owned()),

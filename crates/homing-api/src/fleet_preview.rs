@@ -1,0 +1,52 @@
+//! What a change to a fleet would do, worked out without signing it.
+
+use homing_base::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::schema::{Schema, described};
+
+/// The request body of `POST /v1/fleets/preview`, which needs exactly one of the three changes.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PreviewFleetChange {
+    /// The fleet's name or ID.
+    pub fleet: Option<String>,
+    /// A new policy, as TOML. It is an error if the policy is invalid or one of its tests fails.
+    pub policy: Option<String>,
+    /// The name, address or node ID of a member to remove.
+    pub remove: Option<String>,
+    /// The ID or token of an invitation to revoke, or a delegate's name.
+    pub revoke: Option<String>,
+}
+
+impl std::fmt::Debug for PreviewFleetChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PreviewFleetChange").field("fleet", &self.fleet).finish_non_exhaustive()
+    }
+}
+
+/// What a change to a fleet would do.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct FleetPreview {
+    /// The schema tag, `homing.fleet_preview/v1`.
+    pub schema: Schema<FleetPreview>,
+    /// The number of the new policy's tests, all of which hold.
+    pub tests: u64,
+    /// The known members that would lose their membership.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub removed: Vec<NodeId>,
+    /// The removed member's invitation, if it could still admit new keys afterwards.
+    pub invitation: Option<String>,
+    /// Likely mistakes and side effects, one sentence each.
+    pub warnings: Vec<String>,
+    /// Limits of the change's effect.
+    pub notes: Vec<String>,
+}
+
+described! {
+    FleetPreview => "homing.fleet_preview/v1",
+}

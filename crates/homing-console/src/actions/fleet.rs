@@ -1,0 +1,148 @@
+//! The actions that sign changes to a fleet's members and invitations.
+
+use homing_api::client::with_query;
+use homing_api::fleet_admin::{ExtendedInvitation, FullInvited};
+use homing_api::fleets::{FleetChange, Invitation};
+use homing_api::words::count;
+use homing_api::{ApiError, operations as op};
+use homing_base::fleet::limits::NEVER;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::{invalid, seconds};
+use crate::backend::{Backend, parse};
+use crate::session::Notice;
+use crate::ui::{self, Tone};
+use crate::visit::Fields;
+
+pub(super) async fn invite(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
+    let tags: Vec<_> = form.text("tags").split([',', ' ']).filter(|tag| !tag.is_empty()).collect();
+    let uses = form.optional("uses").map(str::parse::<std::num::NonZeroU32>).transpose();
+    let mut request = with_period(form)?;
+    request["tags"] = json!(tags);
+    request["name"] = json!(form.optional("name"));
+    request["uses"] = json!(uses.map_err(|error| invalid("number of uses", &error))?);
+    let full: FullInvited = parse(&backend.post(op::FLEET_INVITE, request).await?)?;
+    let (invitation, token) = (&full.invited.invitation, &full.invited.token);
+    let name = invitation.name.as_deref().filter(|name| !name.contains('*')).unwrap_or("NAME");
+    let command = format!("homing up --hostname {name} --join {token}");
+    let details = html! {
+        p { "It " (terms(invitation, full.lasting)) ". Run this on each new agent:" }
+        pre #token { (command) }
+        p.buttons {
+            button.scripted type="button" data-copy=(command) { "Copy the command" }
+            button.scripted type="button" data-copy=(token) { "Copy the token" }
+        }
+        p { "Keep the token secret. It is not stored, and is gone when you leave this page or make another change." }
+    };
+    let title = format!("Created invitation {:.10}", invitation.id);
+    Ok(vec![Ok(ui::callout(Tone::Good, &title, details))])
+}
+
+pub(super) async fn extend(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
+    let mut request = with_period(form)?;
+    request["invitation"] = form.text("id").into();
+    let result: ExtendedInvitation = parse(&backend.post(op::FLEET_EXTEND, request).await?)?;
+    let (name, change) = (form.text("name"), &result.change);
+    let title = if change.changed {
+        format!("Extended {name}")
+    } else {
+        format!("Nothing changed, because {name} already lasts that long")
+    };
+    Ok(vec![Ok(signed(&title, change))])
+}
+
+pub(super) async fn close(backend: &Backend, fleet: &str, id: &str) -> Result<Markup, ApiError> {
+    let request = json!({"fleet": fleet, "invitation": id});
+    let change: FleetChange = parse(&backend.post(op::FLEET_CLOSE, request).await?)?;
+    let verb = if change.changed { "Closed" } else { "Already closed:" };
+    Ok(signed(&format!("{verb} invitation {id:.10}"), &change))
+}
+
+pub(super) async fn revoke(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
+    let request = json!({"fleet": form.text("fleet"), "invitation": form.text("id")});
+    let change: FleetChange = parse(&backend.post(op::FLEET_REVOKE, request).await?)?;
+    let (name, members) = (form.text("name"), count(change.removed.len(), "known member"));
+    let title = if change.changed {
+        format!("Revoked {name}, which removed {members}")
+    } else {
+        format!("Already revoked: {name}")
+    };
+    Ok(vec![Ok(signed(&title, &change))])
+}
+
+/// Removes a member, and closes its invitation if the form asks for that.
+pub(super) async fn remove(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
+    let fleet = form.text("fleet");
+    let request = json!({"fleet": fleet, "member": form.optional("id").or(form.optional("peer"))});
+    let change: FleetChange = parse(&backend.post(op::FLEET_REMOVE, request).await?)?;
+    let title = format!("Removed {} from the fleet", form.text("name"));
+    let mut results = vec![Ok(signed(&title, &change))];
+    if let Some(id) = form.optional("close") {
+        let closed = close(backend, fleet, id).await;
+        let is_closed = closed.is_ok();
+        results.push(closed);
+        if is_closed {
+            return Ok(results);
+        }
+    }
+    if let Some(id) = change.invitation.as_deref() {
+        let link = with_query("/fleet/close", &[("fleet", Some(fleet)), ("id", Some(id))]);
+        let offer = html! { p {
+            "To stop that and keep the other members: "
+            @if backend.is_local() { a.button href=(link) { "Close the invitation…" } }
+            @else { (ui::code(&format!("homing fleet close {id:.10} --fleet {}", change.fleet))) }
+        } };
+        results.push(Ok(ui::callout(Tone::Warn, "Its token can still admit new keys", offer)));
+    }
+    Ok(results)
+}
+
+/// Reports a change, with a note if the fleet has not received it.
+pub(crate) fn signed(title: &str, change: &FleetChange) -> Markup {
+    let note = html! { @if change.changed && (!change.published || change.confirmed_by == 0) {
+        p { "No other node has confirmed this yet. Keep the daemon running until one connects." }
+    } };
+    ui::callout(if change.changed { Tone::Good } else { Tone::Info }, title, note)
+}
+
+/// Starts a request with the form's fleet and period.
+fn with_period(form: &Fields) -> Result<Value, ApiError> {
+    let mut request = json!({"fleet": form.text("fleet")});
+    if form.text("validity").eq_ignore_ascii_case("never") {
+        request["never_expires"] = true.into();
+    } else {
+        let period = seconds(form, "validity")?;
+        let period = period.ok_or_else(|| invalid("validity", &"enter 12h, 30d or never"))?;
+        let field = if form.optional("members_end").is_some() { "lifetime_s" } else { "window_s" };
+        request[field] = period.into();
+    }
+    Ok(request)
+}
+
+/// Says what ends when, as the rest of a sentence about the invitation.
+fn terms(invitation: &Invitation, lasting: bool) -> String {
+    let expires = invitation.expires;
+    if expires.0 >= NEVER {
+        "admits agents until it is closed or revoked".to_owned()
+    } else if lasting {
+        format!("admits agents until {expires}, and they stay until they are removed")
+    } else {
+        format!("ends at {expires}, together with its memberships")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_form_sets_exactly_one_period() {
+        let period = |form: &str| with_period(&Fields::parse(form.as_bytes())).ok();
+        assert_eq!(period("validity=1h"), Some(json!({"fleet": "", "window_s": 3_600})));
+        let ending = json!({"fleet": "", "lifetime_s": 3_600});
+        assert_eq!(period("validity=1h&members_end=on"), Some(ending));
+        assert_eq!(period("validity=never"), Some(json!({"fleet": "", "never_expires": true})));
+        assert_eq!([period("validity=soon"), period("")], [None, None]);
+    }
+}

@@ -1,0 +1,118 @@
+//! This agent's call log, newest first.
+
+use homing_api::calls::{Call, CallList, CallOutcome, Direction};
+use homing_api::client::with_query;
+use homing_api::words::{self, count};
+use homing_api::{ApiError, operations as op};
+use maud::{Markup, html};
+
+use super::explain;
+use crate::limits::PAGE_ROWS;
+use crate::ui::format::{NONE, argument, capitalize, time, untrusted};
+use crate::ui::{self, Tone, forms};
+use crate::visit::{Screen, Visit};
+
+/// The label, name and example of each filter that takes text.
+const FILTERS: [(&str, &str, &str); 3] = [
+    ("Peer", "peer", "name, address or tag:worker"),
+    ("Service", "service", "mcp"),
+    ("Tool", "tool", "search"),
+];
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let is_denied = !matches!(visit.query.text("denied"), "" | "false" | "0");
+    let mut query = FILTERS.map(|(_, name, _)| (name, visit.query.optional(name))).to_vec();
+    let flags = query.iter().filter_map(|(name, value)| Some((name, (*value)?)));
+    let flags: Vec<_> =
+        flags.map(|(name, value)| format!(" --{name} {}", argument(value))).collect();
+    let command =
+        format!("homing calls{}{}", flags.concat(), if is_denied { " --denied" } else { "" });
+    query.push(("denied", is_denied.then_some("true")));
+    let path = with_query(op::CALLS, &query);
+    // A name that is half typed is an error, which must not replace the form.
+    let list = visit.fetch::<CallList>(&path).await;
+    let body = html! { section.card aria-label="Call log" {
+        form.toolbar role="search" data-instant {
+            @for (label, name, example) in FILTERS { (forms::field(label, name, visit.query.text(name), example)) }
+            (forms::hidden("denied", visit.query.text("denied")))
+            button.unscripted { "Search" }
+            div.chips {
+                (forms::chip(visit, "denied", "", html! { "All" }))
+                (forms::chip(visit, "denied", "true", html! { "Denied" }))
+            }
+        }
+        @match &list {
+            Ok(list) => (table(visit, list, path != op::CALLS)),
+            Err(error) => (ui::problem(error)),
+        }
+    } };
+    let summary =
+        format!("The latest calls to and from {}, without their contents.", visit.label());
+    Ok(Screen::new("Calls", &summary, body).source(&command, &path))
+}
+
+fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Markup {
+    let rows = html! { @for call in list.calls.iter().rev() { tr id={ "call-" (call.id) } { (row(visit, call)) } } };
+    let columns = ["When", "Peer", "Service", "Request", "Outcome", "Rule", "Size", "Took"];
+    let nothing = if is_filtered { "No call matches." } else { "No call has been recorded yet." };
+    html! {
+        @if list.dropped > 0 {
+            (ui::callout(Tone::Warn, &format!("{} could not be recorded", count(list.dropped, "call")), html! {}))
+        }
+        div.calls { (ui::table("Calls", &columns, rows, ui::empty(nothing, ""))) }
+        @if list.calls.len() >= PAGE_ROWS {
+            p.muted { "For earlier calls, narrow the filters or run " (ui::code("homing calls --since 1d")) }
+        }
+    }
+}
+
+fn row(visit: &Visit, call: &Call) -> Markup {
+    let name = call.peer_name.clone().or_else(|| call.peer.map(|id| id.fmt_short()));
+    let name = untrusted(name.as_deref().unwrap_or("unknown"));
+    let tone = match call.outcome {
+        CallOutcome::Ok => Tone::Good,
+        CallOutcome::Denied => Tone::Bad,
+        CallOutcome::Limited | CallOutcome::Failed => Tone::Warn,
+    };
+    let is_ok = call.outcome == CallOutcome::Ok;
+    let outcome = if is_ok { "Served".to_owned() } else { capitalize(call.outcome.label()) };
+    let request = match (call.tool.as_ref().or(call.task.as_ref()), &call.method) {
+        (Some(name), _) => format!("{} {name}", call.kind.label()),
+        (None, Some(method)) => format!("{method} {}", call.path.as_deref().unwrap_or_default()),
+        (None, None) => call.kind.label().to_owned(),
+    };
+    ui::cells(&[
+        &time(call.at),
+        &html! {
+            span.muted { @if call.direction == Direction::In { "from " } @else { "to " } }
+            @if let Some(id) = call.peer { a.name href={ "/agents/" (id) } { (name) } } @else { span { (name) } }
+            " " (ui::tags(&call.peer_tags))
+        },
+        &html! { span { (untrusted(&call.service)) } },
+        &ui::code(&request),
+        &html! {
+            (ui::badge(tone, &outcome))
+            @if let Some(status) = call.status { " " span.muted { (status) } }
+            @if let Some(error) = &call.error { " " span.muted { (untrusted(error)) } }
+        },
+        &html! {
+            span { (untrusted(call.rule.as_deref().unwrap_or(NONE))) }
+            @if let Some(link) = explanation(visit, call).filter(|_| !is_ok) { " " a.button href=(link) { "Explain" } }
+        },
+        &words::bytes(call.received_bytes.saturating_add(call.sent_bytes)),
+        &words::millis(call.duration_ms),
+    ])
+}
+
+fn explanation(visit: &Visit, call: &Call) -> Option<String> {
+    let (peer, me) = (call.peer?.to_string(), visit.node_id().to_string());
+    let (from, to) = if call.direction == Direction::In { (peer, me) } else { (me, peer) };
+    // The method of a tool call or task is that of JSON-RPC.
+    let is_http = call.kind == homing_api::calls::CallKind::Http;
+    let details = [
+        ("tool", call.tool.as_deref()),
+        ("method", call.method.as_deref().filter(|_| is_http)),
+        ("path", call.path.as_deref().filter(|_| is_http)),
+    ];
+    Some(explain::link(&from, &to, &call.service, &details))
+}

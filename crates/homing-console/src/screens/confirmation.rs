@@ -1,0 +1,181 @@
+//! The screens that say what a change to a fleet will do, before it is signed.
+
+use homing_api::fleet_admin::{FullFleetDetails, FullFleetMembers, FullInvitationStatus};
+use homing_api::fleet_preview::FleetPreview;
+use homing_api::fleets::Fleet;
+use homing_api::words::count;
+use homing_api::{ApiError, Code, operations as op};
+use maud::{Markup, html};
+use serde_json::json;
+
+use super::rosters::source;
+use super::{fleets, invitations};
+use crate::backend::parse;
+use crate::routes::check_admin;
+use crate::ui::format::{argument, time};
+use crate::ui::{self, Tone, forms};
+use crate::visit::{Screen, Visit};
+
+/// The number of affected members that a confirmation names.
+const NAMED_MAX: usize = 50;
+
+pub(super) async fn render(visit: &Visit, verb: &str) -> Result<Screen, ApiError> {
+    let (fleet, _) = fleets::choose(visit).await?.ok_or_else(super::missing)?;
+    // `console-admin` covers removals, and no other signature.
+    if verb == "remove" && fleet.can_sign {
+        check_admin(&visit.session)?;
+    } else {
+        fleets::check_signer(visit, &fleet)?;
+    }
+    let id = visit.query.text("id");
+    let (label, effects) = match verb {
+        "remove" => removal(visit, &fleet, id).await?,
+        "revoke" => revocation(visit, &fleet, id).await?,
+        "close" => closure(&invitation(visit, &fleet, id).await?),
+        _ => extension(&invitation(visit, &fleet, id).await?),
+    };
+    let (title, next) =
+        (format!("{} {label}", ui::format::capitalize(verb)), source("/fleet", &fleet));
+    let values = [
+        ("fleet", fleet.id.as_str()),
+        ("id", id),
+        ("name", label.as_str()),
+        ("next", next.as_str()),
+    ];
+    let controls = html! { div.stack {
+        (effects)
+        div.buttons {
+            button class=(if verb == "extend" { "primary" } else { "danger" }) data-native { (title) }
+            a.button href=(next) { "Cancel" }
+        }
+    } };
+    let form = forms::action(visit, &format!("/fleet/{verb}"), &values, controls);
+    let summary = format!("Nothing changes in fleet {} until you confirm.", fleet.name);
+    let body = html! { div.narrow { (ui::card("What will happen", form)) } };
+    let command = format!("homing fleet {verb} {} --fleet {}", argument(id), fleet.name);
+    Ok(Screen { live: false, ..Screen::new(&title, &summary, body).source(&command, "") })
+}
+
+/// Asks what a change would do; `change` is a field of the preview's request.
+pub(super) async fn preview(
+    visit: &Visit,
+    fleet: &Fleet,
+    change: &str,
+    value: &str,
+) -> Result<FleetPreview, ApiError> {
+    let mut request = json!({"fleet": fleet.id});
+    request[change] = value.into();
+    parse(&visit.session.backend.post(op::FLEET_PREVIEW, request).await?)
+}
+
+pub(super) fn remarks(preview: &FleetPreview) -> Markup {
+    html! {
+        @for warning in &preview.warnings { (ui::callout(Tone::Warn, "Warning", html! { p { (ui::hint(warning)) } })) }
+        @for note in &preview.notes { (ui::callout(Tone::Quiet, "Note", html! { p { (ui::hint(note)) } })) }
+    }
+}
+
+async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Markup), ApiError> {
+    let roster: FullFleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
+    let member = roster.members.iter().find(|member| member.node_id.to_string() == id);
+    let label = fleets::summary(member.ok_or_else(|| unknown("member", fleet))?).label();
+    let is_local = visit.session.backend.is_local();
+    let plan =
+        if is_local { preview(visit, fleet, "remove", id).await? } else { FleetPreview::default() };
+    let effects = html! {
+        p { (label) " loses access to every member, and its open streams are closed. Its key cannot join again." }
+        p { "Grants beyond the policy, here or at other members, stay until they are revoked." }
+        @if plan.removed.len() > 1 { (losses(&plan, &roster)) }
+        @if let Some(invitation) = &plan.invitation {
+            (ui::callout(Tone::Warn, "Its token can still admit new keys", html! {
+                p { "Whoever has the token can come back with a new key, with the same name and tags." }
+                label.check {
+                    input type="checkbox" name="close" value=(invitation);
+                    (format!("Also close invitation {invitation:.10}. Its other members stay."))
+                }
+            }))
+        } @else if !is_local {
+            p { "While its invitation is open, its token can still admit new keys." }
+        }
+        (remarks(&plan))
+    };
+    Ok((label, effects))
+}
+
+async fn revocation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Markup), ApiError> {
+    let full = invitation(visit, fleet, id).await?;
+    let roster: FullFleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
+    let plan = preview(visit, fleet, "revoke", id).await?;
+    let effects = html! {
+        (terms(&full))
+        p { "Its token stops working, and everyone who joined with it is removed. This cannot be undone." }
+        (losses(&plan, &roster))
+        (remarks(&plan))
+        p.muted { "To stop the token and keep its members, close the invitation instead." }
+    };
+    Ok((label(&full), effects))
+}
+
+fn closure(full: &FullInvitationStatus) -> (String, Markup) {
+    let effects = html! {
+        (terms(full))
+        p { "Its token admits nobody else. This cannot be undone." }
+        p { "Its members stay as long as they would have. Unconfirmed ones end when it expires." }
+    };
+    (label(full), effects)
+}
+
+fn extension(full: &FullInvitationStatus) -> (String, Markup) {
+    let effects = html! {
+        (terms(full))
+        p {
+            "It expires " (time(full.status.invitation.expires))
+            ". The new period starts now, and never shortens the invitation. Its members need to do nothing."
+        }
+        @if full.closed { p { "It stays closed to new members." } } @else { p {
+            "A host that has not joined yet needs a token with the new date. To print one, pass the old token to "
+            (ui::code("homing fleet extend")) ", or create another invitation."
+        } }
+        div.toolbar { (invitations::period(!full.lasting)) }
+    };
+    (label(full), effects)
+}
+
+/// Names the members that a change removes.
+fn losses(plan: &FleetPreview, roster: &FullFleetMembers) -> Markup {
+    let lost: Vec<_> =
+        roster.members.iter().filter(|m| plan.removed.contains(&m.node_id)).collect();
+    if lost.is_empty() {
+        return html! { p { "No known member is affected." } };
+    }
+    let names = lost.iter().take(NAMED_MAX).map(|member| fleets::summary(member).label());
+    let details = html! {
+        p { (names.collect::<Vec<_>>().join(", ")) @if lost.len() > NAMED_MAX { ", …" } }
+        @if lost.iter().any(|member| member.is_self) { p { b { "This agent is one of them." } } }
+    };
+    ui::callout(Tone::Bad, &format!("This removes {}", count(lost.len(), "known member")), details)
+}
+
+async fn invitation(
+    visit: &Visit,
+    fleet: &Fleet,
+    id: &str,
+) -> Result<FullInvitationStatus, ApiError> {
+    let details: FullFleetDetails = visit.fetch(&source(op::FLEET_DETAILS, fleet)).await?;
+    let found = details.invitations.into_iter().find(|full| full.status.invitation.id == id);
+    found.ok_or_else(|| unknown("invitation", fleet))
+}
+
+fn label(full: &FullInvitationStatus) -> String {
+    format!("invitation {:.10}", full.status.invitation.id)
+}
+
+fn terms(full: &FullInvitationStatus) -> Markup {
+    let tags = &full.status.invitation.tags;
+    html! { p { "This invitation gives " @if tags.is_empty() { "no tags." } @else { (ui::tags(tags)) } } }
+}
+
+fn unknown(what: &str, fleet: &Fleet) -> ApiError {
+    ApiError::new(Code::NotFound, format!("fleet {} does not list this {what}", fleet.name))
+        .hint(format!("homing fleet show {}", fleet.name))
+}

@@ -1,0 +1,97 @@
+//! Why a call does or does not work, step by step.
+
+use homing_api::client::with_query;
+use homing_api::explain::{Explanation, StepState};
+use homing_api::{ApiError, operations as op};
+use maud::{Markup, html};
+use serde_json::{Map, Value};
+
+use crate::backend::parse;
+use crate::ui::format::{argument, capitalize, untrusted};
+use crate::ui::{self, Tone, forms};
+use crate::visit::{Screen, Visit};
+
+/// The label, name and example of each field. The first [`REQUIRED`] ones must be filled in.
+const FIELDS: [(&str, &str, &str); 7] = [
+    ("Caller", "from", "worker-3"),
+    ("Host", "to", "db-1 or tag:db"),
+    ("Service", "service", "mcp or 5432"),
+    ("Tool", "tool", "optional"),
+    ("HTTP method", "method", "optional"),
+    ("HTTP path", "path", "optional"),
+    ("Fleet", "fleet", "optional"),
+];
+const REQUIRED: usize = 3;
+
+/// Returns the link that explains a call; `details` are further fields.
+pub(super) fn link(
+    from: &str,
+    to: &str,
+    service: &str,
+    details: &[(&str, Option<&str>)],
+) -> String {
+    let call = [("from", Some(from)), ("to", Some(to)), ("service", Some(service))];
+    with_query("/explain", &[&call[..], details].concat())
+}
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let (mut request, mut command) = (Map::new(), "homing explain".to_owned());
+    for (index, (_, name, _)) in FIELDS.into_iter().enumerate() {
+        let Some(value) = visit.query.optional(name) else { continue };
+        let flag = if index < REQUIRED { String::new() } else { format!("--{name} ") };
+        command.push_str(&format!(" {flag}{}", argument(value)));
+        request.insert(name.to_owned(), value.into());
+    }
+    let is_complete = FIELDS[..REQUIRED].iter().all(|(_, name, _)| request.contains_key(*name));
+    let result = if is_complete {
+        let reply = visit.session.backend.post(op::EXPLAIN, Value::Object(request)).await;
+        match reply.and_then(|json| parse::<Explanation>(&json)) {
+            Ok(explanation) => steps(&explanation),
+            Err(error) => ui::problem(&error),
+        }
+    } else {
+        "homing explain CALLER HOST SERVICE".clone_into(&mut command);
+        ui::empty("Enter a caller, a host and a service.", "")
+    };
+    let (required, optional) = FIELDS.split_at(REQUIRED);
+    let form = html! { form.stack {
+        @for fields in [required, optional] { div.toolbar { @for (label, name, example) in fields {
+            (forms::field(label, name, visit.query.text(name), example))
+        } } }
+        div.buttons { button.primary { "Explain" } }
+    } };
+    let body = html! { (ui::card("Call", form)) (ui::card("Steps", result)) };
+    let summary = "Checks what one agent needs to call a service of another.";
+    // An explanation can contact other agents, so it is not repeated unasked.
+    Ok(Screen { live: false, ..Screen::new("Explain a call", summary, body).source(&command, "") })
+}
+
+fn steps(explanation: &Explanation) -> Markup {
+    let first = |state: StepState| explanation.steps.iter().find(|step| step.state == state);
+    let (tone, verdict) = match (first(StepState::Failed), first(StepState::Unknown)) {
+        (Some(failed), _) => (Tone::Bad, format!("The call fails at this step: {}", failed.step)),
+        (None, Some(_)) => {
+            (Tone::Info, "No step fails, but some cannot be checked here".to_owned())
+        }
+        (None, None) => (Tone::Good, "The call works".to_owned()),
+    };
+    html! {
+        (ui::callout(tone, &verdict, html! {}))
+        ol.steps { @for step in &explanation.steps { li {
+            strong { (untrusted(&capitalize(&step.step))) }
+            span { (state(step.state)) }
+            div {
+                p { (untrusted(&step.detail)) }
+                @if let Some(hint) = &step.hint { p.muted { (ui::hint(hint)) } }
+            }
+        } } }
+    }
+}
+
+fn state(state: StepState) -> Markup {
+    match state {
+        StepState::Ok => ui::badge(Tone::Good, "OK"),
+        StepState::Failed => ui::badge(Tone::Bad, "Failed"),
+        StepState::Unknown => ui::badge(Tone::Quiet, "Unknown"),
+    }
+}

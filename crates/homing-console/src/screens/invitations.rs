@@ -1,0 +1,123 @@
+//! A fleet's invitations, and the form that creates one.
+
+use std::cmp::Reverse;
+
+use homing_api::Stamp;
+use homing_api::client::with_query;
+use homing_api::fleet_admin::FullInvitationStatus;
+use homing_api::fleets::Fleet;
+use homing_api::words::number;
+use homing_base::fleet::limits::NEVER;
+use maud::{Markup, html};
+
+use super::fleets::{change_link, check_signer};
+use crate::limits::PAGE_ROWS;
+use crate::ui::format::{NONE, time, untrusted};
+use crate::ui::{self, Tone, forms};
+use crate::visit::Visit;
+
+pub(super) fn form(visit: &Visit, fleet: &Fleet) -> Markup {
+    let controls = html! { div.stack {
+        div.toolbar {
+            (forms::field("Tags", "tags", "", "worker, gpu"))
+            (forms::field("Reserved name", "name", "", "none, or db-*"))
+            (forms::field("Uses", "uses", "", "unlimited"))
+            (period(false))
+            button.primary { "Invite" }
+        }
+        p.muted { "This signs an invitation and shows its token once. Whoever has the token can join with these tags." }
+    } };
+    forms::action(visit, "/invite", &[("fleet", fleet.id.as_str())], controls)
+}
+
+/// Asks how long an invitation admits agents, and whether its members end with it.
+pub(super) fn period(members_end: bool) -> Markup {
+    html! {
+        (forms::field("Valid for", "validity", "30d", "12h, 30d or never"))
+        label.check { input type="checkbox" name="members_end" checked[members_end]; "Members end with it" }
+    }
+}
+
+/// Returns whether a new agent can still join with the invitation, as far as this agent knows.
+fn admits(full: &FullInvitationStatus) -> bool {
+    state(full).0 == Tone::Good
+}
+
+fn state(full: &FullInvitationStatus) -> (Tone, &'static str) {
+    let (status, invitation) = (&full.status, &full.status.invitation);
+    if status.revoked {
+        (Tone::Quiet, "Revoked")
+    } else if full.closed {
+        (Tone::Quiet, "Closed")
+    } else if invitation.expires <= Stamp::now() {
+        (Tone::Quiet, "Expired")
+    } else if status.used.zip(invitation.uses).is_some_and(|(used, limit)| used >= limit) {
+        (Tone::Quiet, "Used up")
+    } else {
+        (Tone::Good, "Open")
+    }
+}
+
+pub(super) fn table(visit: &Visit, fleet: &Fleet, invitations: &[FullInvitationStatus]) -> Markup {
+    let mut sorted: Vec<_> = invitations.iter().collect();
+    sorted.sort_by_key(|full| {
+        (full.status.revoked, !admits(full), Reverse(full.status.invitation.expires))
+    });
+    let may_sign = check_signer(visit, fleet).is_ok();
+    let rows = html! { @for full in sorted.iter().skip(visit.offset("start")).take(PAGE_ROWS) {
+        tr id={ "invitation-" (full.status.invitation.id) } {
+            (row(fleet, full))
+            @if may_sign { td { (changes(fleet, full)) } }
+        }
+    } };
+    let mut columns =
+        vec!["Invitation", "State", "Tags", "Name", "Uses", "Expires", "Members", "They stay"];
+    columns.extend(may_sign.then_some("Actions"));
+    html! {
+        div.long { (ui::table("Invitations", &columns, rows, ui::empty("No invitation is known.", ""))) }
+        (ui::pager(visit, "start", sorted.len()))
+    }
+}
+
+fn row(fleet: &Fleet, full: &FullInvitationStatus) -> Markup {
+    let (invitation, (tone, word)) = (&full.status.invitation, state(full));
+    let uses = match (full.status.used, invitation.uses) {
+        (_, None) => "unlimited".to_owned(),
+        (None, Some(limit)) => format!("up to {limit}"),
+        (Some(used), Some(limit)) => format!("{used} of {limit}"),
+    };
+    let query = [("fleet", Some(fleet.id.as_str())), ("q", Some(invitation.id.as_str()))];
+    let is_endless = invitation.expires.0 >= NEVER;
+    ui::cells(&[
+        &ui::code(&format!("{:.10}", invitation.id)),
+        &ui::badge(tone, word),
+        &ui::tags(&invitation.tags),
+        &html! { span { (untrusted(invitation.name.as_deref().unwrap_or(NONE))) } },
+        &uses,
+        &html! { @if is_endless { "never" } @else { (time(invitation.expires)) } },
+        &html! {
+            @if let Some(members) = full.members {
+                a.button href=(with_query("/fleet", &query)) { (number(members)) }
+            } @else { (NONE) }
+            @if let Some(waiting) = full.unconfirmed.filter(|waiting| *waiting > 0) {
+                " " (ui::badge(Tone::Warn, &format!("{waiting} unconfirmed")))
+            }
+        },
+        &html! {
+            @if full.status.revoked { (NONE) }
+            @else if full.lasting || is_endless { "until removed" }
+            @else { "until it expires" }
+        },
+    ])
+}
+
+fn changes(fleet: &Fleet, full: &FullInvitationStatus) -> Markup {
+    let invitation = &full.status.invitation;
+    let object = format!("invitation {:.10}", invitation.id);
+    let link = |verb: &str| change_link(fleet, verb, &invitation.id, &object);
+    html! { @if !full.status.revoked { div.buttons {
+        @if invitation.expires.0 < NEVER { (link("Extend")) }
+        @if admits(full) { (link("Close")) }
+        (link("Revoke"))
+    } } }
+}

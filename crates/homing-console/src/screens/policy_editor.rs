@@ -1,0 +1,183 @@
+//! Edits a fleet's policy: a draft is compared with the current policy and tested, then signed.
+//!
+//! The form carries all state. It names the policy that the draft started from and the text that
+//! was previewed, and a draft is signed only if neither has changed. The screen is never refreshed.
+
+use homing_api::fleet_preview::FleetPreview;
+use homing_api::fleets::{Fleet, FleetChange, FleetList, FleetPolicy};
+use homing_api::words::count;
+use homing_api::{ApiError, operations as op};
+use maud::{Markup, html};
+use serde_json::json;
+
+use super::rosters::source;
+use super::{confirmation, fleets};
+use crate::actions::signed;
+use crate::backend::parse;
+use crate::diff::{self, Edit};
+use crate::limits::TEXT_CHARS_MAX;
+use crate::session::hash;
+use crate::ui::format::untrusted;
+use crate::ui::{self, Tone, forms};
+use crate::visit::{Fields, Screen, Visit};
+
+pub(crate) const PATH: &str = "/policy/edit";
+/// The unchanged lines that are shown around a change.
+const CONTEXT_LINES: usize = 4;
+
+/// What follows a submitted draft.
+pub(crate) enum Outcome {
+    /// It was signed; `next` is the screen on which to say so.
+    Signed { notice: Markup, next: String },
+    /// The editor, with the draft still in it.
+    Editing(Screen),
+}
+
+/// The state of the form.
+struct Draft<'a> {
+    fleet: &'a str,
+    text: &'a str,
+    /// The [`revision`] that the text was written against.
+    base: &'a str,
+}
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let Some((fleet, _)) = fleets::choose(visit).await? else {
+        return Ok(fleets::without_fleet("Edit the policy"));
+    };
+    let current = current(visit, &fleet).await?;
+    let draft = Draft { fleet: &fleet.id, text: &current.text, base: &revision(&current) };
+    let advice = "A preview shows the differences, runs the policy's tests and looks for mistakes.";
+    Ok(editor(visit, &draft, ui::empty(advice, "")))
+}
+
+/// Previews or signs a draft. No failure loses its text.
+pub(crate) async fn submit(visit: &Visit, form: &Fields) -> Outcome {
+    let text = form.verbatim("policy").replace("\r\n", "\n");
+    let draft = Draft { fleet: form.text("fleet"), text: &text, base: form.text("base") };
+    let outcome = advance(visit, form, &draft).await;
+    outcome.unwrap_or_else(|error| Outcome::Editing(editor(visit, &draft, ui::problem(&error))))
+}
+
+async fn advance(visit: &Visit, form: &Fields, draft: &Draft<'_>) -> Result<Outcome, ApiError> {
+    let known = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
+    let fleet = fleets::find(&known, draft.fleet)?;
+    let current = current(visit, fleet).await?;
+    let (revision, fingerprint) = (revision(&current), hash(draft.text));
+    let changes = changes(&current, draft.text);
+    if draft.base != revision && form.text("rebase") != revision {
+        let review = html! { (overtaken(&current, &revision)) (changes) };
+        return Ok(Outcome::Editing(editor(visit, draft, review)));
+    }
+    let confirmed = form.optional("sign");
+    if confirmed == Some(fingerprint.as_str()) {
+        let request = json!({"fleet": fleet.id, "policy": draft.text});
+        let reply = visit.session.backend.post(op::FLEET_POLICY_SET, request).await?;
+        let change: FleetChange = parse(&reply)?;
+        let title = if change.changed {
+            "Signed the new policy"
+        } else {
+            "These rules are already in force; the text was saved"
+        };
+        let next = source("/policy", fleet);
+        return Ok(Outcome::Signed { notice: signed(title, &change), next });
+    }
+    let preview = confirmation::preview(visit, fleet, "policy", draft.text).await;
+    let review = html! {
+        @if confirmed.is_some() {
+            (ui::callout(Tone::Warn, "Not signed, because the text changed after its preview", html! {}))
+        }
+        (changes)
+        @match &preview {
+            Ok(preview) => (approval(preview, &fingerprint)),
+            Err(error) => (rejection(error)),
+        }
+    };
+    Ok(Outcome::Editing(editor(visit, &Draft { base: &revision, ..*draft }, review)))
+}
+
+async fn current(visit: &Visit, fleet: &Fleet) -> Result<FleetPolicy, ApiError> {
+    fleets::check_signer(visit, fleet)?;
+    visit.fetch(&source(op::FLEET_POLICY, fleet)).await
+}
+
+/// Identifies a policy. Its version is not enough, because two signers can use the same one.
+fn revision(policy: &FleetPolicy) -> String {
+    hash(&format!("{} {}", policy.version, policy.text))
+}
+
+fn editor(visit: &Visit, draft: &Draft<'_>, review: Markup) -> Screen {
+    let back = homing_api::client::with_query("/policy", &[("fleet", Some(draft.fleet))]);
+    let text = html! {
+        // A parser drops the line break that follows the start tag.
+        textarea #policy .editor name="policy" rows="26" wrap="off" aria-label="Policy as TOML"
+            spellcheck="false" autocapitalize="none" { "\n" (draft.text) }
+        div.buttons { button.primary { "Preview" } a.button href=(back) { "Cancel" } }
+    };
+    let cards = html! { div.columns { (ui::card("Draft", text)) (ui::card("Review", review)) } };
+    let form = forms::action(visit, PATH, &[("fleet", draft.fleet), ("base", draft.base)], cards);
+    let summary = "Nothing changes until you have seen a preview and signed it.";
+    let screen = Screen::new("Edit the policy", summary, form)
+        .source("homing fleet policy check FILE", "")
+        .source("homing fleet policy edit", "");
+    Screen { live: false, ..screen }
+}
+
+fn overtaken(current: &FleetPolicy, revision: &str) -> Markup {
+    let details = html! {
+        p {
+            "Nothing was signed. Version " (current.version) " is in force, and the removed lines "
+            "below are what your draft would undo. Copy what you want to keep."
+        }
+        p { button name="rebase" value=(revision) { "Continue from version " (current.version) } }
+    };
+    ui::callout(Tone::Bad, "The policy changed while you were editing", details)
+}
+
+fn approval(preview: &FleetPreview, fingerprint: &str) -> Markup {
+    html! {
+        @if preview.tests == 0 {
+            (ui::callout(Tone::Quiet, "The policy is valid, and has no tests", html! {}))
+        } @else {
+            (ui::callout(Tone::Good, &format!("{} passed", count(preview.tests, "test")), html! {}))
+        }
+        (confirmation::remarks(preview))
+        p.muted { "Signing sends it to all members, and they close the streams that it forbids." }
+        div.buttons { button.primary name="sign" value=(fingerprint) data-native { "Sign and publish" } }
+    }
+}
+
+/// Shows why a draft cannot be signed, without the hint for the command line.
+fn rejection(error: &ApiError) -> Markup {
+    let why = html! { @if let Some(why) = &error.why { p { (untrusted(why)) } } };
+    ui::callout(Tone::Bad, &error.message, why)
+}
+
+fn changes(current: &FleetPolicy, draft: &str) -> Markup {
+    let lines = diff::lines(&current.text, draft);
+    let total = |wanted: Edit| lines.iter().filter(|(edit, _)| *edit == wanted).count();
+    let (added, removed) = (total(Edit::Added), total(Edit::Removed));
+    if added + removed == 0 {
+        return html! { p { "The draft is the same as version " (current.version) "." } };
+    }
+    let is_shown = |index: usize| {
+        let near = index.saturating_sub(CONTEXT_LINES)..lines.len().min(index + CONTEXT_LINES + 1);
+        lines[near].iter().any(|(edit, _)| *edit != Edit::Kept)
+    };
+    html! {
+        p { "Compared with version " (current.version) ": " (count(added, "line")) " added, " (removed) " removed." }
+        div.diff { @for (index, (edit, text)) in lines.iter().enumerate() {
+            @if is_shown(index) { @match edit {
+                Edit::Kept => { div { "  " (line(text)) } }
+                Edit::Removed => { del.bad { "- " (line(text)) } }
+                Edit::Added => { ins.good { "+ " (line(text)) } }
+            } } @else if index == 0 || is_shown(index - 1) { div.muted { "  …" } }
+        } }
+    }
+}
+
+/// Shows a line of a policy as untrusted text, but in full.
+pub(super) fn line(text: &str) -> Markup {
+    let chars: Vec<_> = text.chars().collect();
+    html! { @for part in chars.chunks(TEXT_CHARS_MAX) { (untrusted(&part.iter().collect::<String>())) } }
+}

@@ -1,0 +1,175 @@
+// Running a fleet from the browser. The tests build on each other, in the order of a fleet's life.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { assertAccessible, NARROW, press, sees, visit } from "./support/browser.js";
+import { browser, cleanUpAfterTests, mesh } from "./support/fixture.js";
+import { eventually } from "./support/mesh.js";
+
+const DENY = 'default = "deny"\n';
+const RULE = '\n# <b>Greetings\n[[rule]]\nfrom = "tag:admin"\nto = "tag:worker"\nservices = ["greet"]\n';
+const TEST = '\n[[test]]\nfrom = "tag:admin"\nto = "tag:worker"\nallow = ["greet"]\n';
+
+const [admin, worker, other] = await Promise.all(["admin", "worker", "other"].map((n) => mesh.agent(n)));
+await admin.run("fleet", "create", "research", "--policy", mesh.file("policy.toml", DENY));
+await worker.run("expose", "--name", "greet", "--", "echo", "hello");
+cleanUpAfterTests();
+
+const greet = () => admin.run("connect", "worker.research", "greet");
+const policy = async () => (await admin.json("api", "GET", "/v1/fleets/policy")).text;
+const follow = (scope, name) => scope.getByRole("link", { name }).first().click();
+const rowOf = (page, table, hasText) =>
+  page.getByRole("table", { name: table }).getByRole("row").filter({ hasText });
+
+/** Invites in the browser, and returns the token from the command that the page shows. */
+async function invite(page, tag) {
+  await page.goto("/fleet");
+  await page.getByLabel("Tags", { exact: true }).fill(tag);
+  await press(page, "Invite");
+  return /^homing up --hostname NAME --join (\w+)$/.exec(await page.locator("#token").innerText())[1];
+}
+
+test("an invited member arrives while its token stays on the page, and nowhere else", async () => {
+  const page = await browser.sharedPage(admin);
+  const token = await invite(page, "worker");
+  await worker.run("fleet", "join", mesh.file("token", token));
+  await sees(page.locator(`#member-${worker.id}`), /^Online$/);
+  assert((await page.locator("#token").innerText()).endsWith(token));
+  assert(!page.url().includes(token));
+  await page.getByLabel("Search", { exact: true }).fill("tag:admin");
+  await page.locator(`#member-${worker.id}`).waitFor({ state: "detached" });
+  await page.reload();
+  assert(!(await page.content()).includes(token));
+
+  await page.getByLabel("Uses", { exact: true }).fill("many");
+  await press(page, "Invite");
+  await sees(page, "The number of uses is invalid");
+});
+
+test("a denied call is in the log and on the map, whose edge leads to the explanation", async () => {
+  const page = await browser.sharedPage(admin);
+  await page.goto("/calls?denied=true&service=greet");
+  await eventually(() => assert.rejects(greet(), /policy_denied/));
+  await sees(rowOf(page, "Calls", "worker"), /^Denied$/);
+
+  await page.goto("/map");
+  await sees(rowOf(page, "Edges", "greet"), /\d denied/);
+  await page.locator("svg a.denied text").first().click();
+  await sees(page, "The call fails at this step: rule");
+});
+
+test("the editor shows the diff and the tests, refuses a stale draft, and signs", async () => {
+  const page = await browser.sharedPage(admin);
+  await page.goto("/policy");
+  await follow(page, "Edit the policy");
+  const editor = page.getByLabel("Policy as TOML");
+  assert.equal(await editor.inputValue(), DENY);
+  await editor.fill(DENY + TEST);
+  await press(page, "Preview");
+  await sees(page, "test 1 fails");
+  assert.equal(await page.getByRole("button", { name: "Sign and publish" }).count(), 0);
+
+  const draft = DENY + RULE + TEST;
+  await editor.fill(draft);
+  await press(page, "Preview");
+  await sees(page, "1 test passed");
+  await sees(page.locator(".diff ins"), 'services = ["greet"]');
+  await assertAccessible(page);
+
+  const meanwhile = `${DENY}[[rule]]\nfrom = "*"\nto = "*"\nservices = ["ping"]\n`;
+  await admin.run("fleet", "policy", "set", mesh.file("meanwhile.toml", meanwhile));
+  await press(page, "Sign and publish");
+  await sees(page, "The policy changed while you were editing");
+  await sees(page.locator(".diff del"), 'services = ["ping"]');
+  assert.equal(await policy(), meanwhile);
+  assert.equal(await editor.inputValue(), draft);
+
+  await page.getByRole("button", { name: "Continue from version" }).click();
+  await sees(page, "1 test passed");
+  await editor.fill(`${draft}# unseen\n`);
+  await press(page, "Sign and publish");
+  await sees(page, "Not signed, because the text changed");
+  await press(page, "Sign and publish");
+  await sees(page, "Signed the new policy");
+  await sees(rowOf(page, "Policy", "greet"), "<b>Greetings");
+
+  assert.equal(await eventually(greet), "hello\n");
+  await page.goto("/calls?service=greet");
+  await sees(rowOf(page, "Calls", "worker"), /^Served$/);
+});
+
+test("the fleet's screens are accessible, and fit a phone", async () => {
+  const page = await browser.sharedPage(admin);
+  await page.setViewportSize(NARROW);
+  for (const path of ["/fleet", "/policy", "/calls", "/map", "/explain?from=admin&to=worker&service=greet"]) {
+    assert.equal((await visit(page, path)).status(), 200, path);
+    await assertAccessible(page);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), NARROW.width, path);
+  }
+});
+
+test("nobody else can invite or sign, and no peer reads the calls", async () => {
+  const keyless = await browser.signIn(worker);
+  await keyless.goto("/fleet");
+  await sees(keyless, "this agent has no signing key for fleet research");
+  assert.equal(await keyless.getByRole("button", { name: "Invite" }).count(), 0);
+  const viewer = await browser.signIn(admin, { args: ["--read-only"] });
+  assert.equal((await viewer.goto("/policy/edit")).status(), 403);
+
+  await other.befriend(admin, "--allow", "console-admin");
+  await eventually(async () => assert(!(await other.json("console", admin.id)).read_only));
+  const remote = await browser.signIn(other, { args: [admin.id] });
+  await remote.goto("/fleet");
+  await sees(remote, "You cannot invite here");
+  await remote.getByRole("link", { name: "Remove worker" }).waitFor();
+
+  // The agent that is shown refuses too, whatever the peer's own daemon does.
+  const { url } = await other.json("url", admin.id, "console-admin");
+  const lab = await eventually(async () => {
+    const response = await fetch(`${url}lab`);
+    assert.equal(response.status, 200);
+    return response.text();
+  });
+  for (const path of ["calls", "map", "explain", "policy/edit", "v1/calls", "v1/calls/map"])
+    assert.equal((await fetch(url + path)).status, 403, path);
+  const invitations = async () => (await admin.json("fleet", "show")).invitations.length;
+  const before = await invitations();
+  const [, csrf] = /name="csrf" value="([^"]+)"/.exec(lab);
+  const form = new URLSearchParams({ csrf, validity: "1h" });
+  const posted = await fetch(`${url}invite`, { method: "POST", body: form, redirect: "manual" });
+  assert.match(posted.headers.get("location"), /notice=/);
+  assert.equal(await invitations(), before);
+});
+
+test("an invitation is extended, and revoking it removes the members that it names", async () => {
+  const page = await browser.sharedPage(admin);
+  await other.run("fleet", "join", mesh.file("token", await invite(page, "guest")));
+  await page.locator(`#member-${other.id}`).waitFor();
+  const row = rowOf(page, "Invitations", "guest");
+  await follow(row, "Extend invitation");
+  await sees(page, "What will happen");
+  await page.getByLabel("Valid for").fill("never");
+  await page.getByRole("button", { name: "Extend invitation" }).click();
+  await sees(page, "Extended invitation");
+  await sees(row, /^never$/);
+
+  await follow(row, "Revoke invitation");
+  await sees(page.locator(".callout", { hasText: "This removes 1 known member" }), "other");
+  await assertAccessible(page);
+  await page.getByRole("button", { name: "Revoke invitation" }).click();
+  await sees(page, "which removed 1 known member");
+  await sees(row, /^Revoked$/);
+  await page.locator(`#member-${other.id}`).waitFor({ state: "detached" });
+});
+
+test("removing a member warns of its token, and can close its invitation", async () => {
+  const page = await browser.sharedPage(admin);
+  await page.goto("/fleet");
+  await follow(page, "Remove worker");
+  await sees(page, "Its token can still admit new keys");
+  await page.getByLabel("Also close invitation").check();
+  await press(page, "Remove worker");
+  await sees(page, "Removed worker from the fleet");
+  await sees(rowOf(page, "Invitations", "worker"), /^Closed$/);
+  await assert.rejects(greet());
+});
