@@ -31,6 +31,9 @@ pub struct CallMap {
     pub answered: usize,
     /// The members that gave none.
     pub missing: Vec<MissingSummary>,
+    /// Whether there were too many edges, so that some are left out.
+    #[serde(default)]
+    pub truncated: bool,
 }
 
 /// The calls from one agent to one service of another.

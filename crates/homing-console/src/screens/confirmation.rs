@@ -88,7 +88,7 @@ async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Mark
         @if plan.removed.len() > 1 { (losses(&plan, &roster)) }
         @if let Some(invitation) = &plan.invitation {
             (ui::callout(Tone::Warn, "Its token can still admit new keys", html! {
-                p { "Whoever has the token can come back with a new key, with the same name and tags." }
+                p { "Anyone with the token can come back with a new key, with the same name and tags." }
                 label.check {
                     input type="checkbox" name="close" value=(invitation);
                     (format!("Also close invitation {invitation:.10}. Its other members stay."))

@@ -25,7 +25,7 @@ pub(super) fn form(visit: &Visit, fleet: &Fleet) -> Markup {
             (period(false))
             button.primary { "Invite" }
         }
-        p.muted { "This signs an invitation and shows its token once. Whoever has the token can join with these tags." }
+        p.muted { "This signs an invitation and shows its token once. Anyone with the token can join with these tags." }
     } };
     forms::action(visit, "/invite", &[("fleet", fleet.id.as_str())], controls)
 }

@@ -43,6 +43,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         @if let Some(switcher) = &switcher { (switcher) }
         section.card #card-map aria-label="Map" {
             (filters(visit))
+            @if map.truncated { (ui::callout(Tone::Warn, "There are too many edges, so some are left out", html! {})) }
             @if edges.is_empty() { (ui::empty(nothing, "")) } @else { (traffic::draw(&edges, &why)) }
         }
         @if !map.missing.is_empty() { (ui::card("Members without a summary", missing(visit, &map.missing))) }
