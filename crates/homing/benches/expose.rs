@@ -7,6 +7,8 @@
 //! ```
 //! Everything runs on one machine, over HTTP/1.1 with keep-alive. The output is the median of
 //! interleaved rounds and its ratio to the direct case.
+//!
+//! With the argument `calls`, it compares the gateway with the call log on and off instead.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a bench prints")]
 
@@ -18,7 +20,7 @@ use std::net::SocketAddr;
 use std::process::{Child, Stdio};
 use std::time::Instant;
 
-use support::{agent, establish_trust, relay};
+use support::{Home, agent, establish_trust, relay};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -28,6 +30,9 @@ const ROUNDS: usize = 7;
 const WIDE: (usize, usize) = (64, 400);
 /// The connections and requests in a latency round.
 const NARROW: (usize, usize) = (1, 2_000);
+/// The call log's cost is small, so it takes many short rounds to see it through the noise.
+const CALL_LOG_ROUNDS: usize = 60;
+const CALL_LOG_SHAPES: [(usize, usize); 2] = [(1, 300), (64, 40)];
 const BODY: &str = "a small answer, as of a health check or a tool call\n";
 
 struct Forward(Child);
@@ -122,14 +127,54 @@ fn median(list: &mut [f64]) -> f64 {
     list[list.len() / 2]
 }
 
+/// Exposes `server` on `host`, and returns the address of the caller's gateway.
+fn connect(caller: &Home, host: &Home, host_name: &str, server: SocketAddr) -> SocketAddr {
+    establish_trust(caller, host, host_name);
+    host.json(&["expose", &format!("http://{server}"), "--name", "web"]);
+    caller.json(&["info"])["gateway"]["listen"].as_str().unwrap().parse().unwrap()
+}
+
+/// Compares a pair of daemons that both log calls with a pair that does not.
+fn call_log(server: SocketAddr, relay: &str) {
+    let pairs = [true, false].map(|is_enabled| {
+        let setting = format!("calls.enabled={is_enabled}");
+        let names = [format!("caller-{is_enabled}"), format!("host-{is_enabled}")];
+        let homes = names.each_ref().map(|name| {
+            let mut home = Home::new();
+            let place = ["--listen", "127.0.0.1:0", "--relay", relay];
+            home.start(&[&["--hostname", name.as_str(), "--set", &setting], &place[..]].concat());
+            home
+        });
+        let gateway = connect(&homes[0], &homes[1], &names[1], server);
+        homes[0].until_ok(&["wait", "direct", &names[1]]);
+        (gateway, format!("/@{}/web/", names[1]), homes)
+    });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    for shape in CALL_LOG_SHAPES {
+        let mut spent = [const { Vec::new() }; 2];
+        for number in 0..CALL_LOG_ROUNDS {
+            for way in [number % 2, 1 - number % 2] {
+                let (gateway, path, _) = &pairs[way];
+                spent[way].push(runtime.block_on(round(*gateway, path, shape)));
+            }
+        }
+        let [on, off] = spent.map(|mut list| median(&mut list) * 1e6 / (shape.0 * shape.1) as f64);
+        let percent = (on / off - 1.0) * 100.0;
+        println!(
+            "connections: {:<3} on {on:>7.1} µs   off {off:>7.1} µs per request   {percent:+.1} %",
+            shape.0
+        );
+    }
+}
+
 fn main() {
     let server = server();
     let (_relay, url) = relay();
+    if std::env::args().any(|argument| argument == "calls") {
+        return call_log(server, &url);
+    }
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
-    establish_trust(&a, &b, "agent-b");
-    b.json(&["expose", &format!("http://{server}"), "--name", "web"]);
-    let gateway: SocketAddr =
-        a.json(&["info"])["gateway"]["listen"].as_str().unwrap().parse().unwrap();
+    let gateway = connect(&a, &b, "agent-b", server);
     let mut command = a.command(&["forward", "0", "agent-b:web", "-o", "name"]);
     let mut forward = Forward(command.stdout(Stdio::piped()).spawn().unwrap());
     let mut place = String::new();

@@ -42,6 +42,10 @@ const DEFAULT: &[Benchmark] = &[
     ("expose", "small requests through two daemons to a local service", |root| {
         cargo_bench(root, "homing", "expose")
     }),
+    ("calls", "small requests with the call log on and off, interleaved rounds, medians", |root| {
+        let args = ["bench", "--quiet", "-p", "homing", "--bench", "expose", "--", "calls"];
+        Ok(run::cargo(root, &args).stream()?.success)
+    }),
 ];
 
 /// Slower benchmarks, which run only when named.
