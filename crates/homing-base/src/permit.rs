@@ -3,9 +3,13 @@
 //! A grant or a fleet's policy yields a [`Permit`], and the serving agent asks it about each
 //! request. The first clause that matches decides.
 
+mod path;
+
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
+
+pub use path::plain_path;
 
 /// The clauses that apply to one caller and service, in the order they are tried.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +105,14 @@ impl Permit {
         self.clauses.iter().find(|clause| clause.matches(ask)).unwrap_or(last)
     }
 
+    /// Returns the clause whose rate an allowed request counts against. That is the one that decides,
+    /// unless the request is another spelling of what a clause with a rate selects.
+    #[must_use]
+    pub fn meter(&self, ask: &Ask<'_>) -> &Clause {
+        let is_evaded = |c: &&Clause| c.rate.is_some() && !c.matches(ask) && c.selects(ask, true);
+        self.clauses.iter().find(is_evaded).unwrap_or_else(|| self.decide(ask))
+    }
+
     /// Returns the clause that decides on the stream as a whole: the first that allows anything.
     #[must_use]
     pub fn for_stream(&self) -> &Clause {
@@ -129,6 +141,18 @@ impl Clause {
     }
 
     fn matches(&self, ask: &Ask<'_>) -> bool {
+        self.selects(ask, !self.allows)
+    }
+
+    /// With `is_loose`, it also selects what some servers treat alike: other spellings of a path,
+    /// and `HEAD` for `GET`.
+    fn selects(&self, ask: &Ask<'_>, is_loose: bool) -> bool {
+        let is_under = if is_loose { path::may_be_under } else { path::is_under };
+        let is_named = |listed: &str, method: &str| {
+            let is_head = || method.eq_ignore_ascii_case("HEAD");
+            listed.eq_ignore_ascii_case(method)
+                || (is_loose && listed.eq_ignore_ascii_case("GET") && is_head())
+        };
         let Filter { tools, methods, paths } = &self.filter;
         let is_tool = match ask.mcp {
             Some(McpAsk::Tool(name)) => tools.iter().any(|tool| is_tool(tool, name)),
@@ -137,22 +161,14 @@ impl Clause {
         };
         let (is_method, is_path) = match ask.http {
             Some((method, path)) => (
-                methods.iter().any(|listed| listed.eq_ignore_ascii_case(method)),
-                paths.iter().any(|prefix| self.is_under(prefix, path)),
+                methods.iter().any(|listed| is_named(listed, method)),
+                paths.iter().any(|prefix| is_under(prefix, path)),
             ),
             None => (false, false),
         };
         (tools.is_empty() || is_tool)
             && (methods.is_empty() || is_method)
             && (paths.is_empty() || is_path)
-    }
-
-    /// Some servers ignore the case of paths, so a denial does too.
-    fn is_under(&self, prefix: &str, path: &str) -> bool {
-        let prefix = prefix.trim_end_matches('/');
-        let Some((start, rest)) = path.split_at_checked(prefix.len()) else { return false };
-        let is_same = start == prefix || (!self.allows && start.eq_ignore_ascii_case(prefix));
-        is_same && (rest.is_empty() || rest.starts_with('/'))
     }
 }
 
@@ -172,16 +188,6 @@ impl Filter {
     pub fn is_empty(&self) -> bool {
         self.tools.is_empty() && self.methods.is_empty() && self.paths.is_empty()
     }
-}
-
-/// Returns a request's path as rules see it, or `None` if servers could read it in several ways.
-#[must_use]
-pub fn plain_path(path: &str) -> Option<String> {
-    let is_plain = path.starts_with('/')
-        && !path.contains(['%', '\\', ';'])
-        && !path.contains("//")
-        && !path.split('/').any(|segment| matches!(segment, "." | ".."));
-    is_plain.then(|| path.to_owned())
 }
 
 const PERIODS: [(&str, u64); 3] = [("s", 1), ("m", 60), ("h", 3_600)];

@@ -26,6 +26,10 @@ pub enum ResetCause {
     StartFailed = 8,
     /// The required attestation evidence expired or was rejected.
     Unattested = 17,
+    /// The caller's rule names tools, methods or paths, which cannot be checked on this stream.
+    Filtered = 18,
+    /// The caller has opened more streams than its rule's rate allows.
+    RateLimited = 19,
 }
 
 impl ResetCause {
@@ -42,6 +46,8 @@ impl ResetCause {
             Self::Withdrawn,
             Self::StartFailed,
             Self::Unattested,
+            Self::Filtered,
+            Self::RateLimited,
         ]
         .into_iter()
         .find(|cause| cause.code() == code)
@@ -74,6 +80,16 @@ impl ResetCause {
             Self::Unattested => broken("the peer closed the stream")
                 .why("this agent's attestation evidence is missing, expired or rejected")
                 .hint("connect again, which repeats the check"),
+            Self::Filtered => {
+                ApiError::new(Code::ScopeDenied, "the peer does not allow you to send raw bytes")
+                    .why("its rule names tools, methods or paths, so it accepts only HTTP or MCP")
+                    .hint("use an HTTP or MCP client, or ask the peer's owner for a wider rule")
+            }
+            Self::RateLimited => {
+                ApiError::new(Code::RateLimited, "the peer limits your rate of new streams")
+                    .hint("wait, then try again")
+                    .retry_after_ms(1_000)
+            }
             Self::StartFailed => {
                 ApiError::new(Code::TargetDown, "the peer could not start the service's command")
                     .hint("check the daemon log on the peer")

@@ -91,7 +91,19 @@ pub struct Listener {
 
 impl Listener {
     /// Returns the next stream, or `None` once the node has stopped.
+    ///
+    /// A caller whose rules name tools, methods or paths is refused, because nothing checks them on
+    /// such a stream. So is one that opens streams faster than its rate.
     pub async fn accept(&mut self) -> Option<Stream> {
+        loop {
+            if let Some(stream) = self.accept_unjudged().await?.admit_bytes() {
+                return Some(stream);
+            }
+        }
+    }
+
+    /// Returns the next stream, to which the receiver must apply its caller's permit.
+    pub(crate) async fn accept_unjudged(&mut self) -> Option<Stream> {
         self.incoming.recv().await
     }
 

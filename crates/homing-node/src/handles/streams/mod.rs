@@ -19,6 +19,7 @@ mod evidence;
 mod listener;
 mod outcomes;
 mod rates;
+mod raw;
 mod trace;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,27 +1,32 @@
 //! Serves a directory read-only, with `index.html`, listings, ranges and conditional requests.
 //!
 //! Paths must stay inside the directory after resolving symbolic links, and dotfiles are hidden. A
-//! request for several ranges gets the whole file, as RFC 9110 §14 allows.
+//! request for several ranges gets the whole file, as RFC 9110 §14 allows. A caller's rules must
+//! allow both the path that it asked for and the one that links lead to.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use futures_util::stream::{self, Stream};
+use homing_base::permit::{Ask, Clause, Permit};
 use http_body_util::{Either, Full, StreamBody};
-use hyper::body::{Bytes, Frame, Incoming};
+use hyper::body::{Bytes, Frame};
 use hyper::header::{
     ACCEPT_RANGES, ALLOW, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
     HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, LOCATION, RANGE,
     X_CONTENT_TYPE_OPTIONS,
 };
-use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Method, Response, StatusCode};
 use percent_encoding::percent_decode_str;
 use tokio::sync::Semaphore;
 
+use super::guard::Refusal;
 use super::limits::{DISK_THREADS_MAX, FILE_CHUNK_BYTES_MAX};
 use super::listing;
 use super::problem::problem;
@@ -40,20 +45,46 @@ enum PathMatch {
     Listing(String),
     /// A directory requested without its trailing slash.
     Below(String),
+    Denied(Refusal),
     Nothing,
 }
 
+/// The directory as one request may see it.
+pub(super) struct View<'a> {
+    /// The directory, without symbolic links.
+    pub(super) root: &'a Path,
+    permit: &'a Permit,
+    method: &'a str,
+}
+
+impl View<'_> {
+    /// Returns the clause that forbids a resolved path below the root, if one does.
+    pub(super) fn denial(&self, real: &Path) -> Option<&Clause> {
+        if self.permit.is_open() {
+            return None;
+        }
+        let path = format!("/{}", real.strip_prefix(self.root).unwrap_or(real).display());
+        let ask = Ask { http: Some((self.method, path.as_str())), mcp: None };
+        Some(self.permit.decide(&ask)).filter(|clause| !clause.allows)
+    }
+}
+
 /// Answers a request from the files below `root`.
-pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response<FileBody> {
-    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+pub(super) async fn answer(
+    root: &Path,
+    request: &Parts,
+    permit: Arc<Permit>,
+) -> Response<FileBody> {
+    if !matches!(request.method, Method::GET | Method::HEAD) {
         let text = "files are read-only";
         let mut refusal = problem(StatusCode::METHOD_NOT_ALLOWED, "usage", text);
         refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return refusal.map(Either::Left);
     }
-    let Some(relative) = relative(request.uri().path()) else { return missing() };
-    let (root, slash) = (root.to_owned(), request.uri().path().ends_with('/'));
-    let found = on_disk(move || find(&root, &relative, slash)).await;
+    let Some(relative) = relative(request.uri.path()) else { return missing() };
+    let (root, slash) = (root.to_owned(), request.uri.path().ends_with('/'));
+    let method = request.method.clone();
+    let found = on_disk(move || find(&root, &relative, slash, &permit, method.as_str())).await;
     match found.ok().and_then(Result::ok) {
         Some(PathMatch::File { file, facts, path }) => of_file(request, file, &facts, &path),
         Some(PathMatch::Listing(html)) => text(StatusCode::OK, html),
@@ -63,6 +94,7 @@ pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response
             response.headers_mut().insert(LOCATION, place);
             response
         }
+        Some(PathMatch::Denied(refusal)) => refusal.into_response().map(Either::Left),
         Some(PathMatch::Nothing) | None => missing(),
     }
 }
@@ -99,9 +131,20 @@ fn relative(path: &str) -> Option<PathBuf> {
         .collect()
 }
 
-fn find(root: &Path, relative: &Path, slash: bool) -> io::Result<PathMatch> {
+fn find(
+    root: &Path,
+    relative: &Path,
+    slash: bool,
+    permit: &Permit,
+    method: &str,
+) -> io::Result<PathMatch> {
     let root = fs::canonicalize(root)?;
     let Some(path) = inside(&root, &root.join(relative)) else { return Ok(PathMatch::Nothing) };
+    let view = View { root: &root, permit, method };
+    let denied = |real: &Path| view.denial(real).map(Refusal::by).map(PathMatch::Denied);
+    if let Some(denied) = denied(&path) {
+        return Ok(denied);
+    }
     if fs::metadata(&path)?.is_file() {
         return if slash { Ok(PathMatch::Nothing) } else { open(path) };
     }
@@ -110,8 +153,8 @@ fn find(root: &Path, relative: &Path, slash: bool) -> io::Result<PathMatch> {
         return Ok(PathMatch::Below(format!("{}/", homing_api::client::percent_encode(&last))));
     }
     match inside(&root, &path.join("index.html")) {
-        Some(index) if index.is_file() => open(index),
-        _ if path.is_dir() => Ok(PathMatch::Listing(listing::html(&root, &path, relative)?)),
+        Some(index) if index.is_file() => denied(&index).map_or_else(|| open(index), Ok),
+        _ if path.is_dir() => Ok(PathMatch::Listing(listing::html(&view, &path, relative)?)),
         _ => Ok(PathMatch::Nothing),
     }
 }
@@ -133,14 +176,9 @@ fn open(path: PathBuf) -> io::Result<PathMatch> {
     Ok(if facts.is_file() { PathMatch::File { file, facts, path } } else { PathMatch::Nothing })
 }
 
-fn of_file(
-    request: &Request<Incoming>,
-    file: File,
-    facts: &Metadata,
-    path: &Path,
-) -> Response<FileBody> {
+fn of_file(request: &Parts, file: File, facts: &Metadata, path: &Path) -> Response<FileBody> {
     let (etag, modified) = (etag(facts), facts.modified().ok());
-    let asked = request.headers();
+    let asked = &request.headers;
     let mut response = Response::new(Either::Left(Full::default()));
     let headers = response.headers_mut();
     if let Ok(value) = HeaderValue::from_str(&etag) {
@@ -176,7 +214,7 @@ fn of_file(
         }
     };
     response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(end - begin));
-    if request.method() == Method::GET {
+    if request.method == Method::GET {
         *response.body_mut() = Either::Right(StreamBody::new(chunks(file, begin, end - begin)));
     }
     response

@@ -1,14 +1,13 @@
 //! Serves HTTP on a peer's stream, from a web server, a directory or an MCP server on stdio.
 
 use std::convert::Infallible;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
 
 use homing_api::{ApiError, Code};
-use http_body_util::Either;
-use hyper::body::{Frame, Incoming, SizeHint};
+use http_body_util::{Either, Full};
+use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
@@ -19,11 +18,14 @@ use tracing::debug;
 use super::context::{Content, StreamContext};
 use super::detect::DetectedProtocol;
 use super::directory::{self, FileBody};
-use super::headers;
+use super::guard::{self, Refusal};
 use super::limits::{HEADER_BYTES_MAX, HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
 use super::problem::problem;
+use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
-use crate::handles::streams::{Activity, RunningRequest};
+use super::tools::{RequestBody, ResponseBody};
+use super::{headers, tools};
+use crate::handles::streams::Activity;
 
 type Body = Either<super::announced::UpstreamBody, FileBody>;
 
@@ -105,19 +107,21 @@ async fn connection(
     ended
 }
 
-/// Answers a request, which counts as running until its response is complete. While the agent
-/// drains, the response tells the client not to use the connection again.
+/// Answers a request, which counts as running until its response is complete, and is then recorded.
+/// While the agent drains, the response tells the client not to use the connection again.
 async fn answer_counted(
-    request: Request<Incoming>,
+    mut request: Request<Incoming>,
     context: &Arc<StreamContext>,
     activity: &Arc<Activity>,
-) -> Response<CountedBody> {
+) -> Response<RecordedBody<ResponseBody<Body>>> {
     let mut running = activity.request();
+    let mut record = Record::begin(&context.calls, &mut request);
     let (is_get, is_http1) =
         (request.method() == Method::GET, request.version() != Version::HTTP_2);
-    let mut response = answer(request, context).await;
+    let mut response = answer(request, context, &mut record).await;
     let kind = response.headers().get(CONTENT_TYPE);
-    if is_get && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
+    let is_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+    if is_get && is_events {
         running = running.into_feed();
     }
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -125,53 +129,62 @@ async fn answer_counted(
     } else if is_http1 && context.host.streams.is_draining() {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    response.map(|body| CountedBody { body, _running: running })
+    record.on_response(&response, is_events);
+    response.map(|body| RecordedBody { body, record, _running: running })
 }
 
-/// A response body that keeps its request counted as running.
-struct CountedBody {
-    body: Body,
-    _running: RunningRequest,
-}
-
-impl hyper::body::Body for CountedBody {
-    type Data = <Body as hyper::body::Body>::Data;
-    type Error = <Body as hyper::body::Body>::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-async fn answer(request: Request<Incoming>, context: &Arc<StreamContext>) -> Response<Body> {
+/// Applies the caller's rules to a request, and passes it on if they allow it.
+async fn answer(
+    request: Request<Incoming>,
+    context: &Arc<StreamContext>,
+    record: &mut Record,
+) -> Response<ResponseBody<Body>> {
     if let Some(why) = headers::ambiguity(request.version(), request.headers()) {
         debug!(peer = %context.peer.fmt_short(), why, "an ambiguous request was refused");
-        let refusal = problem(StatusCode::BAD_REQUEST, "usage", why);
-        return refusal.map(|body| Either::Right(Either::Left(body)));
+        return own(problem(StatusCode::BAD_REQUEST, "usage", why)).map(Either::Left);
     }
+    let base = match &context.host.content {
+        Content::Proxy(proxy) => proxy.base.as_str(),
+        _ => "",
+    };
+    match (guard::admit(&request, &record.permit, base, &context.calls), &mut record.call) {
+        (Err(refusal), _) => return own(refusal.into_response()).map(Either::Left),
+        (Ok(Some(rule)), Some(call)) => call.rule = Some(rule),
+        (Ok(_), _) => {}
+    }
+    let form = guard::form_refusal(&request, &record.permit);
+    let request = request.map(|body| RequestBody::new(body, record.received.clone()));
+    let forward = |request| forward(request, context, form);
+    tools::answer(request, context, &mut record.call, forward).await
+}
+
+/// Passes a request to what is behind the service. `form` is the answer to a form that overrides
+/// the request's method.
+async fn forward(
+    request: Request<RequestBody>,
+    context: &Arc<StreamContext>,
+    form: Option<Refusal>,
+) -> Response<Body> {
     match &context.host.content {
         Content::Proxy(proxy) => {
-            let answer = proxy.answer(request, context).await;
+            let answer = proxy.answer(request, context, form).await;
             answer.map(|body| match body {
                 Either::Left(theirs) => Either::Left(theirs),
                 Either::Right(ours) => Either::Right(Either::Left(ours)),
             })
         }
-        Content::Directory(root) => directory::answer(root, &request).await.map(Either::Right),
+        Content::Directory(root) => {
+            let (head, _) = request.into_parts();
+            directory::answer(root, &head, context.calls.permit()).await.map(Either::Right)
+        }
         Content::Command(bridge) => {
             let answer = bridge.answer(request, context.caller()).await;
             answer.map(|body| Either::Left(Either::Right(body)))
         }
     }
+}
+
+/// Converts a response that this node has made.
+fn own(response: Response<Full<Bytes>>) -> Response<Body> {
+    response.map(|body| Either::Right(Either::Left(body)))
 }

@@ -5,18 +5,19 @@ use std::{fs, io};
 
 use homing_api::client::percent_encode;
 
-use super::directory::inside;
+use super::directory::{View, inside};
 use super::limits::LISTING_ENTRIES_MAX;
 
-/// Renders the listing for `path`, whose location within `root` is `relative`.
-pub(super) fn html(root: &Path, path: &Path, relative: &Path) -> io::Result<String> {
+/// Renders the listing for `path`, whose location within the root is `relative`.
+pub(super) fn html(view: &View<'_>, path: &Path, relative: &Path) -> io::Result<String> {
     let mut names = Vec::new();
     let mut more = false;
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         let Ok(name) = entry.file_name().into_string() else { continue };
         let link = entry.file_type()?.is_symlink();
-        if name.starts_with('.') || (link && inside(root, &entry.path()).is_none()) {
+        let real = if link { inside(view.root, &entry.path()) } else { Some(entry.path()) };
+        if name.starts_with('.') || real.is_none_or(|real| view.denial(&real).is_some()) {
             continue;
         }
         if names.len() == LISTING_ENTRIES_MAX {

@@ -6,6 +6,10 @@ use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTION
 use hyper::{Response, StatusCode};
 use serde_json::json;
 
+/// The extension that tells an error of this node from one of the target.
+#[derive(Clone, Debug)]
+pub(super) struct ProblemCode(pub(super) String);
+
 /// Builds an error response with a stable code.
 pub(super) fn problem(status: StatusCode, code: &str, detail: &str) -> Response<Full<Bytes>> {
     let body = json!({
@@ -17,6 +21,7 @@ pub(super) fn problem(status: StatusCode, code: &str, detail: &str) -> Response<
     });
     let mut response = Response::new(Full::new(Bytes::from(body.to_string())));
     *response.status_mut() = status;
+    response.extensions_mut().insert(ProblemCode(code.to_owned()));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -4,15 +4,15 @@
 //! share one connection if the target supports it, and fall back to HTTP/1.1 otherwise.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::{BoxFuture, Shared};
 use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
 use homing_base::Mono;
 use homing_gateway::hop;
-use http_body_util::combinators::MapFrame;
-use http_body_util::{BodyExt, Either, Full};
-use hyper::body::{Bytes, Frame, Incoming};
+use http_body_util::{Either, Full};
+use hyper::body::Bytes;
 use hyper::header::{HOST, HeaderValue, ORIGIN};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::upgrade::OnUpgrade;
@@ -29,6 +29,8 @@ use super::announced::{AnnouncedPaths, UpstreamBody};
 use super::connector::Connector;
 use super::context::StreamContext;
 use super::detect::PREFACE;
+use super::forwarded::ForwardedBody;
+use super::guard::{self, Refusal};
 use super::headers;
 use super::limits::{
     CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PING, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX,
@@ -36,11 +38,10 @@ use super::limits::{
 };
 use super::probe::Upstream;
 use super::problem::problem;
+use super::tools::RequestBody;
+use crate::primitives::reset::ResetCause;
 use crate::primitives::shares::Shares;
 use crate::primitives::task;
-
-/// A request body with identity fields removed from its trailers.
-type RequestBody = MapFrame<Incoming, fn(Frame<Bytes>) -> Frame<Bytes>>;
 
 /// The target's response or an error response.
 pub(super) type Answer = Response<Either<UpstreamBody, Full<Bytes>>>;
@@ -53,8 +54,8 @@ const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 /// A web server behind a service.
 pub(super) struct Proxy {
     pub(super) upstream: Upstream,
-    http1: Client<Connector, RequestBody>,
-    http2: Client<Connector, RequestBody>,
+    http1: Client<Connector, ForwardedBody>,
+    http2: Client<Connector, ForwardedBody>,
     /// The connector used to probe for HTTP/2.
     second: Connector,
     /// The probe's result and expiry, since the server behind a port can change.
@@ -64,7 +65,7 @@ pub(super) struct Proxy {
     announced: AnnouncedPaths,
     authority: Authority,
     /// The path of the exposed URL, to which `/` maps. Empty for ports and sockets.
-    base: String,
+    pub(super) base: String,
     /// The replacement `Host` and `Origin`, unless they are kept.
     local: Option<(HeaderValue, HeaderValue)>,
     /// The origins that the target may use for itself in redirects.
@@ -127,11 +128,12 @@ impl Proxy {
         }))
     }
 
-    /// Forwards a request to the target.
+    /// Forwards a request to the target. `form` is the answer to a form that overrides the method.
     pub(super) async fn answer(
         &self,
-        mut request: Request<Incoming>,
+        mut request: Request<RequestBody>,
         context: &Arc<StreamContext>,
+        form: Option<Refusal>,
     ) -> Answer {
         let Some(_share) = self.requests.take(context.peer) else {
             let why = "too many pending requests from this peer";
@@ -146,7 +148,8 @@ impl Proxy {
         };
         let root = self.announced.reroute(context.peer, &public, &mut request);
         let grpc = is_grpc(request.headers());
-        let request = request.map(|body| body.map_frame(headers::of_trailers as fn(_) -> _));
+        let is_overridden = form.is_some().then(Arc::<AtomicBool>::default);
+        let request = request.map(|body| ForwardedBody::new(body, is_overridden.clone()));
         let sent = match version {
             Version::HTTP_2 if wanted.is_none() => match self.supports_http2(grpc, context).await {
                 Ok(true) => {
@@ -161,6 +164,11 @@ impl Proxy {
             },
             _ => self.http1.request(request).await,
         };
+        if let Some((refusal, is_overridden)) = form.zip(is_overridden)
+            && is_overridden.load(Ordering::Acquire)
+        {
+            return refusal.into_response().map(Either::Right);
+        }
         match sent.map(|response| self.announced.observe(root, response)) {
             Ok(response) => self.received(response, wanted.map(|_| switch), context),
             Err(error) => self.failed(&error),
@@ -170,7 +178,7 @@ impl Proxy {
     /// Rewrites a request for the target and returns the requested upgrade.
     fn prepare(
         &self,
-        request: &mut Request<Incoming>,
+        request: &mut Request<RequestBody>,
         context: &StreamContext,
     ) -> Result<Option<HeaderValue>, &'static str> {
         if request.method() == Method::CONNECT {
@@ -275,6 +283,7 @@ impl Proxy {
         // The peer's HTTP version is independent of the target's.
         *response.version_mut() = Version::HTTP_11;
         hop::of_response(response.headers_mut(), switched);
+        response.headers_mut().remove(guard::RULE);
         let base = self.base.trim_end_matches('/');
         headers::relocate(response.headers_mut(), &self.origins, base);
         response.map(Either::Left)
@@ -345,7 +354,7 @@ fn same_machine(scheme: &Scheme, authority: &str, origin: String) -> Vec<String>
     }
 }
 
-fn client(connector: Connector, http2: bool) -> Client<Connector, RequestBody> {
+fn client(connector: Connector, http2: bool) -> Client<Connector, ForwardedBody> {
     let mut builder = Client::builder(TokioExecutor::new());
     builder
         .pool_timer(TokioTimer::new())
@@ -372,14 +381,21 @@ fn leaves(path: &str) -> bool {
     plain.split(['/', '\\']).any(bare)
 }
 
-/// Joins two upgraded connections until they close or trust ends.
+/// Joins two upgraded connections until they close, trust ends or the caller's permit has a filter.
 async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, context: Arc<StreamContext>) {
     let carried = async {
         let (ours, theirs) = tokio::try_join!(ours, theirs).map_err(std::io::Error::other)?;
         let (mut ours, mut theirs) = (TokioIo::new(ours), TokioIo::new(theirs));
         tokio::io::copy_bidirectional(&mut ours, &mut theirs).await
     };
+    // The stream is reset before it is dropped, or the peer would see a clean end.
+    let filtered = async {
+        let error = context.calls.clone().filtered().await;
+        context.host.streams.cut(context.id, ResetCause::Filtered, error);
+    };
     tokio::select! {
+        biased;
+        () = filtered => {}
         carried = carried => debug!(ok = carried.is_ok(), "upgraded connection closed"),
         () = context.ended() => {}
     }

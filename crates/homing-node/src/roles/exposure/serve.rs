@@ -123,7 +123,7 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
     loop {
         let next = async {
             let permit = permits.clone().acquire_owned().await.ok()?;
-            Some((permit, listener.accept().await?))
+            Some((permit, listener.accept_unjudged().await?))
         };
         let next = tokio::select! {
             next = next => next,
@@ -203,17 +203,18 @@ async fn detect_protocol(mut opened: ReplayStream, context: Arc<StreamContext>) 
     }
 }
 
-/// Copies raw bytes between the stream and the target.
+/// Copies raw bytes between the stream and the target, if the caller's rules allow that.
 async fn serve_bytes(
     opened: ReplayStream,
     local: Option<TargetConnection>,
     context: &StreamContext,
 ) {
+    let (stream, seen) = opened.into_parts();
+    let Some(stream) = stream.admit_bytes() else { return };
     let local = match local {
         Some(local) => Some(local),
         None => reach(context).await,
     };
-    let (stream, seen) = opened.into_parts();
     let Some(TargetConnection { mut local, received }) = local else {
         return stream.refuse(ResetCause::TargetDown, DOWN);
     };

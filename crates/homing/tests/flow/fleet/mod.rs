@@ -4,6 +4,7 @@ mod attestation;
 mod choosing;
 mod clock;
 mod handshakes;
+mod http_rules;
 mod invitations;
 mod keys;
 mod load;

@@ -1,5 +1,7 @@
 use std::os::unix::fs::symlink;
 
+use homing_base::permit::Filter;
+
 use super::*;
 
 /// Creates a `root` directory with a secret file next to it.
@@ -19,8 +21,12 @@ fn tree() -> (tempfile::TempDir, PathBuf) {
 }
 
 fn leads_to(root: &Path, path: &str) -> String {
+    leads_with(root, path, &Permit::whole(true, "grant"))
+}
+
+fn leads_with(root: &Path, path: &str, permit: &Permit) -> String {
     let Some(below) = relative(path) else { return "refused".into() };
-    match find(root, &below, path.ends_with('/')) {
+    match find(root, &below, path.ends_with('/'), permit, "GET") {
         Ok(PathMatch::File { mut file, .. }) => {
             let mut text = String::new();
             file.read_to_string(&mut text).unwrap();
@@ -28,6 +34,7 @@ fn leads_to(root: &Path, path: &str) -> String {
         }
         Ok(PathMatch::Listing(html)) => html,
         Ok(PathMatch::Below(place)) => format!("see {place}"),
+        Ok(PathMatch::Denied(refusal)) => refusal.denial.rule,
         Ok(PathMatch::Nothing) | Err(_) => "nothing".into(),
     }
 }
@@ -63,6 +70,26 @@ fn a_listing_names_what_can_be_fetched_and_index_html_replaces_it() {
     }
     fs::write(root.join("index.html"), "welcome").unwrap();
     assert_eq!(leads_to(&root, "/"), "welcome");
+}
+
+#[test]
+fn a_link_does_not_lead_past_a_rule() {
+    let (_dir, root) = tree();
+    symlink("../a.txt", root.join("sub/index.html")).unwrap();
+    let clause = |allows, rule: &str, path: &str| {
+        let mut clause = Clause::new(allows, rule);
+        clause.filter = Filter::new(Vec::new(), Vec::new(), vec![path.to_owned()]);
+        clause
+    };
+    let denying = vec![clause(false, "rule 1", "/a.txt"), Clause::new(true, "rule 2")];
+    let denying = Permit::new(denying, "default");
+    assert_eq!(leads_with(&root, "/link", &denying), "rule 1");
+    assert_eq!(leads_with(&root, "/sub/", &denying), "rule 1");
+    let html = leads_with(&root, "/", &denying);
+    assert!(html.contains("sub/") && !html.contains("a.txt") && !html.contains("link"), "{html}");
+
+    let allowing = Permit::new(vec![clause(true, "rule 1", "/sub")], "default");
+    assert_eq!(leads_with(&root, "/sub/index.html", &allowing), "default");
 }
 
 #[test]

@@ -1,0 +1,66 @@
+//! Admits streams whose bytes pass unread, on which no tool, method or path can be checked.
+
+use std::sync::Arc;
+
+use homing_api::{ApiError, Code};
+use homing_base::permit::Ask;
+use tracing::debug;
+
+use super::{CallSource, Stream};
+use crate::primitives::reset::ResetCause;
+use crate::primitives::task;
+
+impl Stream {
+    /// Counts the stream as one call, and resets it as soon as its caller's permit has a filter.
+    /// Returns `None` if it has been refused.
+    pub(crate) fn admit_bytes(self) -> Option<Self> {
+        let entry = &self.open.entry;
+        if entry.service.is_for_all_trusted() {
+            return Some(self);
+        }
+        if let Some((cause, error)) = entry.calls.objection_to_bytes() {
+            debug!(peer = %entry.peer.fmt_short(), %error, "stream refused");
+            entry.reset(cause, error);
+            return None;
+        }
+        let (filtered, dropped) = (entry.calls.clone().filtered(), self.dropped());
+        let entry = Arc::downgrade(entry);
+        task::spawn(async move {
+            tokio::select! {
+                error = filtered => if let Some(entry) = entry.upgrade() {
+                    entry.reset(ResetCause::Filtered, error);
+                },
+                () = dropped => {}
+            }
+        });
+        Some(self)
+    }
+}
+
+impl CallSource {
+    /// Resolves once the caller's permit has a filter, with the reason to end its raw streams.
+    pub(crate) async fn filtered(self: Arc<Self>) -> ApiError {
+        self.restricted().await;
+        match self.filter_error() {
+            Some(error) => error,
+            // The caller has lost the whole service, and the core ends its streams with the cause.
+            None => std::future::pending().await,
+        }
+    }
+
+    fn objection_to_bytes(&self) -> Option<(ResetCause, ApiError)> {
+        if let Some(error) = self.filter_error() {
+            return Some((ResetCause::Filtered, error));
+        }
+        let denial = self.admit(&Ask::default()).err().filter(|d| d.retry_after.is_some())?;
+        let message = format!("the caller has opened more streams than {} allows", denial.rule);
+        Some((ResetCause::RateLimited, ApiError::new(Code::RateLimited, message)))
+    }
+
+    fn filter_error(&self) -> Option<ApiError> {
+        let permit = self.permit();
+        let rule = &permit.clauses().iter().find(|clause| !clause.filter.is_empty())?.rule;
+        let error = ApiError::new(Code::ScopeDenied, format!("{rule} does not allow raw bytes"));
+        Some(error.why("it names tools, methods or paths, which only HTTP and MCP have"))
+    }
+}

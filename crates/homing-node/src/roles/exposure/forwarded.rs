@@ -1,0 +1,54 @@
+//! The body of a request on its way from the proxy to the target.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+
+use hyper::body::{Body, Bytes, Frame, SizeHint};
+
+use super::headers;
+use super::overrides::FieldScanner;
+use super::tools::RequestBody;
+
+/// A request body without identity fields in its trailers.
+pub(super) struct ForwardedBody {
+    body: RequestBody,
+    form: Option<(FieldScanner, Arc<AtomicBool>)>,
+}
+
+impl ForwardedBody {
+    /// Wraps a body. With `is_overridden`, it sets that flag and fails before the value of a form's
+    /// `_method` field is passed on.
+    pub(super) fn new(body: RequestBody, is_overridden: Option<Arc<AtomicBool>>) -> Self {
+        Self { body, form: is_overridden.map(|flag| (FieldScanner::new(), flag)) }
+    }
+}
+
+impl Body for ForwardedBody {
+    type Data = Bytes;
+    type Error = Box<dyn std::error::Error + Send + Sync>;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let Self { body, form } = self.get_mut();
+        let frame = ready!(Pin::new(body).poll_frame(cx));
+        if let (Some((scanner, is_overridden)), Some(Ok(frame))) = (form, &frame)
+            && frame.data_ref().is_some_and(|data| scanner.finds(data))
+        {
+            is_overridden.store(true, Ordering::Release);
+            return Poll::Ready(Some(Err("the form overrides the request's method".into())));
+        }
+        Poll::Ready(frame.map(|frame| frame.map(headers::of_trailers).map_err(Into::into)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
