@@ -27,7 +27,8 @@ use super::tools::{RequestBody, ResponseBody};
 use super::{headers, tools};
 use crate::handles::streams::Activity;
 
-type Body = Either<super::announced::UpstreamBody, FileBody>;
+/// The body of a response from a web server, a directory, the bridge or this node.
+pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
 
 /// Serves one connection until it closes, trust ends or the service is removed.
 pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {
@@ -113,7 +114,7 @@ async fn answer_counted(
     mut request: Request<Incoming>,
     context: &Arc<StreamContext>,
     activity: &Arc<Activity>,
-) -> Response<RecordedBody<ResponseBody<Body>>> {
+) -> Response<RecordedBody> {
     let mut running = activity.request();
     let mut record = Record::begin(&context.calls, &mut request);
     let (is_get, is_http1) =

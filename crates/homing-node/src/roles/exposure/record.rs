@@ -15,6 +15,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use super::guard::{self, Refusal};
 use super::limits::{METHOD_BYTES_MAX, PATH_BYTES_MAX};
 use super::problem::ProblemCode;
+use super::tools::ResponseBody;
 use crate::handles::streams::{CallSource, RunningCall, RunningRequest};
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -124,13 +125,16 @@ fn shortened(text: &str, bytes_max: usize) -> String {
 }
 
 /// A response body that keeps its request counted as running, and counts its bytes.
-pub(super) struct RecordedBody<B> {
-    pub(super) body: B,
+///
+/// It is not generic: with a boxed error among its parameters, rustc cannot prove that a future
+/// which holds hyper's connection is `Send`.
+pub(super) struct RecordedBody {
+    pub(super) body: ResponseBody<super::http::Body>,
     pub(super) record: Record,
     pub(super) _running: RunningRequest,
 }
 
-impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for RecordedBody<B> {
+impl Body for RecordedBody {
     type Data = Bytes;
     type Error = BoxError;
 
