@@ -255,6 +255,12 @@ impl Agent {
         self.state.connections.caller_on(link).map(|(peer, _)| peer)
     }
 
+    /// Returns the peer whose endpoint is admitted to the main door.
+    #[must_use]
+    pub fn owner_of(&self, endpoint: InstanceId) -> Option<NodeId> {
+        self.state.connections.admission.owner(endpoint)
+    }
+
     /// Describes the DHT; `None` if it is disabled.
     #[must_use]
     pub fn dht_view(&self, now: Now) -> Option<DhtView> {

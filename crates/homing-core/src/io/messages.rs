@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use homing_base::fleet::TagRef;
-use homing_base::{MessageId, NodeId, Topic, Wall};
+use homing_base::{MessageId, NodeId, Topic, Wall, cbor};
 use minicbor::{Decode, Encode};
 
 /// The type of the message body.
@@ -364,6 +364,17 @@ pub enum MessageEvent {
         to: NodeId,
         /// The message ID.
         id: MessageId,
+        /// What the call log says about it.
+        summary: MessageSummary,
+    },
+    /// The sender may not send messages here. It may try again.
+    Refused {
+        /// The sender.
+        from: NodeId,
+        /// What the call log says about it.
+        summary: MessageSummary,
+        /// The reason.
+        verdict: Verdict,
     },
     /// Delivery was abandoned.
     Failed {
@@ -373,7 +384,33 @@ pub enum MessageEvent {
         id: MessageId,
         /// `expired`, `cancelled`, or [`Verdict::label`].
         why: &'static str,
+        /// What the call log says about it.
+        summary: MessageSummary,
     },
+}
+
+/// The facts about a message that reveal nothing of its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MessageSummary {
+    /// When the sender queued it.
+    pub created: Wall,
+    /// The size of its body, or of the file that it offers.
+    pub bytes: u64,
+    /// Whether it is an event of a topic.
+    pub is_event: bool,
+}
+
+impl Envelope {
+    /// Returns what the call log says about it.
+    #[must_use]
+    pub fn summary(&self) -> MessageSummary {
+        let offer = match self.kind {
+            MessageKind::File => cbor::decode::<FileOffer>(&self.body, self.body.len()).ok(),
+            _ => None,
+        };
+        let bytes = offer.map_or(self.body.len() as u64, |offer| offer.size);
+        MessageSummary { created: self.created, bytes, is_event: self.kind == MessageKind::Event }
+    }
 }
 
 /// The delivery state of a message in the outbox.

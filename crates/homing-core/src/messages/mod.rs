@@ -393,13 +393,18 @@ impl Messages {
     fn succeed(&mut self, left: &RemovedMessage) {
         self.stats.delivered += 1;
         let (to, id) = (left.message.to, left.message.parcel.id);
-        self.notify(MessageEvent::Delivered { to, id });
+        self.notify(MessageEvent::Delivered { to, id, summary: left.message.parcel.summary() });
     }
 
     fn fail(&mut self, left: &RemovedMessage, why: &'static str) {
         if left.durable {
             let (to, id) = (left.message.to, left.message.parcel.id);
-            self.notify(MessageEvent::Failed { to, id, why });
+            self.notify(MessageEvent::Failed {
+                to,
+                id,
+                why,
+                summary: left.message.parcel.summary(),
+            });
         }
     }
 

@@ -463,6 +463,7 @@ impl Driver {
         self.health.on_notice(&event);
         if let Event::Message(event) = &event {
             self.message_state.on_event(event);
+            self.streams.record_message(event, &self.agent, self.clock.now());
         }
         self.events.notice(&event, &self.agent, self.clock.now());
         self.drain.on_notice(&event);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::calls::Direction;
+use homing_api::calls::{CallKind, Direction};
 use homing_api::{ApiError, Code};
 use homing_base::{Name, NodeId, Service};
 use homing_core::io::DialTarget;
@@ -93,8 +93,18 @@ impl Dialer {
         self.attempt(&peer.to_string(), service, limit).await
     }
 
-    /// Repeats a call that fails while its peer is being replaced. A name may pass on meanwhile.
     async fn connect_within(
+        &self,
+        peer: &str,
+        service: &Service,
+        limit: CallLimit,
+    ) -> Result<Stream, ApiError> {
+        let call = Box::pin(self.connect_or_await_successor(peer, service, limit));
+        self.streams.recording_failure(CallKind::Stream, peer, service, call).await
+    }
+
+    /// Repeats a call that fails while its peer is being replaced. A name may pass on meanwhile.
+    async fn connect_or_await_successor(
         &self,
         peer: &str,
         service: &Service,
@@ -225,7 +235,7 @@ impl Dialer {
         let party = party?;
         Ok(opened.map(|opened| {
             self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            self.streams.register(party, service.clone(), opened, Direction::Out)
+            self.streams.register(party, service, opened, Direction::Out)
         }))
     }
 

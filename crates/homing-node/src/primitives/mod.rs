@@ -3,6 +3,7 @@
 pub mod child;
 pub mod clock;
 pub mod disk;
+pub(crate) mod http1;
 #[doc(hidden)]
 pub mod jsonc;
 #[doc(hidden)]

@@ -394,7 +394,7 @@ impl Health {
                 self.raise("identity_in_use", format!("the newer instance is {by}"));
             }
             Event::ClockSkew { offset_ms, .. } => self.raise("clock_skew", skew_text(*offset_ms)),
-            Event::Message(MessageEvent::Failed { to, id, why }) if *why != "cancelled" => {
+            Event::Message(MessageEvent::Failed { to, id, why, .. }) if *why != "cancelled" => {
                 let text = format!("message {id} to {}: {why}", to.fmt_short());
                 self.raise_until("message_failed", text, clock::since_boot().after(FAILURE_SHOWN));
             }

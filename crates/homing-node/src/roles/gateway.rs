@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::agent::ServedGateway;
+use homing_api::calls::CallKind;
 use homing_api::{ApiError, Code};
 use homing_base::{Name, NodeId, Service};
 use homing_gateway::{Choice, Holder, Mesh, MeshStream, Peer, Replica, Settings, Target};
@@ -106,12 +107,19 @@ impl Mesh for Dialer {
         };
         let (lease, avoid) = match choice {
             Choice::Except(avoid) => (
-                self.lease_replica(tag, Some(service), avoid, OPEN_MAX).await?,
+                self.lease_replica(tag, Some(service), avoid, OPEN_MAX).await,
                 Some(avoid.to_vec()),
             ),
             Choice::Only(member) => {
-                (self.lease_member(tag, service, member, OPEN_MAX.timeout).await?, None)
+                (self.lease_member(tag, service, member, OPEN_MAX.timeout).await, None)
             }
+        };
+        let lease = match lease {
+            Err(_) => {
+                let (peer, failed) = (tag.to_string(), std::future::ready(lease));
+                self.streams.recording_failure(CallKind::Stream, &peer, service, failed).await?
+            }
+            Ok(lease) => lease,
         };
         Ok(Box::new(Chosen { dialer: self.clone(), service: service.clone(), lease, avoid }))
     }
@@ -145,7 +153,9 @@ impl Replica for Chosen {
     async fn open(&mut self) -> Result<Box<dyn MeshStream>, ApiError> {
         let Self { dialer, service, lease, avoid } = &*self;
         let open = || dialer.open_leased(lease.clone(), service, avoid.as_deref(), OPEN_MAX);
-        let (lease, stream) = while_busy(open).await?;
+        let (peer, opening) = (lease.peer.to_string(), while_busy(open));
+        let (lease, stream) =
+            dialer.streams.recording_failure(CallKind::Stream, &peer, service, opening).await?;
         self.lease = lease;
         Ok(TrustedStream::boxed(stream))
     }

@@ -82,8 +82,9 @@ impl MessageState {
                 drop(self.arrivals.send(Arc::new((**message).clone())));
             }
             MessageEvent::Offered { .. } => self.offered.notify_one(),
-            MessageEvent::Delivered { to, id } => self.settle(*to, *id, None),
-            MessageEvent::Failed { to, id, why } => self.settle(*to, *id, Some(why)),
+            MessageEvent::Delivered { to, id, .. } => self.settle(*to, *id, None),
+            MessageEvent::Failed { to, id, why, .. } => self.settle(*to, *id, Some(why)),
+            MessageEvent::Refused { .. } => {}
         }
     }
 

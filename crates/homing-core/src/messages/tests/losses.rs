@@ -76,7 +76,7 @@ fn a_copy_needs_no_timer_but_its_expiry_and_ends_without_a_failure() {
     assert!(!pair.ends[0].cancel(sent));
     pair.wait(LIFETIME.as_secs());
     assert_eq!(pair.copies(), 0);
-    assert_eq!(pair.events[0], [MessageEvent::Delivered { to: id(1), id: sent }]);
+    assert!(matches!(pair.events[0][..], [MessageEvent::Delivered { id, .. }] if id == sent));
 }
 
 #[test]

@@ -251,8 +251,8 @@ fn an_expired_message_is_dropped_and_reported() {
     assert!(pair.ends[0].outgoing(sent).is_some());
     pair.wait(2);
     assert!(pair.ends[0].outgoing(sent).is_none());
-    let failed = MessageEvent::Failed { to: id(1), id: sent, why: "expired" };
-    assert_eq!(pair.events[0], [failed]);
+    let [MessageEvent::Failed { to, id: failed, why, .. }] = pair.events[0][..] else { panic!() };
+    assert_eq!((to, failed, why), (id(1), sent, "expired"));
     assert!(!pair.ends[0].cancel(sent));
 }
 
@@ -285,7 +285,8 @@ fn a_file_is_shown_when_it_was_fetched_and_does_not_hold_up_the_rest() {
     assert!(pair.ends[1].fetched(id(0), sent, Ok("there".into())));
     assert!(!pair.ends[1].fetched(id(0), sent, Ok("there".into())));
     pair.settle();
-    assert!(pair.events[0].contains(&MessageEvent::Delivered { to: id(1), id: sent }));
+    let is_sent = |event| matches!(event, &MessageEvent::Delivered { id, .. } if id == sent);
+    assert!(pair.events[0].iter().any(is_sent));
     assert_eq!(pair.read_all(), 1);
     assert_eq!(pair.ends[0].view().outbox, 0);
 }
@@ -299,8 +300,8 @@ fn a_lost_file_receipt_is_recovered() {
     pair.settle();
     pair.cut = false;
     pair.wait(REOFFER_INTERVAL.as_secs() + 1);
-    let failed = MessageEvent::Failed { to: id(1), id: sent, why: "file_changed" };
-    assert_eq!(pair.events[0], [failed]);
+    let [MessageEvent::Failed { to, id: failed, why, .. }] = pair.events[0][..] else { panic!() };
+    assert_eq!((to, failed, why), (id(1), sent, "file_changed"));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
+use homing_api::calls::CallKind;
 use homing_api::exact_json::WithExactJson;
 use homing_api::messages::{
     AckRequest, BodyKind, DeliveryState, ExactInboxList, InboxList, InboxMessage, KeepRequest,
@@ -73,13 +74,23 @@ impl Node {
                     .why("exactly one of them must be given"));
             }
         };
-        let reference = match &tag {
-            Some(tag) => PeerRef::NodeId(choose_recipient(&self.shared.dialer, tag, None).await?),
-            None => peer_ref(&peer)?,
-        };
         let has_tag = tag.is_some();
-        let draft = Draft { kind, body, source, lifetime, tag };
-        let answer = self.command(&peer, Command::Send { peer: reference, draft }).await?;
+        let sending = async {
+            let reference = match &tag {
+                Some(tag) => {
+                    PeerRef::NodeId(choose_recipient(&self.shared.dialer, tag, None).await?)
+                }
+                None => peer_ref(&peer)?,
+            };
+            let draft = Draft { kind, body, source, lifetime, tag };
+            self.command(&peer, Command::Send { peer: reference, draft }).await
+        };
+        let service = homing_base::Service::MESSAGE.parse().expect("a valid service name");
+        let answer = self
+            .shared
+            .streams
+            .recording_failure(CallKind::Message, &peer, &service, sending)
+            .await?;
         expect_answer!(Answer::Sent { peer, id } = answer);
         if has_tag {
             self.shared.message_state.sent_to_tag.notify_one();

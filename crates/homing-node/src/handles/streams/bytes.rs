@@ -22,6 +22,7 @@ impl AsyncRead for Stream {
         ready!(AsyncRead::poll_read(Pin::new(&mut self.recv), cx, buffer)).map_err(explain)?;
         let read = buffer.filled().len() - before;
         self.open.entry.on_received(read);
+        self.open.entry.watch_received(&buffer.filled()[before..]);
         Poll::Ready(Ok(()))
     }
 }
@@ -35,6 +36,7 @@ impl AsyncWrite for Stream {
         let written =
             ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes)).map_err(explain)?;
         self.open.entry.on_sent(written);
+        self.open.entry.watch_sent(&bytes[..written]);
         Poll::Ready(Ok(written))
     }
 

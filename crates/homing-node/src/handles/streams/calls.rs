@@ -8,7 +8,7 @@ use std::time::Duration;
 use homing_api::calls::{Call, CallKind, CallOutcome, CallRoute, Direction};
 use homing_api::{ApiError, Code, Stamp};
 use homing_base::permit::Permit;
-use homing_base::{Mono, NodeId, Now, Service};
+use homing_base::{Mono, NodeId, Now, Service, Wall};
 use homing_core::Agent;
 use iroh::endpoint::{Connection, WeakConnectionHandle};
 use parking_lot::Mutex;
@@ -29,8 +29,8 @@ const ROUTE_AGE_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Party {
     pub(crate) peer: NodeId,
-    name: Option<String>,
-    tags: Vec<String>,
+    pub(super) name: Option<String>,
+    pub(super) tags: Vec<String>,
     pub(crate) permit: Arc<Permit>,
 }
 
@@ -154,11 +154,27 @@ impl RunningCall {
         self.call = None;
     }
 
+    /// Notes that the call began this much earlier than its record.
+    pub(super) fn backdate(&mut self, by: Duration) {
+        self.at = Stamp(Wall(self.at.0.0.saturating_sub(Wall(0).after(by).0)));
+        self.duration_ms = millis(by);
+    }
+
+    /// Notes that a rule has refused the call.
+    pub(crate) fn refuse(&mut self, code: Code, rule: &str) {
+        self.fail(code);
+        self.rule = Some(rule.to_owned());
+    }
+
     /// Notes that the call ended in an error with this code.
     pub(crate) fn fail(&mut self, code: Code) {
         self.outcome = outcome_of(code);
         self.error = Some(code.as_str().to_owned());
     }
+}
+
+fn millis(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1e3
 }
 
 fn outcome_of(code: Code) -> CallOutcome {
@@ -186,7 +202,8 @@ impl DerefMut for RunningCall {
 impl Drop for RunningCall {
     fn drop(&mut self) {
         if let Some(mut call) = self.call.take() {
-            call.duration_ms = self.clock.mono().since(self.began).as_micros() as f64 / 1e3;
+            let took = millis(self.clock.mono().since(self.began));
+            call.duration_ms = ((call.duration_ms + took) * 1e3).round() / 1e3;
             self.log.record(call);
         }
     }

@@ -154,6 +154,7 @@ impl Transfer<'_> {
                 send.finish().ok();
                 break stopped.await;
             }
+            self.entry.watch_sent(&buffer[..read]);
             match send.write_all(&buffer[..read]).await {
                 Ok(()) => self.entry.on_sent(read),
                 Err(WriteError::Stopped(CLOSED)) => break Ok(Some(ResetCause::Unread.code())),
@@ -214,6 +215,7 @@ impl Transfer<'_> {
                 return Ok(());
             };
             self.entry.on_received(read);
+            self.entry.watch_received(&buffer[..read]);
             match local.write_all(&buffer[..read]).await {
                 Ok(()) => {}
                 Err(_) if self.kind == LocalKind::Process => unread += read,

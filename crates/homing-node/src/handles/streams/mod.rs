@@ -15,21 +15,27 @@ mod calls;
 mod carry;
 mod console;
 mod drain;
+mod entry;
 mod evidence;
 mod listener;
 mod outcomes;
 mod rates;
 mod raw;
+mod records;
+mod rpc_calls;
+mod tap;
+#[cfg(test)]
+mod tests;
 mod trace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use homing_api::ApiError;
-use homing_api::calls::Direction;
-use homing_api::streams::{Protocol, StreamState};
+use homing_api::calls::{CallKind, Direction};
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, NodeId, Scope, Service};
 use homing_core::io::TrustState;
 use homing_core::message::Refusal;
@@ -42,12 +48,13 @@ use tracing::{debug, info};
 use activity::Load;
 pub(crate) use activity::{Activity, RunningRequest};
 use calls::DatedParty;
-pub(crate) use calls::{CallSource, Party, RunningCall};
+pub(crate) use calls::{CallSource, RunningCall};
 pub(crate) use carry::LocalKind;
+use entry::Entry;
 pub(crate) use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
-use outcomes::{Facts, Outcome, Outcomes};
+use outcomes::{Outcome, Outcomes};
 pub(crate) use rates::Denial;
 
 use crate::handles::agent::AgentHandle;
@@ -163,85 +170,6 @@ impl Drop for OpenStream {
     }
 }
 
-/// The state and counters of one stream.
-#[derive(Debug)]
-pub(crate) struct Entry {
-    pub(crate) id: u64,
-    pub(crate) peer: NodeId,
-    endpoint: InstanceId,
-    pub(crate) service: Service,
-    pub(crate) protocol: Protocol,
-    /// Whether the peer opened the stream.
-    incoming: bool,
-    pub(crate) received: AtomicU64,
-    pub(crate) sent: AtomicU64,
-    activity: Arc<Activity>,
-    calls: Arc<CallSource>,
-    end: Mutex<Option<Result<(), ApiError>>>,
-    /// The reason sent to the peer if the stream breaks.
-    cause: OnceLock<ResetCause>,
-    severed: watch::Sender<bool>,
-}
-
-impl Entry {
-    /// Returns the state and, for a broken stream, the error.
-    pub(crate) fn state(&self) -> (StreamState, Option<ApiError>) {
-        match &*self.end.lock() {
-            None => (StreamState::Open, None),
-            Some(Ok(())) => (StreamState::Closed, None),
-            Some(Err(error)) => (StreamState::Broken, Some(error.clone())),
-        }
-    }
-
-    fn on_received(&self, bytes: usize) {
-        if bytes > 0 {
-            self.received.fetch_add(bytes as u64, Ordering::Relaxed);
-            self.activity.on_bytes(self.incoming);
-        }
-    }
-
-    fn on_sent(&self, bytes: usize) {
-        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.activity.on_bytes(!self.incoming);
-    }
-
-    /// Returns the bytes received and sent.
-    fn bytes(&self) -> (u64, u64) {
-        (self.received.load(Ordering::Relaxed), self.sent.load(Ordering::Relaxed))
-    }
-
-    fn outcome(&self) -> Outcome {
-        let ((state, error), (received, sent)) = (self.state(), self.bytes());
-        let facts = Facts { peer: self.peer, service: self.service.clone(), state, error };
-        Outcome { id: self.id, received, sent, facts: Arc::new(facts) }
-    }
-
-    async fn idle_for(&self, idle: Duration) {
-        loop {
-            let before = self.bytes();
-            tokio::time::sleep(idle).await;
-            if self.bytes() == before {
-                return;
-            }
-        }
-    }
-
-    fn reset(&self, cause: ResetCause, why: ApiError) {
-        self.cause.get_or_init(|| cause);
-        self.cut(why);
-    }
-
-    fn cut(&self, why: ApiError) {
-        self.end(Err(why));
-        self.severed.send_replace(true);
-    }
-
-    /// Records the outcome. Only the first call has an effect.
-    fn end(&self, how: Result<(), ApiError>) {
-        self.end.lock().get_or_insert(how);
-    }
-}
-
 /// Stream counters since startup.
 #[derive(Debug, Default)]
 pub(crate) struct StreamCounts {
@@ -313,6 +241,9 @@ impl Streams {
     async fn admit(&self, incoming: IncomingStream) {
         let service = incoming.header.service.clone();
         let authorized = self.authorize(&incoming).await;
+        let caller = authorized.as_ref().ok().copied();
+        let is_unattested = matches!(authorized, Err(Failure::Unattested { .. }));
+        let authorized = authorized.map_err(|failure| refusal_of(&failure));
         let admitting = self.admitting.clone();
         let listener = match authorized {
             Ok(_) if self.refuses(&service) => {
@@ -333,24 +264,35 @@ impl Streams {
                 let Ok(Ok(opened)) = opened else { return };
                 self.counts.accepted.fetch_add(1, Ordering::Relaxed);
                 debug!(peer = %peer.fmt_short(), %service, "stream accepted");
-                self.enqueue(slot, self.register(party, service, opened, Direction::In));
+                self.enqueue(slot, self.register(party, &service, opened, Direction::In));
             }
             Err(refusal) => {
                 self.counts.refused.fetch_add(1, Ordering::Relaxed);
                 info!(target: "homing::event::stream::refused", ?refusal, %service, "stream refused");
+                let endpoint = incoming.endpoint;
                 incoming.refuse(refusal);
+                drop(admitting);
+                let code = problem::of_refusal("", refusal).code;
+                let code = if is_unattested { Code::AttestationRejected } else { code };
+                let call = self.begin_record(Direction::In, CallKind::Stream, &service);
+                let peer = match caller {
+                    None => {
+                        self.agent.query(move |agent| agent.owner_of(endpoint)).await.ok().flatten()
+                    }
+                    known => known,
+                };
+                self.record_failure(call, peer, &service, code).await;
             }
         }
-        drop(admitting);
     }
 
-    async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Refusal> {
+    async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Failure> {
         let service = incoming.header.service.clone();
         let command = Command::Authorize { endpoint: incoming.endpoint, service };
         match self.agent.raw_command(command).await {
             Ok(Ok(Answer::Authorized { peer })) => Ok(peer),
-            Ok(Err(failure)) => Err(refusal_of(&failure)),
-            _ => Err(Refusal::NotTrusted),
+            Ok(Err(failure)) => Err(failure),
+            _ => Err(Failure::Unproven { endpoint: incoming.endpoint }),
         }
     }
 
@@ -378,28 +320,16 @@ impl Streams {
     pub(crate) fn register(
         &self,
         (party, changes): DatedParty,
-        service: Service,
+        service: &Service,
         opened: OpenedStream,
         direction: Direction,
     ) -> Stream {
         let OpenedStream { send, recv, protocol, connection } = opened;
-        let (peer, incoming) = (party.peer, direction == Direction::In);
-        let calls = self.source(party, &service, direction, Some(&connection));
-        let entry = Arc::new(Entry {
-            id: self.next_id.fetch_add(1, Ordering::Relaxed),
-            peer,
-            endpoint: InstanceId(*connection.remote_id().as_bytes()),
-            service,
-            protocol,
-            incoming,
-            received: AtomicU64::new(0),
-            sent: AtomicU64::new(0),
-            activity: Activity::new(),
-            calls,
-            end: Mutex::new(None),
-            cause: OnceLock::new(),
-            severed: watch::Sender::new(false),
-        });
+        let peer = party.peer;
+        let calls = self.source(party, service, direction, Some(&connection));
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let endpoint = InstanceId(*connection.remote_id().as_bytes());
+        let entry = Arc::new(Entry::new(id, endpoint, protocol, calls));
         let mut tables = self.tables();
         tables.open.insert(entry.id, entry.clone());
         // The grant may have changed since the stream was authorised.
@@ -508,6 +438,7 @@ impl Streams {
 
     fn on_end(&self, entry: &Arc<Entry>) {
         entry.end(Ok(()));
+        entry.record_end();
         let mut tables = self.tables();
         if tables.open.remove(&entry.id).is_none() {
             return;

@@ -216,10 +216,14 @@ fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) 
         MessageEvent::Offered { from, id } => {
             about("file_offered", from, "a file is being fetched from", json!({"id": id}))
         }
-        MessageEvent::Delivered { to, id } => {
+        MessageEvent::Delivered { to, id, .. } => {
             about("message_delivered", to, "a message was delivered to", json!({"id": id}))
         }
-        MessageEvent::Failed { to, id, why } => {
+        MessageEvent::Refused { from, verdict, .. } => {
+            let detail = json!({"why": verdict.label()});
+            about("message_refused", from, "a message was refused from", detail)
+        }
+        MessageEvent::Failed { to, id, why, .. } => {
             let detail = json!({"id": id, "why": why});
             about("message_failed", to, "a message was not delivered to", detail)
         }

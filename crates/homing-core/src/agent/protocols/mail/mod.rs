@@ -17,8 +17,8 @@ use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
 use crate::agent::state::Setup;
 use crate::io::{
-    Answer, Batch, Command, Draft, Event, EvidenceStatus, Failure, LinkId, MessageCommand, Verdict,
-    Write,
+    Answer, Batch, Command, Draft, Envelope, Event, EvidenceStatus, Failure, LinkId,
+    MessageCommand, MessageEvent, Verdict, Write,
 };
 use crate::message::Message;
 use crate::messages::wire::{self, Mail, Receipt};
@@ -113,7 +113,7 @@ impl Protocol for Context<'_, MailState> {
         let rights = Rights { trusted: access.relation().is_trusted(), message, topic };
         if !rights.trusted {
             self.counters().mail_refused += 1;
-            return self.refuse(link, &mail, Verdict::NotTrusted);
+            return self.refuse(link, peer, &mail, Verdict::NotTrusted);
         }
         if let Mail::Deliver(parcels) = &mail {
             let is_message = message && parcels.iter().any(|parcel| parcel.topic.is_none());
@@ -123,7 +123,10 @@ impl Protocol for Context<'_, MailState> {
                     return self
                         .emit(Change::HoldCall(peer, Call::Mail { link, bytes: bytes.to_vec() }));
                 }
-                Gate::Closed(_) => return self.refuse(link, &mail, Verdict::ScopeDenied),
+                Gate::Closed(_) => return self.refuse(link, peer, &mail, Verdict::ScopeDenied),
+            }
+            if let Some(first) = parcels.iter().find(|parcel| !message && parcel.topic.is_none()) {
+                self.report_refusal(peer, first, Verdict::ScopeDenied);
             }
         }
         self.feed(MessagesInput::Mail { from: peer, mail, rights });
@@ -162,13 +165,19 @@ impl Context<'_, MailState> {
     }
 
     /// Refuses a batch with a single receipt.
-    fn refuse(&mut self, link: LinkId, mail: &Mail, verdict: Verdict) {
+    fn refuse(&mut self, link: LinkId, peer: NodeId, mail: &Mail, verdict: Verdict) {
         if let Mail::Deliver(parcels) = mail
             && let Some(first) = parcels.first()
         {
             let receipts = Mail::Receipts(vec![Receipt::new(first.id, verdict)]);
             self.send(link, Message::Mail(wire::encode(&receipts)));
+            self.report_refusal(peer, first, verdict);
         }
+    }
+
+    fn report_refusal(&mut self, from: NodeId, parcel: &Envelope, verdict: Verdict) {
+        let summary = parcel.summary();
+        self.notify(Event::Message(MessageEvent::Refused { from, summary, verdict }));
     }
 
     /// Queues a message for a peer that lets this agent send one.
