@@ -14,7 +14,10 @@ use crate::peers::Path;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::streams::IncomingStream;
-pub use policy::{ExplainedVerdict, FleetPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy};
+pub use policy::{
+    ExplainedVerdict, FleetPolicy, FullFleetPolicy, FullPolicyRule, FullTestPolicy, PolicyRule,
+    PolicyVerdict, SetPolicy, TestPolicy,
+};
 
 /// The response to `GET /v1/fleets`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,21 +1,37 @@
 //! What one caller may do at one service: which tools, methods and paths, and how often.
 //!
 //! A grant or a fleet's policy yields a [`Permit`], and the serving agent asks it about each
-//! request. The first clause that matches decides.
+//! request. The first clause that matches decides. Where several grants or policies have a say,
+//! their permits are joined with [`Permit::and`] and [`Permit::or`].
 
+mod example;
+mod limits;
 mod path;
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use minicbor::{Decode, Encode};
+
+pub use example::ExampleRequest;
+pub use limits::{CallLimits, GrantLimits, describe_limits};
 pub use path::plain_path;
 
 /// The clauses that apply to one caller and service, in the order they are tried.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permit {
-    /// Only the last one has an empty filter, so some clause always matches.
+    /// The last one has an empty filter, so some clause always matches.
     clauses: Vec<Clause>,
+    /// The two permits that decide in its place. `clauses` then lists those of both.
+    parts: Option<Box<(Join, Permit, Permit)>>,
+}
+
+/// How many of two permits have to allow a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Join {
+    Both,
+    Either,
 }
 
 /// One rule or grant, as it applies to the caller.
@@ -33,14 +49,17 @@ pub struct Clause {
 }
 
 /// Selects requests. An empty list places no condition.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 pub struct Filter {
     /// The names of MCP tools; a `*` at the end stands for any rest.
+    #[n(0)]
     pub tools: Vec<String>,
     /// HTTP methods.
+    #[n(1)]
     pub methods: Vec<String>,
     /// Prefixes of HTTP paths, which match whole segments.
+    #[n(2)]
     pub paths: Vec<String>,
 }
 
@@ -83,16 +102,44 @@ impl Permit {
             Some(last) => clauses.truncate(last + 1),
             None => clauses.push(Clause::new(false, fallback)),
         }
-        Self { clauses }
+        Self { clauses, parts: None }
     }
 
     /// Builds a permit that allows or denies everything.
     #[must_use]
     pub fn whole(allows: bool, rule: &str) -> Self {
-        Self { clauses: vec![Clause::new(allows, rule)] }
+        Self { clauses: vec![Clause::new(allows, rule)], parts: None }
     }
 
-    /// Returns the clauses in the order they are tried.
+    /// Returns a permit for the requests that both allow, at the lower of their rates.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        match (self.is_unlimited(), other.is_unlimited()) {
+            (_, true) => self,
+            (true, false) => other,
+            (false, false) => self.join(Join::Both, other),
+        }
+    }
+
+    /// Returns a permit for the requests that either allows, at the higher of their rates.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        match (self.is_unlimited(), other.is_unlimited()) {
+            (true, _) => self,
+            (false, true) => other,
+            (false, false) => self.join(Join::Either, other),
+        }
+    }
+
+    fn join(self, join: Join, other: Self) -> Self {
+        if self == other {
+            return self;
+        }
+        let clauses = [self.clauses(), other.clauses()].concat();
+        Self { clauses, parts: Some(Box::new((join, self, other))) }
+    }
+
+    /// Lists every clause that can decide. Only [`Permit::decide`] knows which one does.
     #[must_use]
     pub fn clauses(&self) -> &[Clause] {
         &self.clauses
@@ -101,8 +148,7 @@ impl Permit {
     /// Returns the clause that decides on a request.
     #[must_use]
     pub fn decide(&self, ask: &Ask<'_>) -> &Clause {
-        let last = &self.clauses[self.clauses.len() - 1];
-        self.clauses.iter().find(|clause| clause.matches(ask)).unwrap_or(last)
+        self.first(&|clause| clause.matches(ask))
     }
 
     /// Returns the clause whose rate an allowed request counts against. That is the one that decides,
@@ -116,14 +162,32 @@ impl Permit {
     /// Returns the clause that decides on the stream as a whole: the first that allows anything.
     #[must_use]
     pub fn for_stream(&self) -> &Clause {
-        let last = &self.clauses[self.clauses.len() - 1];
-        self.clauses.iter().find(|clause| clause.allows).unwrap_or(last)
+        self.first(&|clause| clause.allows)
+    }
+
+    fn first(&self, fits: &dyn Fn(&Clause) -> bool) -> &Clause {
+        let Some((join, left, right)) = self.parts.as_deref() else {
+            let last = &self.clauses[self.clauses.len() - 1];
+            return self.clauses.iter().find(|clause| fits(clause)).unwrap_or(last);
+        };
+        let (left, right) = (left.first(fits), right.first(fits));
+        let is_right = match join {
+            Join::Both => right.leniency() < left.leniency(),
+            Join::Either => right.leniency() > left.leniency(),
+        };
+        if is_right { right } else { left }
     }
 
     /// Returns whether everything is allowed, so that bytes may pass unread. A rate may still apply.
     #[must_use]
     pub fn is_open(&self) -> bool {
-        matches!(&self.clauses[..], [only] if only.allows)
+        self.clauses.iter().all(|clause| clause.allows && clause.filter.is_empty())
+    }
+
+    /// Returns whether everything is allowed, at any rate.
+    #[must_use]
+    pub fn is_unlimited(&self) -> bool {
+        self.is_open() && self.clauses.iter().all(|clause| clause.rate.is_none())
     }
 
     /// Returns whether any clause depends on tools, so that MCP messages have to be read.
@@ -140,7 +204,13 @@ impl Clause {
         Self { allows, filter: Filter::default(), rate: None, rule: rule.to_owned() }
     }
 
-    fn matches(&self, ask: &Ask<'_>) -> bool {
+    /// Orders clauses by whether they allow, and then by their calls in an hour.
+    pub(crate) fn leniency(&self) -> (bool, u64) {
+        let hourly = |rate: CallRate| u64::from(rate.calls) * 3_600 / rate.per.as_secs().max(1);
+        (self.allows, self.rate.map_or(u64::MAX, hourly))
+    }
+
+    pub(crate) fn matches(&self, ask: &Ask<'_>) -> bool {
         self.selects(ask, !self.allows)
     }
 

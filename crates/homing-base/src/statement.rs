@@ -4,10 +4,13 @@
 //! COSE_Sign1, external AAD "homing trust statement v1", payload = map {
 //!   1 kind (1 request, 2 grant, 3 reject, 4 revoke) | 2 from: public key | 3 to: node ID
 //!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
-//!   10 requested [tstr]? (empty: all) | 19 (requirement / [deference, requirement?])? }
+//!   10 requested [tstr]? (empty: all) | 19 (requirement / [deference, requirement?])?
+//!   20 services with limits? (bytes) }
 //! ```
 //! For each ordered pair, the statement with the highest sequence applies. A request implies the
 //! requester's consent, so granting it makes trust mutual. See `spec/03-trust.md`.
+
+mod limits;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,6 +23,7 @@ use crate::key::{IdentityKey, PublicKey, Signature};
 use crate::limits::{CLOCK_SKEW_MAX, REASON_BYTES_MAX, SERVICES_MAX, STATEMENT_BYTES_MAX};
 use crate::name::{Name, Service};
 use crate::node_id::NodeId;
+use crate::permit::GrantLimits;
 use crate::record::Seq;
 use crate::sign1::{self, Domain};
 use crate::time::{Now, Wall};
@@ -201,11 +205,31 @@ impl Statement {
         requirement: Option<Requirement>,
         deference: Option<Deference>,
     ) -> Result<SignedStatement, StatementError> {
+        self.sign_limiting(key, requested, requirement, deference, GrantLimits::new())
+    }
+
+    /// Signs like [`Statement::sign_deferring`], and limits the calls to some of the services.
+    ///
+    /// # Errors
+    /// The same as [`Statement::sign`]; also [`StatementError::CallLimits`].
+    pub fn sign_limiting(
+        mut self,
+        key: &IdentityKey,
+        requested: Option<&Scope>,
+        requirement: Option<Requirement>,
+        deference: Option<Deference>,
+        limits: GrantLimits,
+    ) -> Result<SignedStatement, StatementError> {
         if key.public() != self.from {
             return Err(StatementError::Key);
         }
         self.check_limits()?;
-        let mut payload = cbor::encode(&self);
+        if let Some(services) = self.services.as_mut().filter(|_| !limits.is_empty()) {
+            // This is the order in which a reader restores them.
+            services.sort();
+            services.dedup();
+        }
+        let mut payload = cbor::encode(&limits::hide(&self, &limits)?);
         if let Some(requested) = requested {
             AccessRequest::append(&mut payload, requested)?;
         }
@@ -215,12 +239,13 @@ impl Statement {
         } else if requirement.is_some() {
             append_field(&mut payload, &Condition { requirement });
         }
+        limits::append(&mut payload, &limits)?;
         let bytes = sign1::sign(key, Domain::TrustStatement, &payload);
         if bytes.len() > STATEMENT_BYTES_MAX {
             let max = STATEMENT_BYTES_MAX;
             return Err(StatementError::Encoding(CborError::TooLong { len: bytes.len(), max }));
         }
-        Ok(SignedStatement { content: self, bytes, deference })
+        Ok(SignedStatement { content: self, bytes, deference, limits })
     }
 
     fn check_limits(&self) -> Result<(), StatementError> {
@@ -342,7 +367,9 @@ impl UnverifiedStatement {
             return Err(StatementError::FromTheFuture { issued, now: now.wall });
         }
         let deference = DeferringTerms::read(payload).map(|terms| terms.deference);
-        Ok(SignedStatement { content: self.content, bytes: self.bytes, deference })
+        let mut content = self.content;
+        let limits = limits::restore(&mut content, payload).unwrap_or_default();
+        Ok(SignedStatement { content, bytes: self.bytes, deference, limits })
     }
 }
 
@@ -352,9 +379,16 @@ pub struct SignedStatement {
     content: Statement,
     bytes: Vec<u8>,
     deference: Option<Deference>,
+    limits: GrantLimits,
 }
 
 impl SignedStatement {
+    /// Returns the limits on calls to the covered services.
+    #[must_use]
+    pub fn limits(&self) -> &GrantLimits {
+        &self.limits
+    }
+
     /// Returns how the statement defers to a fleet's policy, if it does.
     #[must_use]
     pub fn deference(&self) -> Option<Deference> {
@@ -438,4 +472,7 @@ pub enum StatementError {
     /// The text contains control characters, which could garble a terminal.
     #[error("the reason cannot contain control characters")]
     ControlCharacter,
+    /// The limits on calls are invalid, or do not fit the services.
+    #[error("{0}")]
+    CallLimits(String),
 }

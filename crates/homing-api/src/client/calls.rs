@@ -12,7 +12,7 @@ use crate::dht::{DhtLookup, DhtLookupRequest};
 use crate::error::ApiError;
 use crate::exact_json::WithExactJson;
 use crate::find::{FindRequest, Found};
-use crate::fleets::{PolicyVerdict, TestPolicy};
+use crate::fleets::{ExplainedVerdict, FleetPolicy, PolicyVerdict, TestPolicy};
 use crate::messages::{ExactInboxList, InboxList, SendRequest, Sent};
 use crate::network::Netcheck;
 use crate::operations as op;
@@ -100,6 +100,19 @@ impl Client {
     ) -> Result<AttestedResolution, ApiError> {
         let timeout_ms = millis(timeout);
         self.post(op::RESOLVE, &ResolveRequest { what: what.into(), timeout_ms }).await
+    }
+
+    /// Works like [`Client::full_fleet_policy`] without the limits of the rules.
+    pub async fn fleet_policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
+        Ok(self.full_fleet_policy(fleet).await?.into())
+    }
+
+    /// Works like [`Client::explain_fleet_request`] for a whole service.
+    pub async fn explain_fleet_policy(
+        &self,
+        request: &TestPolicy,
+    ) -> Result<ExplainedVerdict, ApiError> {
+        self.post(op::FLEET_POLICY_TEST, request).await
     }
 
     /// Works like [`Client::explain_fleet_policy`] without saying what decided.

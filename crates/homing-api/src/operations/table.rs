@@ -329,14 +329,16 @@ operations! {
     FLEET_PREVIEW = POST "/v1/fleets/preview" PreviewFleetChange -> FleetPreview
         fn preview_fleet_change(request) { node.fleet_admin().preview(&request).await }
     /// Get a fleet's access policy
-    FLEET_POLICY = GET "/v1/fleets/policy" ?[fleet] -> FleetPolicy
-        fn fleet_policy(fleet: Option<&str>) { node.fleet_admin().policy(fleet.as_deref()).await }
+    FLEET_POLICY = GET "/v1/fleets/policy" ?[fleet] -> FullFleetPolicy
+        fn fleet_policy as full_fleet_policy(fleet: Option<&str>) {
+            node.fleet_admin().full_policy(fleet.as_deref()).await
+        }
     /// Sign and publish a fleet's access policy
     FLEET_POLICY_SET = POST "/v1/fleets/policy" SetPolicy -> FleetChange
         fn set_fleet_policy(request) { node.fleet_admin().set_policy(&request).await }
     /// Explain whether one member may use a service of another
     FLEET_POLICY_TEST = POST "/v1/fleets/policy/test" TestPolicy -> ExplainedVerdict
-        fn test_fleet_policy as explain_fleet_policy(request) { node.test_fleet_policy(request).await }
+        fn test_fleet_policy as explain_fleet_request(request) { node.test_fleet_policy(request).await }
 
     // Aliases, the card and settings
     /// List aliases and pinned names
@@ -412,6 +414,7 @@ pub mod types {
     };
     pub use crate::fleet_preview::*;
     /// These requests have further fields, but are published under the plain names.
+    pub use crate::fleets::FullTestPolicy as TestPolicy;
     pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};
     pub use crate::{
         agent::*, attestation::*, audit::*, call_map::*, calls::*, cards::*, console::*,

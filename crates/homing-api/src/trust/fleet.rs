@@ -1,9 +1,9 @@
-//! What fleets add to the requests and responses about trust.
+//! What fleets and limits add to the requests and responses about trust.
 
 use homing_base::{Name, NodeId, Wall};
 use serde::{Deserialize, Serialize};
 
-use super::{ApproveRequest, HandshakeRequest, TrustEntry};
+use super::{ApproveRequest, HandshakeRequest, ServiceLimits, TrustEntry};
 use crate::attestation::ConditionalApproval;
 
 /// The request body of `POST /v1/handshake`.
@@ -19,13 +19,17 @@ pub struct FullHandshake {
     /// after its removal. Otherwise the grant only narrows the policy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beyond_policy: bool,
+    /// Services to allow within limits. With any, only these and `services` are allowed. Other
+    /// services keep their earlier limits; an empty list removes them all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<Vec<ServiceLimits>>,
 }
 
 impl FullHandshake {
     /// Adds the choice whether to go beyond a fleet's policy.
     #[must_use]
     pub fn new(handshake: HandshakeRequest, beyond_policy: bool) -> Self {
-        Self { handshake, beyond_policy }
+        Self { handshake, beyond_policy, limits: None }
     }
 }
 
@@ -45,13 +49,17 @@ pub struct FullApproval {
     /// after its removal. Otherwise a new grant only narrows the policy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beyond_policy: bool,
+    /// Services to allow within limits. With any, only these and `services` are allowed. Other
+    /// services keep their earlier limits; an empty list removes them all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<Vec<ServiceLimits>>,
 }
 
 impl FullApproval {
     /// Adds the choice whether to go beyond a fleet's policy.
     #[must_use]
     pub fn new(request: ConditionalApproval, beyond_policy: bool) -> Self {
-        Self { approval: request.approval, require: request.require, beyond_policy }
+        Self { approval: request.approval, require: request.require, beyond_policy, limits: None }
     }
 }
 
@@ -66,12 +74,28 @@ pub struct WithFleet<T> {
     /// How fleets bear on trust with the peer; absent if they do not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fleet: Option<FleetStanding>,
+    /// The limits that our request or grant places on the peer's calls; absent without any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<ServiceLimits>,
+    /// The limits that the peer's request or grant places on our calls; absent without any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits_by_peer: Vec<ServiceLimits>,
 }
 
 impl<T> WithFleet<T> {
     /// Adds a peer's standing to a description.
     pub fn new(rest: T, fleet: Option<FleetStanding>) -> Self {
-        Self { rest, fleet }
+        Self { rest, fleet, limits: Vec::new(), limits_by_peer: Vec::new() }
+    }
+
+    /// Gives another description the same standing and limits.
+    pub fn around<U>(&self, rest: U) -> WithFleet<U> {
+        WithFleet {
+            rest,
+            fleet: self.fleet.clone(),
+            limits: self.limits.clone(),
+            limits_by_peer: self.limits_by_peer.clone(),
+        }
     }
 
     /// Returns the warnings about the peer.

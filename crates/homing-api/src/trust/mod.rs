@@ -1,6 +1,7 @@
 //! Trust: `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke|reset`.
 
 mod fleet;
+mod limits;
 
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 pub use self::fleet::{
     FleetStanding, FullApproval, FullHandshake, GrantEffect, NameHolder, WithFleet,
 };
+pub use self::limits::{RequestLimits, ServiceLimits};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;

@@ -12,9 +12,11 @@
 //! services = ["5432", "8000-8100"]
 //! ```
 //! `check` refuses what can never match, `shadows` finds rules that never decide, `wire` has the
-//! signed form, and `succession` tells a replacement from a conflict.
+//! signed form, `limits` has rules about single requests, and `succession` tells a replacement from
+//! a conflict.
 
 mod check;
+mod limits;
 mod selector;
 mod services;
 mod shadows;
@@ -30,6 +32,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Ledger, Reason, Verdict};
 use crate::attestation::Requirement;
+use crate::permit::CallRate;
 use crate::{Name, NodeId, Service};
 pub use check::{PolicyFault, PolicyPart};
 pub use selector::Selector;
@@ -101,6 +104,25 @@ pub struct Rule {
     #[n(6)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+    /// The MCP tools that it applies to; a `*` at the end stands for any rest.
+    #[n(7)]
+    #[serde(default, deserialize_with = "limits::deserialize")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tools: Option<Vec<String>>,
+    /// The HTTP methods that it applies to.
+    #[n(8)]
+    #[serde(default, deserialize_with = "limits::deserialize")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub methods: Option<Vec<String>>,
+    /// The prefixes of the HTTP paths that it applies to.
+    #[n(9)]
+    #[serde(default, deserialize_with = "limits::deserialize")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub paths: Option<Vec<String>>,
+    /// How often each caller may make the calls that it allows.
+    #[n(10)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate: Option<CallRate>,
 }
 
 /// Verdicts that must hold before a policy is signed.
@@ -125,6 +147,18 @@ pub struct PolicyTest {
     #[serde(default, deserialize_with = "services::deserialize")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub deny: Vec<Service>,
+    /// The MCP tool to test a call of, in place of the whole service.
+    #[n(5)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tool: Option<String>,
+    /// The method of the HTTP request to test.
+    #[n(6)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The path of the HTTP request to test.
+    #[n(7)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
 }
 
 /// The facts about a member that a policy depends on.
@@ -156,7 +190,7 @@ impl Policy {
         }
     }
 
-    /// Decides whether `from` may use a service of `to`.
+    /// Decides whether `from` may make any request to a service of `to`.
     #[must_use]
     pub fn decide(&self, from: Party<'_>, to: Party<'_>, service: &Service) -> Verdict {
         self.first_match(from, to, service, None)
@@ -164,7 +198,7 @@ impl Policy {
 
     /// Decides for a service behind which `to` exposes `ports`.
     ///
-    /// A rule about one of the ports can deny the service or require attestation for it. It cannot
+    /// A rule about one of the ports can deny or limit the service, or require attestation. It cannot
     /// allow more than [`Policy::decide`] does, because only `to` knows the ports.
     #[must_use]
     pub fn decide_exposed(
@@ -174,11 +208,8 @@ impl Policy {
         service: &Service,
         ports: &[u16],
     ) -> Verdict {
-        let leniency = |verdict: &Verdict| (verdict.allowed, verdict.requirement.is_none());
         let by_port = ports.iter().map(|port| self.first_match(from, to, service, Some(*port)));
-        by_port.fold(self.decide(from, to, service), |strictest, next| {
-            if leniency(&next) < leniency(&strictest) { next } else { strictest }
-        })
+        by_port.fold(self.decide(from, to, service), Verdict::and)
     }
 
     fn first_match(
@@ -201,12 +232,20 @@ impl Policy {
                 && self.selects(&rule.from, from)
                 && self.selects(&rule.to, to)
         };
-        match (1..).zip(&self.rules).find(|(_, rule)| applies(rule)) {
-            Some((number, rule)) => rule.verdict(number),
-            None if services::is_sensitive(service) => Verdict::deny(Reason::Sensitive),
-            None if self.default == Action::Allow => Verdict::allow(Reason::Default(self.default)),
-            None => Verdict::deny(Reason::Default(self.default)),
+        let default = match self.default {
+            _ if services::is_sensitive(service) => Verdict::deny(Reason::Sensitive),
+            Action::Allow => Verdict::allow(Reason::Default(self.default)),
+            Action::Deny => Verdict::deny(Reason::Default(self.default)),
+        };
+        let matching = (1..).zip(&self.rules).filter(|(_, rule)| applies(rule));
+        let verdict = limits::decide(matching, default);
+        if verdict.allowed
+            && service.as_str() == Service::TUN
+            && let Some(number) = self.limiting_rule(from, to)
+        {
+            return Verdict::deny(Reason::BypassesLimits { number });
         }
+        verdict
     }
 
     /// Lists the items of a selector, with each group replaced by its own items.
@@ -261,7 +300,18 @@ impl Rule {
     /// Creates a rule that allows the services.
     #[must_use]
     pub fn new(from: Selector, to: Selector, services: Vec<Service>) -> Self {
-        Self { from, to, services, action: None, require: None, comment: None }
+        Self {
+            from,
+            to,
+            services,
+            action: None,
+            require: None,
+            comment: None,
+            tools: None,
+            methods: None,
+            paths: None,
+            rate: None,
+        }
     }
 
     /// Returns whether the rule refuses access.
@@ -302,6 +352,9 @@ impl fmt::Display for Rule {
         let services: Vec<_> = self.services.iter().map(Service::as_str).collect();
         let action = self.action.unwrap_or(Action::Allow);
         write!(f, "{action} {} from {} to {}", services.join(", "), self.from, self.to)?;
+        if self.has_limits() {
+            write!(f, " ({})", self.limits())?;
+        }
         self.require.iter().try_for_each(|required| write!(f, " with attestation {required}"))
     }
 }

@@ -12,6 +12,7 @@ mod fleet_relays;
 mod foreign_cose;
 mod foreign_ipns;
 mod identity;
+mod limits;
 mod policy;
 mod record;
 mod reference;

@@ -1,10 +1,12 @@
 //! Creates audit log entries; each [`Output::Audit`] precedes the outputs that announce the change.
 
+use homing_base::permit::describe_limits;
 use homing_base::{InstanceId, IpnsRecord, NodeId, Record};
 
 use super::context::Context;
 use crate::audit::Hash;
 use crate::audit::entry::{EvidenceVerdict, Fact, KeyEvent, ReferenceUpdate, TrustChange};
+use crate::audit::limits::FIELD_BYTES_MAX;
 use crate::io::{Output, TrustState, Version};
 
 impl<P> Context<'_, P> {
@@ -21,8 +23,14 @@ impl<P> Context<'_, P> {
         let pair = self.statements.trust.pair(peer);
         let ours = pair.and_then(|p| p.ours.as_ref()).map(|s| Hash::digest(s.bytes()));
         let theirs = pair.and_then(|p| p.theirs.as_ref()).map(|s| Hash::digest(s.bytes()));
+        let limits = pair.and_then(|p| p.ours.as_ref()).filter(|s| s.consents(self.now));
+        let mut text = limits.map(|s| describe_limits(s.limits())).unwrap_or_default();
+        while text.len() > FIELD_BYTES_MAX {
+            text.pop();
+        }
+        let limits = (!text.is_empty()).then_some(text);
         let (from, to) = (from.label().into(), to.label().into());
-        self.audit(Fact::Trust(TrustChange { peer, from, to, ours, theirs }));
+        self.audit(Fact::Trust(TrustChange { peer, from, to, ours, theirs, limits }));
     }
 
     /// Logs a new version or the withdrawal of a reference.

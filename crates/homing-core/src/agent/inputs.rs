@@ -19,7 +19,7 @@ use super::protocols::ports::PortState;
 use super::protocols::references::ReferenceState;
 use super::protocols::witness::WitnessState;
 use super::requests::Requests;
-use super::statements::Statements;
+use super::statements::{GrantOptions, Statements};
 use super::{Agent, protocols};
 use crate::io::{
     Answer, AttestationCommand, Command, DialError, Failure, Input, LinkId, PortEvent, RequestId,
@@ -105,19 +105,20 @@ impl Agent {
     /// Runs a local command. Each gets exactly one reply and is safe to repeat.
     fn on_command(&mut self, request: RequestId, command: Command) {
         let done = Ok(Answer::Done { changed: true });
-        let (command, beyond_policy) = match command {
-            Command::BeyondPolicy(inner) if !matches!(*inner, Command::Handshake { .. }) => {
-                (*inner, true)
-            }
-            command => (command, false),
-        };
+        let (inner, options) = GrantOptions::split(&command);
+        let is_handshake = matches!(inner, Command::Handshake { .. });
+        let is_approval = matches!(inner, Command::Approve { .. } | Command::ApproveIf { .. });
+        let command = if is_approval { inner.clone() } else { command };
         let outcome = match command {
-            Command::BeyondPolicy(_) if beyond_policy => {
-                Err(Failure::Invalid("only a handshake or approval can go beyond a policy".into()))
+            Command::BeyondPolicy(_) | Command::Limited(..) if !is_handshake => {
+                Err(Failure::Invalid(
+                    "only a handshake or approval can have limits or go beyond a policy".into(),
+                ))
             }
             // These can wait, so their parts reply to them.
             Command::Handshake { .. }
             | Command::BeyondPolicy(_)
+            | Command::Limited(..)
             | Command::Resolve { .. }
             | Command::Ping { .. }
             | Command::Connect { .. }
@@ -142,11 +143,11 @@ impl Agent {
             }
 
             Command::Approve { peer, services, lifetime } => {
-                self.part::<Statements>().approve(&peer, services, lifetime, None, beyond_policy)
+                self.part::<Statements>().approve(&peer, services, lifetime, None, &options)
             }
             Command::ApproveIf { peer, services, lifetime, requirement } => self
                 .part::<Statements>()
-                .approve(&peer, services, lifetime, Some(requirement), beyond_policy),
+                .approve(&peer, services, lifetime, Some(requirement), &options),
             Command::Reject { peer } => self.part::<Statements>().reject(&peer),
             Command::Revoke { peer } => self.part::<Statements>().revoke(&peer),
             Command::ResetTrust { peer } => self.part::<Statements>().reset(&peer),

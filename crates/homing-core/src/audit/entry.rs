@@ -97,7 +97,7 @@ pub struct ReferenceUpdate {
     pub record: Hash,
 }
 
-/// A transition between two trust states.
+/// A transition between two trust states, or a change of a grant's limits.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
 #[cbor(map)]
 pub struct TrustChange {
@@ -116,6 +116,10 @@ pub struct TrustChange {
     /// SHA-256 of the peer's newest statement about the author.
     #[n(5)]
     pub theirs: Option<Hash>,
+    /// The limits that the author's consent places on the peer's calls, in words.
+    #[n(6)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limits: Option<String>,
 }
 
 /// A key event, such as `delegated`, `superseded` or `withdrawn`.
@@ -253,7 +257,7 @@ impl Fact {
                 let previous = u.previous.as_deref().unwrap_or_default();
                 vec![&u.name, &u.value, previous]
             }
-            Fact::Trust(c) => vec![&c.from, &c.to],
+            Fact::Trust(c) => vec![&c.from, &c.to, c.limits.as_deref().unwrap_or_default()],
             Fact::Key(e) => vec![&e.event, &e.purpose],
             Fact::Evidence(v) => vec![&v.evidence, &v.verdict],
             Fact::Role(c) => vec![&c.role],

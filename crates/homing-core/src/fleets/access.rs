@@ -126,8 +126,14 @@ impl Fleets {
         self.affected.everyone = true;
     }
 
-    fn ports_behind(&self, service: &Service) -> &[u16] {
+    pub(crate) fn ports_behind(&self, service: &Service) -> &[u16] {
         self.exposed_ports.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    /// Lists this agent's services that lead to a port.
+    pub(crate) fn services_at(&self, port: u16) -> impl Iterator<Item = &Service> {
+        let exposing = self.exposed_ports.iter().filter(move |(_, ports)| ports.contains(&port));
+        exposing.map(|(service, _)| service)
     }
 
     /// Explains why a peer that is known from a fleet is not a fellow member.

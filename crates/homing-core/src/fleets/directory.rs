@@ -255,9 +255,7 @@ impl Directory {
         let verdicts = readings
             .into_iter()
             .map(|(from, to)| self.ledger.decide_exposed(from, to, service, ports));
-        verdicts
-            .min_by_key(|verdict| (verdict.allowed, verdict.requirement.is_none()))
-            .expect("the array of readings is not empty")
+        verdicts.reduce(Verdict::and).expect("the array of readings is not empty")
     }
 
     /// Describes a member for the policy, including its name only if it holds that name, or has

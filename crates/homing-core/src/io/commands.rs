@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use homing_base::attestation::Requirement;
 use homing_base::fleet::{MemberName, TagRef};
+use homing_base::permit::GrantLimits;
 use homing_base::record::CardRef;
 use homing_base::{Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, Wall};
 
@@ -95,6 +96,9 @@ pub enum Command {
     },
     /// Runs a handshake or approval whose grant replaces the policy, even for a fellow member.
     BeyondPolicy(Box<Command>),
+    /// Runs a handshake or approval whose grant limits the calls to some services. Other services
+    /// keep their limits, unless none is listed.
+    Limited(GrantLimits, Box<Command>),
     /// Looks up a peer's current record.
     Resolve {
         /// The target peer.

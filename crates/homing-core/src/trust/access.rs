@@ -75,6 +75,7 @@ impl Pair {
             requested: self.requested_by_us(now),
             require: None,
             deference: ours.deference(),
+            limits: ours.limits().clone(),
         })
     }
 

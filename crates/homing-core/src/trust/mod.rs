@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use homing_base::attestation::Requirement;
 use homing_base::cbor::CborError;
+use homing_base::permit::GrantLimits;
 use homing_base::statement::{Deference, SignedStatement};
 use homing_base::{
     IdentityKey, Name, NodeId, Now, Scope, Seq, Service, Statement, StatementError, StatementKind,
@@ -64,6 +65,8 @@ pub(crate) struct Terms {
     pub require: Option<Option<Requirement>>,
     /// How the consent defers to a fleet's policy; `None` for a grant that replaces it.
     pub deference: Option<Deference>,
+    /// The limits on calls to some of the services.
+    pub limits: GrantLimits,
 }
 
 impl Terms {
@@ -79,6 +82,7 @@ impl Terms {
             requested: None,
             require: Some(None),
             deference: None,
+            limits: GrantLimits::new(),
         }
     }
 }
@@ -172,8 +176,18 @@ impl Trust {
         let ours = newest(pair.and_then(|p| p.ours.as_ref()));
         // Also exceed the peer's sequence, to distinguish a new request from an answered one.
         let theirs = newest(pair.and_then(|p| p.theirs.as_ref()));
-        let Terms { kind, services, expires, reason, name, above, requested, require, deference } =
-            terms;
+        let Terms {
+            kind,
+            services,
+            expires,
+            reason,
+            name,
+            above,
+            requested,
+            require,
+            deference,
+            limits,
+        } = terms;
         let require =
             require.map_or_else(|| pair.and_then(|p| p.required.clone()).transpose(), Ok)?;
         Statement {
@@ -187,7 +201,7 @@ impl Trust {
             reason,
             name,
         }
-        .sign_deferring(key, requested.as_ref(), require, deference)
+        .sign_limiting(key, requested.as_ref(), require, deference, limits)
     }
 
     /// Records our statement once it has been persisted.

@@ -60,6 +60,7 @@ fn facts() -> Vec<Fact> {
             to: "mutual".into(),
             ours: Some(digest("ours")),
             theirs: None,
+            limits: None,
         }),
         Fact::Key(KeyEvent {
             event: "superseded at sequence 2".into(),

@@ -1,6 +1,7 @@
 //! `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke|reset`.
 
 mod fleet;
+mod limits;
 
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::output;
 use crate::render::{Table, fields, identity, words, yes_no};
 use crate::session::Session;
 pub(crate) use fleet::report_outliving;
+use limits::LimitArgs;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,6 +53,8 @@ pub(crate) struct HandshakeArgs {
     /// Wait until the peer has approved
     #[arg(long)]
     wait: bool,
+    #[command(flatten)]
+    limits: LimitArgs,
 }
 
 /// Approve a request, or change what a trusted peer may use
@@ -70,6 +74,8 @@ pub(crate) struct ApproveArgs {
     /// [default: only narrow the policy]
     #[arg(long)]
     beyond_policy: bool,
+    #[command(flatten)]
+    limits: LimitArgs,
     #[command(flatten)]
     require: RequireArgs,
 }
@@ -127,13 +133,16 @@ pub(crate) async fn run(session: &Session, command: TrustCommand) -> Outcome {
 
 pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcome {
     let before = session.client()?.trust_show(&args.peer).await.ok().map(|shown| shown.entry);
+    let (services, limits) = args.limits.granted(&args.allow)?;
+    let allow = args.limits.with_services(&args.allow);
     let request = HandshakeRequest {
         peer: args.peer.clone(),
         reason: args.reason.clone(),
-        services: given(&args.allow),
+        services,
         lifetime_s: args.expires.map(|d| d.as_secs()),
     };
-    let request = FullHandshake::new(request, args.beyond_policy);
+    let mut request = FullHandshake::new(request, args.beyond_policy);
+    request.limits = limits;
     let mut change = session.client()?.full_handshake(&request).await?;
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
     let shown = session.client()?.full_trust_show(&id).await?;
@@ -141,10 +150,9 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     let is_new_grant =
         change.changed && shown.entry.ours.as_ref().is_some_and(|s| s.kind == "request");
     let mut needs_more = change.state == TrustState::Mutual
-        && !grants(&shown, &args.allow, change.changed && !is_new_grant);
+        && !grants(&shown, &allow, change.changed && !is_new_grant);
     fleet::explain(session, &change, if is_new_grant { "handshake" } else { "approve" });
-    if args.allow.is_empty() && ours_before.is_some_and(|s| matches!(&*s.kind, "revoke" | "reject"))
-    {
+    if allow.is_empty() && ours_before.is_some_and(|s| matches!(&*s.kind, "revoke" | "reject")) {
         let services = shown.entry.ours.as_ref().and_then(|ours| ours.services.as_deref());
         session.out.advise(&format!(
             "warning: you had rejected or revoked trust in {name}; this offers it again (allowed: \
@@ -156,7 +164,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     if args.wait && (needs_more || change.state != TrustState::Mutual) {
         advise_approval(session, &name).await;
         output::inform(&format!("waiting for {name} to approve the request"));
-        wait_for_approval(session, &id, if needs_more { &args.allow } else { &[] }).await?;
+        wait_for_approval(session, &id, if needs_more { &allow } else { &[] }).await?;
         (change.rest.state, needs_more) = (TrustState::Mutual, false);
     }
     print_change(session, &change, |c| match (c.state, c.delivered) {
@@ -174,7 +182,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         output::inform(&format!(
             "warning: --expires was not applied to existing trust; use: {HOMING} approve {name} --expires DURATION"
         ));
-    } else if was_mutual && !change.changed && !needs_more && !args.allow.is_empty() {
+    } else if was_mutual && !change.changed && !needs_more && !allow.is_empty() {
         output::inform(&format!(
             "note: to change what {name} may use here, or for how long: {HOMING} approve {name} \
              --allow SERVICE --expires DURATION"
@@ -307,7 +315,9 @@ async fn unique_label(session: &Session, pending: &FullPending) -> Result<String
 
 fn pending_text(pending: &FullPending) -> String {
     peer_table(&pending.requests, |r| &r.peer)
-        .column("ASKS FOR", |r| words::scope(r.services.as_deref()))
+        .column("ASKS FOR", |r| {
+            limits::after(words::scope(r.services.as_deref()), &r.limits_by_peer)
+        })
         .column("EXPIRES", |r| expiry(r.expires))
         .list("REASON", |r| &r.reason)
         .column("AGE", |r| words::age(r.asked))
@@ -346,18 +356,21 @@ fn expiry(end: Option<Stamp>) -> String {
 }
 
 pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
+    let (services, limits) = args.limits.granted(&args.allow)?;
     for peer in &args.peers {
         let approval = ApproveRequest {
             peer: peer.clone(),
-            services: given(&args.allow),
+            services: services.clone(),
             lifetime_s: args.expires.map(|d| d.as_secs()),
         };
         let request = ConditionalApproval { approval, require: args.require.for_approval()? };
-        let request = FullApproval::new(request, args.beyond_policy);
+        let mut request = FullApproval::new(request, args.beyond_policy);
+        request.limits.clone_from(&limits);
         let change = session.client()?.full_approve(&request).await?;
         let entry =
             entry_of(&session.client()?.full_trust_show(&change.peer.node_id.to_string()).await?);
         let allowed = fleet::access(&entry, entry.trust.allowed.as_deref(), entry.our_effect());
+        let allowed = limits::after(allowed, &entry.limits);
         print_change(session, &change, |c| {
             let (name, id) = (c.peer.label(), c.peer.node_id.fmt_short());
             let later = if c.delivered { "" } else { "; it will be notified when it is online" };
@@ -367,6 +380,11 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
             format!("{name} ({id}) is trusted (allowed: {allowed}){later}")
         });
         fleet::explain(session, &change, "approve");
+        if change.changed && !change.limits.is_empty() {
+            session.out.advise(
+                "note: a peer whose version of Homing has no limits cannot use a limited service",
+            );
+        }
         if args.require.is_given() {
             report_verdict(session, &change.peer).await;
         }
@@ -417,9 +435,12 @@ async fn list(session: &Session) -> Outcome {
 fn list_text(list: &FullTrustList, empty: &str) -> String {
     peer_table(&list.entries, |e| &e.peer)
         .column("TRUST", |e| words::trust_state(e.trust.state))
-        .column("MAY USE HERE", |e| fleet::access(e, e.trust.allowed.as_deref(), e.our_effect()))
+        .column("MAY USE HERE", |e| {
+            limits::after(fleet::access(e, e.trust.allowed.as_deref(), e.our_effect()), &e.limits)
+        })
         .column("MAY USE THERE", |e| {
-            fleet::access(e, e.trust.allowed_by_peer.as_deref(), e.their_effect())
+            let allowed = fleet::access(e, e.trust.allowed_by_peer.as_deref(), e.their_effect());
+            limits::after(allowed, &e.limits_by_peer)
         })
         .column("EXPIRES", |e| expiry(e.trust.expires))
         .optional(&["ADDRESS", "EXPIRES"])
@@ -439,14 +460,17 @@ async fn show(session: &Session, peer: &str) -> Outcome {
 }
 
 fn entry_of(shown: &FullTrustShow) -> WithFleet<TrustEntry> {
-    WithFleet::new(shown.entry.clone(), shown.fleet.clone())
+    shown.around(shown.entry.clone())
 }
 
 fn entry_text(entry: &WithFleet<TrustEntry>) -> String {
     let mut trust = vec![
         ("trust", words::trust(&entry.trust)),
-        ("we signed", statement(&entry.ours, entry.our_effect())),
-        ("it signed", statement(&entry.theirs, entry.their_effect())),
+        ("we signed", limits::after(statement(&entry.ours, entry.our_effect()), &entry.limits)),
+        (
+            "it signed",
+            limits::after(statement(&entry.theirs, entry.their_effect()), &entry.limits_by_peer),
+        ),
     ];
     trust.extend(entry.warnings().iter().map(|warning| ("warning", warning.clone())));
     fields(&[identity(&entry.peer), trust].concat())
@@ -466,8 +490,4 @@ fn statement(facts: &Option<StatementFacts>, effect: Option<GrantEffect>) -> Str
     let effect = effect.map(|e| format!(" {}", words::grant_effect(e))).unwrap_or_default();
     let services = words::scope(facts.services.as_deref()) + &effect;
     format!("{} for {services}, {}{until}{reason}", facts.kind, words::ago(facts.issued))
-}
-
-fn given(services: &[Service]) -> Option<Vec<Service>> {
-    (!services.is_empty()).then(|| services.to_vec())
 }

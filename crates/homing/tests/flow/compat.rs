@@ -309,6 +309,56 @@ fn an_old_member_accepts_confirmed_members_until_they_are_removed_or_revoked() {
     }
 }
 
+#[test]
+fn an_old_member_refuses_the_callers_of_a_rule_with_limits() {
+    let Some(builds) = builds_with_fleets() else { return };
+    let (_relay, url) = relay_in(Home::new());
+    let admin = started(Home::new(), "admin", &["--relay", &url]);
+    admin.json(&["fleet", "create", "research"]);
+    let old = started(Home::of(&builds.old), "old", &["--join", &invite(&admin, &[])]);
+    for home in [&admin, &old] {
+        expose_echo(home, &["echo", "mcp", "slow"]);
+    }
+    let stream = until("the stream opens", || open(&admin, "old.research", "mcp"));
+    fleet::until_members(&admin, 2);
+    if text(&admin.json(&["status", "old"])["peers"][0]["software"]).contains("+limits") {
+        return skip("limits", "the old release applies them");
+    }
+
+    let rule = "[[rule]]\nfrom = '*'\nto = '*'\n";
+    let policy = format!(
+        "default = 'allow'\n{rule}services = 'mcp'\ntools = 'delete'\naction = 'deny'\n\
+         {rule}services = 'slow'\nrate = '1000/s'\n"
+    );
+    let warnings = fleet::set_policy(&admin, &policy)["warnings"].to_string();
+    assert!(warnings.contains("cannot apply tools"), "{warnings}");
+    fleet::wait_until_closed(&stream);
+    for limited in ["mcp", "slow"] {
+        assert!(open(&admin, "old.research", limited).is_err(), "{limited}");
+    }
+    until("the other service stays open", || open(&admin, "old.research", "echo"));
+    until("the old member calls a new one", || open(&old, "admin.research", "slow"));
+}
+
+#[test]
+fn an_old_build_that_recovers_a_grant_with_limits_leaves_the_service_out() {
+    let Some(builds) = Builds::find() else { return };
+    if Home::of(&builds.old).run(&["approve", "--help"]).stdout.contains("--tool") {
+        return skip("limits", "the old release applies them");
+    }
+    let (_relay, url) = relay_in(Home::new());
+    let owner = started(Home::new(), "owner", &["--relay", &url]);
+    let caller = started(Home::new(), "caller", &["--relay", &url]);
+    establish_trust(&caller, &owner, "owner");
+    owner.json(&["approve", "caller", "--allow", "echo", "--service", "mcp", "--tool", "search"]);
+    caller.until_json(&["trust", "show", "owner"], |shown| shown["limits_by_peer"].is_array());
+
+    let owner = moved(owner, &builds.old, "owner", &url);
+    expose_echo(&owner, &["echo", "mcp"]);
+    until("the service without limits opens", || open(&caller, "owner", "echo"));
+    until_refused(&caller, "owner", "mcp", "scope_denied");
+}
+
 fn started(mut home: Home, name: &str, flags: &[&str]) -> Home {
     home.start(&[&["--hostname", name, "--listen", "127.0.0.1:0"], flags].concat());
     home

@@ -71,7 +71,12 @@ impl Policy {
         report(None, excess("rules", self.rules.len(), RULES_MAX))?;
         report(None, excess("tests", self.tests.len(), RULES_MAX))?;
         for (number, rule) in (1..).zip(&self.rules) {
-            let mut texts = rule.require.iter().chain(&rule.comment);
+            let lists = [&rule.tools, &rule.methods, &rule.paths];
+            let mut texts = rule
+                .require
+                .iter()
+                .chain(&rule.comment)
+                .chain(lists.into_iter().flatten().flatten());
             let problem = if texts.any(|text| text.contains(char::is_control)) {
                 Some("it contains control characters".to_owned())
             } else {
@@ -117,6 +122,7 @@ impl Policy {
         }
         excess("services", count, RULE_SERVICES_MAX)
             .or_else(|| test.allow.iter().chain(&test.deny).find_map(services::fault))
+            .or_else(|| test.request().err())
     }
 }
 
@@ -142,7 +148,7 @@ fn rule_fault(rule: &Rule) -> Option<String> {
         (required, Some(open)) if rule.denies() || required.is_some() => {
             Some(format!("{open} is open to all members, so no rule can restrict it"))
         }
-        _ => rule.services.iter().find_map(services::fault),
+        _ => rule.services.iter().find_map(services::fault).or_else(|| rule.limits_fault()),
     }
 }
 

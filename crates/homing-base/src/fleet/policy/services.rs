@@ -20,6 +20,9 @@ impl Rule {
     }
 
     pub(super) fn covers(&self, service: &Service) -> bool {
+        if self.has_limits() && !service.takes_limits() {
+            return false;
+        }
         self.services.contains(service)
             || (has_wildcard(&self.services) && (self.denies() || !is_sensitive(service)))
             || port(service.as_str()).is_some_and(|port| self.covers_port(port))

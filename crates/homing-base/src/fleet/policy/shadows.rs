@@ -28,6 +28,9 @@ impl Policy {
             self.expand(of(rule)).map(covering_item).collect()
         };
         let pairs = intersections(&side(|rule| &rule.from), &side(|rule| &rule.to));
+        let filter = rule.limits().filter;
+        let by_filter = covering(&|early| early.limits().filter.includes(&filter));
+        let pairs = intersections(&pairs, &BTreeSet::from([by_filter]));
         if pairs.contains(&0) {
             return Vec::new();
         }

@@ -1,10 +1,11 @@
 //! The signed form of a policy.
 //!
 //! ```text
-//! map { 1 default | 2 basic rules | 3 full form? (bytes) | 4 lineage? }
+//! map { 1 default | 2 basic rules | 3 full form? (bytes) | 4 lineage? | 5 with limits? (bytes) }
 //! ```
 //! A member that cannot parse a notice keeps its previous policy, which may allow more. So every
 //! version can read keys 1 and 2, and they either mean the same as the full form or deny everything.
+//! Versions that skip key 5 would skip a rule's limits too, so limits appear nowhere else.
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
@@ -32,6 +33,9 @@ struct Signed {
     full: Option<ByteVec>,
     #[n(4)]
     lineage: Option<Lineage>,
+    /// The full form of a policy that names requests. The other keys then allow less than it does.
+    #[n(5)]
+    limited: Option<ByteVec>,
 }
 
 #[derive(Encode, Decode)]
@@ -51,7 +55,41 @@ impl Policy {
     /// Returns whether older members can apply the policy. If not, they deny everything.
     #[must_use]
     pub fn has_basic_form(&self) -> bool {
-        self.is_basic() || self.expansion(self.full_form().len()).is_some()
+        self.signed().rules != [deny_all()]
+    }
+
+    /// Returns whether members that read the full form but no limits can apply the other rules. If
+    /// not, they deny everything.
+    #[must_use]
+    pub fn has_form_without_limits(&self) -> bool {
+        !self.names_requests() || self.fitting_without_limits(self.full_form().len()).is_some()
+    }
+
+    fn fitting_without_limits(&self, used_bytes: usize) -> Option<Self> {
+        Some(self.without_limits()).filter(|plain| {
+            plain.check_limits().is_ok()
+                && plain.fits_a_notice()
+                && plain.full_form().len() + used_bytes <= POLICY_BYTES_MAX
+        })
+    }
+
+    fn signed(&self) -> Signed {
+        let limited = self.names_requests().then(|| self.full_form());
+        let used = limited.as_ref().map_or(0, Vec::len);
+        let plain = if limited.is_some() {
+            let closed = || Self { rules: vec![deny_all()], ..Self::new(Action::Deny) };
+            self.fitting_without_limits(used).unwrap_or_else(closed)
+        } else {
+            self.clone()
+        };
+        let full = (!plain.is_basic()).then(|| plain.full_form());
+        let (default, rules) = match full.as_ref().map(|full| plain.expansion(full.len() + used)) {
+            None => (plain.default, plain.rules),
+            Some(Some(rules)) => (plain.default, rules),
+            Some(None) => (Action::Deny, vec![deny_all()]),
+        };
+        let (full, limited) = (full.map(ByteVec::from), limited.map(ByteVec::from));
+        Signed { default, rules, full, lineage: self.lineage.clone(), limited }
     }
 
     pub(super) fn fits_a_notice(&self) -> bool {
@@ -139,26 +177,20 @@ impl<C> Encode<C> for Policy {
         encoder: &mut Encoder<W>,
         context: &mut C,
     ) -> Result<(), encode::Error<W::Error>> {
-        let full = (!self.is_basic()).then(|| self.full_form());
-        let (default, rules) = match full.as_ref().map(|full| self.expansion(full.len())) {
-            None => (self.default, self.rules.clone()),
-            Some(Some(rules)) => (self.default, rules),
-            Some(None) => (Action::Deny, vec![deny_all()]),
-        };
-        Signed { default, rules, full: full.map(ByteVec::from), lineage: self.lineage.clone() }
-            .encode(encoder, context)
+        self.signed().encode(encoder, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for Policy {
     fn decode(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let Signed { default, rules, full, lineage } = Signed::decode(decoder, context)?;
+        let Signed { default, rules, full, lineage, limited } = Signed::decode(decoder, context)?;
         if rules.len() > RULES_MAX || !rules.iter().all(has_basic_shape) {
             return Err(decode::Error::message("the basic rules exceed their limits"));
         }
         let basic = Self { rules, ..Self::new(default) };
         let has_bare_ranges = full.is_none() && !basic.is_basic();
-        let policy = full.and_then(|bytes| Self::from_full_form(&bytes)).unwrap_or(basic);
+        let mut forms = limited.into_iter().chain(full);
+        let policy = forms.find_map(|bytes| Self::from_full_form(&bytes)).unwrap_or(basic);
         Ok(Self { lineage, has_bare_ranges, ..policy })
     }
 }

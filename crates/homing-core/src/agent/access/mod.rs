@@ -9,11 +9,13 @@
 //! | rejected, revoked or expired | no access | no access |
 //!
 //! The *owner* is the side whose service is called. [`membership`] decides which grants narrow.
-//! What a grant or policy permits may still need [`Evidence`]. Nothing here changes any state:
-//! fetching evidence and closing streams are the jobs of the parts that ask.
+//! What a grant or policy permits may still need [`Evidence`], and [`permits`] says which requests it
+//! covers. Nothing here changes any state: fetching evidence and closing streams are the jobs of
+//! the parts that ask.
 
 mod evidence;
 mod membership;
+mod permits;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +32,7 @@ use crate::message::Refusal;
 use crate::trust::Pair;
 use crate::trust::state::{defers, is_consent};
 pub use evidence::Evidence;
+pub use permits::GRANT_RULE;
 
 /// Everything that bears on access between this agent and one peer, at one time.
 #[derive(Clone, Copy)]
@@ -110,16 +113,12 @@ pub enum Basis {
 }
 
 impl Decision {
-    fn new(relation: Relation, basis: Basis, denial: Option<Failure>, evidence: Evidence) -> Self {
-        let rule = match &basis {
-            Basis::NoTrust => "no trust".to_owned(),
-            Basis::Grant(_) => "grant".to_owned(),
-            Basis::Policy { fleet, reason } => match reason.rule() {
-                Some(number) => format!("{fleet} rule {number}"),
-                None => format!("{fleet} {}", reason.label()),
-            },
-        };
-        let permit = Permit::whole(denial.is_none(), &rule);
+    fn new(
+        relation: Relation,
+        (basis, permit): (Basis, Permit),
+        denial: Option<Failure>,
+        evidence: Evidence,
+    ) -> Self {
         let verdict = match denial {
             Some(failure) => Verdict::Deny(failure),
             None if evidence.status == EvidenceStatus::Verified => Verdict::Allow,
@@ -209,14 +208,20 @@ impl Access<'_> {
     pub fn incoming(&self, service: &Service) -> Decision {
         let (peer, relation) = (self.peer, self.relation());
         let mut rules = Vec::new();
-        let (basis, permitted) = match (relation, self.deciding_scope(self.ours(), service)) {
-            (Relation::Untrusted(_), _) | (Relation::Pairwise, None) => (Basis::NoTrust, false),
+        let (basis, mut permit) = match (relation, self.deciding_scope(self.ours(), service)) {
+            (Relation::Untrusted(_), _) | (Relation::Pairwise, None) => no_trust(),
             (Relation::Member, None) => {
                 rules.extend(self.fleets.verdicts(self.now, peer, self.me, service));
-                self.best_rule(&rules)
+                by_policy(self.best_rule(&rules), &rules)
             }
-            (_, Some(scope)) => (Basis::Grant(scope.clone()), scope.admits(service)),
+            (_, Some(scope)) => by_grant(scope, service),
         };
+        let permitted = permit.for_stream().allows;
+        if permitted {
+            let ports = self.fleets.ports_behind(service);
+            permit = self.within_grant(permit, self.ours(), service, ports);
+            permit = self.within_names(permit, service);
+        }
         let denial = (!permitted).then(|| match relation {
             Relation::Untrusted(TrustState::Expired) => {
                 Failure::Refused { peer, refusal: Refusal::TrustExpired }
@@ -224,7 +229,8 @@ impl Access<'_> {
             Relation::Untrusted(state) => Failure::NotTrusted { peer, state },
             _ => Failure::ScopeDenied { peer, service: service.clone(), scope: self.granted() },
         });
-        let decision = Decision::new(relation, basis, denial, self.evidence_for(service, &rules));
+        let evidence = self.evidence_for(service, &rules);
+        let decision = Decision::new(relation, (basis, permit), denial, evidence);
         Decision { replaces_policy: self.is_full(self.ours()), ..decision }
     }
 
@@ -245,25 +251,26 @@ impl Access<'_> {
     #[must_use]
     pub fn outgoing(&self, service: &Service) -> Decision {
         let (peer, relation) = (self.peer, self.relation());
-        let (basis, denial) = match self.deciding_scope(self.theirs(), service) {
+        let ((basis, mut permit), denial) = match self.deciding_scope(self.theirs(), service) {
             Some(scope) if relation.is_trusted() => {
                 let denial = (!scope.admits(service)).then(|| Failure::ScopeDenied {
                     peer,
                     service: service.clone(),
                     scope: scope.clone(),
                 });
-                (Basis::Grant(scope), denial)
+                (by_grant(scope, service), denial)
             }
             _ if self.is_member() => {
-                let verdicts = self.fleets.verdicts(self.now, self.me, peer, service);
-                let (fleet, fleet::Verdict { allowed, reason, .. }) =
-                    verdicts.max_by_key(|(_, rule)| rule.allowed).expect("they share a fleet");
+                let all: Vec<_> = self.fleets.verdicts(self.now, self.me, peer, service).collect();
+                let best = all.iter().max_by_key(|(_, rule)| rule.allowed);
+                let best = best.expect("they share a fleet");
+                let (fleet, fleet::Verdict { allowed, reason, .. }) = best;
                 let denial = (!allowed).then(|| {
                     let (service, reason) = (service.clone(), reason.clone());
                     let cause = FleetCause::Denied { peer, service, reason };
-                    Failure::Fleet(Box::new(FleetFailure { fleet: fleet.clone(), cause }))
+                    Failure::Fleet(Box::new(FleetFailure { fleet: (*fleet).clone(), cause }))
                 });
-                (Basis::Policy { fleet: fleet.clone(), reason }, denial)
+                (by_policy(best, &all), denial)
             }
             _ => {
                 let state = if let Relation::Untrusted(state) = relation {
@@ -273,11 +280,14 @@ impl Access<'_> {
                 };
                 let exclusion = self.fleets.exclusion(self.now, peer);
                 let exclusion = exclusion.filter(|_| state == TrustState::None);
-                (Basis::NoTrust, exclusion.or(Some(Failure::NotTrusted { peer, state })))
+                (no_trust(), exclusion.or(Some(Failure::NotTrusted { peer, state })))
             }
         };
         let evidence = if is_exempt(service) { Evidence::none() } else { self.grant_evidence() };
-        let decision = Decision::new(relation, basis, denial, evidence);
+        if denial.is_none() {
+            permit = self.within_grant(permit, self.theirs(), service, &[]);
+        }
+        let decision = Decision::new(relation, (basis, permit), denial, evidence);
         Decision { replaces_policy: self.is_full(self.theirs()), ..decision }
     }
 
@@ -295,15 +305,31 @@ impl Access<'_> {
     }
 
     /// Picks the fleet whose policy is best for the caller, since one that allows is enough.
-    fn best_rule(&self, rules: &[(&Name, fleet::Verdict)]) -> (Basis, bool) {
+    fn best_rule<'r, 'n>(
+        &self,
+        rules: &'r [(&'n Name, fleet::Verdict)],
+    ) -> &'r (&'n Name, fleet::Verdict) {
         let best = rules.iter().max_by_key(|(_, rule)| {
             let required = rule.requirement.as_ref();
             let is_met = required.is_some_and(|r| self.judge(r) == EvidenceStatus::Verified);
             (rule.allowed, required.is_none(), is_met)
         });
-        let (fleet, rule) = best.expect("they share a fleet");
-        (Basis::Policy { fleet: (*fleet).clone(), reason: rule.reason.clone() }, rule.allowed)
+        best.expect("they share a fleet")
     }
+}
+
+fn no_trust() -> (Basis, Permit) {
+    (Basis::NoTrust, Permit::whole(false, "no trust"))
+}
+
+fn by_grant(scope: Scope, service: &Service) -> (Basis, Permit) {
+    let permit = Permit::whole(scope.admits(service), GRANT_RULE);
+    (Basis::Grant(scope), permit)
+}
+
+fn by_policy(best: &(&Name, fleet::Verdict), all: &[(&Name, fleet::Verdict)]) -> (Basis, Permit) {
+    let basis = Basis::Policy { fleet: best.0.clone(), reason: best.1.reason.clone() };
+    (basis, permits::of_fleets(best, all))
 }
 
 /// Returns whether a service needs no evidence, because evidence is fetched through it.

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use homing_base::attestation::Requirement;
+use homing_base::permit::{CallLimits, GrantLimits};
 use homing_base::statement::{Deference, SignedStatement};
 use homing_base::{NodeId, Now, Scope, Seq, Service, StatementError, StatementKind, Wall};
 
-use super::Statements;
+use super::{GrantOptions, Statements};
 use crate::agent::context::{Context, Outcome};
 use crate::agent::naming;
 use crate::io::{Answer, Failure, Output, PeerRef, TrustState};
@@ -21,9 +22,10 @@ impl Context<'_, Statements> {
         reason: Option<String>,
         services: Option<Vec<Service>>,
         lifetime: Option<Duration>,
-        beyond_policy: bool,
+        options: &GrantOptions,
     ) -> Outcome {
         self.check_active()?;
+        let beyond_policy = options.beyond_policy;
         let (now, trust) = (self.now, &self.statements.trust);
         let (state, pair) = (trust.state(now, peer), trust.pair(peer));
         let ours = pair.and_then(|p| p.ours.as_ref());
@@ -31,6 +33,11 @@ impl Context<'_, Statements> {
         let scope = checked_scope(services)?;
         let is_mutual = state == TrustState::Mutual;
         if is_mutual && !(beyond_policy && ours.is_some_and(defers)) {
+            let old = ours.map(|s| s.limits().clone()).unwrap_or_default();
+            if options.limits_for(&Scope::All, &[ours]) != old {
+                let problem = "trust is mutual, so only `approve` can change the peer's limits";
+                return Err(Failure::Invalid(problem.into()));
+            }
             let more = scope.filter(|more| !self.may_use(peer, more));
             return match pair.zip(more).and_then(|(pair, more)| pair.request_more(now, more)) {
                 Some(terms) => self.give(peer, Terms { reason, ..terms }),
@@ -42,8 +49,11 @@ impl Context<'_, Statements> {
         let scope = scope.or(ours.map(|s| s.scope())).unwrap_or(Scope::All);
         let services = services_of(scope.clone());
         let deference = self.access(now, peer).new_deference(beyond_policy);
+        let limits = options.limits_for(&scope, &[ours]);
+        let adds_limits = ours.is_some_and(|s| adds_limits(s, &limits));
         let is_repeated = ours.is_some_and(|s| {
             s.kind == StatementKind::Request
+                && *s.limits() == limits
                 && (&s.services, &s.reason, s.deference()) == (&services, &reason, deference)
                 && s.expires.map(|end| end.since(s.issued)) == lifetime
         });
@@ -58,9 +68,12 @@ impl Context<'_, Statements> {
             requested,
             require: None,
             deference,
+            limits,
             ..Terms::no(StatementKind::Request)
         };
-        if deference.is_some() && ours.is_some_and(|s| s.consents(now) && !defers(s)) {
+        if adds_limits
+            || (deference.is_some() && ours.is_some_and(|s| s.consents(now) && !defers(s)))
+        {
             self.restrict(peer, terms).map_err(invalid)?;
         } else {
             self.issue(peer, terms).map_err(invalid)?;
@@ -86,15 +99,22 @@ impl Context<'_, Statements> {
         services: Option<Vec<Service>>,
         lifetime: Option<Duration>,
         require: Option<Option<Requirement>>,
-        beyond_policy: bool,
+        options: &GrantOptions,
     ) -> Outcome {
         let (now, peer) = (self.now, self.requester(reference)?);
+        let beyond_policy = options.beyond_policy;
         let pair = self.statements.trust.pair(peer).cloned().unwrap_or_default();
         let state = pair.state(now);
         let scope = checked_scope(services)?;
         let new_condition = require.clone().is_some_and(|new| new.map(Ok) != pair.required);
         let deference = self.access(now, peer).new_deference(beyond_policy);
         let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs) {
+            // Renewing a grant must not lift its limits, which a grant of all services cannot have.
+            (TrustState::Pending, Some(ours), Some(asked))
+                if asked.services.is_none() && !ours.limits().is_empty() =>
+            {
+                (ours.approved_scope(), asked.expires)
+            }
             (TrustState::Pending, _, Some(asked)) => {
                 (asked.services.clone().map_or(Scope::All, scope_of), asked.expires)
             }
@@ -110,6 +130,7 @@ impl Context<'_, Statements> {
                     && lifetime.is_none()
                     && !new_condition
                     && !is_lifted
+                    && options.limits_for(&ours.scope(), &[Some(ours)]) == *ours.limits()
                 {
                     return self.answer(peer, false);
                 }
@@ -121,7 +142,12 @@ impl Context<'_, Statements> {
             }
             _ => return Err(Failure::NoRequest { what: reference.to_string() }),
         };
+        // Approving a request as it is also takes over the limits that it names.
+        let asked =
+            pair.theirs.as_ref().filter(|_| state == TrustState::Pending && scope.is_none());
         let scope = scope.unwrap_or(default_scope);
+        let limits = options.limits_for(&scope, &[asked, pair.ours.as_ref()]);
+        let adds_limits = pair.ours.as_ref().is_some_and(|old| adds_limits(old, &limits));
         let mut terms = Terms {
             kind: StatementKind::Grant,
             services: services_of(scope.clone()),
@@ -132,21 +158,28 @@ impl Context<'_, Statements> {
             requested: pair.requested_by_us(now),
             require,
             deference,
+            limits,
         };
         // A full grant in force keeps its meaning, but a member's grows only on purpose.
         if let Some(old) = pair.ours.as_ref().filter(|s| state == TrustState::Mutual && !defers(s))
         {
             let drops_condition = new_condition && terms.require == Some(None);
-            if deference.is_some() && (drops_condition || widens(old, &scope, terms.expires)) {
+            let lifts = |(service, old): (&Service, &CallLimits)| {
+                scope.covers(service)
+                    && !terms.limits.get(service).is_some_and(|new| new.is_within(old))
+            };
+            let is_lifted = drops_condition || old.limits().iter().any(lifts);
+            if deference.is_some() && (is_lifted || widens(old, &scope, terms.expires)) {
                 return Err(Failure::BeyondPolicy { peer });
             }
             terms.deference = None;
         }
-        let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual || new_condition) else {
+        let is_stricter = new_condition || adds_limits;
+        let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual || is_stricter) else {
             return self.give(peer, terms);
         };
         let shorter = terms.expires.is_some_and(|end| old.expires.is_none_or(|old| end < old));
-        if shorter || new_condition || union(scope.clone(), Some(old.scope())) != scope {
+        if shorter || is_stricter || union(scope.clone(), Some(old.scope())) != scope {
             self.restrict(peer, terms).map_err(invalid)?;
         } else {
             self.issue(peer, terms).map_err(invalid)?;
@@ -174,9 +207,10 @@ impl Context<'_, Statements> {
         // In a fleet, any peer may turn out to be a member, even if it is not known as one now.
         let changed = ours.map_or(self.fleets.has_joined(), |s| is_consent(s));
         if changed {
-            // The services are kept as the default for a later handshake.
+            // The services and their limits are kept as the default for a later handshake.
+            let limits = ours.map(|s| s.limits().clone()).unwrap_or_default();
             let services = ours.and_then(|s| s.services.clone());
-            self.restrict(peer, Terms { services, ..Terms::no(StatementKind::Revoke) })
+            self.restrict(peer, Terms { services, limits, ..Terms::no(StatementKind::Revoke) })
                 .map_err(invalid)?;
         }
         self.answer(peer, changed)
@@ -234,6 +268,15 @@ fn widens(old: &SignedStatement, scope: &Scope, end: Option<Wall>) -> bool {
     let adds_console = granted == Scope::All
         && matches!(scope, Scope::Only(new) if new.iter().any(Service::is_console));
     is_longer || adds_console || union(granted.clone(), Some(scope.clone())) != granted
+}
+
+/// Returns whether these limits forbid anything that `old` allows.
+fn adds_limits(old: &SignedStatement, limits: &GrantLimits) -> bool {
+    let scope = old.scope();
+    let mut covered = limits.iter().filter(|(service, _)| scope.covers(service));
+    is_consent(old)
+        && covered
+            .any(|(service, new)| !old.limits().get(service).is_some_and(|l| l.is_within(new)))
 }
 
 fn invalid(error: StatementError) -> Failure {

@@ -5,6 +5,7 @@
 
 mod commands;
 mod namesakes;
+mod options;
 mod recovery;
 
 use std::collections::BTreeSet;
@@ -24,6 +25,7 @@ use crate::message::{LookupKey, TrustSync};
 use crate::trust::access::services_of;
 use crate::trust::{StatementRejection, SyncOutcome, Terms, Trust, is_misdated};
 pub(super) use namesakes::namesake;
+pub(super) use options::GrantOptions;
 use recovery::Recovery;
 
 /// The statements exchanged with all peers.
@@ -53,17 +55,14 @@ impl Part for Context<'_, Statements> {
     fn on_change(&mut self, change: &Change) {
         match change {
             Change::CommandResolved { request, peer, command } => {
-                let (command, beyond_policy) = match &**command {
-                    Command::BeyondPolicy(inner) => (&**inner, true),
-                    command => (command, false),
-                };
+                let (command, options) = GrantOptions::split(command);
                 if let Command::Handshake { reason, services, lifetime, .. } = command {
                     let outcome = self.handshake(
                         *peer,
                         reason.clone(),
                         services.clone(),
                         *lifetime,
-                        beyond_policy,
+                        &options,
                     );
                     self.finish(*request, outcome);
                 }
@@ -126,7 +125,8 @@ impl Context<'_, Statements> {
         let ours = revoked.or(restored.clone());
         let mut batch: Vec<Write> =
             [&theirs, &ours].into_iter().flatten().cloned().map(Write::Statement).collect();
-        if !batch.is_empty() {
+        let has_changed = !batch.is_empty();
+        if has_changed {
             batch.extend(self.write_record_of(peer));
             self.persist(batch);
         }
@@ -141,6 +141,9 @@ impl Context<'_, Statements> {
             pair.confirmed = true;
             info!(peer = %peer.fmt_short(), "own statement restored from the peer's copy");
             self.notify(Event::TrustRestored { peer });
+        }
+        if has_changed {
+            self.output(Output::PermitsChanged);
         }
         self.on_statements(peer);
     }
@@ -176,6 +179,8 @@ impl Context<'_, Statements> {
         if from == TrustState::Mutual {
             self.output(Output::Sever { peer });
         }
+        // The limits of a request end when it expires, without a new statement.
+        self.output(Output::PermitsChanged);
         info!(peer = %peer.fmt_short(), ?from, ?to, "trust changed");
         self.emit(Change::TrustChanged { peer, from, to });
     }
@@ -187,9 +192,19 @@ impl Context<'_, Statements> {
     /// Persists statements of ours in one batch with `more`, and applies them.
     fn keep(&mut self, statements: Vec<SignedStatement>, more: Option<Write>) {
         self.persist(statements.iter().cloned().map(Write::Statement).chain(more).collect());
+        if !statements.is_empty() {
+            self.output(Output::PermitsChanged);
+        }
         for statement in statements {
-            let peer = statement.to;
+            let (peer, trust) = (statement.to, &self.statements.trust);
+            let old = trust.pair(peer).and_then(|pair| pair.ours.as_ref());
+            let has_new_limits = old.is_some_and(|old| old.limits() != statement.limits());
+            let before = trust.state(self.now, peer);
             self.own().trust.keep_ours(statement);
+            // A new state has an entry of its own.
+            if has_new_limits && before == self.statements.trust.state(self.now, peer) {
+                self.audit_trust(peer, before, before);
+            }
             self.on_statements(peer);
         }
     }
@@ -238,6 +253,7 @@ impl Context<'_, Statements> {
             requested: pair.requested_by_us(now),
             require: None,
             deference: pair.ours.as_ref()?.deference(),
+            limits: pair.ours.as_ref()?.limits().clone(),
         };
         self.sign(peer, terms).ok()
     }

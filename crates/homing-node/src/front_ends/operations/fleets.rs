@@ -11,14 +11,14 @@ use homing_api::fleet_admin::{
 use homing_api::fleet_services::FleetServices;
 use homing_api::fleets::{
     ApplyUpdate, ExplainedVerdict, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember,
-    FleetMembers, JoinFleet, LeaveFleet, PolicyVerdict, TestPolicy,
+    FleetMembers, FullTestPolicy, JoinFleet, LeaveFleet, PolicyVerdict, TestPolicy,
 };
 use homing_api::peers::Path;
 use homing_api::{ApiError, Schema, Stamp, words};
 use homing_base::fleet::{FleetError, FleetId, short_key};
 use homing_base::{Address, NodeId, RelayRef};
 use homing_core::Command;
-use homing_core::access::{Basis, Relation};
+use homing_core::access::{Basis, GRANT_RULE, Relation};
 use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry, TrustState};
 
 use crate::composers::node::Node;
@@ -54,12 +54,13 @@ impl Node {
     /// its statements with the other can replace the policy in force.
     pub(crate) async fn test_fleet_policy(
         &self,
-        request: TestPolicy,
+        request: FullTestPolicy,
     ) -> Result<ExplainedVerdict, ApiError> {
-        let ports = self.shared.exposures.ports().remove(&request.service).unwrap_or_default();
+        let ports = self.shared.exposures.ports().remove(&request.test.service).unwrap_or_default();
         let exposed = Some((self.node_id(), &ports[..]));
-        let verdict = self.fleet_admin().explain_policy(&request, exposed).await?;
-        let (now, TestPolicy { from, to, service, policy, .. }) = (self.now(), request);
+        let verdict = self.fleet_admin().explain_request(&request, exposed).await?;
+        let example = crate::roles::fleet::example_of(&request)?;
+        let (now, TestPolicy { from, to, service, policy, .. }) = (self.now(), request.test);
         let decide = self.query(move |agent| {
             let find = |text: &str| agent.resolve_locally(now, &peer_ref(text).ok()?).ok();
             match (find(&from)?, find(&to)?) {
@@ -73,7 +74,15 @@ impl Node {
             }
         });
         let Some(decision) = decide.await?.filter(|_| policy.is_none()) else { return Ok(verdict) };
+        let clause = match &example {
+            Some(example) => decision.permit.decide(&example.ask()),
+            None => decision.permit.for_stream(),
+        };
+        let allowed = decision.is_permitted() && clause.allows;
         let reason = match (&decision.basis, decision.relation) {
+            _ if decision.is_permitted() && !allowed && clause.rule == GRANT_RULE => {
+                "the limits of a handshake leave this request out".to_owned()
+            }
             (Basis::Grant(scope), _) if decision.replaces_policy => {
                 format!("a handshake goes beyond the policy and replaces it; it allows: {scope}")
             }
@@ -84,9 +93,11 @@ impl Node {
                     words::trust_state(state_of(state))
                 )
             }
+            _ if decision.is_permitted() && !allowed && verdict.verdict.allowed => {
+                format!("{} denies it under another name for the same port", clause.rule)
+            }
             _ => return Ok(verdict),
         };
-        let allowed = decision.is_permitted();
         let verdict = PolicyVerdict { allowed, rule: None, reason, ..verdict.verdict };
         Ok(ExplainedVerdict::new(verdict, "trust"))
     }

@@ -5,16 +5,16 @@ use std::time::Duration;
 use homing_api::attestation::{ConditionalApproval, NO_REQUIREMENT};
 use homing_api::trust::{
     ApproveRequest, FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList,
-    FullTrustShow, HandshakeRequest, Pending, PendingRequest, StatementFacts, TrustChange,
-    TrustEntry, TrustList, TrustShow, WithFleet,
+    FullTrustShow, HandshakeRequest, Pending, PendingRequest, ServiceLimits, StatementFacts,
+    TrustChange, TrustEntry, TrustList, TrustShow, WithFleet,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp, words};
 use homing_base::attestation::Requirement;
 use homing_base::statement::SignedStatement;
-use homing_base::{NodeId, Scope, StatementKind};
+use homing_base::{NodeId, Now, Scope, Service, StatementKind};
 use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::PeerView;
-use homing_core::{Answer, Command};
+use homing_core::{Agent, Answer, Command};
 
 use super::standing::standing;
 use super::{state_of, trust_facts};
@@ -46,7 +46,9 @@ impl Node {
     ) -> Result<FullTrustChange, ApiError> {
         let HandshakeRequest { peer, reason, services, lifetime_s } = request.handshake;
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
+        let services = with_limited(services, request.limits.as_deref());
         let command = Command::Handshake { peer: peer_ref(&peer)?, reason, services, lifetime };
+        let command = limited_to(request.limits.as_deref(), command);
         self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
     }
 
@@ -72,11 +74,12 @@ impl Node {
     /// The same as [`Node::approve_if`]; also `ambiguous_name` for a member's name that another
     /// requester claims, and `usage` for widening a member's full grant without saying so.
     pub async fn full_approve(&self, request: FullApproval) -> Result<FullTrustChange, ApiError> {
-        let ApproveRequest { peer, mut services, lifetime_s } = request.approval;
+        let ApproveRequest { peer, services, lifetime_s } = request.approval;
+        let mut services = with_limited(services, request.limits.as_deref());
         self.check_requester(&peer).await?;
-        // Changing the expiry or requirement must not also grant a request for more access.
+        // Changing the expiry, requirement or limits must not also grant a request for more access.
         if services.is_none()
-            && (lifetime_s.is_some() || request.require.is_some())
+            && (lifetime_s.is_some() || request.require.is_some() || request.limits.is_some())
             && let Ok(view) = self.view(&peer).await
             && view.trust.state == TrustState::Mutual
             && view.trust.pending_services().is_some()
@@ -98,6 +101,7 @@ impl Node {
                 Command::ApproveIf { peer: peer_ref(&peer)?, services, lifetime, requirement }
             }
         };
+        let command = limited_to(request.limits.as_deref(), command);
         self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
     }
 
@@ -156,8 +160,8 @@ impl Node {
 
     async fn with_standing<T>(&self, peer: NodeId, rest: T) -> Result<WithFleet<T>, ApiError> {
         let now = self.now();
-        let fleet = self.query(move |agent| standing(agent, now, &agent.peer(now, peer))).await?;
-        Ok(WithFleet::new(rest, fleet))
+        let about = self.query(move |agent| about(agent, now, &agent.peer(now, peer))).await?;
+        Ok(about.around(rest))
     }
 
     /// Describes the peers for which `describe` has something to say, each with its standing.
@@ -168,7 +172,7 @@ impl Node {
         let now = self.now();
         self.query(move |agent| {
             let full =
-                |view: &PeerView| Some(WithFleet::new(describe(view)?, standing(agent, now, view)));
+                |view: &PeerView| describe(view).map(|rest| about(agent, now, view).around(rest));
             agent.peers(now).iter().filter_map(full).collect()
         })
         .await
@@ -272,6 +276,35 @@ impl Node {
                     .hint(format!("{HOMING} trust show {peer}")))
             }
         }
+    }
+}
+
+/// Returns what every description of trust with a peer adds: its standing and the limits.
+fn about(agent: &Agent, now: Now, view: &PeerView) -> WithFleet<()> {
+    let limits = |statement: Option<&SignedStatement>| {
+        let consent = statement.filter(|statement| statement.consents(now));
+        consent.map(|consent| ServiceLimits::list(consent.limits())).unwrap_or_default()
+    };
+    let mut about = WithFleet::new((), standing(agent, now, view));
+    about.limits = limits(view.trust.ours.as_ref());
+    about.limits_by_peer = limits(view.trust.theirs.as_ref());
+    about
+}
+
+/// Adds the services that are listed with limits to those of a request.
+fn with_limited(
+    services: Option<Vec<Service>>,
+    limits: Option<&[ServiceLimits]>,
+) -> Option<Vec<Service>> {
+    let Some(limits) = limits.filter(|limits| !limits.is_empty()) else { return services };
+    let limited = limits.iter().map(|entry| entry.service.clone());
+    Some(services.into_iter().flatten().chain(limited).collect())
+}
+
+fn limited_to(limits: Option<&[ServiceLimits]>, command: Command) -> Command {
+    match limits {
+        Some(limits) => Command::Limited(ServiceLimits::by_service(limits), Box::new(command)),
+        None => command,
     }
 }
 

@@ -204,6 +204,7 @@ pub(crate) fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::Revoke { .. }
         | Command::ResetTrust { .. }
         | Command::BeyondPolicy(_)
+        | Command::Limited(..)
         | Command::Alias { .. }
         | Command::Send { .. }
         | Command::Reference(_)

@@ -44,6 +44,7 @@ pub use connection::Daemon;
 pub(crate) use connection::implement_daemon;
 pub use imports::Import;
 pub use keyring::Keyring;
+pub(crate) use policy::example_of;
 pub use policy_conflict::describe_conflict;
 pub use policy_review::PolicyReview;
 pub(crate) use policy_review::SOFTWARE_MARK;

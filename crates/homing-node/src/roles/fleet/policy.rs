@@ -1,11 +1,12 @@
 //! Shows, signs and tests a fleet's policy.
 
 use homing_api::fleets::{
-    ExplainedVerdict, FleetChange, FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, SetPolicy,
-    TestPolicy,
+    ExplainedVerdict, FleetChange, FleetMember, FleetPolicy, FullFleetPolicy, FullPolicyRule,
+    FullTestPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy,
 };
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::{Action, Ledger, Policy, Rule, Selector};
+use homing_base::permit::ExampleRequest;
 use homing_base::{Name, NodeId, Service};
 
 use super::admin::Admin;
@@ -19,6 +20,11 @@ use crate::resources::identity_file;
 impl Admin<'_> {
     /// Returns the current policy. Its text keeps the comments if it was written here.
     pub async fn policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
+        Ok(self.full_policy(fleet).await?.into())
+    }
+
+    /// Works like [`Admin::policy`], and adds the limits of each rule.
+    pub async fn full_policy(&self, fleet: Option<&str>) -> Result<FullFleetPolicy, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let (version, policy) = current(&ledger)?;
         Ok(self.document(ledger.name(), version, policy))
@@ -31,19 +37,24 @@ impl Admin<'_> {
     ) -> Result<Vec<FleetPolicy>, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let lost = ledger.overridden_policies().filter_map(|notice| notice.policy());
-        Ok(lost.map(|(version, policy)| self.document(ledger.name(), version, policy)).collect())
+        Ok(lost
+            .map(|(version, policy)| self.document(ledger.name(), version, policy).into())
+            .collect())
     }
 
-    fn document(&self, fleet: &Name, version: u32, policy: &Policy) -> FleetPolicy {
+    fn document(&self, fleet: &Name, version: u32, policy: &Policy) -> FullFleetPolicy {
         let path = self.keyring.file(fleet, POLICY);
         let source = crate::primitives::text_file::read(&path, policy_file::BYTES_MAX).ok();
         let source = source.filter(|text| policy_file::parse(text).is_ok_and(|p| p == *policy));
+        let full = |(number, rule): (usize, &Rule)| {
+            FullPolicyRule::new(describe(policy, number), rule.limits().into())
+        };
         FleetPolicy {
             schema: Schema::new(),
             fleet: fleet.clone(),
             version: version.into(),
             default: policy.default.to_string(),
-            rules: (1..=policy.rules.len()).map(|number| describe(policy, number)).collect(),
+            rules: (1..).zip(&policy.rules).map(full).collect(),
             text: source.unwrap_or_else(|| policy_file::print(policy)),
         }
     }
@@ -100,7 +111,17 @@ impl Admin<'_> {
         request: &TestPolicy,
         exposed: Option<(NodeId, &[u16])>,
     ) -> Result<ExplainedVerdict, ApiError> {
-        let TestPolicy { fleet, from, to, service, policy } = request;
+        self.explain_request(&request.clone().into(), exposed).await
+    }
+
+    /// Works like [`Admin::explain_policy`], and can test one tool, method or path.
+    pub async fn explain_request(
+        &self,
+        request: &FullTestPolicy,
+        exposed: Option<(NodeId, &[u16])>,
+    ) -> Result<ExplainedVerdict, ApiError> {
+        let example = example_of(request)?;
+        let TestPolicy { fleet, from, to, service, policy } = &request.test;
         let ledger = self.ledger_for(fleet.as_deref(), &[from.clone(), to.clone()]).await?;
         let policy = match policy {
             Some(text) => policy_file::parse_for(text, Some(ledger.name()))?,
@@ -123,7 +144,14 @@ impl Admin<'_> {
         let ports = exposed.filter(|(id, _)| *id == target.node_id).map(|(_, ports)| ports);
         let (from_party, to_party) = (caller.party(), target.party());
         let decided = policy.decide_exposed(from_party, to_party, service, ports.unwrap_or(&[]));
-        let doubt = port_doubt(&policy, &caller, &target, service).filter(|_| ports.is_none());
+        let partly = (decided.has_limits() && example.is_none())
+            .then_some("; rules limit its requests, so test one with --tool, --method or --path");
+        let decided = match &example {
+            Some(example) => decided.for_request(&example.ask()),
+            None => decided,
+        };
+        let doubt = port_doubt(&policy, &caller, &target, service);
+        let doubt = doubt.filter(|_| ports.is_none() && decided.allowed).unwrap_or_default();
         let verdict = PolicyVerdict {
             schema: Schema::new(),
             fleet: ledger.name().clone(),
@@ -132,7 +160,7 @@ impl Admin<'_> {
             service: service.clone(),
             allowed: decided.allowed,
             rule: decided.reason.rule().map(|number| describe(&policy, number)),
-            reason: format!("{}{}", decided.reason, doubt.unwrap_or_default()),
+            reason: format!("{}{}{doubt}", decided.reason, partly.unwrap_or_default()),
         };
         Ok(ExplainedVerdict::new(verdict, decided.reason.label()))
     }
@@ -155,6 +183,12 @@ impl Admin<'_> {
         })?;
         Ok(Subject::of_member(member))
     }
+}
+
+/// Returns the request that a test names, if it names one.
+pub(crate) fn example_of(test: &FullTestPolicy) -> Result<Option<ExampleRequest>, ApiError> {
+    ExampleRequest::new(test.tool.as_deref(), test.method.as_deref(), test.path.as_deref())
+        .map_err(|problem| ApiError::new(Code::Usage, problem))
 }
 
 /// Names the first rule that would deny an allowed service if a certain port were behind its name.

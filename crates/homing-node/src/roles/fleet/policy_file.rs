@@ -104,10 +104,41 @@ mod tests {
         from = ['tag:worker', 'laptop.lab']\nto = 'group:stores'\nservices = [22, '8000-8100']\n\
         [[test]]\nfrom = 'laptop'\nto = 'group:stores'\nallow = ['8000-8100']\ndeny = [23]\n";
 
+    const LIMITED: &str = "default = 'deny'\n[[rule]]\nfrom = '*'\nto = '*'\nservices = 'mcp'\n\
+        tools = 'read_secret'\naction = 'deny'\n[[rule]]\nfrom = '*'\nto = '*'\nservices = 'mcp'\n\
+        tools = ['search', 'read_*']\nrate = '10/s'\n\
+        [[test]]\nfrom = 'tag:a'\nto = 'tag:b'\nallow = 'mcp'\ntool = 'read_file'\n";
+
+    #[test]
+    fn a_test_can_name_a_tool() {
+        assert!(warnings(&accept(LIMITED, None, &[]).unwrap(), None).is_empty());
+        let error = accept(&LIMITED.replace("read_file", "read_secret"), None, &[]).unwrap_err();
+        let why = error.why.unwrap();
+        assert!(why.contains("may not use tool read_secret of mcp on tag:b: rule 1"), "{why}");
+        let hidden = parse(&LIMITED.replace("'read_secret'", "'*'")).unwrap();
+        assert_eq!(warnings(&hidden, None), ["rule 1 shadows rule 2"]);
+    }
+
+    #[test]
+    fn limits_that_cannot_work_are_an_error() {
+        let keys = "tools=[] tools='' tools='a*b' tools=5 methods='GET,PUT' paths='api' \
+            paths='/api/*' paths='/a/../b' paths='/a?b' rate='0/s' rate='5/d' rate=5";
+        for wrong in keys.split(' ') {
+            let error = parse(&format!("{VALID}{wrong}")).unwrap_err();
+            assert!(error.message.starts_with("line "), "{wrong}: {error}");
+        }
+        let denying = parse(&format!("{VALID}rate = '1/s'\naction = 'deny'")).unwrap_err();
+        assert!(denying.message.contains("cannot have `rate`"), "{denying}");
+        for built_in in ["ping", "message", "tun", "console", "card"] {
+            let text = format!("{}rate = '1/s'", VALID.replace("5432", built_in));
+            assert!(parse(&text).unwrap_err().message.contains("is built in"), "{built_in}");
+        }
+    }
+
     #[test]
     fn a_printed_policy_parses_to_the_same_rules() {
         let windows = format!("\u{feff}{}", VALID.replace('\n', "\r\n"));
-        for text in [VALID, FULL, TEMPLATE, &windows] {
+        for text in [VALID, FULL, LIMITED, TEMPLATE, &windows] {
             let policy = parse(text).unwrap();
             assert_eq!(parse(&print(&policy)).unwrap(), policy);
         }

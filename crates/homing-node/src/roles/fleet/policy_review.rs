@@ -1,15 +1,19 @@
 //! Finds what is valid in a policy but probably not what its author meant.
 
 use homing_api::fleets::FleetMember;
-use homing_base::NodeId;
 use homing_base::fleet::{Ledger, Policy, PolicyPart, Rule, Selector};
+use homing_base::{NodeId, Service};
 use serde::Serialize;
 
 use super::policy_tests::Subject;
 
-/// Ends the software string of a daemon that reads the full form of a policy. The version number
-/// cannot tell, because builds on both sides of that change share one.
-pub(crate) const SOFTWARE_MARK: &str = "+fleets2";
+/// Ends the software string of this daemon, and says which forms of a policy it reads. The version
+/// number cannot tell, because builds on both sides of each change share one.
+pub(crate) const SOFTWARE_MARK: &str = "+fleets2+limits";
+/// The part of the mark that stands for the full form.
+const FULL_FORM_MARK: &str = "+fleets2";
+/// The part of the mark that stands for tools, methods, paths and rates.
+const LIMITS_MARK: &str = "+limits";
 
 /// What the author of a valid policy should know.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -19,7 +23,7 @@ pub struct PolicyReview {
     pub warnings: Vec<String>,
     /// Limits of the policy's effect.
     pub notes: Vec<String>,
-    /// The members that are not known to read the full form of a policy.
+    /// The members that are not known to read the full form of a policy, or the limits in this one.
     pub outdated_members: Vec<NodeId>,
 }
 
@@ -52,6 +56,7 @@ impl PolicyReview {
             );
         }
         review.check_versions(policy, members);
+        review.check_limits(policy, members);
         review
     }
 
@@ -75,7 +80,7 @@ impl PolicyReview {
     }
 
     fn check_versions(&mut self, policy: &Policy, members: &[FleetMember]) {
-        let is_current = |software: &str| software.contains(SOFTWARE_MARK);
+        let is_current = |software: &str| software.contains(FULL_FORM_MARK);
         let mut labels = Vec::new();
         for member in members.iter().filter(|m| !m.software.as_deref().is_some_and(is_current)) {
             let software = member.software.as_deref().unwrap_or("version unknown");
@@ -98,6 +103,48 @@ impl PolicyReview {
                  which they expose a port: {labels}"
             )),
             (_, true) => {}
+        }
+    }
+
+    /// Says what rules with limits take away besides, and which members cannot apply them.
+    fn check_limits(&mut self, policy: &Policy, members: &[FleetMember]) {
+        let limited: Vec<_> = policy.rules.iter().filter(|rule| rule.has_limits()).collect();
+        let is_readable = policy.has_form_without_limits();
+        let is_target = |member: &Subject| {
+            !is_readable || limited.iter().any(|rule| policy.selects(&rule.to, member.party()))
+        };
+        let mut labels = Vec::new();
+        for member in members {
+            let subject = Subject::of_member(member);
+            let is_current = member.software.as_deref().is_some_and(|s| s.contains(LIMITS_MARK));
+            if !is_current && is_target(&subject) {
+                labels.push(subject.label);
+                if !self.outdated_members.contains(&member.node_id) {
+                    self.outdated_members.push(member.node_id);
+                }
+            }
+        }
+        let effect =
+            if is_readable { "refuse the callers of such rules" } else { "deny everything" };
+        let problem = format!(
+            "members with an older version cannot apply tools, methods, paths and rates, and \
+             {effect} until they are upgraded"
+        );
+        if !labels.is_empty() {
+            self.warnings.push(format!("{problem}: {}", labels.join(", ")));
+        } else if members.is_empty() && !limited.is_empty() {
+            self.notes.push(format!("{problem}; only a running member can list them"));
+        }
+        let mut allowed = policy.rules.iter().filter(|r| !r.denies()).flat_map(|r| &r.services);
+        if !limited.is_empty() && allowed.any(|service| service.as_str() == Service::TUN) {
+            self.notes.push("a caller whom a rule limits gets no tun at that member".to_owned());
+        }
+        if !limited.is_empty() && policy.rules.iter().any(|rule| rule.require.is_some()) {
+            self.notes.push(
+                "attestation is checked when a stream opens, so one rule's `require` holds for all \
+                 of a caller's requests to that service"
+                    .to_owned(),
+            );
         }
     }
 

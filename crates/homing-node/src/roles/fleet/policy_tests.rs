@@ -77,6 +77,8 @@ fn failure(
     budget: &mut usize,
 ) -> Option<String> {
     let [callers, targets] = [&test.from, &test.to].map(|set| subjects(policy, set, members));
+    let request = test.request().ok().flatten();
+    let on = request.as_ref().map(|request| format!("{request} of ")).unwrap_or_default();
     for (entries, expected) in [(&test.allow, true), (&test.deny, false)] {
         for service in entries.iter().flat_map(|entry| policy.samples(entry)) {
             let Some(rest) = budget.checked_sub(callers.len() * targets.len()) else {
@@ -84,11 +86,14 @@ fn failure(
             };
             *budget = rest;
             for (from, to) in callers.iter().flat_map(|a| targets.iter().map(move |b| (a, b))) {
-                let verdict = policy.decide(from.party(), to.party(), &service);
+                let mut verdict = policy.decide(from.party(), to.party(), &service);
+                if let Some(request) = &request {
+                    verdict = verdict.for_request(&request.ask());
+                }
                 if verdict.allowed != expected {
                     let verb = if verdict.allowed { "may" } else { "may not" };
                     let (from, to, reason) = (&from.label, &to.label, verdict.reason);
-                    return Some(format!("{from} {verb} use {service} on {to}: {reason}"));
+                    return Some(format!("{from} {verb} use {on}{service} on {to}: {reason}"));
                 }
             }
         }

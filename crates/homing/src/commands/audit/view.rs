@@ -76,7 +76,10 @@ impl EntryView {
                 let before = update.previous.as_deref().unwrap_or("nothing");
                 format!("{before} → {}", update.value)
             }
-            Fact::Trust(change) => format!("{} → {}", change.from, change.to),
+            Fact::Trust(change) => {
+                let limits = change.limits.as_ref().map(|limits| format!("; limited: {limits}"));
+                format!("{} → {}{}", change.from, change.to, limits.unwrap_or_default())
+            }
             Fact::Key(event) => event.event.clone(),
             Fact::Evidence(verdict) => format!("{}: {}", verdict.evidence, verdict.verdict),
             Fact::Fleet(change) => format!("{}: {}", change.name, change.detail),

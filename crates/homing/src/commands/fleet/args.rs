@@ -180,6 +180,15 @@ pub(super) enum PolicyCommand {
         /// Test this file instead of the current policy
         #[arg(long, value_name = "FILE", alias = "file")]
         policy: Option<PathBuf>,
+        /// Test a call of this MCP tool
+        #[arg(long)]
+        tool: Option<String>,
+        /// Test an HTTP request with this method
+        #[arg(long)]
+        method: Option<String>,
+        /// Test an HTTP request for this path
+        #[arg(long)]
+        path: Option<String>,
     },
 }
 

@@ -4,9 +4,10 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use homing_api::fleets::{FleetChange, SetPolicy, TestPolicy};
+use homing_api::fleets::{FleetChange, FullTestPolicy, SetPolicy, TestPolicy};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::Policy;
+use homing_base::permit::ExampleRequest;
 use homing_node::fleet::{PolicyReview, describe_conflict, policy_file};
 use serde::Serialize;
 use serde_json::json;
@@ -23,10 +24,12 @@ pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcom
         PolicyCommand::Edit(_) => edit(context).await,
         PolicyCommand::Set { file } => set(context, &file).await,
         PolicyCommand::Check { file } => check(context, file).await,
-        PolicyCommand::Test { from, to, service, policy } => {
+        PolicyCommand::Test { from, to, service, policy, tool, method, path } => {
             let policy = policy.as_deref().map(read).transpose()?;
-            test(context, &TestPolicy { fleet: context.fleet.clone(), from, to, service, policy })
-                .await
+            let fleet = context.fleet.clone();
+            let mut request = FullTestPolicy::from(TestPolicy { fleet, from, to, service, policy });
+            (request.tool, request.method, request.path) = (tool, method, path);
+            test(context, &request).await
         }
     }
 }
@@ -36,7 +39,7 @@ fn read(file: &Path) -> Result<String, ApiError> {
 }
 
 async fn show(context: &Context<'_>) -> Outcome {
-    let policy = context.admin.policy(context.fleet.as_deref()).await?;
+    let policy = context.admin.full_policy(context.fleet.as_deref()).await?;
     context.session.out.value(&policy, policy.text.trim_end());
     warn_of_conflict(context, context.fleet.as_deref()).await
 }
@@ -182,17 +185,22 @@ fn summary(policy: &Policy) -> String {
     }
 }
 
-async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
+async fn test(context: &Context<'_>, request: &FullTestPolicy) -> Outcome {
     let daemon = context.daemon.filter(|_| context.has_own_keys);
     // Only the daemon knows this agent's handshakes and the ports that it exposes.
     let explained = match daemon {
-        Some(client) => client.explain_fleet_policy(request).await?,
-        None => context.admin.explain_policy(request, None).await?,
+        Some(client) => client.explain_fleet_request(request).await?,
+        None => context.admin.explain_request(request, None).await?,
     };
     let verdict = &explained.verdict;
     let is_denied_by_policy =
         !matches!(explained.decided_by.as_deref(), Some("trust" | "not_usable" | "not_offered"));
-    let TestPolicy { from, to, service, .. } = request;
+    let FullTestPolicy { test: TestPolicy { from, to, service, .. }, tool, method, path, .. } =
+        request;
+    let service = match ExampleRequest::new(tool.as_deref(), method.as_deref(), path.as_deref()) {
+        Ok(Some(example)) => format!("{example} of {service}"),
+        _ => service.to_string(),
+    };
     let (word, verb) = if verdict.allowed { ("allowed", "may") } else { ("denied", "may not") };
     let (fleet, reason) = (&verdict.fleet, &verdict.reason);
     let text = || {

@@ -185,7 +185,7 @@ impl Agent {
         annotations(title = "Fleet policy", read_only_hint = true, open_world_hint = false)
     )]
     async fn fleet_policy(&self, Parameters(of): Parameters<MaybeFleet>) -> CallToolResult {
-        answer(self.client.fleet_policy(of.fleet.as_deref()).await)
+        answer(self.client.full_fleet_policy(of.fleet.as_deref()).await)
     }
 
     #[tool(

@@ -7,6 +7,7 @@ mod handshakes;
 mod http_rules;
 mod invitations;
 mod keys;
+mod limits;
 mod load;
 mod losses;
 mod members;

@@ -177,13 +177,19 @@ impl Context<'_, FleetState> {
         let (now, has_joined) = (self.now, self.fleets.has_joined());
         let FleetState { machine, up, contacts, review, .. } = self.own();
         let Affected { everyone, members: mut peers } = machine.take_affected();
+        let has_contact = peers.iter().any(|peer| contacts.contains_key(peer));
         peers.extend(take(&mut review.peers));
-        if everyone || review.all_at <= now.mono || review.expiry.is_some_and(|at| at <= now.wall) {
+        let has_expired = review.expiry.is_some_and(|at| at <= now.wall);
+        let has_changed = everyone || has_expired || has_contact;
+        if everyone || review.all_at <= now.mono || has_expired {
             (review.all_at, review.expiry) = (now.mono.after(CONTACT_REVIEW), None);
             peers.extend(contacts.keys());
             if has_joined {
                 peers.extend(up.keys());
             }
+        }
+        if has_changed {
+            self.output(Output::PermitsChanged);
         }
         peers
     }

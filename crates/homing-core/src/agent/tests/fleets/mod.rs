@@ -9,6 +9,7 @@ mod link_changes;
 mod messages;
 mod names;
 mod peering;
+mod permits;
 mod relays;
 mod replicas;
 mod years;

@@ -1,0 +1,182 @@
+//! Rules that name tools, methods, paths or a rate, and what older members get in their place.
+//!
+//! A rule with a filter decides only the requests that it selects, so the rules after it still
+//! matter. A stream's verdict therefore carries every rule up to the first without a filter.
+
+use serde::{Deserialize, Deserializer};
+
+use super::{Action, Party, Policy, PolicyTest, Rule};
+use crate::Service;
+use crate::fleet::verdict::Step;
+use crate::fleet::{Reason, Verdict};
+use crate::permit::{CallLimits, Clause, ExampleRequest, Filter};
+
+/// A requirement that no evidence meets, because no report has this measurement. Only the target
+/// checks requirements, so older targets refuse while older callers still call.
+const UNMEETABLE: &str = "tdx,upgrade_homing=00";
+
+impl Rule {
+    /// Returns its tools, methods, paths and rate.
+    #[must_use]
+    pub fn limits(&self) -> CallLimits {
+        let list = |list: &Option<Vec<String>>| list.clone().unwrap_or_default();
+        let filter = Filter::new(list(&self.tools), list(&self.methods), list(&self.paths));
+        CallLimits::new(filter, self.rate)
+    }
+
+    /// Returns whether it names tools, methods, paths or a rate.
+    #[must_use]
+    pub fn has_limits(&self) -> bool {
+        self.has_filter() || self.rate.is_some()
+    }
+
+    pub(super) fn has_filter(&self) -> bool {
+        self.tools.is_some() || self.methods.is_some() || self.paths.is_some()
+    }
+
+    pub(super) fn limits_fault(&self) -> Option<String> {
+        let lists = [("tools", &self.tools), ("methods", &self.methods), ("paths", &self.paths)];
+        let empty = lists.iter().find(|(_, list)| list.as_ref().is_some_and(Vec::is_empty));
+        match empty {
+            _ if !self.has_limits() => None,
+            Some((key, _)) => Some(format!("`{key}` cannot be empty; leave it out to match all")),
+            None if self.denies() && self.rate.is_some() => {
+                Some("a deny rule cannot have `rate`; put it on the rule that allows".to_owned())
+            }
+            None => {
+                let built_in = self.services.iter().find_map(Service::limits_fault);
+                built_in.or_else(|| self.limits().filter.fault())
+            }
+        }
+    }
+
+    /// Returns a rule for the same calls that lets none of them through at an older target.
+    fn without_limits(&self, has_requirements: bool) -> Self {
+        // Of two verdicts that both require evidence, an older target applies only the first.
+        let action = has_requirements.then_some(Action::Deny);
+        Self {
+            action,
+            require: Some(UNMEETABLE.to_owned()),
+            comment: Some("this version of Homing cannot apply this rule; upgrade it".to_owned()),
+            ..Self::new(self.from.clone(), self.to.clone(), self.services.clone())
+        }
+    }
+}
+
+impl PolicyTest {
+    /// Returns the request that it tests, or `None` if it tests whole services.
+    ///
+    /// # Errors
+    /// Explains an invalid tool, method or path.
+    pub fn request(&self) -> Result<Option<ExampleRequest>, String> {
+        ExampleRequest::new(self.tool.as_deref(), self.method.as_deref(), self.path.as_deref())
+    }
+
+    fn names_request(&self) -> bool {
+        self.tool.is_some() || self.method.is_some() || self.path.is_some()
+    }
+}
+
+impl Policy {
+    /// Returns whether any rule names tools, methods, paths or a rate.
+    #[must_use]
+    pub fn has_limits(&self) -> bool {
+        self.rules.iter().any(Rule::has_limits)
+    }
+
+    /// Returns whether a rule or test has keys that members without limits would skip.
+    pub(super) fn names_requests(&self) -> bool {
+        self.has_limits() || self.tests.iter().any(PolicyTest::names_request)
+    }
+
+    /// Returns the policy for members that cannot apply limits. It allows nothing that a rule with
+    /// limits has a say in.
+    pub(super) fn without_limits(&self) -> Self {
+        let tun: Service = Service::TUN.parse().expect("a valid name");
+        let has_tun = self.rules.iter().any(|rule| !rule.denies() && rule.covers(&tun));
+        let has_requirements = self.rules.iter().any(|rule| rule.require.is_some());
+        let limited = self.rules.iter().filter(|rule| has_tun && rule.has_limits());
+        let closing_tun = limited.map(|rule| Rule {
+            services: vec![tun.clone()],
+            ..rule.without_limits(has_requirements)
+        });
+        let rules = self.rules.iter().map(|rule| {
+            if rule.has_limits() { rule.without_limits(has_requirements) } else { rule.clone() }
+        });
+        Self {
+            groups: self.groups.clone(),
+            rules: closing_tun.chain(rules).collect(),
+            tests: self.tests.iter().filter(|test| !test.names_request()).cloned().collect(),
+            ..Self::new(self.default)
+        }
+    }
+
+    /// Finds a rule that limits what `from` may do at some service of `to`.
+    pub(super) fn limiting_rule(&self, from: Party<'_>, to: Party<'_>) -> Option<usize> {
+        let applies = |rule: &Rule| self.selects(&rule.from, from) && self.selects(&rule.to, to);
+        let rules: Vec<_> = (1..).zip(&self.rules).filter(|(_, rule)| applies(rule)).collect();
+        let limited = rules.iter().filter(|(_, rule)| rule.has_limits());
+        let entries = limited.flat_map(|(_, rule)| &rule.services);
+        entries.flat_map(|entry| self.samples(entry)).find_map(|service| {
+            let (number, first) = rules.iter().find(|(_, rule)| rule.covers(&service))?;
+            first.has_limits().then_some(*number)
+        })
+    }
+}
+
+/// Decides on a stream by the rules that match it, and by `default` for what they leave open.
+pub(super) fn decide<'a>(
+    rules: impl Iterator<Item = (usize, &'a Rule)>,
+    default: Verdict,
+) -> Verdict {
+    let mut partial: Vec<(CallLimits, Verdict)> = Vec::new();
+    let mut last = (CallLimits::default(), default);
+    for (number, rule) in rules {
+        let (limits, verdict) = (rule.limits(), rule.verdict(number));
+        if !rule.has_filter() {
+            last = (limits, verdict);
+            break;
+        }
+        let is_hidden = partial.iter().any(|(early, _)| early.filter.includes(&limits.filter));
+        if !(verdict.allowed && is_hidden) {
+            partial.push((limits, verdict));
+        }
+    }
+    if !partial.iter().any(|(_, verdict)| verdict.allowed)
+        && (!last.1.allowed || (partial.is_empty() && last.0.is_empty()))
+    {
+        return last.1;
+    }
+    partial.push(last);
+    // Evidence is checked when a stream opens, so one requirement holds for all its requests.
+    let requirement = partial.iter().find_map(|(_, verdict)| verdict.requirement.clone());
+    let step = |(CallLimits { filter, rate }, verdict): (CallLimits, Verdict)| {
+        let is_checked = verdict.requirement.is_none() || verdict.requirement == requirement;
+        let reason = match verdict.reason.rule() {
+            Some(number) if !is_checked => Reason::SecondRequirement { number },
+            _ => verdict.reason,
+        };
+        let whole = Clause::new(verdict.allowed && is_checked, &reason.short());
+        Step { clause: Clause { filter, rate, ..whole }, reason }
+    };
+    let steps: Vec<_> = partial.into_iter().map(step).collect();
+    let first = steps.iter().find(|step| step.clause.allows).expect("one of the rules allows");
+    let allowed = Verdict::allow(first.reason.clone());
+    Verdict { requirement, limits: vec![steps], ..allowed }
+}
+
+/// Reads one text or a list of them.
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<Option<Vec<String>>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a string or a list of strings")]
+    enum Texts {
+        One(String),
+        List(Vec<String>),
+    }
+    Ok(Some(match Texts::deserialize(input)? {
+        Texts::One(text) => vec![text],
+        Texts::List(texts) => texts,
+    }))
+}
