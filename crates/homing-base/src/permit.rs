@@ -165,6 +165,15 @@ impl Permit {
         self.first(&|clause| clause.allows)
     }
 
+    /// Lists the clauses that are tried for a request before one matches, in each joined permit.
+    #[must_use]
+    pub fn passed_over(&self, ask: &Ask<'_>) -> Vec<&Clause> {
+        match self.parts.as_deref() {
+            Some((_, left, right)) => [left.passed_over(ask), right.passed_over(ask)].concat(),
+            None => self.clauses.iter().take_while(|clause| !clause.matches(ask)).collect(),
+        }
+    }
+
     fn first(&self, fits: &dyn Fn(&Clause) -> bool) -> &Clause {
         let Some((join, left, right)) = self.parts.as_deref() else {
             let last = &self.clauses[self.clauses.len() - 1];

@@ -170,6 +170,8 @@ fn a_name_has_its_own_limits_and_those_of_its_port() {
     assert_eq!(decided("search"), (true, "lab rule 1"));
     assert_eq!(decided("read"), (false, "lab rule 2"));
     assert_eq!(decided("delete"), (false, "lab default"));
+    let tried = permit.passed_over(&Ask::default());
+    assert_eq!(Vec::from_iter(tried.iter().map(|c| &c.rule)), ["lab rule 3", "lab rule 1"]);
 }
 
 #[test]
