@@ -130,6 +130,12 @@ impl Agent {
         authorization::verdicts::views(&self.state, now)
     }
 
+    /// Describes the evidence of one peer, if [`Agent::attestation_views`] lists it.
+    #[must_use]
+    pub fn attestation_view(&self, now: Now, peer: NodeId) -> Option<AttestationView> {
+        authorization::verdicts::view(&self.state, now, peer)
+    }
+
     /// Resolves a peer reference from local knowledge, without lookups or pinning.
     ///
     /// # Errors

@@ -34,6 +34,7 @@ use crate::roles::drain::Drain;
 use crate::roles::message_state::MessageState;
 use crate::roles::missing::Missing;
 use crate::roles::reference_watch::ReferenceWatch;
+use crate::roles::rejections::RejectionWatch;
 use crate::roles::relay::role::RelayRole;
 
 /// A caller that is waiting for the result of a command.
@@ -68,6 +69,7 @@ pub(crate) struct Driver {
     outage: Option<Outage>,
     dht: DhtWatch,
     references: ReferenceWatch,
+    rejections: RejectionWatch,
     missing: Arc<Missing>,
     /// Broadcasts the records received through gossip.
     gossiped: broadcast::Sender<Record>,
@@ -103,6 +105,7 @@ impl Driver {
             outage: None,
             dht: DhtWatch::default(),
             references: ReferenceWatch::default(),
+            rejections: RejectionWatch::default(),
             missing: node.exposures.missing.clone(),
             gossiped: node.gossiped.clone(),
             fleet_activity: node.dialer.fleet_activity.clone(),
@@ -202,6 +205,7 @@ impl Driver {
 
     async fn on_request(&mut self, request: Request) -> Result<(), StoreError> {
         self.health.review(&self.agent, self.clock.now());
+        self.rejections.check(&self.agent, &self.health, self.clock.now());
         let (command, sender) = match request {
             Request::Command(command, sender) => (command, sender),
             Request::Query(query) => {
@@ -450,7 +454,7 @@ impl Driver {
         }
     }
 
-    fn on_notice(&self, event: Event) {
+    fn on_notice(&mut self, event: Event) {
         if matches!(event, Event::Published { .. }) {
             self.introduce();
         }
@@ -461,6 +465,7 @@ impl Driver {
             self.fleet_activity.send_replace(());
         }
         self.health.on_notice(&event);
+        self.rejections.on_notice(&event, &self.agent, &self.health, self.clock.now());
         if let Event::Message(event) = &event {
             self.message_state.on_event(event);
             self.streams.record_message(event, &self.agent, self.clock.now());

@@ -78,6 +78,11 @@ items! {
     "attestation_failed" Warning after 0, None,
         "this agent's evidence cannot be renewed",
         "see why with " HOMING " attest, or stop with " HOMING " attest --off";
+    "attestation_rejected_by_peer" Warning after 0, None,
+        "a peer rejects this agent's attestation evidence and denies it access",
+        "see what this machine can present: " HOMING " attest --dry-run";
+    "attestation_rejected_peer" Warning after 0, None,
+        "a peer failed attestation and is denied access", "see what is required: " HOMING " attest status";
     "stopping" Warning after 0, None,
         "this agent is stopping, and is waiting for running requests",
         "to stop at once: " HOMING " down --grace 0";
@@ -280,7 +285,7 @@ impl Health {
     }
 
     /// Activates a condition that expires automatically.
-    fn raise_until(&self, code: &'static str, text: String, until: Mono) {
+    pub(crate) fn raise_until(&self, code: &'static str, text: String, until: Mono) {
         let mut table = self.table();
         let (since, raised) = (clock::wall(), clock::since_boot());
         let fresh = || ActiveItem { since, raised, text: String::new(), until };

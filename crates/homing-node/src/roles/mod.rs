@@ -30,6 +30,7 @@ pub(crate) mod planner;
 pub(crate) mod reference_watch;
 #[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]
 pub(crate) mod registry;
+pub(crate) mod rejections;
 pub mod relay;
 pub(crate) mod tag_messages;
 pub(crate) mod tun;

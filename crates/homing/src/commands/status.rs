@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::agent::TunFacts;
-use homing_api::attestation::PeerAttestation;
+use homing_api::attestation::{PeerAttestation, VerdictState};
 use homing_api::peers::{FullStatus, PathKind, PeerStatus, Presence, WithPresence};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, HOMING};
@@ -69,11 +69,21 @@ fn verdict(overview: &Overview, peer: &PeerStatus) -> Option<String> {
     verdicts.find(|verdict| verdict.peer.node_id == peer.peer.node_id).map(view::verdict_line)
 }
 
+/// Describes the trust with a peer, which counts for little while its evidence is rejected.
+fn trust(overview: &Overview, peer: &PeerStatus) -> String {
+    let is_blocked = overview.attestation.iter().flatten().any(|verdict| {
+        verdict.peer.node_id == peer.peer.node_id
+            && verdict.state == VerdictState::Rejected
+            && !verdict.required.is_empty()
+    });
+    if is_blocked { "failed attestation".to_owned() } else { words::trust(&peer.trust) }
+}
+
 fn show(session: &Session, args: &StatusArgs, overview: &Overview) {
     let status = &overview.output;
     let names = || status.peers.iter().map(|p| p.peer.node_id.to_string()).collect();
     session.out.result(overview, names, || match (&args.peer, status.peers.first()) {
-        (Some(_), Some(peer)) => one(peer, verdict(overview, peer)),
+        (Some(_), Some(peer)) => one(peer, overview),
         _ => table(overview),
     });
 }
@@ -120,7 +130,7 @@ fn table(overview: &Overview) -> String {
         .column("PATH", |p| words::path_or(&p.path, p.presence))
         .list("RTT", |p| p.rtt_ms.map(words::millis))
         .column("LAST", |p| last_seen(p))
-        .column("TRUST", |p| words::trust(&p.trust))
+        .column("TRUST", |p| trust(overview, p))
         .list("RX/TX", |p| traffic(p))
         .list("VERSION", |p| p.software.as_deref().map(words::version))
         .optional(&["RX/TX", "ADDRESS", "RTT", "LAST", "VERSION"])
@@ -184,20 +194,20 @@ fn problem(peer: &WithPresence<PeerStatus>) -> Option<&str> {
     peer.why.as_deref().filter(|_| peer.presence != Some(Presence::Idle))
 }
 
-fn one(peer: &WithPresence<PeerStatus>, verdict: Option<String>) -> String {
+fn one(peer: &WithPresence<PeerStatus>, overview: &Overview) -> String {
     let mut pairs = identity(&peer.peer);
     pairs.extend([
         ("path", words::path_or(&peer.path, peer.presence)),
         ("RTT", listed(peer.rtt_ms.map(words::millis))),
         ("last seen", last_seen(peer)),
-        ("trust", words::trust(&peer.trust)),
+        ("trust", trust(overview, peer)),
         ("streams", peer.streams.to_string()),
         ("received", words::bytes(peer.received_bytes)),
         ("sent", words::bytes(peer.sent_bytes)),
         ("record", listed(peer.sequence.map(|s| format!("sequence {s}")))),
         ("software", listed(&peer.software)),
     ]);
-    pairs.extend(verdict.map(|line| ("attestation", line)));
+    pairs.extend(verdict(overview, peer).map(|line| ("attestation", line)));
     let code = problem(peer).and(peer.why_code.as_ref()).map(|code| format!(" ({code})"));
     pairs.extend(peer.why.clone().map(|why| ("why", why + &code.unwrap_or_default())));
     pairs.extend(peer.hint.as_ref().map(|hint| ("try", hint.clone())));

@@ -113,6 +113,29 @@ fn the_policy_decides_when_an_agent_moves_between_tpms() {
 }
 
 #[test]
+fn both_sides_report_a_rejection_without_any_call() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("a", &url), Home::new());
+    let _daemon = start(&b, &url, None);
+    establish_trust(&b, &a, "a");
+    ok(&a, "approve b --require tpm");
+    shows(&a, "status", "(attestation_rejected_peer)");
+    shows(&a, "status b", "failed attestation");
+    shows(&a, "metrics", "homing_attestation_peers{verdict=\"rejected\"} 1");
+    shows(&b, "status", "(attestation_rejected_by_peer)");
+    let doctor = b.run(&["doctor"]).stdout;
+    assert!(doctor.contains("attestation_rejected_by_peer"), "{doctor}");
+
+    ok(&a, "approve b --require none");
+    a.until_json(&["status"], |status| !status["health"].to_string().contains("attestation"));
+    // This check fails, but nothing requires it, so it clears the other side's warning.
+    until("b's warning clears", || {
+        a.run(&["attest", "b", "--require", "tpm"]);
+        !ok(&b, "status")["health"].to_string().contains("attestation")
+    });
+}
+
+#[test]
 fn a_replayed_quote_is_refused() {
     let Some(tpm) = Swtpm::start() else { return };
     let (_relay, url) = relay();

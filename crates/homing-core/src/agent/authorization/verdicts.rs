@@ -64,7 +64,12 @@ impl Verdicts {
 
 /// Describes every peer that must present evidence or has been asked for it.
 pub(crate) fn views(state: &State, now: Now) -> Vec<AttestationView> {
-    let peers = state.authorization.peers.keys();
-    let views = peers.map(|peer| Verdicts::of(state, now, *peer).view(state));
-    views.filter(|v| v.status != EvidenceStatus::Unchecked || !v.required.is_empty()).collect()
+    state.authorization.peers.keys().filter_map(|peer| view(state, now, *peer)).collect()
+}
+
+/// Describes a peer, if it must present evidence or has been asked for it.
+pub(crate) fn view(state: &State, now: Now, peer: NodeId) -> Option<AttestationView> {
+    let is_known = state.authorization.peers.contains_key(&peer);
+    let view = is_known.then(|| Verdicts::of(state, now, peer).view(state));
+    view.filter(|v| v.status != EvidenceStatus::Unchecked || !v.required.is_empty())
 }

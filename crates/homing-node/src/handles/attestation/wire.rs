@@ -36,6 +36,9 @@ pub(crate) enum Request {
     /// Asks whether, and why, the caller is denied a service because of its evidence.
     #[n(4)]
     Explain(#[n(0)] Service),
+    /// Reports the verdict on the answer to a challenge: why it is rejected, or an empty text.
+    #[n(5)]
+    Verdict(#[n(0)] String),
 }
 
 impl Request {

@@ -22,22 +22,24 @@ use tokio::time::timeout;
 
 use super::bundle::{Bundle, witnesses};
 use super::devices::{Devices, expect_evidence};
+use super::refusals::Refusals;
 use super::settings::AttestSettings;
 use super::verifier::{Verifier, channel_binding};
 use crate::handles::agent::{AgentHandle, blocking};
 use crate::handles::attestation::wire::{self, Outcome, Request};
 use crate::handles::dialer::Dialer;
 use crate::handles::streams::Stream;
-use crate::primitives::task;
+use crate::primitives::{clock, task};
 use crate::resources::config::Setting;
+use crate::resources::events::summary;
 use crate::resources::health::Health;
 use crate::resources::home::Home;
 use crate::roles::attestation_file::StateFile;
 
 /// Concurrent exchanges per peer; further streams are dropped.
 const STREAMS_PER_PEER_MAX: usize = 8;
-/// Enough for a challenge and a credential activation.
-const REQUESTS_PER_STREAM_MAX: usize = 2;
+/// Enough for a challenge, a credential activation and a verdict.
+const REQUESTS_PER_STREAM_MAX: usize = 3;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the published evidence is checked for renewal.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -53,6 +55,7 @@ pub(crate) struct Attester {
     home: Home,
     instance_key: IdentityKey,
     devices: Devices,
+    refusals: Refusals,
     build: OnceLock<Option<[u8; 32]>>,
     /// The published statements, newest first.
     published: Mutex<VecDeque<(Vec<u8>, OwnEvidence)>>,
@@ -73,6 +76,7 @@ impl Attester {
         let attester = Arc::new(Self {
             file: StateFile::load(home.dir(), agent.clone(), health),
             devices: Devices::new(&settings),
+            refusals: Refusals::default(),
             verifier: Verifier::start(dialer.clone(), settings, home.dir()),
             agent: agent.clone(),
             health: health.clone(),
@@ -119,6 +123,14 @@ impl Attester {
                 let objection =
                     self.agent.query(move |a| a.stream_objection(now, caller, &service, true));
                 objection.await?.map_or(Ok(Vec::new()), Err)
+            }
+            Request::Verdict(objection) => {
+                let (now, peer) = (self.agent.now(), caller.0);
+                let label = self.agent.query(move |a| summary(a, peer, now).label()).await?;
+                let (now, verifier) = (clock::since_boot(), (peer, label.as_str()));
+                let objection = (!objection.is_empty()).then_some(objection.as_str());
+                self.refusals.on_verdict(now, verifier, objection, &self.health);
+                Ok(Vec::new())
             }
             Request::Published(digest) => {
                 let published = self.published();

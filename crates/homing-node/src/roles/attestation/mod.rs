@@ -12,6 +12,7 @@
 mod attester;
 pub mod bundle;
 mod devices;
+mod refusals;
 mod settings;
 mod verifier;
 

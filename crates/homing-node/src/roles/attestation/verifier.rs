@@ -12,8 +12,8 @@ use homing_attest::binding::EXPORTER_LABEL;
 use homing_attest::collateral::{self, Cache};
 use homing_attest::statement::{self, Statement};
 use homing_attest::tpm::{Credential, Quote};
-use homing_base::attestation::{Appraisal, EvidenceKind, Requirement};
-use homing_base::{Record, Wall};
+use homing_base::attestation::{Appraisal, EvidenceKind, Requirement, printable};
+use homing_base::{NodeId, Record, Wall};
 use homing_core::Command;
 use homing_core::audit::Hash;
 use homing_core::io::{AttestationCommand, Challenge, Report};
@@ -28,10 +28,12 @@ use crate::handles::attestation::wire::{self, Request};
 use crate::handles::dialer::Dialer;
 use crate::handles::streams::Stream;
 use crate::resources::identity_file::random_seed;
+use crate::roles::rejections::rejection;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first credential activation derives an RSA key, which is slow on a discrete TPM.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(5);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The minimum time between downloads, no matter how much collateral is missing.
 const REFRESH_PAUSE: Duration = Duration::from_secs(60);
@@ -105,26 +107,43 @@ impl Verifier {
     /// Challenges a peer and reports the result to the core.
     pub(crate) async fn challenge(
         &self,
-        stream: Result<Stream>,
+        mut stream: Result<Stream>,
         challenge: Challenge,
     ) -> Result<Findings, ApiError> {
         let mut digest = None;
         let exchange = async {
-            let (mut stream, nonce) = (stream?, random_seed());
+            let stream = stream.as_mut().map_err(|error| anyhow!("{error:#}"))?;
+            let nonce = random_seed();
             let _exchange = self.dialer.exchanges.begin(challenge.peer);
             ensure!(stream.endpoint() == challenge.endpoint, "the attester has just moved");
-            let bytes = ask(&mut stream, Request::challenge(nonce, &challenge.kinds)).await?;
+            let bytes = ask(stream, Request::challenge(nonce, &challenge.kinds)).await?;
             digest = Some(Hash::digest(&bytes));
             let statement = Statement::parse(&bytes)?;
             statement.check_origin(challenge.peer, challenge.instance)?;
-            statement.check_challenge(nonce, channel_binding(&stream)?)?;
-            self.appraise_peer(&mut stream, &statement, &bytes).await
+            statement.check_challenge(nonce, channel_binding(stream)?)?;
+            self.appraise_peer(stream, &statement, &bytes).await
         };
         let result = exchange.await;
         let findings = Findings::new(digest, result);
+        let peer = challenge.peer;
         let report = Report { challenge, digest, appraisal: findings.appraisal.clone() };
         self.send_command(AttestationCommand::Report(Box::new(report))).await?;
+        if let Ok(stream) = stream {
+            self.send_verdict(peer, stream);
+        }
         Ok(findings)
+    }
+
+    /// Tells a peer in the background what its evidence has led to. An older one hangs up.
+    fn send_verdict(&self, peer: NodeId, mut stream: Stream) {
+        let (agent, now) = (self.dialer.agent.clone(), self.dialer.agent.now());
+        self.dialer.agent.spawn(async move {
+            let view = agent.query(move |agent| agent.attestation_view(now, peer));
+            let Ok(view) = view.await else { return };
+            let reason = view.as_ref().and_then(rejection).unwrap_or_default();
+            let verdict = Request::Verdict(printable(reason));
+            let _ = timeout(VERDICT_TIMEOUT, wire::ask(&mut stream, &verdict)).await;
+        });
     }
 
     /// Fetches and verifies the evidence referenced by a record.
