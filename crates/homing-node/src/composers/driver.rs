@@ -33,6 +33,7 @@ use crate::roles::dht::watch::DhtWatch;
 use crate::roles::drain::Drain;
 use crate::roles::message_state::MessageState;
 use crate::roles::missing::Missing;
+use crate::roles::monitoring::Monitoring;
 use crate::roles::reference_watch::ReferenceWatch;
 use crate::roles::rejections::RejectionWatch;
 use crate::roles::relay::role::RelayRole;
@@ -59,6 +60,7 @@ pub(crate) struct Driver {
     audit: Arc<AuditLog>,
     keepers: Arc<Exchange>,
     pub(crate) relay: Option<Arc<RelayRole>>,
+    pub(crate) monitoring: Arc<Monitoring>,
     /// Whether the settings name a relay.
     has_configured_relay: bool,
     replies: BTreeMap<RequestId, PendingReply>,
@@ -97,6 +99,7 @@ impl Driver {
             audit,
             keepers: node.history.exchange.clone(),
             relay: node.relay.clone(),
+            monitoring: node.monitoring.clone(),
             has_configured_relay: !node.config.relays.is_empty(),
             replies: BTreeMap::new(),
             next_request: 0,

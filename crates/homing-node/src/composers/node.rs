@@ -74,6 +74,7 @@ pub(crate) struct Shared {
     pub(crate) members: crate::roles::fleet::member_cache::MemberCache,
     /// The join that this start has made.
     pub(crate) first_join: OnceLock<Option<Join>>,
+    pub(crate) monitoring: Arc<crate::roles::monitoring::Monitoring>,
     pub(crate) planner: crate::roles::planner::Planner,
     /// The address of the DNS server.
     pub(crate) dns: Option<std::net::SocketAddr>,

@@ -50,6 +50,7 @@ use crate::roles::files::Files;
 use crate::roles::fleet::startup::Startup;
 use crate::roles::gateway::GatewayRole;
 use crate::roles::message_state::MessageState;
+use crate::roles::monitoring::Monitoring;
 use crate::roles::registry::BoundRegistry;
 use crate::roles::relay::role::RelayRole;
 use crate::roles::tun::Interface;
@@ -300,7 +301,7 @@ impl Resources {
     async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
         let (settings, relay_fleets) = (self.layers.settings(), self.layers.relay_fleets()?);
         let (console, metrics) = (self.layers.console_listen()?, self.layers.metrics_listen()?);
-        let grace = self.layers.drain_grace()?;
+        let (grace, otlp) = (self.layers.drain_grace()?, self.layers.otlp()?);
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
@@ -316,6 +317,7 @@ impl Resources {
         let Self { config, clock, home, health, store, mut fleets, .. } = self;
         let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), clock);
         let dialer = Dialer::new(agent.clone(), transport.clone(), health.clone());
+        let monitoring = Monitoring::start(&dialer, otlp, config.name.as_ref());
         if let Some(relay) = &self.relay {
             relay.admit_fleets(&relay_fleets, &agent);
         }
@@ -366,6 +368,7 @@ impl Resources {
             relay: self.relay,
             tun: self.tun,
             history,
+            monitoring,
             home,
             config,
             settings,
@@ -568,7 +571,7 @@ async fn supervise(
     (registry, lock, down): (Option<PathBuf>, HomeLock, watch::Sender<bool>),
     ended: watch::Sender<ExitStatus>,
 ) {
-    let relay = driver.relay.clone();
+    let (relay, monitoring) = (driver.relay.clone(), driver.monitoring.clone());
     let how = driver.run(queue, wire).await;
     if let Some(relay) = relay {
         relay.stop().await;
@@ -577,6 +580,7 @@ async fn supervise(
     if let Some(serving) = serving {
         serving.finish().await;
     }
+    monitoring.finish().await;
     if let Some(database) = registry {
         let _ = tokio::task::spawn_blocking(move || store::checkpoint(&database)).await;
     }

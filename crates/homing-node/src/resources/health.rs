@@ -221,6 +221,9 @@ items! {
     "metrics_off" Warning after 0, None,
         "the metrics endpoint is not listening",
         "free the port, or change metrics.listen and restart the daemon";
+    "otlp_failed" Warning after 5, None,
+        "spans cannot be sent to the OTLP receiver",
+        "start the receiver, or correct otlp.endpoint or otlp.headers, then: " HOMING " restart";
     "console_off" Warning after 0, None,
         "the web console is not listening at its configured address",
         "free the port or change console.listen, then: " HOMING " restart";

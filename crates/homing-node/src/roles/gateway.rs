@@ -6,6 +6,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -85,6 +86,7 @@ impl Mesh for Dialer {
     }
 
     fn begin_request(&self) -> Option<Box<dyn Send + Sync>> {
+        self.streams.counts.gateway_requests.fetch_add(1, Ordering::Relaxed);
         Some(Box::new(self.streams.begin_call()))
     }
 
@@ -114,6 +116,7 @@ impl Mesh for Dialer {
                 (self.lease_member(tag, service, member, OPEN_MAX.timeout).await, None)
             }
         };
+        let lease = count_failure(self, lease);
         let lease = match lease {
             Err(_) => {
                 let (peer, failed) = (tag.to_string(), std::future::ready(lease));
@@ -127,7 +130,7 @@ impl Mesh for Dialer {
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
         let peer = target.peer.to_string();
         let opened = while_busy(|| self.connect_for_user(&peer, &target.service, OPEN_MAX)).await;
-        opened.map(TrustedStream::boxed)
+        count_failure(self, opened).map(TrustedStream::boxed)
     }
 }
 
@@ -154,8 +157,8 @@ impl Replica for Chosen {
         let Self { dialer, service, lease, avoid } = &*self;
         let open = || dialer.open_leased(lease.clone(), service, avoid.as_deref(), OPEN_MAX);
         let (peer, opening) = (lease.peer.to_string(), while_busy(open));
-        let (lease, stream) =
-            dialer.streams.recording_failure(CallKind::Stream, &peer, service, opening).await?;
+        let opened = dialer.streams.recording_failure(CallKind::Stream, &peer, service, opening);
+        let (lease, stream) = count_failure(dialer, opened.await)?;
         self.lease = lease;
         Ok(TrustedStream::boxed(stream))
     }
@@ -167,6 +170,12 @@ impl Replica for Chosen {
     fn on_failure(&self) {
         self.lease.on_failure();
     }
+}
+
+fn count_failure<T>(dialer: &Dialer, result: Result<T, ApiError>) -> Result<T, ApiError> {
+    let failures = &dialer.streams.counts.gateway_unconnected;
+    failures.fetch_add(result.is_err().into(), Ordering::Relaxed);
+    result
 }
 
 /// Repeats a call that its peer has no room for.

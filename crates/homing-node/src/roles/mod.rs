@@ -26,6 +26,7 @@ pub(crate) mod gateway;
 pub(crate) mod gossip_restore;
 pub(crate) mod message_state;
 pub(crate) mod missing;
+pub(crate) mod monitoring;
 pub(crate) mod planner;
 pub(crate) mod reference_watch;
 #[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]

@@ -26,7 +26,8 @@ pub(crate) struct RejectionWatch {
 impl RejectionWatch {
     pub(crate) fn on_notice(&mut self, event: &Event, agent: &Agent, health: &Health, now: Now) {
         let Event::Attestation { peer, .. } = event else { return };
-        let is_rejected = || agent.attestation_view(now, *peer).as_ref().and_then(rejection).is_some();
+        let is_rejected =
+            || agent.attestation_view(now, *peer).as_ref().and_then(rejection).is_some();
         if self.due.is_some() || is_rejected() {
             self.update(agent, health, now);
         }

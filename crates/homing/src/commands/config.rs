@@ -18,6 +18,9 @@ use crate::output;
 use crate::render::Table;
 use crate::session::{Session, api_error};
 
+/// The setting whose value only `config get` prints.
+const SECRET: &str = "otlp.headers";
+
 /// Show or change settings
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("config"))]
@@ -143,7 +146,7 @@ pub(crate) fn unapplied(
     let layers = layers(session)?;
     let settings = layers.settings();
     let of_file = settings.iter().filter(|s| matches!(s.origin, Origin::Default | Origin::File));
-    let changed = of_file.map(entry).filter(|entry| {
+    let changed = of_file.map(listed).filter(|entry| {
         let running = now.values.iter().find(|running| running.key == entry.key);
         running.is_some_and(|running| {
             matches!(running.origin, ApiOrigin::Default | ApiOrigin::File)
@@ -170,7 +173,7 @@ pub(super) fn with_flags(session: &Session, flags: &Settings) -> Result<Layers, 
 fn list(session: &Session) -> Outcome {
     let layers = layers(session)?;
     layers.resolve().map_err(api_error)?;
-    let values: Vec<Entry> = layers.settings().iter().map(entry).collect();
+    let values: Vec<Entry> = layers.settings().iter().map(listed).collect();
     let file = session.home.config().display().to_string();
     let listing = Listing { schema: "homing.config_list/v1", file, values };
     let names = || listing.values.iter().map(|e| e.key.to_owned()).collect();
@@ -242,6 +245,7 @@ fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     let facts = facts(session, None, Some(changed));
     let text = match (changed, value) {
         (false, _) => "unchanged\n".to_owned(),
+        (true, Some(_)) if key == SECRET => format!("✓ {key} is set\n"),
         (true, Some(value)) => format!("✓ {key} = {value}\n"),
         (true, None) => format!("✓ {key} is not set\n"),
     };
@@ -297,6 +301,15 @@ fn facts(session: &Session, valid: Option<bool>, changed: Option<bool>) -> FileF
     let exists = file.exists();
     let file = file.display().to_string();
     FileFacts { schema: "homing.config_file/v1", file, exists, valid, changed }
+}
+
+/// Describes a setting without a secret value, as the daemon does.
+fn listed(setting: &Setting) -> Entry {
+    let mut entry = entry(setting);
+    if entry.key == SECRET && !entry.value.is_null() {
+        entry.value = "…".into();
+    }
+    entry
 }
 
 fn entry(setting: &Setting) -> Entry {

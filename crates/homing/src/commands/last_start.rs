@@ -23,7 +23,7 @@ use crate::output;
 use crate::session::{Session, api_error};
 
 /// Settings whose secret parts the daemon does not reveal, nor save if they come from a variable.
-pub(super) const REDACTED: [&str; 2] = ["registry.database", "audit.anchor.url"];
+pub(super) const REDACTED: [&str; 3] = ["registry.database", "audit.anchor.url", "otlp.headers"];
 /// Holds the error of a restart in place for the command that asked for it.
 const FAILURE_FILE: &str = "daemon.error";
 

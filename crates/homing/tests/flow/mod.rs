@@ -29,6 +29,7 @@ mod mcp;
 mod mcp_bridge;
 mod mcp_transports;
 mod messages;
+mod monitoring;
 mod moves;
 mod owners;
 mod paused_readers;

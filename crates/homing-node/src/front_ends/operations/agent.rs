@@ -14,7 +14,7 @@ use crate::VERSION;
 use crate::composers::node::Node;
 use crate::resources::config::anchor::without_path;
 use crate::resources::config::registry::without_password;
-use crate::resources::config::{Origin, Setting, Value};
+use crate::resources::config::{Origin, Setting, Value, otlp};
 use crate::roles::gateway::GatewayRole;
 
 /// Time allowed for the first record, which needs the first network report.
@@ -157,6 +157,7 @@ fn config_value(setting: &Setting) -> ConfigValue {
             json!(without_password(url))
         }
         Some(Value::Text(url)) if setting.key == "audit.anchor.url" => json!(without_path(url)),
+        Some(Value::Text(_)) if setting.key == otlp::HEADERS => json!("…"),
         None => serde_json::Value::Null,
         Some(Value::Text(text)) => json!(text),
         Some(Value::Bool(value)) => json!(value),

@@ -131,7 +131,7 @@ impl Node {
         Ok(known)
     }
 
-    async fn cached_members(&self) -> Arc<Members> {
+    pub(super) async fn cached_members(&self) -> Arc<Members> {
         let (node, now) = (self.clone(), self.now());
         let load = async move {
             let mut members = Members::new();

@@ -7,6 +7,7 @@ use homing_api::ApiError;
 use homing_core::view::{Counters, DhtView, PeerView};
 use homing_http::metrics::Text;
 
+use super::alert_metrics::trust_metrics;
 use crate::VERSION;
 use crate::composers::node::Node;
 use crate::front_ends::metrics_endpoint;
@@ -26,6 +27,11 @@ impl Node {
         let uptime = now.wall.since(self.shared.started).as_secs();
         text.gauge("uptime_seconds", "Time since the daemon started.", uptime);
         self.agent_metrics(&mut text, &counters, &peers);
+        self.health_metrics(&mut text);
+        trust_metrics(&mut text, &peers);
+        self.attestation_metrics(&mut text).await?;
+        self.certificate_metrics(&mut text);
+        self.call_metrics(&mut text);
         self.dht_metrics(&mut text).await?;
         self.gossip_metrics(&mut text).await?;
         self.reference_metrics(&mut text).await?;
@@ -49,6 +55,22 @@ impl Node {
             async move { node.metrics().await }
         });
         self.shared.agent.spawn(serve);
+    }
+
+    fn call_metrics(&self, text: &mut Text) {
+        let (streams, gateway) = (&self.shared.streams, self.shared.gateway.is_some());
+        self.shared.monitoring.write(text);
+        text.counter(
+            "calls_dropped_total",
+            "Calls that were not recorded.",
+            streams.calls.dropped(),
+        );
+        let requests = streams.counts.gateway_requests.load(Ordering::Relaxed);
+        let unconnected = streams.counts.gateway_unconnected.load(Ordering::Relaxed);
+        text.gauge("gateway_up", "1 if the gateway is listening.", u8::from(gateway));
+        text.counter("gateway_requests_total", "HTTP requests to the gateway.", requests);
+        let about = "Times that the gateway could not connect to an agent's service.";
+        text.counter("gateway_connects_failed_total", about, unconnected);
     }
 
     fn content_metrics(&self, text: &mut Text) {
@@ -116,7 +138,6 @@ impl Node {
         let store = &self.shared.store_counts;
         text.counter("store_batches_total", "Durable transactions.", store.batches());
         text.counter("store_writes_total", "Writes to the store.", store.writes());
-        text.gauge("health_items", "Active health items.", self.health().len());
     }
 
     /// Writes the DHT metrics, which are zero when the DHT is disabled.

@@ -2,6 +2,7 @@
 
 mod absent;
 mod agent;
+mod alert_metrics;
 #[cfg(feature = "attestation")]
 mod attestation;
 mod audit;

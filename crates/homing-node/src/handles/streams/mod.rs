@@ -177,6 +177,8 @@ pub(crate) struct StreamCounts {
     pub(crate) accepted: AtomicU64,
     pub(crate) refused: AtomicU64,
     pub(crate) severed: AtomicU64,
+    pub(crate) gateway_requests: AtomicU64,
+    pub(crate) gateway_unconnected: AtomicU64,
 }
 
 #[derive(Debug, Default)]

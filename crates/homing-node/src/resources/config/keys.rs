@@ -129,6 +129,8 @@ keys! {
     "content.serve" Bool "true" "serve stored content to peers that have access to it";
     "content.max_bytes" Number "10737418240" "storage limit for published and fetched content, in bytes";
     "metrics.listen" Text "" "TCP address that serves /metrics for Prometheus, such as 127.0.0.1:7401; unset: off";
+    "otlp.endpoint" Text "" "OTLP/HTTP receiver for the spans of calls, such as http://127.0.0.1:4318; unset: off";
+    "otlp.headers" Text "" "secret headers for otlp.endpoint, as NAME=VALUE with commas between them";
     "registry.enabled" Bool "false" "serve an HTTP registry of agents";
     "registry.listen" Text "127.0.0.1:7400" "TCP address of the registry";
     "registry.database" Text "" "postgres://USER@HOST/DATABASE; unset: SQLite in the home";

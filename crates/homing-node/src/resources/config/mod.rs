@@ -24,6 +24,7 @@ mod ignored;
 pub mod keys;
 mod layers;
 mod model;
+pub(crate) mod otlp;
 pub mod outbound;
 mod reader;
 pub(crate) mod registry;

@@ -23,6 +23,7 @@ impl Layers {
         self.check_features()?;
         self.history()?;
         self.metrics_listen()?;
+        self.otlp()?;
         self.console_listen()?;
         self.declared_services()?;
         self.drain_grace()?;

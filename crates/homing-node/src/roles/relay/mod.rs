@@ -25,6 +25,7 @@ mod socket;
 #[cfg(test)]
 mod tests;
 mod throttle;
+pub(crate) mod validity;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,0 +1,68 @@
+//! Turns the call log into what monitoring systems take.
+//!
+//! ```text
+//! CallLog ─┬─► counts ───────────────► /metrics
+//!          └─► exporter ──► spans ───► POST otlp.endpoint/v1/traces
+//! ```
+//! See `docs/guides/monitoring.md`. Not here: the other metrics (`front_ends/operations/`), and
+//! trace contexts (`handles/streams/trace.rs`).
+
+mod counts;
+mod exporter;
+mod spans;
+
+use std::sync::Arc;
+
+use homing_base::Name;
+use homing_http::metrics::Text;
+
+use crate::handles::dialer::Dialer;
+use crate::resources::config::otlp::OtlpConfig;
+use counts::CallCounts;
+use exporter::Exporter;
+
+/// The observers of the call log.
+pub(crate) struct Monitoring {
+    counts: Arc<CallCounts>,
+    exporter: Option<Arc<Exporter>>,
+}
+
+impl Monitoring {
+    /// Starts counting calls, and exporting their spans if there is a receiver.
+    pub(crate) fn start(
+        dialer: &Dialer,
+        otlp: Option<OtlpConfig>,
+        name: Option<&Name>,
+    ) -> Arc<Self> {
+        // The streams own the log, and the log owns its observers.
+        let (log, streams) = (&dialer.streams.calls, Arc::downgrade(&dialer.streams));
+        let offered =
+            move || streams.upgrade().map(|streams| streams.services()).unwrap_or_default();
+        let counts = Arc::new(CallCounts::new(offered));
+        log.observe(counts.clone());
+        let exporter = otlp.map(|config| {
+            let resource = spans::resource(dialer.agent.node_id, name);
+            Exporter::start(config, resource, dialer.health.clone())
+        });
+        if let Some(exporter) = &exporter {
+            log.observe(exporter.clone());
+            log.set_exports_spans(true);
+        }
+        Arc::new(Self { counts, exporter })
+    }
+
+    /// Writes the metrics of calls and spans.
+    pub(crate) fn write(&self, text: &mut Text) {
+        self.counts.write(text);
+        let (exported, dropped) = self.exporter.as_ref().map_or((0, 0), |e| e.totals());
+        text.counter("spans_exported_total", "Spans that the OTLP receiver accepted.", exported);
+        text.counter("spans_dropped_total", "Spans that were lost or rejected.", dropped);
+    }
+
+    /// Sends the remaining spans, but gives up soon.
+    pub(crate) async fn finish(&self) {
+        if let Some(exporter) = &self.exporter {
+            exporter.finish().await;
+        }
+    }
+}
