@@ -301,14 +301,14 @@ impl Resources {
     async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
         let (settings, relay_fleets) = (self.layers.settings(), self.layers.relay_fleets()?);
         let (console, metrics) = (self.layers.console_listen()?, self.layers.metrics_listen()?);
-        let (grace, otlp) = (self.layers.drain_grace()?, self.layers.otlp()?);
+        let grace = self.layers.drain_grace()?;
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
         let has_relay = !self.relays().is_empty() || !self.fleets.token_relays.is_empty();
         self.health.set("no_relay", !has_relay, String::new);
         let (core, services) = (self.agent(&transport), self.services());
-        let history = self.layers.history()?;
+        let (history, otlp) = (self.layers.history()?, self.layers.otlp()?);
         let is_alone = !has_relay && self.config.peers.is_empty() && history.keepers.is_empty();
         let link = self.is_key_new.then_some(Link::First).or(is_alone.then_some(Link::Unanswered));
         let audit =
@@ -580,10 +580,10 @@ async fn supervise(
     if let Some(serving) = serving {
         serving.finish().await;
     }
-    monitoring.finish().await;
     if let Some(database) = registry {
         let _ = tokio::task::spawn_blocking(move || store::checkpoint(&database)).await;
     }
+    monitoring.finish().await;
     drop(lock);
     down.send_replace(true);
 }

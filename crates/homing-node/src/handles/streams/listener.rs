@@ -201,4 +201,10 @@ impl Streams {
     pub(crate) fn services(&self) -> Vec<Service> {
         self.tables().listeners.keys().cloned().collect()
     }
+
+    /// Works like [`Self::services`], but gives up soon, for code that may run while a stream ends.
+    pub(crate) fn try_services(&self) -> Option<Vec<Service>> {
+        let tables = self.tables.try_lock_for(std::time::Duration::from_millis(50))?;
+        Some(tables.listeners.keys().cloned().collect())
+    }
 }

@@ -36,8 +36,9 @@ impl Monitoring {
     ) -> Arc<Self> {
         // The streams own the log, and the log owns its observers.
         let (log, streams) = (&dialer.streams.calls, Arc::downgrade(&dialer.streams));
-        let offered =
-            move || streams.upgrade().map(|streams| streams.services()).unwrap_or_default();
+        let offered = move || {
+            streams.upgrade().and_then(|streams| streams.try_services()).unwrap_or_default()
+        };
         let counts = Arc::new(CallCounts::new(offered));
         log.observe(counts.clone());
         let exporter = otlp.map(|config| {
