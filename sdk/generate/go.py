@@ -10,6 +10,8 @@ INITIALISMS = {
     "rtt", "sha256", "tcp", "ttl", "udp", "url",
 }  # fmt: skip
 SCALARS = {"string": "string", "time": "time.Time", "number": "float64", "boolean": "bool"}
+# Programs save these for `homing verify`, which needs their tags.
+SAVED = {"CallProof"}
 
 
 def render(api: Api) -> dict[str, str]:
@@ -63,7 +65,7 @@ def _catalogue(api: Api) -> str:
 
 def _model(model: Model) -> str:
     name, fields = _type_name(model.name), list(model.fields)
-    if model.tag and model.in_requests:
+    if model.tag and (model.in_requests or model.name in SAVED):
         fields.insert(0, Field("schema", f"Always {model.tag}.", Type("string"), required=True))
     lines = "".join(_field(field, model) for field in fields)
     return f"{_type_comment(name, model.doc)}type {name} struct {{\n{lines}}}\n"

@@ -123,6 +123,13 @@ func (c *Client) CheckFleetUpdate(ctx context.Context, update string) (FleetLoss
 	return post[FleetLosses](ctx, c, "/v1/fleets/check", CheckUpdate{Update: update})
 }
 
+// PreviewFleetChange says what a policy, a removal or a revocation would do, without signing it.
+func (c *Client) PreviewFleetChange(
+	ctx context.Context, request PreviewFleetChange,
+) (FleetPreview, error) {
+	return post[FleetPreview](ctx, c, "/v1/fleets/preview", request)
+}
+
 // ForceFleetUpdate is [Client.ApplyFleetUpdate], but accepts what the update undoes.
 func (c *Client) ForceFleetUpdate(ctx context.Context, update string) (FleetChange, error) {
 	return post[FleetChange](ctx, c, "/v1/fleets/apply", ApplyUpdate{Update: update, Force: true})
@@ -138,7 +145,8 @@ func (c *Client) SetFleetPolicy(ctx context.Context, request SetPolicy) (FleetCh
 	return post[FleetChange](ctx, c, "/v1/fleets/policy", request)
 }
 
-// TestFleetPolicy explains whether one member may use a service of another.
+// TestFleetPolicy explains whether one member may use a service of another. With Tool, Method or
+// Path, it tests that request in place of the whole service.
 func (c *Client) TestFleetPolicy(ctx context.Context, request TestPolicy) (PolicyVerdict, error) {
 	return post[PolicyVerdict](ctx, c, "/v1/fleets/policy/test", request)
 }

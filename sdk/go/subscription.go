@@ -69,6 +69,8 @@ type feed[T any] struct {
 	accept func(T) bool
 	// gap, if set, creates an item that announces a reconnection.
 	gap func() T
+	// missed, if set, is called for events with other names, and returns items to deliver.
+	missed func(ctx context.Context, event string) ([]T, error)
 }
 
 // subscribe returns once the daemon has registered the subscription.
@@ -120,6 +122,11 @@ func (s *Subscription[T]) drain(f feed[T], body io.ReadCloser) error {
 	events := sse.NewReader(body)
 	for event, err := events.Next(); err == nil; event, err = events.Next() {
 		if f.event != "" && event.Name != f.event {
+			if err := s.catchUp(f, event.Name); hasCode(err, ErrDaemonNotRunning) {
+				return nil
+			} else if err != nil {
+				return err
+			}
 			continue
 		}
 		var item T
@@ -131,6 +138,17 @@ func (s *Subscription[T]) drain(f feed[T], body io.ReadCloser) error {
 		}
 	}
 	return nil
+}
+
+func (s *Subscription[T]) catchUp(f feed[T], event string) error {
+	if f.missed == nil {
+		return nil
+	}
+	items, err := f.missed(s.lifetime, event)
+	for _, item := range items {
+		s.deliver(item)
+	}
+	return err
 }
 
 func (s *Subscription[T]) deliver(item T) {

@@ -2,11 +2,16 @@ package homing
 
 import (
 	"context"
+	"net/http"
 	"net/url"
 )
 
 // Handshake requests mutual trust with a peer. [Client.WaitFor] waits for the approval.
+// Limits restrict the peer's calls, as in [Client.Approve].
 func (c *Client) Handshake(ctx context.Context, request HandshakeRequest) (TrustChange, error) {
+	if err := c.checkLimits(ctx, request.Limits); err != nil {
+		return TrustChange{}, err
+	}
 	return post[TrustChange](ctx, c, "/v1/handshake", request)
 }
 
@@ -17,7 +22,18 @@ func (c *Client) Pending(ctx context.Context) (Pending, error) {
 
 // Approve approves a request, or changes what a trusted peer may use. A fellow member's grant
 // only narrows the fleet's policy, unless BeyondPolicy is set.
+//
+// With Limits, the peer may use only those services and Services. A service keeps its limits until
+// new ones replace them, and an empty slice that is not nil removes them all.
 func (c *Client) Approve(ctx context.Context, request ApproveRequest) (TrustChange, error) {
+	if err := c.checkLimits(ctx, request.Limits); err != nil {
+		return TrustChange{}, err
+	}
+	if request.Require != "" {
+		if err := c.checkSupport(ctx, "requirements", "/v1/attestation"); err != nil {
+			return TrustChange{}, err
+		}
+	}
 	return post[TrustChange](ctx, c, "/v1/approve", request)
 }
 
@@ -45,4 +61,32 @@ func (c *Client) TrustList(ctx context.Context) (TrustList, error) {
 // TrustShow returns the trust state of one peer.
 func (c *Client) TrustShow(ctx context.Context, peer string) (TrustShow, error) {
 	return get[TrustShow](ctx, c, "/v1/trust/"+url.PathEscape(peer))
+}
+
+// checkLimits fails if a grant with these limits would allow more than it seems to.
+func (c *Client) checkLimits(ctx context.Context, limits []ServiceLimits) error {
+	if len(limits) == 0 {
+		return nil
+	}
+	for _, entry := range limits {
+		for _, list := range [][]string{entry.Tools, entry.Methods, entry.Paths} {
+			if list != nil && len(list) == 0 {
+				return newError(ErrUsage, "a list in the limits of "+entry.Service+" is empty",
+					"it would allow everything", "leave out the service to deny it, or pass nil to allow all")
+			}
+		}
+	}
+	// Limits came with the call log.
+	return c.checkSupport(ctx, "limits", "/v1/calls?limit=1")
+}
+
+// checkSupport fails if the daemon lacks the operation at path, and so might ignore a feature.
+func (c *Client) checkSupport(ctx context.Context, feature, path string) error {
+	err := c.Do(ctx, http.MethodGet, path, nil, nil)
+	if hasCode(err, ErrUsage) {
+		return newError(ErrVersionIncompatible,
+			"the daemon is too old to enforce "+feature+", so nothing was granted", "",
+			"upgrade homing, then run: homing restart")
+	}
+	return err
 }

@@ -128,6 +128,10 @@ def argument(name: str, value: Any) -> tuple[str, Any]:
         return name.removesuffix("_ms"), value / 1000
     if name == "target":
         return name, models.Target.from_json(value)
+    if name == "limits":
+        return name, {
+            each["service"]: {k: each[k] for k in each.keys() - {"service"}} for each in value
+        }
     return name.removesuffix("_s") + "_" * keyword.iskeyword(name), value
 
 

@@ -26,7 +26,7 @@ SNIPPETS = re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text(
 @pytest.mark.parametrize(
     "snippet",
     [
-        pytest.param(each, marks=pytest.mark.own_mesh if "fleet" in each else ())
+        pytest.param(each, marks=pytest.mark.own_mesh if re.search("fleet|approve", each) else ())
         for each in SNIPPETS
     ],
     ids=range(len(SNIPPETS)),

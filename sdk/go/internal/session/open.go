@@ -44,6 +44,10 @@ func (s *Session) redial(ctx context.Context) (*link, error) {
 		if reason, ok := err.(Reason); err == nil || (ok && reason != Unreachable) {
 			return l, err
 		}
+		// A host can accept a stream and then refuse it, as when its rules forbid raw bytes.
+		if stream.ResumeWithin(err) == 0 {
+			return nil, err
+		}
 	}
 	return nil, Unreachable
 }

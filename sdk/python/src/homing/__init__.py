@@ -11,6 +11,7 @@ from . import errors, models, sync, testing
 from ._binary import find_binary
 from ._client import Client, connect
 from ._feed import Subscription
+from ._limits import Limits
 from ._operations.base import Peer
 from ._operations.messages import Message
 from ._server import Server
@@ -20,6 +21,7 @@ from .errors import *  # noqa: F403
 __version__ = "0.2.0"
 __all__ = [
     "Client",
+    "Limits",
     "Message",
     "Peer",
     "Server",

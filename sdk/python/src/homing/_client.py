@@ -13,6 +13,7 @@ from ._launch import Launch
 from ._operations.agent import AgentOperations
 from ._operations.attestation import AttestationOperations
 from ._operations.base import FilePath, absolute, strings
+from ._operations.calls import CallOperations
 from ._operations.console import ConsoleOperations
 from ._operations.content import ContentOperations
 from ._operations.discovery import DiscoveryOperations
@@ -51,6 +52,7 @@ class Client(
     Identity,
     AgentOperations,
     AttestationOperations,
+    CallOperations,
     ConsoleOperations,
     ContentOperations,
     DiscoveryOperations,

@@ -163,6 +163,21 @@ class FleetOperations(Operations):
         """Lists the removals, policy and members that an update would undo."""
         return await self._call(models.FleetLosses, post("/v1/fleets/check", update=update))
 
+    async def preview_fleet_change(
+        self,
+        *,
+        policy: str | None = None,
+        remove: Peer | None = None,
+        revoke: str | None = None,
+        fleet: str | None = None,
+    ) -> models.FleetPreview:
+        """Says what one change would do: a TOML policy, a removal or an invitation's revocation."""
+        member = remove and identify(remove)
+        request = post(
+            "/v1/fleets/preview", policy=policy, remove=member, revoke=revoke, fleet=fleet
+        )
+        return await self._call(models.FleetPreview, request)
+
     async def fleet_policy(self, fleet: str | None = None) -> models.FleetPolicy:
         """Returns a fleet's access policy."""
         return await self._call(models.FleetPolicy, get("/v1/fleets/policy", fleet=fleet))
@@ -182,8 +197,14 @@ class FleetOperations(Operations):
         *,
         fleet: str | None = None,
         policy: str | None = None,
+        tool: str | None = None,
+        method: str | None = None,
+        path: str | None = None,
     ) -> models.PolicyVerdict:
-        """Explains whether a member or `tag:TAG` may use a service, optionally under a draft."""
+        """Explains whether a member or `tag:TAG` may use a service, optionally under a draft.
+
+        With `tool`, `method` or `path`, it tests that request in place of the whole service.
+        """
         request = post(
             "/v1/fleets/policy/test",
             from_=identify(from_),
@@ -191,5 +212,8 @@ class FleetOperations(Operations):
             service=str(service),
             fleet=fleet,
             policy=policy,
+            tool=tool,
+            method=method,
+            path=path,
         )
         return await self._call(models.PolicyVerdict, request)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Any
 
 from .. import errors, models
 from .._api import get, post
+from .._limits import GrantLimits, encode_limits
 from .base import (
     Operations,
     Peer,
@@ -25,16 +27,18 @@ class TrustOperations(Operations):
         services: Iterable[str | int] | None = None,
         lifetime: float | None = None,
         beyond_policy: bool = False,
+        limits: GrantLimits | None = None,
     ) -> models.TrustChange:
         """Requests mutual trust, by default for all services and until it is revoked.
 
         A fellow member gets no more than the fleet's policy allows, unless `beyond_policy` is set.
+        `limits` restrict the peer's calls, as in `approve`.
         """
         request = post(
             "/v1/handshake",
             peer=identify(peer),
             reason=reason,
-            services=strings(services),
+            **await self._scope(services, limits),
             lifetime_s=seconds(lifetime),
             beyond_policy=beyond_policy or None,
         )
@@ -52,11 +56,16 @@ class TrustOperations(Operations):
         lifetime: float | None = None,
         require: str | None = None,
         beyond_policy: bool = False,
+        limits: GrantLimits | None = None,
     ) -> models.TrustChange:
         """Approves a request, or changes what a trusted peer may use.
 
         `require` is the evidence that the peer must present, such as `tdx,mrtd=HEX`, or `none`.
         A fellow member gets no more than the fleet's policy allows, unless `beyond_policy` is set.
+
+        With `limits`, such as `{"mcp": {"tools": ["search"], "rate": "10/s"}}`, the peer may use
+        only those services and `services`. A service keeps its limits until new ones replace them,
+        and `{}` removes them all.
         """
         if require:
             # A daemon without attestation would ignore the condition, so make it fail first.
@@ -64,7 +73,7 @@ class TrustOperations(Operations):
         request = post(
             "/v1/approve",
             peer=identify(peer),
-            services=strings(services),
+            **await self._scope(services, limits),
             lifetime_s=seconds(lifetime),
             require=require,
             beyond_policy=beyond_policy or None,
@@ -104,3 +113,19 @@ class TrustOperations(Operations):
             return state == "mutual" or None
 
         await poll(check, timeout, f"trust with {identify(peer)}")
+
+    async def _scope(
+        self, services: Iterable[str | int] | None, limits: GrantLimits | None
+    ) -> dict[str, Any]:
+        """Returns the fields that say what a peer may use, unless the daemon would ignore some."""
+        entries = None if limits is None else encode_limits(limits)
+        if entries:
+            try:
+                # Limits came with the call log.
+                await self._json(get("/v1/calls", limit=1), repeatable=True)
+            except errors.Usage as error:
+                raise errors.VersionIncompatible(
+                    "the daemon is too old to enforce limits, so nothing was granted",
+                    hint="upgrade homing, then run: homing restart",
+                ) from error
+        return {"services": strings(services), "limits": entries}

@@ -103,6 +103,7 @@ class Client(_client.Identity):
     inbox = wrapping(Async.inbox, wrap_messages)
     subscribe = wrapping(Async.subscribe, wrap_messages)
     events = wrapping(Async.events, wrap_events)
+    follow_calls = wrapping(Async.follow_calls, wrap_events)
 
     close = blocking(Async.close)
 
@@ -123,6 +124,11 @@ class Client(_client.Identity):
     metrics = blocking(Async.metrics)
     openapi = blocking(Async.openapi)
     request = blocking(Async.request)
+
+    calls = blocking(Async.calls)
+    call_proof = blocking(Async.call_proof)
+    call_map = blocking(Async.call_map)
+    explain = blocking(Async.explain)
 
     ping = blocking(Async.ping)
     resolve = blocking(Async.resolve)
@@ -198,6 +204,7 @@ class Client(_client.Identity):
     export_fleets = blocking(Async.export_fleets)
     apply_fleet_update = blocking(Async.apply_fleet_update)
     check_fleet_update = blocking(Async.check_fleet_update)
+    preview_fleet_change = blocking(Async.preview_fleet_change)
     fleet_policy = blocking(Async.fleet_policy)
     set_fleet_policy = blocking(Async.set_fleet_policy)
     test_fleet_policy = blocking(Async.test_fleet_policy)

@@ -194,7 +194,5 @@ def wrap_messages(
     return Subscription(portal, inner, convert)
 
 
-def wrap_events(
-    portal: Portal, inner: _feed.Subscription[models.Event]
-) -> Subscription[models.Event]:
+def wrap_events(portal: Portal, inner: _feed.Subscription[T]) -> Subscription[T]:
     return Subscription(portal, inner, lambda event: event)

@@ -1,0 +1,95 @@
+package homing_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"agent.internal/homing"
+	"agent.internal/homing/homingtest"
+)
+
+func TestFollowedCallsSurviveARestartAndAreProven(t *testing.T) {
+	planner, worker := pair(t)
+	ctx, me := within(t), worker.Client
+	calls := must(me.FollowCalls(ctx, homing.CallQuery{Service: "message"}))(t)
+	defer calls.Close()
+	// send returns once the worker has recorded the message.
+	var sent []uint64
+	send := func() {
+		must(planner.Client.Send(ctx, "worker", "hello"))(t)
+		homingtest.Eventually(t, func(ctx context.Context) error {
+			list, err := me.Calls(ctx, homing.CallQuery{Service: "message"})
+			if err != nil || len(list.Calls) <= len(sent) {
+				return fmt.Errorf("the message has no record: %v", err)
+			}
+			sent = append(sent, list.Calls[len(sent)].ID)
+			return nil
+		})
+	}
+
+	// The unread first call keeps the subscription from reconnecting before the second.
+	send()
+	worker.Start()
+	send()
+	got := []uint64{must(calls.Next(ctx))(t).ID, must(calls.Next(ctx))(t).ID}
+	send()
+	equal(t, append(got, must(calls.Next(ctx))(t).ID), sent)
+
+	file := filepath.Join(t.TempDir(), "call.json")
+	check(t, os.WriteFile(file, must(json.Marshal(must(me.CallProof(ctx, sent[0]))(t)))(t), 0o600))
+	verified := output(t, planner.Command("verify", "--json", file))
+	equal(t, strings.Contains(verified, planner.Client.Self().NodeID), true)
+}
+
+func TestConnectionsReportFiltersAndRates(t *testing.T) {
+	planner, worker := pair(t)
+	must(worker.Client.Approve(within(t), homing.ApproveRequest{
+		Peer: "planner",
+		Limits: []homing.ServiceLimits{
+			{Service: "filtered", Tools: []string{"search"}}, {Service: "slow", Rate: "1/h"},
+		},
+	}))(t)
+	refusals := map[string]error{"filtered": homing.ErrScopeDenied, "slow": homing.ErrRateLimited}
+	for service, want := range refusals {
+		go serveEcho(listen(t, worker, service))
+		homingtest.Eventually(t, func(ctx context.Context) error {
+			conn, err := planner.Client.Dial(ctx, "worker", service)
+			if err == nil {
+				adopt(t, conn).CloseWrite()
+				_, err = io.ReadAll(conn)
+			}
+			if !errors.Is(err, want) {
+				return fmt.Errorf("got the error %v, want %v", err, want)
+			}
+			return nil
+		})
+	}
+}
+
+func TestAnOlderDaemonIsNotAskedToGrantWhatItWouldIgnore(t *testing.T) {
+	t.Parallel()
+	ctx, me := within(t), homingtest.New(t, "worker").Agent("worker").Client
+	homing.WrapAPI(me, func(next http.RoundTripper) http.RoundTripper {
+		return roundTripper(func(request *http.Request) (*http.Response, error) {
+			equal(t, request.Method, http.MethodGet)
+			request.URL.Path = "/v1/unknown"
+			return next.RoundTrip(request)
+		})
+	})
+	limits := []homing.ServiceLimits{{Service: "mcp", Tools: []string{"search"}}}
+	for _, err := range []error{
+		errorOf(me.Handshake(ctx, homing.HandshakeRequest{Peer: "planner", Limits: limits})),
+		errorOf(me.Approve(ctx, homing.ApproveRequest{Peer: "planner", Limits: limits})),
+		errorOf(me.Approve(ctx, homing.ApproveRequest{Peer: "planner", Require: "tdx"})),
+	} {
+		wantError(t, err, homing.ErrVersionIncompatible)
+	}
+}
