@@ -46,6 +46,7 @@ mod start;
 mod stream_failures;
 mod tampering;
 mod terminal;
+mod tool_rules;
 mod transfers;
 mod trust;
 mod versions;

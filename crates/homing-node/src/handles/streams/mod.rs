@@ -56,6 +56,7 @@ pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
 use outcomes::{Outcome, Outcomes};
 pub(crate) use rates::Denial;
+pub(crate) use rpc_calls::{Origin, Pending};
 
 use crate::handles::agent::AgentHandle;
 use crate::handles::problem;

@@ -106,6 +106,11 @@ impl Seen {
         })
     }
 
+    /// Returns how a response reports a failure, as the call log names it.
+    pub fn error(&self) -> Option<&'static str> {
+        self.error_code.map(|_| "rpc_error").or(self.is_error.then_some("tool_error"))
+    }
+
     /// Returns the ID of the request that this message answers.
     pub fn response_id(&self) -> Option<&str> {
         self.id.as_deref().filter(|_| self.method.is_none())

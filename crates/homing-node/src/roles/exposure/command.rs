@@ -20,9 +20,9 @@ use tokio::time::timeout;
 use super::bridge::{self, Bridge};
 use super::context::StreamContext;
 use super::detect::{DetectedProtocol, PREFACE};
-use super::http;
 use super::limits::{FIRST_LINE_BYTES_MAX, IDLE_MAX, SILENCE};
 use super::replay::ReplayStream;
+use super::{http, tools};
 use crate::handles::streams::{LocalKind, Stream};
 use crate::primitives::reset::ResetCause;
 
@@ -43,6 +43,8 @@ pub(super) async fn serve(bridge: &Bridge, stream: Stream, context: Arc<StreamCo
     // MCP clients speak first, and the idle connections of an HTTP pool must not start processes.
     let silence = match (bridge.has_answered(), bridge.is_expected()) {
         (true, _) => IDLE_MAX,
+        // A caller with a filter may use only MCP.
+        _ if !context.calls.permit().is_open() => IDLE_MAX,
         (false, true) => REQUEST_DELAY_MAX,
         (false, false) => SILENCE,
     };
@@ -68,6 +70,15 @@ async fn serve_process(
     undecided: bool,
     context: Arc<StreamContext>,
 ) {
+    let is_mcp =
+        bridge.is_expected() || bridge.has_answered() || tools::looks_like_mcp(&opening.seen);
+    let permit = context.calls.permit();
+    // MCP is judged message by message, and anything else as a whole.
+    let is_by_message = permit.names_tools() || (is_mcp && permit.is_open());
+    if !is_by_message {
+        let Some(stream) = opening.stream.admit_bytes() else { return };
+        opening.stream = stream;
+    }
     let slot = match bridge::reserve_slot(context.peer).await {
         Ok(slot) => slot,
         Err(limit) => return opening.stream.refuse(ResetCause::Busy, limit.to_string()),
@@ -76,7 +87,7 @@ async fn serve_process(
         Ok(process) => process,
         Err(error) => return opening.stream.refuse(ResetCause::StartFailed, error.to_string()),
     };
-    let (stdout, mut stdin) = tokio::io::split(&mut process.program);
+    let (stdout, stdin) = tokio::io::split(&mut process.program);
     let mut stdout = BufReader::new(stdout);
     if undecided {
         let first = tokio::select! {
@@ -96,6 +107,7 @@ async fn serve_process(
             }
         }
     }
+    let (stdout, mut stdin) = tools::attach(stdout, stdin, context.calls.clone(), is_mcp);
     // A new pipe has room for these bytes, and a process may exit without reading them.
     stdin.write_all(&opening.seen).await.ok();
     let carried = opening.stream.carry_as(LocalKind::Process, stdout, stdin).await;

@@ -63,6 +63,12 @@ impl Refusal {
     }
 }
 
+impl From<Denial> for Refusal {
+    fn from(denial: Denial) -> Self {
+        Self { denial, why: FORBIDDEN }
+    }
+}
+
 /// Judges a request to a service whose `/` is `base` on its target. Returns the rule that allows it,
 /// or `None` if that depends on the tools that it calls.
 pub(super) fn admit<B>(
@@ -77,7 +83,7 @@ pub(super) fn admit<B>(
     }
     let path = plain.as_deref().unwrap_or(request.uri().path());
     let admitted = calls.admit(&Ask { http: Some((request.method().as_str(), path)), mcp: None });
-    admitted.map(Some).map_err(|denial| Refusal { denial, why: FORBIDDEN })
+    admitted.map(Some).map_err(Refusal::from)
 }
 
 /// Returns the refusal that is due if the request's body turns out to override its method.

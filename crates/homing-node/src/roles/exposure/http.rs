@@ -156,7 +156,9 @@ async fn answer(
     let form = guard::form_refusal(&request, &record.permit);
     let request = request.map(|body| RequestBody::new(body, record.received.clone()));
     let forward = |request| forward(request, context, form);
-    tools::answer(request, context, &mut record.call, forward).await
+    let (peer, calls, state) = (context.peer, &context.calls, &context.host.tools);
+    let scope = tools::Scope { peer, calls, state, is_admitted: !record.permit.names_tools() };
+    tools::answer(request, &scope, &mut record.call, forward).await
 }
 
 /// Passes a request to what is behind the service. `form` is the answer to a form that overrides

@@ -79,6 +79,7 @@ impl RunningService {
             streams: streams.clone(),
             entry: entry.clone(),
             content,
+            tools: Default::default(),
             open: open.clone(),
             phase: stopped.clone(),
         };

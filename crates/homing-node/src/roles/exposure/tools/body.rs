@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Sees each piece of a body as it passes.
 type Watcher = Box<dyn FnMut(&[u8]) + Send + Sync>;
 
 /// The body of a peer's request.
-pub(in crate::roles::exposure) struct RequestBody {
+pub(crate) struct RequestBody {
     source: Source,
     received: Arc<AtomicU64>,
     watcher: Option<Watcher>,
@@ -20,22 +21,28 @@ pub(in crate::roles::exposure) struct RequestBody {
 enum Source {
     Streamed(Incoming),
     /// It has been read and judged. Empty once it has been passed on.
-    Held(Bytes),
+    Held {
+        bytes: Bytes,
+        _memory: OwnedSemaphorePermit,
+    },
 }
 
 impl RequestBody {
     /// Wraps a body, and adds to `received` the bytes that are read from the peer.
-    pub(in crate::roles::exposure) fn new(body: Incoming, received: Arc<AtomicU64>) -> Self {
+    pub(crate) fn new(body: Incoming, received: Arc<AtomicU64>) -> Self {
         Self { source: Source::Streamed(body), received, watcher: None }
     }
 
-    pub(super) fn watch(&mut self, watcher: impl FnMut(&[u8]) + Send + Sync + 'static) {
-        self.watcher = Some(Box::new(watcher));
+    pub(super) fn watch(&mut self, mut watcher: impl FnMut(&[u8]) + Send + Sync + 'static) {
+        match &self.source {
+            Source::Streamed(_) => self.watcher = Some(Box::new(watcher)),
+            Source::Held { bytes, .. } => watcher(bytes),
+        }
     }
 
     /// Replaces what is left of the body, including its trailers.
-    pub(super) fn replace(&mut self, bytes: Bytes) {
-        self.source = Source::Held(bytes);
+    pub(super) fn replace(&mut self, bytes: Bytes, memory: OwnedSemaphorePermit) {
+        self.source = Source::Held { bytes, _memory: memory };
     }
 }
 
@@ -50,8 +57,8 @@ impl Body for RequestBody {
         let this = self.get_mut();
         let frame = match &mut this.source {
             Source::Streamed(body) => ready!(Pin::new(body).poll_frame(cx)),
-            Source::Held(bytes) if bytes.is_empty() => return Poll::Ready(None),
-            Source::Held(bytes) => {
+            Source::Held { bytes, .. } if bytes.is_empty() => return Poll::Ready(None),
+            Source::Held { bytes, .. } => {
                 return Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes)))));
             }
         };
@@ -69,14 +76,14 @@ impl Body for RequestBody {
     fn is_end_stream(&self) -> bool {
         match &self.source {
             Source::Streamed(body) => body.is_end_stream(),
-            Source::Held(bytes) => bytes.is_empty(),
+            Source::Held { bytes, .. } => bytes.is_empty(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
             Source::Streamed(body) => body.size_hint(),
-            Source::Held(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Source::Held { bytes, .. } => SizeHint::with_exact(bytes.len() as u64),
         }
     }
 }

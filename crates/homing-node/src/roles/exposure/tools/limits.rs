@@ -4,8 +4,6 @@ use std::time::Duration;
 
 /// Messages in a batch that is judged. A larger batch is refused.
 pub(super) const BATCH_MAX: usize = 256;
-/// Calls awaiting a response, per request or session. The oldest is recorded as unanswered.
-pub(super) const PENDING_MAX: usize = 1_024;
 /// Request bodies held for judging, per service. Further requests get a 429.
 pub(super) const BODY_BUDGET_BYTES: usize = 128 * 1_024 * 1_024;
 /// How long a body that is held may take to arrive.
@@ -14,7 +12,3 @@ pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const REFUSALS_QUEUED_MAX: usize = 16;
 /// A longer first event does not announce an endpoint.
 pub(super) const ENDPOINT_BYTES_MAX: usize = 4_096;
-/// The read buffer size for the output of a process.
-pub(super) const CHUNK_BYTES_MAX: usize = 64 * 1_024;
-
-const _: () = assert!(BATCH_MAX <= PENDING_MAX);

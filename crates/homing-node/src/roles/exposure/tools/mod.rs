@@ -1,37 +1,120 @@
 //! Records the MCP tool calls and A2A tasks that a service receives, and enforces rules for tools.
+//!
+//! ```text
+//!                      no rule for tools           a rule for tools
+//! client's messages    watched as they pass        held, parsed (`strict`) and judged (`judge`)
+//! server's messages    watched as they pass        held, and lists filtered (`sieve`)
+//! ```
+//! HTTP requests enter at [`answer`], and the raw stream of a command at [`attach`]. The permit is
+//! read again for each message, so a change applies to running sessions.
+//! See docs/reference/tool-rules.md. Not here: rules for methods and paths ([`super::guard`]).
 
 mod body;
+mod feeds;
+mod judge;
+mod limits;
+mod request;
+mod response;
+mod scope;
+mod sieve;
+mod stdio;
+mod strict;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
+use homing_api::Code;
+use homing_api::calls::CallOutcome;
 use http_body_util::Either;
-use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Bytes};
-use hyper::{Request, Response};
+use hyper::{Method, Request, Response};
+use parking_lot::Mutex;
 
 pub(super) use self::body::RequestBody;
-use super::context::StreamContext;
-use crate::handles::streams::RunningCall;
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-/// The body that `forward` returned, or one that is watched, filtered or made here.
-pub(super) type ResponseBody<B> = Either<B, UnsyncBoxBody<Bytes, BoxError>>;
+use self::request::Admission;
+use self::response::BoxError;
+pub(super) use self::response::ResponseBody;
+pub(super) use self::scope::{Scope, ServiceState};
+pub(super) use self::stdio::{attach, looks_like_mcp};
+use crate::handles::streams::{Origin, RunningCall};
+use crate::primitives::mcp::observe::{Framing, Observer, Seen};
 
 /// Answers a request, usually by passing it to `forward`.
 ///
 /// `call` is the request's `Http` record, with its method, path and trace. It is `None` afterwards
-/// if it was completed here: as a refusal, or as the first `Tool` or `Task` record. If the permit
-/// names tools, the request is admitted here. Otherwise the caller has admitted it.
+/// if it has become the first `Tool` or `Task` record.
 pub(super) async fn answer<B, F>(
-    request: Request<RequestBody>,
-    _context: &Arc<StreamContext>,
-    _call: &mut Option<RunningCall>,
+    mut request: Request<RequestBody>,
+    scope: &Scope<'_>,
+    call: &mut Option<RunningCall>,
     forward: impl FnOnce(Request<RequestBody>) -> F,
 ) -> Response<ResponseBody<B>>
 where
     F: Future<Output = Response<B>>,
     B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
 {
-    forward(request).await.map(Either::Left)
+    let (headers, state) = (request.headers(), scope.state);
+    let is_post = request.method() == Method::POST;
+    let is_json = is_post && Framing::of(headers) == Some(Framing::Json);
+    let rest = Seen::of_rest(request.method().as_str(), request.uri().path(), headers);
+    let (uri, is_get) = (request.uri().clone(), request.method() == Method::GET);
+    if scope.is_admitted && !is_json && rest.is_none() {
+        return response::pass(forward(request).await, is_get, &uri, scope);
+    }
+
+    let feed = if is_post { state.feeds.find(scope.peer, &uri) } else { None };
+    let pending = feed.as_ref().map(|feed| feed.pending.clone()).unwrap_or_default();
+    let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
+    let traceparent = traceparent.map(str::to_owned);
+    if let Some(call) = call.as_mut() {
+        // This stands if the client leaves before the response.
+        call.fail(Code::StreamBroken);
+    }
+    let mut origin = Origin::new(scope.calls.clone(), call.take(), pending.clone(), traceparent);
+    let mut admission = Admission::default();
+    if !scope.is_admitted {
+        match request::admit(&mut request, &mut origin, feed.is_some(), &state.budget).await {
+            Ok(admitted) => admission = admitted,
+            Err(refusal) => {
+                let response = response::refuse(refusal, &mut origin, feed).await;
+                *call = origin.request.take().map(unbroken);
+                return response.map(Either::Right);
+            }
+        }
+    }
+    let rest = rest.filter(|_| !admission.is_judged);
+    if let Some(rest) = &rest {
+        origin.on_rest(rest);
+    }
+    let origin = Arc::new(Mutex::new(origin));
+    if is_json && !admission.is_judged {
+        watch(request.body_mut(), &origin, rest.is_some());
+    }
+
+    let response = forward(request).await;
+    *call = origin.lock().request.take().map(unbroken);
+    if is_get && rest.is_none() && !admission.is_judged && !admission.needs_mcp {
+        return response::pass(response, is_get, &uri, scope);
+    }
+    let exchange = response::Exchange { admission, pending, feed, uri, is_get, is_post };
+    exchange.complete(response, scope).await
+}
+
+fn unbroken(mut call: RunningCall) -> RunningCall {
+    (call.outcome, call.error) = (CallOutcome::Ok, None);
+    call
+}
+
+/// Records the calls in a body as it passes.
+fn watch(body: &mut RequestBody, origin: &Arc<Mutex<Origin>>, is_rest: bool) {
+    // The client may keep the body for longer than the request runs.
+    let (origin, mut observer) = (Arc::downgrade(origin), Observer::new(Framing::Json));
+    body.watch(move |bytes: &[u8]| {
+        observer.push(bytes, |seen| match origin.upgrade() {
+            Some(origin) if is_rest => origin.lock().pending.on_rest_body(seen),
+            Some(origin) => origin.lock().on_message(seen),
+            None => {}
+        });
+    });
 }

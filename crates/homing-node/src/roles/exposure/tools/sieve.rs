@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 
 use hyper::body::Bytes;
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::strict::Doubt;
-use crate::primitives::mcp::observe::Framing;
+use super::judge::{joined, keep};
+use crate::primitives::mcp::observe::{Framing, Observer, Seen};
 use crate::primitives::mcp::scan::replace_lone_surrogates;
-use crate::primitives::mcp::wire::{Frame, MESSAGE_BYTES_MAX, Message};
+use crate::primitives::mcp::wire::{Frame, MESSAGE_BYTES_MAX, Message, too_large};
 
 /// Says whether a tool may be listed.
-pub(super) type Shows<'a> = &'a dyn Fn(&str) -> bool;
+type Shows<'a> = &'a dyn Fn(&str) -> bool;
 
 type Object<'a> = BTreeMap<String, &'a RawValue>;
 
@@ -25,6 +26,8 @@ pub(super) struct Sieve {
     framing: Framing,
     /// The start of the current unit, unless that has been passed on.
     held: Vec<u8>,
+    /// The messages of a unit that is too large to hold.
+    oversized: Option<(Observer, Vec<Seen>)>,
     is_in_unit: bool,
     is_in_line: bool,
     after_cr: bool,
@@ -32,24 +35,41 @@ pub(super) struct Sieve {
 
 impl Sieve {
     pub(super) fn new(framing: Framing) -> Self {
-        Self { framing, held: Vec::new(), is_in_unit: false, is_in_line: false, after_cr: false }
+        Self {
+            framing,
+            held: Vec::new(),
+            oversized: None,
+            is_in_unit: false,
+            is_in_line: false,
+            after_cr: false,
+        }
     }
 
     /// Returns whether another message may be inserted after what has been passed on.
     pub(super) fn is_between_units(&self) -> bool {
-        !self.is_in_unit || !self.held.is_empty()
+        !self.is_in_unit || !self.is_empty()
+    }
+
+    /// Returns whether nothing is held back.
+    pub(super) fn is_empty(&self) -> bool {
+        self.held.is_empty() && self.oversized.is_none()
+    }
+
+    /// Notes bytes that were passed on while nothing was held.
+    pub(super) fn skip(&mut self, bytes: &[u8]) {
+        // The last bytes decide where in a unit the output is.
+        let mut rest = &bytes[bytes.len().saturating_sub(5)..];
+        while !rest.is_empty() {
+            rest = &rest[self.advance(rest)..];
+        }
     }
 
     /// Returns the bytes to pass on. Without `shows`, these are all of them, at once.
-    ///
-    /// # Errors
-    /// [`Doubt::Size`] if a unit is too large to hold.
-    pub(super) fn push(&mut self, chunk: Bytes, shows: Option<Shows<'_>>) -> Result<Bytes, Doubt> {
-        let Some(shows) = shows else {
+    pub(super) fn push(&mut self, chunk: Bytes, shows: Option<impl Fn(&str) -> bool>) -> Bytes {
+        if shows.is_none() && self.is_empty() {
             self.skip(&chunk);
-            let held = std::mem::take(&mut self.held);
-            return Ok(if held.is_empty() { chunk } else { [&held[..], &chunk[..]].concat().into() });
-        };
+            return chunk;
+        }
         let (mut passed, mut rest) = (Vec::new(), &chunk[..]);
         while !rest.is_empty() {
             let is_held = self.is_between_units();
@@ -59,39 +79,52 @@ impl Sieve {
                 passed.extend_from_slice(piece);
                 continue;
             }
-            if self.held.len() + piece.len() > MESSAGE_BYTES_MAX {
-                return Err(Doubt::Size);
-            }
-            self.held.extend_from_slice(piece);
+            self.hold(piece);
             if !self.is_in_unit {
-                passed.append(&mut self.finish(Some(shows)));
+                passed.append(&mut self.finish(shows.as_ref()));
             }
         }
-        Ok(passed.into())
+        passed.into()
     }
 
     /// Returns the unit that is held, at its end or at the end of the output.
-    pub(super) fn finish(&mut self, shows: Option<Shows<'_>>) -> Vec<u8> {
+    pub(super) fn finish(&mut self, shows: Option<impl Fn(&str) -> bool>) -> Vec<u8> {
         let unit = std::mem::take(&mut self.held);
+        if let Some((_, seen)) = self.oversized.take() {
+            return self.failures(&seen).into_bytes();
+        }
         let changed = shows.and_then(|shows| {
             let text = String::from_utf8_lossy(&unit);
             if !text.contains("\"tools\"") {
                 return None;
             }
             match self.framing {
-                Framing::Json => filter(&text, shows),
-                Framing::Lines => filter(&text, shows).map(|line| line + "\n"),
-                Framing::Events => filter_event(&text, shows),
+                Framing::Json => filter(&text, &shows),
+                Framing::Lines => filter(&text, &shows).map(|line| line + "\n"),
+                Framing::Events => filter_event(&text, &shows),
             }
         });
         changed.map_or(unit, String::into_bytes)
     }
 
-    fn skip(&mut self, bytes: &[u8]) {
-        // The last bytes decide where in a unit the output is.
-        let mut rest = &bytes[bytes.len().saturating_sub(5)..];
-        while !rest.is_empty() {
-            rest = &rest[self.advance(rest)..];
+    fn hold(&mut self, piece: &[u8]) {
+        self.held.extend_from_slice(piece);
+        if self.held.len() > MESSAGE_BYTES_MAX || self.oversized.is_some() {
+            let framing = self.framing;
+            let (observer, all) =
+                self.oversized.get_or_insert_with(|| (Observer::new(framing), Vec::new()));
+            observer.push(&std::mem::take(&mut self.held), |seen| keep(all, seen));
+        }
+    }
+
+    /// Returns the errors that stand in for responses too large to check.
+    fn failures(&self, seen: &[Seen]) -> String {
+        let ids = seen.iter().filter_map(|seen| serde_json::from_str(seen.response_id()?).ok());
+        let lines: Vec<_> = ids.map(|id: Value| Message::failure(&id, &too_large()).line).collect();
+        match self.framing {
+            Framing::Json => joined(&lines, lines.len() > 1),
+            Framing::Lines => lines.into_iter().map(|line| line + "\n").collect(),
+            Framing::Events => events(&lines),
         }
     }
 
@@ -118,6 +151,11 @@ impl Sieve {
     }
 }
 
+/// Returns one event for each message.
+pub(super) fn events(messages: &[String]) -> String {
+    messages.iter().flat_map(|line| ["event: message\ndata: ", line.as_str(), "\n\n"]).collect()
+}
+
 /// Filters the data of an event, and keeps its other fields.
 fn filter_event(event: &str, shows: Shows<'_>) -> Option<String> {
     let lines = event.trim_start_matches('\u{feff}').split(['\r', '\n']);
@@ -142,8 +180,7 @@ fn filter(text: &str, shows: Shows<'_>) -> Option<String> {
         is_changed |= changed.is_some();
         lines.push(changed.unwrap_or(message.line));
     }
-    let all = lines.join(",");
-    is_changed.then(|| if is_batch { format!("[{all}]") } else { all })
+    is_changed.then(|| joined(&lines, is_batch))
 }
 
 fn filter_list(response: &str, shows: Shows<'_>) -> Option<String> {
@@ -153,7 +190,8 @@ fn filter_list(response: &str, shows: Shows<'_>) -> Option<String> {
     }
     let envelope: Object<'_> = serde_json::from_str(response).ok()?;
     let result: Object<'_> = serde_json::from_str(envelope.get("result").copied()?.get()).ok()?;
-    let mut tools: Vec<&RawValue> = serde_json::from_str(result.get("tools").copied()?.get()).ok()?;
+    let mut tools: Vec<&RawValue> =
+        serde_json::from_str(result.get("tools").copied()?.get()).ok()?;
     let all = tools.len();
     tools.retain(|tool| serde_json::from_str::<Tool>(tool.get()).is_ok_and(|t| shows(&t.name)));
     if tools.len() == all {

@@ -37,16 +37,18 @@ pub(super) enum Doubt {
     Call,
     #[error("it has a carriage return within a line")]
     LineBreak,
-    #[error("it is compressed, or not declared as UTF-8")]
+    #[error("it is compressed, or not declared as JSON in UTF-8")]
     Encoding,
     #[error("it is too large")]
     Size,
+    #[error("too many large requests are waiting")]
+    Busy,
+    #[error("the rule changed while it arrived")]
+    Changed,
     #[error("its body did not arrive")]
     Incomplete,
     #[error("the header Mcp-Method or Mcp-Name differs from the body")]
     Header,
-    #[error("it asks for a protocol upgrade")]
-    Upgrade,
 }
 
 /// The messages of one body or line.
@@ -120,7 +122,9 @@ impl<'a> Message<'a> {
             if !id.as_ref().is_some_and(|id| id.is_string() || id.is_number()) {
                 return Err(Doubt::Call);
             }
-        } else if method.as_ref().is_some_and(|m| !m.is_ascii() || m.eq_ignore_ascii_case(CALL_TOOL))
+        } else if method
+            .as_ref()
+            .is_some_and(|m| !m.is_ascii() || m.eq_ignore_ascii_case(CALL_TOOL))
         {
             return Err(Doubt::Name);
         }

@@ -1,0 +1,229 @@
+//! Tests rules for MCP tools on every route, and the records of tool calls and A2A tasks.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+
+use homing_testing::WAIT_LIMIT;
+use serde_json::{Value, json};
+
+use crate::flow::mcp::pair;
+use crate::flow::python::{self, Program, python, script};
+use crate::support::{Home, Running, converse_with, finished};
+
+const VERSIONS: [&str; 4] = ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"];
+
+/// Limits what `caller` may do at `owner`.
+fn approve(owner: &Home, caller: &Home, services: &[&str], rule: &[&str]) {
+    let id = caller.node_id();
+    let mut args = vec!["approve", id.as_str()];
+    args.extend(services.iter().flat_map(|service| ["--service", *service]));
+    owner.json(&[&args[..], rule].concat());
+}
+
+/// Exposes `mcp_fixture.py` as `mcp`. It lists only `state`, and `leave` ends it.
+fn expose_fixture(home: &Home) -> Option<()> {
+    let (python, server) = (python()?, script("mcp_fixture.py"));
+    let command = [python.to_str().unwrap(), "-IS", server.to_str().unwrap()];
+    let done = home.run(&[&["mcp", "expose", "--"], &command[..]].concat());
+    assert_eq!(done.code, 0, "{done:?}");
+    Some(())
+}
+
+fn url(home: &Home, service: &str) -> String {
+    home.json(&["url", "agent-b", service])["url"].as_str().unwrap().to_owned()
+}
+
+fn request(id: u32, method: &str, params: Value) -> Value {
+    json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params })
+}
+
+fn call(id: u32, tool: &str) -> Value {
+    request(id, "tools/call", json!({ "name": tool }))
+}
+
+fn refusal(response: &Value) -> &Value {
+    &response["error"]["data"]["homing"]
+}
+
+/// Waits until the log has `count` records in which `key` is `value`, and returns them.
+fn records(home: &Home, filter: &[&str], key: &str, value: &str, count: usize) -> Vec<Value> {
+    let matching = |list: &Value| -> Vec<Value> {
+        list["calls"].as_array().unwrap().iter().filter(|c| c[key] == value).cloned().collect()
+    };
+    let args = [&["calls", "--limit", "1000"], filter].concat();
+    matching(&home.until_json(&args, |list| matching(list).len() >= count))
+}
+
+/// Sends a request through the gateway, and returns the response's head and body.
+fn send(url: &str, method: &str, headers: &str, body: &str) -> (String, String) {
+    let (host, path) = url["http://".len()..].split_once('/').unwrap();
+    let mut stream = TcpStream::connect(host).unwrap();
+    stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+    let head = format!("{method} /{path} HTTP/1.0\r\nhost: {host}\r\n{headers}");
+    let fields = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+    stream.write_all(format!("{head}{fields}\r\n\r\n{body}").as_bytes()).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (head.to_owned(), body.to_owned())
+}
+
+/// Opens a session at the bridge, and returns the header that names it.
+fn open_session(url: &str, version: &str) -> String {
+    let initialize = request(0, "initialize", json!({ "protocolVersion": version }));
+    let (head, _) = send(url, "POST", "", &initialize.to_string());
+    format!("{}\r\n", head.lines().find(|line| line.starts_with("mcp-session-id")).unwrap())
+}
+
+#[test]
+fn the_official_client_lists_and_calls_only_the_allowed_tool_on_every_route() {
+    let Some(python) = python() else { return python::skip("rules for tools") };
+    let (_relay, a, b, _) = pair();
+    let (log, program) = (b.path("called"), script("mcp_rules.py"));
+    let serve = ["serve", log.to_str().unwrap()];
+    let expose = ["mcp", "expose", "--", python.to_str().unwrap(), program.to_str().unwrap()];
+    assert_eq!(b.run(&[&expose[..], &serve[..]].concat()).code, 0);
+    let _servers = [("events", "mcp"), ("json", "mcp"), ("sse", "sse")].map(|(kind, path)| {
+        let server = Program::with_port("mcp_rules.py", &b.path(kind), &serve, Some(kind));
+        let url = format!("http://127.0.0.1:{}/{path}", server.port);
+        b.json(&["mcp", "expose", "--name", kind, "--url", &url]);
+        server
+    });
+    approve(&b, &a, &["mcp", "events", "json", "sse"], &["--tool", "search"]);
+
+    let homing = a.command(&[]);
+    let connect = |target: &str| {
+        let mut words: Vec<_> = homing.get_args().map(|word| word.to_str().unwrap()).collect();
+        words.insert(0, homing.get_program().to_str().unwrap());
+        words.extend(["mcp", "connect", target]);
+        json!(words)
+    };
+    let mut routes = vec![json!(["legacy", connect("agent-b/sse")])];
+    for mode in ["legacy", "2026-07-28"] {
+        routes.push(json!([mode, connect("agent-b")]));
+        routes.extend(["mcp", "events", "json"].map(|service| json!([mode, url(&a, service)])));
+    }
+    let mut client = Command::new(&python);
+    client.arg(&program).args(["use", &json!(routes).to_string()]).env("no_proxy", "*");
+    for (name, value) in homing.get_envs() {
+        match value {
+            Some(value) => client.env(name, value),
+            None => client.env_remove(name),
+        };
+    }
+    let done = finished(client.output().unwrap());
+    let lines: Vec<Value> = done.stdout.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
+    let expected = json!([["search"], "policy_denied", "search done"]);
+    assert_eq!(lines, vec![expected; routes.len()], "{done:?}");
+    assert_eq!(std::fs::read_to_string(&log).unwrap(), "search\n".repeat(routes.len()));
+
+    let served = records(&b, &[], "tool", "search", routes.len());
+    assert!(served.iter().all(|call| call["outcome"] == "ok" && call["sent_bytes"] != 0));
+    assert!(!json!(served).to_string().contains("secret"));
+    let refused = records(&b, &["--denied"], "tool", "delete", routes.len());
+    assert!(refused[0]["rule"].is_string(), "{refused:?}");
+    // With HTTP+SSE, the refusal reaches the caller on another stream than its request.
+    for call in records(&a, &["--denied"], "tool", "delete", routes.len() - 1) {
+        assert_eq!(call["rule"], refused[0]["rule"]);
+    }
+}
+
+#[test]
+fn over_http_a_batch_is_split_and_a_rule_for_tools_opens_nothing_else() {
+    let (_relay, a, b, _) = pair();
+    let Some(()) = expose_fixture(&b) else { return python::skip("batches under a rule") };
+    approve(&b, &a, &["mcp"], &["--tool", "search"]);
+    let url = url(&a, "mcp");
+    let batch = json!([
+        request(1, "tools/list", json!({})),
+        call(2, "leave"),
+        call(3, "search"),
+        request(4, "resources/list", json!({})),
+    ]);
+    for version in VERSIONS {
+        let (_, body) = send(&url, "POST", &open_session(&url, version), &batch.to_string());
+        let mut responses: Vec<Value> = serde_json::from_str(&body).unwrap();
+        responses.sort_by_key(|response| response["id"].as_u64());
+        assert_eq!(responses[0]["result"]["tools"], json!([]), "{body}");
+        assert!(responses[2]["result"]["content"].is_array(), "{body}");
+        assert!([1, 3].iter().all(|at| refusal(&responses[*at])["code"] == "policy_denied"));
+    }
+
+    let session = open_session(&url, VERSIONS[0]);
+    let (search, root) = (call(1, "search").to_string(), url.trim_end_matches('/'));
+    let twice = search.replace(r#""name":"search""#, r#""name":"search","name":"leave""#);
+    for (method, path, header, body, status) in [
+        ("GET", "/admin", "accept: text/event-stream\r\n", "", "403"),
+        ("DELETE", "/users/1", "", "", "403"),
+        ("POST", "/admin", "", search.as_str(), "403"),
+        ("PUT", "/", "", search.as_str(), "403"),
+        ("POST", "/", "", twice.as_str(), "400"),
+        ("POST", "/", "mcp-name: leave\r\n", search.as_str(), "400"),
+        ("POST", "/", "content-encoding: gzip\r\n", search.as_str(), "415"),
+    ] {
+        let (head, _) = send(&format!("{root}{path}"), method, &format!("{session}{header}"), body);
+        assert!(&head[9..12] == status && head.contains("homing-rule: "), "{path} {body}: {head}");
+    }
+    assert_eq!(&send(&url, "DELETE", &session, "").0[9..12], "200");
+
+    approve(&b, &a, &["mcp"], &["--tool", "state", "--rate", "1/h"]);
+    let session = open_session(&url, VERSIONS[0]);
+    let state = || send(&url, "POST", &session, &call(1, "state").to_string());
+    assert!(state().1.contains("pid"));
+    let (head, body) = state();
+    assert!(head.contains("retry-after: ") && body.contains("retry_after_ms"), "{head} {body}");
+}
+
+#[test]
+fn a_stdio_session_is_recorded_and_follows_changes_of_its_rule() {
+    let (_relay, a, b, _) = pair();
+    let Some(()) = expose_fixture(&b) else { return python::skip("a changing rule") };
+    let mut client = Running(converse_with(&mut a.command(&["connect", "agent-b", "mcp"])));
+    let mut output = BufReader::new(client.0.stdout.take().unwrap()).lines();
+    let mut ask = |line: &dyn std::fmt::Display| -> Value {
+        writeln!(client.0.stdin.as_mut().unwrap(), "{line}").unwrap();
+        serde_json::from_str(&output.next().unwrap().unwrap()).unwrap()
+    };
+    assert_eq!(ask(&call(1, "test_error_handling"))["result"]["isError"], true);
+    let failed = &records(&b, &[], "tool", "test_error_handling", 1)[0];
+    assert!(failed["outcome"] == "failed" && failed["error"] == "tool_error", "{failed}");
+
+    approve(&b, &a, &["mcp"], &["--tool", "search"]);
+    assert_eq!(ask(&request(2, "tools/list", json!({})))["result"]["tools"], json!([]));
+    assert_eq!(refusal(&ask(&json!([call(3, "leave")]))[0])["code"], "policy_denied");
+    let unclear = ask(&format!("{} {}", call(4, "search"), json!({})));
+    assert!(unclear["id"] == 4 && refusal(&unclear)["rule"].is_string(), "{unclear}");
+    assert!(ask(&call(5, "search"))["result"].is_object());
+
+    approve(&b, &a, &["mcp"], &["--rate", "1/h"]);
+    assert!(ask(&call(6, "state"))["result"].is_object());
+    assert!(refusal(&ask(&call(7, "state")))["retry_after_ms"].as_u64() > Some(0));
+    assert_eq!(ask(&request(8, "ping", json!({})))["result"], json!({}));
+}
+
+#[test]
+fn a2a_calls_are_recorded_as_tasks_in_both_bindings() {
+    let (_relay, a, b, _) = pair();
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    b.json(&["expose", &format!("http://{}", server.local_addr().unwrap()), "--name", "agent"]);
+    let body = r#"{"id":1,"result":{"task":{"id":"t1"}}}"#;
+    std::thread::spawn(move || {
+        for stream in server.incoming().take(100) {
+            let mut stream = BufReader::new(stream.unwrap());
+            // Each request ends with the only bar in it.
+            stream.read_until(b'|', &mut Vec::new()).ok();
+            let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close";
+            write!(stream.get_mut(), "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).ok();
+        }
+    });
+    let url = url(&a, "agent");
+    let root = url.trim_end_matches('/');
+    let message = r#"{"jsonrpc":"2.0","id":1,"method":"message/send","params":{}}|"#;
+    assert_eq!(send(&url, "POST", "", message).1, body);
+    assert_eq!(send(&format!("{root}/tasks/t2:cancel"), "POST", "", "{}|").1, body);
+    let tasks = records(&b, &[], "kind", "task", 2);
+    let seen: Vec<_> =
+        tasks.iter().map(|c| json!([c["method"], c["task"], c["outcome"]])).collect();
+    assert_eq!(seen, [json!(["message/send", "t1", "ok"]), json!(["CancelTask", "t2", "ok"])]);
+}
