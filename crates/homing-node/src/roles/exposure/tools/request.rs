@@ -132,7 +132,7 @@ fn is_endpoint(permit: &Permit, path: &str) -> bool {
 /// Returns whether a request is allowed as plain HTTP, but might not be as a call of some tool.
 fn is_restricted_by_tools(permit: &Permit, plain: &Ask<'_>) -> bool {
     let deciding = permit.decide(plain);
-    let mut earlier = permit.clauses().iter().take_while(|clause| *clause != deciding);
+    let mut earlier = permit.passed_over(plain).into_iter();
     deciding.allows
         && earlier.any(|c| !c.filter.tools.is_empty() && (!c.allows || c.rate.is_some()))
 }
