@@ -3,6 +3,7 @@
 pub(crate) mod agent;
 pub(crate) mod attestation;
 pub(crate) mod call_limit;
+pub(crate) mod calls;
 pub(crate) mod dialer;
 pub(crate) mod local;
 pub(crate) mod memberships;

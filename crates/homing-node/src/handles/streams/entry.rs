@@ -12,10 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::activity::Activity;
-use super::calls::{CallSource, RunningCall};
 use super::outcomes::{Facts, Outcome};
-use super::records::is_recorded;
-use super::tap::Tap;
+use crate::handles::calls::{CallSource, RunningCall, Tap, is_recorded};
 use crate::primitives::reset::ResetCause;
 
 /// What the holder of a stream shares with the table of all streams.
@@ -85,7 +83,7 @@ impl Entry {
         self.tap.lock().on_end(error);
         let Some(mut call) = self.record.lock().take() else { return };
         (call.received_bytes, call.sent_bytes) = self.bytes();
-        call.route = self.calls.route(self.calls.clock.mono());
+        call.route = self.calls.route();
         error.into_iter().for_each(|code| call.fail(code));
     }
 

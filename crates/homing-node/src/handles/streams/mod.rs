@@ -11,7 +11,6 @@
 
 mod activity;
 mod bytes;
-mod calls;
 mod carry;
 mod console;
 mod drain;
@@ -19,14 +18,11 @@ mod entry;
 mod evidence;
 mod listener;
 mod outcomes;
-mod rates;
+mod permits;
 mod raw;
 mod records;
-mod rpc_calls;
-mod tap;
 #[cfg(test)]
 mod tests;
-mod trace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,18 +43,15 @@ use tracing::{debug, info};
 
 use activity::Load;
 pub(crate) use activity::{Activity, RunningRequest};
-use calls::DatedParty;
-pub(crate) use calls::{CallSource, RunningCall};
 pub(crate) use carry::LocalKind;
 use entry::Entry;
 pub(crate) use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
 use outcomes::{Outcome, Outcomes};
-pub(crate) use rates::Denial;
-pub(crate) use rpc_calls::{Origin, Pending};
 
 use crate::handles::agent::AgentHandle;
+use crate::handles::calls::{DatedParty, Rates};
 use crate::handles::problem;
 use crate::primitives::reset::ResetCause;
 use crate::primitives::shares::Shares;
@@ -213,7 +206,7 @@ pub(crate) struct Streams {
     admitting: Arc<()>,
     pub(crate) counts: StreamCounts,
     pub(crate) calls: Arc<CallLog>,
-    rates: Arc<rates::Rates>,
+    rates: Arc<Rates>,
     /// How often the core has said that permits have changed.
     permit_changes: AtomicU64,
 }

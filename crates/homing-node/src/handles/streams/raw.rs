@@ -6,7 +6,8 @@ use homing_api::{ApiError, Code};
 use homing_base::permit::Ask;
 use tracing::debug;
 
-use super::{CallSource, Stream};
+use super::Stream;
+use crate::handles::calls::CallSource;
 use crate::primitives::reset::ResetCause;
 use crate::primitives::task;
 

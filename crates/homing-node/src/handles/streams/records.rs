@@ -7,17 +7,21 @@ use homing_core::Agent;
 use homing_core::io::{MessageEvent, Verdict};
 
 use super::Streams;
-use super::calls::{Party, RunningCall};
-
-/// Returns whether a service's streams belong in the call log. What daemons fetch from each other
-/// on their own, such as cards and evidence, does not.
-pub(super) fn is_recorded(service: &Service) -> bool {
-    !service.is_for_all_trusted()
-}
+use crate::handles::calls::{Party, RunningCall, is_recorded};
 
 impl Streams {
+    /// Starts the record of a call that has no stream.
+    pub(super) fn begin_record(
+        &self,
+        direction: Direction,
+        kind: CallKind,
+        service: &Service,
+    ) -> RunningCall {
+        RunningCall::new(&self.calls, self.agent.clock, direction, kind, service)
+    }
+
     /// Completes the record of a call that got no stream.
-    pub(crate) async fn record_failure(
+    pub(super) async fn record_failure(
         &self,
         mut call: RunningCall,
         peer: Option<NodeId>,

@@ -3,8 +3,8 @@
 use homing_api::calls::{Call, CallOutcome};
 use homing_base::permit::Permit;
 
-use super::calls::Party;
 use super::*;
+use crate::handles::calls::Party;
 use crate::primitives::clock::Clock;
 use crate::resources::calls::Observer;
 

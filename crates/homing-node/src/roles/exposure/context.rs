@@ -16,7 +16,8 @@ use super::headers::Identity;
 use super::process::Caller;
 use super::proxy::{Proxy, ShutdownSignal};
 use crate::handles::agent::AgentHandle;
-use crate::handles::streams::{CallSource, Streams};
+use crate::handles::calls::CallSource;
+use crate::handles::streams::Streams;
 use crate::primitives::reset::ResetCause;
 use crate::primitives::shares::Share;
 

@@ -13,7 +13,7 @@ use hyper::{Method, Request, Response, StatusCode};
 
 use super::overrides::{self, FieldScanner};
 use super::problem::problem;
-use crate::handles::streams::{CallSource, Denial};
+use crate::handles::calls::{CallSource, Denial};
 
 /// Names the rule behind a refusal. A target's own responses never carry it.
 pub(super) const RULE: HeaderName = HeaderName::from_static("homing-rule");

@@ -16,7 +16,8 @@ use super::guard::{self, Refusal};
 use super::limits::{METHOD_BYTES_MAX, PATH_BYTES_MAX};
 use super::problem::ProblemCode;
 use super::tools::ResponseBody;
-use crate::handles::streams::{CallSource, RunningCall, RunningRequest};
+use crate::handles::calls::{CallSource, RunningCall};
+use crate::handles::streams::RunningRequest;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 

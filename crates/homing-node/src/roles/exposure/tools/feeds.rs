@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use url::{Position, Url};
 
 use super::limits::ENDPOINT_BYTES_MAX;
-use crate::handles::streams::Pending;
+use crate::handles::calls::Pending;
 use crate::primitives::mcp::observe::{Framing, Observer};
 
 /// An open event stream.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::limits::BATCH_MAX;
 use super::strict::{Batch, Doubt};
-use crate::handles::streams::{CallSource, Denial, Origin};
+use crate::handles::calls::{CallSource, Denial, Origin};
 use crate::primitives::mcp::observe::{Framing, Observer, Seen};
 use crate::primitives::mcp::wire::{INVALID_REQUEST, Message};
 

@@ -37,7 +37,7 @@ use self::response::BoxError;
 pub(super) use self::response::ResponseBody;
 pub(super) use self::scope::{Scope, ServiceState};
 pub(super) use self::stdio::{attach, looks_like_mcp};
-use crate::handles::streams::{Origin, RunningCall};
+use crate::handles::calls::{Origin, RunningCall};
 use crate::primitives::mcp::observe::{Framing, Observer, Seen};
 
 /// Answers a request, usually by passing it to `forward`.

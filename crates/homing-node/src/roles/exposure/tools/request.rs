@@ -24,7 +24,7 @@ use super::body::RequestBody;
 use super::judge::{self, joined};
 use super::limits::BODY_TIMEOUT;
 use super::strict::{Batch, Doubt, is_other_data};
-use crate::handles::streams::{Denial, Origin};
+use crate::handles::calls::{Denial, Origin};
 use crate::primitives::mcp::headers::{METHOD, NAME, SESSION_ID};
 use crate::primitives::mcp::observe::{Framing, is_encoded};
 use crate::primitives::mcp::wire::MESSAGE_BYTES_MAX;

@@ -19,7 +19,7 @@ use super::request::{Admission, Refusal, Refused};
 use super::scope::Scope;
 use super::sieve::{Sieve, events};
 use super::strict::Doubt;
-use crate::handles::streams::{CallSource, Denial, Origin, Pending};
+use crate::handles::calls::{CallSource, Denial, Origin, Pending};
 use crate::primitives::mcp::observe::{Framing, Observer, is_encoded};
 use crate::roles::exposure::guard;
 use crate::roles::exposure::problem::problem;

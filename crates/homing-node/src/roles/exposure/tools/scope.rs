@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 
 use super::feeds::Feeds;
 use super::limits::BODY_BUDGET_BYTES;
-use crate::handles::streams::CallSource;
+use crate::handles::calls::CallSource;
 
 /// The circumstances of one request.
 pub(crate) struct Scope<'a> {

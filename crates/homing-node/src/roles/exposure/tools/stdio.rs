@@ -18,7 +18,7 @@ use super::judge::{self, joined, keep, visibility};
 use super::limits::REFUSALS_QUEUED_MAX;
 use super::sieve::Sieve;
 use super::strict::{Batch, Doubt};
-use crate::handles::streams::{CallSource, Origin, Pending};
+use crate::handles::calls::{CallSource, Origin, Pending};
 use crate::primitives::mcp::observe::{Framing, Observer, Seen};
 use crate::primitives::mcp::wire::MESSAGE_BYTES_MAX;
 

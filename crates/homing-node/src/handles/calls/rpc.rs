@@ -8,7 +8,8 @@ use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use hyper::StatusCode;
 use parking_lot::Mutex;
 
-use super::calls::{CallSource, RunningCall};
+use super::running::RunningCall;
+use super::source::CallSource;
 use crate::primitives::mcp::observe::{Refusal, Seen};
 
 /// Calls awaiting a response, per request or session. The oldest is recorded as unanswered.

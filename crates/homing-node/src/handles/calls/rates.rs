@@ -11,7 +11,7 @@ use homing_base::permit::{Ask, CallRate, McpAsk};
 use homing_base::{Mono, NodeId, Service};
 use parking_lot::Mutex;
 
-use super::calls::CallSource;
+use super::source::CallSource;
 
 /// The buckets that are not full. Beyond this, calls that would need another one have to wait.
 const BUCKETS_MAX: usize = 65_536;

@@ -12,8 +12,8 @@ use homing_base::permit::{Ask, McpAsk};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, StatusCode, Uri};
 
-use super::calls::CallSource;
-use super::rpc_calls::{Origin, UNANSWERED};
+use super::rpc::{Origin, UNANSWERED};
+use super::source::CallSource;
 use crate::primitives::http1::{Head, Next, Parts, Reader};
 use crate::primitives::mcp::observe::{Framing, Observer, Seen};
 
@@ -25,7 +25,7 @@ const PIPELINE_MAX: usize = 1_024;
 const BODY_HEADERS: [&str; 3] = ["content-type", "content-encoding", "a2a-version"];
 
 /// The watcher of one stream.
-pub(super) enum Tap {
+pub(crate) enum Tap {
     /// The caller has not sent anything yet.
     Waiting(Arc<CallSource>),
     Http(Box<Http>),
@@ -40,7 +40,7 @@ impl std::fmt::Debug for Tap {
 }
 
 impl Tap {
-    pub(super) fn on_sent(&mut self, bytes: &[u8]) {
+    pub(crate) fn on_sent(&mut self, bytes: &[u8]) {
         if let (Self::Waiting(source), Some(first)) = (&*self, bytes.trim_ascii_start().first()) {
             let source = source.clone();
             *self = match first {
@@ -58,7 +58,7 @@ impl Tap {
         }
     }
 
-    pub(super) fn on_received(&mut self, bytes: &[u8]) {
+    pub(crate) fn on_received(&mut self, bytes: &[u8]) {
         match self {
             Self::Http(http) => {
                 http.responses.push(bytes, &mut Responses(&mut http.open));
@@ -72,7 +72,7 @@ impl Tap {
     }
 
     /// Records the requests that are still open. `error` is the reason why the stream broke.
-    pub(super) fn on_end(&mut self, error: Option<Code>) {
+    pub(crate) fn on_end(&mut self, error: Option<Code>) {
         if let (Self::Http(http), Some(code)) = (&mut *self, error) {
             let requests = http.open.iter_mut().filter_map(|open| open.origin.request.as_mut());
             requests.filter(|call| call.status.is_none()).for_each(|call| call.fail(code));
@@ -81,7 +81,7 @@ impl Tap {
     }
 }
 
-pub(super) struct Http {
+pub(crate) struct Http {
     source: Arc<CallSource>,
     requests: Reader,
     responses: Reader,
@@ -97,7 +97,7 @@ impl Http {
 }
 
 /// One HTTP request with its response, or a whole session of JSON-RPC lines.
-pub(super) struct Exchange {
+pub(crate) struct Exchange {
     origin: Origin,
     /// The method and path.
     http: Option<(String, String)>,

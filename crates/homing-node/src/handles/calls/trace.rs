@@ -9,7 +9,7 @@
 use data_encoding::HEXLOWER;
 use homing_api::calls::Call;
 
-use super::calls::RunningCall;
+use super::running::RunningCall;
 use crate::resources::identity_file::random_seed;
 
 /// The flag that says that the parent is being recorded.

@@ -1,0 +1,100 @@
+//! The record of a call that has not ended yet.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
+use homing_api::{Code, Stamp};
+use homing_base::{Mono, Service, Wall};
+
+use crate::primitives::clock::Clock;
+use crate::resources::calls::CallLog;
+
+/// A call whose record is written, with its duration, when this is dropped.
+#[derive(Debug)]
+pub(crate) struct RunningCall {
+    /// `None` only while it is being dropped.
+    call: Option<Call>,
+    pub(super) log: Arc<CallLog>,
+    clock: Clock,
+    pub(super) began: Mono,
+}
+
+impl RunningCall {
+    pub(crate) fn new(
+        log: &Arc<CallLog>,
+        clock: Clock,
+        direction: Direction,
+        kind: CallKind,
+        service: &Service,
+    ) -> Self {
+        let now = clock.now();
+        let call = Call::new(Stamp(now.wall), direction, kind, service.as_str());
+        Self { call: Some(call), log: log.clone(), clock, began: now.mono }
+    }
+
+    /// Starts another record with the same beginning and details, as for one call of a batch.
+    pub(crate) fn fork(&self) -> Self {
+        Self { call: self.call.clone(), log: self.log.clone(), ..*self }
+    }
+
+    /// Ends the call without a record.
+    pub(crate) fn discard(mut self) {
+        self.call = None;
+    }
+
+    /// Notes that the call began this much earlier than its record.
+    pub(crate) fn backdate(&mut self, by: Duration) {
+        self.at = Stamp(Wall(self.at.0.0.saturating_sub(Wall(0).after(by).0)));
+        self.duration_ms = millis(by);
+    }
+
+    /// Notes that a rule has refused the call.
+    pub(crate) fn refuse(&mut self, code: Code, rule: &str) {
+        self.fail(code);
+        self.rule = Some(rule.to_owned());
+    }
+
+    /// Notes that the call ended in an error with this code.
+    pub(crate) fn fail(&mut self, code: Code) {
+        self.outcome = outcome_of(code);
+        self.error = Some(code.as_str().to_owned());
+    }
+}
+
+fn millis(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1e3
+}
+
+fn outcome_of(code: Code) -> CallOutcome {
+    match code {
+        _ if code.denies_access() => CallOutcome::Denied,
+        Code::RateLimited => CallOutcome::Limited,
+        _ => CallOutcome::Failed,
+    }
+}
+
+impl Deref for RunningCall {
+    type Target = Call;
+
+    fn deref(&self) -> &Call {
+        self.call.as_ref().expect("a running call has its record")
+    }
+}
+
+impl DerefMut for RunningCall {
+    fn deref_mut(&mut self) -> &mut Call {
+        self.call.as_mut().expect("a running call has its record")
+    }
+}
+
+impl Drop for RunningCall {
+    fn drop(&mut self) {
+        if let Some(mut call) = self.call.take() {
+            let took = millis(self.clock.mono().since(self.began));
+            call.duration_ms = ((call.duration_ms + took) * 1e3).round() / 1e3;
+            self.log.record(call);
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Starts the records of a stream's calls, with who is on the other side and what they may do.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_api::calls::{Call, CallKind, CallRoute, Direction};
+use homing_base::permit::Permit;
+use homing_base::{Mono, NodeId, Now, Service};
+use homing_core::Agent;
+use iroh::endpoint::{Connection, WeakConnectionHandle};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::rates::Rates;
+use super::running::RunningCall;
+use crate::handles::memberships::shared_memberships;
+use crate::primitives::clock::Clock;
+use crate::resources::calls::CallLog;
+use crate::resources::events::summary;
+
+/// How long a stream's route is taken to be the same.
+const ROUTE_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// What the core says about the other side of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Party {
+    pub(crate) peer: NodeId,
+    pub(crate) name: Option<String>,
+    pub(crate) tags: Vec<String>,
+    pub(crate) permit: Arc<Permit>,
+}
+
+impl Party {
+    pub(crate) fn read(
+        agent: &Agent,
+        now: Now,
+        peer: NodeId,
+        service: &Service,
+        direction: Direction,
+    ) -> Self {
+        let access = agent.access(now, peer);
+        let decision = match direction {
+            Direction::In => access.incoming(service),
+            Direction::Out => access.outgoing(service),
+        };
+        let memberships = shared_memberships(agent, now, peer);
+        let member_name = memberships.iter().find_map(|membership| membership.name.clone());
+        let name = summary(agent, peer, now).name.or(member_name).map(|name| name.to_string());
+        let tags = memberships.into_iter().flat_map(|membership| membership.tags).collect();
+        Self { peer, name, tags, permit: Arc::new(decision.permit) }
+    }
+
+    /// Fills in the other side of a call, and the rule for the service as a whole.
+    pub(crate) fn describe(&self, call: &mut Call) {
+        call.peer = Some(self.peer);
+        call.peer_name.clone_from(&self.name);
+        call.peer_tags.clone_from(&self.tags);
+        call.rule = Some(self.permit.for_stream().rule.clone());
+    }
+}
+
+/// A [`Party`], and the number of changes to permits before it was read.
+pub(crate) type DatedParty = (Party, u64);
+
+/// The origin of one stream's records.
+#[derive(Debug)]
+pub(crate) struct CallSource {
+    pub(crate) peer: NodeId,
+    pub(crate) service: Service,
+    pub(crate) direction: Direction,
+    pub(super) clock: Clock,
+    pub(super) rates: Arc<Rates>,
+    log: Arc<CallLog>,
+    party: watch::Sender<Party>,
+    connection: Option<WeakConnectionHandle>,
+    route: Mutex<Option<(Mono, CallRoute)>>,
+}
+
+impl CallSource {
+    pub(crate) fn new(
+        (log, rates, clock): (Arc<CallLog>, Arc<Rates>, Clock),
+        party: Party,
+        service: Service,
+        direction: Direction,
+        connection: Option<&Connection>,
+    ) -> Self {
+        let (peer, party) = (party.peer, watch::Sender::new(party));
+        let (connection, route) = (connection.map(Connection::weak_handle), Mutex::new(None));
+        Self { peer, service, direction, clock, rates, log, party, connection, route }
+    }
+
+    /// Returns what the caller may do now.
+    pub(crate) fn permit(&self) -> Arc<Permit> {
+        self.party.borrow().permit.clone()
+    }
+
+    /// Resolves once the caller's permit has a filter or denies everything.
+    pub(crate) fn restricted(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut party = self.party.subscribe();
+        async move {
+            if party.wait_for(|party| !party.permit.is_open()).await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
+    /// Starts the record of a call.
+    pub(crate) fn begin(&self, kind: CallKind) -> RunningCall {
+        let mut call = RunningCall::new(&self.log, self.clock, self.direction, kind, &self.service);
+        self.party.borrow().describe(&mut call);
+        call.route = self.route_at(call.began);
+        call
+    }
+
+    /// Returns how the stream is connected now, or was last.
+    pub(crate) fn route(&self) -> Option<CallRoute> {
+        self.route_at(self.clock.mono())
+    }
+
+    fn route_at(&self, now: Mono) -> Option<CallRoute> {
+        let mut known = self.route.lock();
+        if known.is_none_or(|(read, _)| now.since(read) > ROUTE_AGE_MAX)
+            && let Some(connection) = self.connection.as_ref().and_then(|weak| weak.upgrade())
+            && let Some(path) = connection.paths().iter().find(|path| path.is_selected())
+        {
+            *known = Some((now, if path.is_ip() { CallRoute::Direct } else { CallRoute::Relayed }));
+        }
+        known.map(|(_, route)| route)
+    }
+
+    /// Reads the other side's name, tags and permit again.
+    pub(crate) fn refresh(&self, agent: &Agent, now: Now) {
+        let current = Party::read(agent, now, self.peer, &self.service, self.direction);
+        self.party.send_if_modified(|party| std::mem::replace(party, current) != *party);
+    }
+}
