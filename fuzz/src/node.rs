@@ -15,6 +15,7 @@ use super::replay::Target;
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[
     ("attestation", attestation),
+    ("call_log", call_log),
     ("config_file", config_file),
     ("contract_event", contract_event),
     ("fleet_update", fleet_update),
@@ -150,4 +151,17 @@ pub fn contract_event(data: &[u8]) {
         homing_anchor::evm::decode_event(&topics, data)
     };
     assert!((0..=5).filter_map(decode).count() <= 1);
+}
+
+/// Checks that any line can be filtered, and that no proof of a call leads to a fixed root.
+pub fn call_log(data: &[u8]) {
+    use homing_core::audit::{Fact, Hash, entry::KeyEvent};
+    let query = r#"{"peer":"tag:db","denied":true,"since":"2026-11-21T03:00:00Z"}"#;
+    let query = serde_json::from_str(query).expect("a valid query");
+    let filter = homing_node::call_query::Filter::new(&query, None).expect("a valid limit");
+    assert!(!filter.matches(data) || String::from_utf8_lossy(data).contains("\"db\""));
+    let Ok(proof) = serde_json::from_slice(data) else { return };
+    let (event, purpose) = ("sealed 1 call".into(), "call log".into());
+    let fact = Fact::Key(KeyEvent { event, purpose, key: None, digest: Some(Hash::empty()) });
+    assert!(homing_node::call_proof::verify(&proof, &fact).is_err());
 }

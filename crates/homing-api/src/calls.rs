@@ -4,6 +4,7 @@ use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::Stamp;
+use crate::audit::AuditProof;
 use crate::schema::{Schema, described};
 
 /// One stream, request or message, as one of its two sides saw it. It holds no body, argument,
@@ -12,8 +13,11 @@ use crate::schema::{Schema, described};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Call {
-    /// Its number in this agent's call log.
+    /// Its number in this agent's call log. It is the first member of a line there.
     pub id: u64,
+    /// The schema tag, `homing.call/v1`.
+    #[serde(default)]
+    pub schema: Schema<Call>,
     /// When it began.
     pub at: Stamp,
     /// Whether this agent was called or made the call.
@@ -81,6 +85,7 @@ impl Call {
     pub fn new(at: Stamp, direction: Direction, kind: CallKind, service: &str) -> Self {
         Self {
             id: 0,
+            schema: Schema::new(),
             at,
             direction,
             kind,
@@ -195,7 +200,9 @@ pub struct CallQuery {
     pub denied: bool,
     /// Selects calls from this time on.
     pub since: Option<Stamp>,
-    /// The maximum number of calls; defaults to 100.
+    /// Selects calls with a lower ID, such as the first of the previous page.
+    pub before: Option<u64>,
+    /// The maximum number of calls, from 1 to 10,000; defaults to 100.
     pub limit: Option<u32>,
 }
 
@@ -212,6 +219,33 @@ pub struct CallList {
     pub dropped: u64,
 }
 
+/// A proof of one call that reveals no other, in the format that `homing verify` reads.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct CallProof {
+    /// The schema tag, `homing.call_proof/v1`.
+    pub schema: Schema<CallProof>,
+    /// The call's line of JSON, exactly as it was written.
+    pub record: String,
+    /// The salt of its hash, in hexadecimal.
+    pub salt: String,
+    /// The hashes that lead to the root of its batch, each after `left:` or `right:`.
+    pub path: Vec<String>,
+    /// The proof of the audit entry that contains that root.
+    pub audit: AuditProof,
+}
+
+impl CallProof {
+    /// Creates a proof.
+    #[must_use]
+    pub fn new(record: String, salt: String, path: Vec<String>, audit: AuditProof) -> Self {
+        Self { schema: Schema::new(), record, salt, path, audit }
+    }
+}
+
 described! {
+    Call => "homing.call/v1",
+    CallProof => "homing.call_proof/v1",
     CallList => "homing.calls/v1",
 }

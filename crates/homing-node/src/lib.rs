@@ -34,6 +34,7 @@ pub use handles::{service_list, streams};
 pub use primitives::{child, clock, disk, printable, reset, shares, spelling, text_file};
 #[doc(hidden)]
 pub use primitives::{jsonc, mcp};
+pub use resources::calls::{proof as call_proof, query as call_query};
 pub use resources::{
     config, health, home, identity_file, key_format, logs, store, systemd, transport,
 };

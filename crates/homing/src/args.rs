@@ -187,6 +187,7 @@ pub(crate) enum Command {
     Attest(attest::AttestArgs),
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    Calls(crate::commands::calls::CallsArgs),
     Verify(audit::VerifyArgs),
     // NETWORK
     Netcheck(tools::NetcheckArgs),
@@ -253,7 +254,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "record",
         ],
     ),
-    ("Proof", &["attest", "audit", "verify"]),
+    ("Proof", &["attest", "audit", "calls", "verify"]),
     ("Network", &["netcheck", "relay", "registry", "dns", "events", "metrics", "lab"]),
     ("Tools", &["console", "config", "api", "schema", "completions", "help"]),
 ];

@@ -31,6 +31,7 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
     match name {
         "Connection" => (one_of(&["Upgrade"]), "Requests the upgrade."),
         "Upgrade" => (one_of(&[UPGRADE_PROTOCOL, UPGRADE_SOCKET]), "How the stream is carried."),
+        "before" => (number, "Selects calls with a lower ID."),
         "cause" => (text, "The name of a reset code (`spec/19-stream-errors.md`)."),
         "denied" => (json!({"type": "boolean"}), "Selects calls that were denied or limited."),
         "drain_ms" => (number, "How long open streams may outlast the hold, at most 600,000 ms."),
@@ -42,6 +43,7 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         "from" => (text, "Selects one sender by name, address or node ID."),
         "group" => (text, "Shares the service with other callers that name the same group."),
         "id" if path.starts_with("/v1/streams/") => (number, "The stream's ID."),
+        "id" if path.starts_with("/v1/calls/") => (number, "The call's ID."),
         "id" => (text, "The message's ID."),
         "index" => (number, "The entry's position in the log."),
         "kind" => (text, "Selects one kind of entry, such as `trust`."),

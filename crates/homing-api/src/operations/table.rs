@@ -190,8 +190,15 @@ operations! {
 
     // Calls
     /// List the latest calls that this agent made or received
-    CALLS = GET "/v1/calls" ?[peer] ?[service] ?[tool] ?[denied] ?[since] ?[limit] -> CallList
+    CALLS = GET "/v1/calls" ?[peer] ?[service] ?[tool] ?[denied] ?[since] ?[before] ?[limit] -> CallList
         fn calls(request: &CallQuery) { node.calls(&request).await }
+    /// Stream calls as they end
+    CALL_EVENTS = GET "/v1/calls/events" ?[peer] ?[service] ?[tool] ?[denied] ?[since] -> EventStream<Call>
+        { "ready": FollowReady, "call": Call, "lagged": Event }
+        fn follow_calls(request: &CallQuery);
+    /// Create a proof of one call that reveals no other
+    CALL_PROOF = GET "/v1/calls/{id}/proof" -> CallProof
+        fn call_proof(id: u64) { node.call_proof(id).await }
     /// Get who calls whom, from the summaries of a fleet's members
     CALL_MAP = GET "/v1/calls/map" ?[fleet] ?[window_s] -> CallMap
         fn call_map(request: &CallMapQuery) { node.call_map(&request).await }

@@ -28,6 +28,7 @@ use crate::handles::agent::{AgentHandle, ExitStatus, Request};
 use crate::handles::dialer::Dialer;
 use crate::primitives::clock::Clock;
 use crate::primitives::task;
+use crate::resources::calls::Writing;
 use crate::resources::config::{Config, ConfigError, Layers};
 use crate::resources::events::Events;
 use crate::resources::health::Health;
@@ -301,7 +302,7 @@ impl Resources {
     async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
         let (settings, relay_fleets) = (self.layers.settings(), self.layers.relay_fleets()?);
         let (console, metrics) = (self.layers.console_listen()?, self.layers.metrics_listen()?);
-        let grace = self.layers.drain_grace()?;
+        let (grace, calls) = (self.layers.drain_grace()?, self.layers.calls()?);
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
@@ -337,7 +338,7 @@ impl Resources {
         let streams = dialer.streams.clone();
         let exposures = Exposures::load(&home, services, agent.clone(), streams, health.clone());
         let exposures = Arc::new(exposures.with_declared(self.declared.services));
-        let history = History::start(history, &home, &audit, &agent);
+        let history = History::start(history, &home, &audit, &dialer.streams.calls, &agent);
         if link.is_none() {
             history.find_previous();
         }
@@ -386,6 +387,8 @@ impl Resources {
             exposures,
             down,
         };
+        let commit = shared.config.audit.enabled.then(|| audit.committer());
+        let writing = shared.calls.start(shared.home.dir(), calls, commit, shared.health.clone());
         let mut driver = Driver::new(core, store, audit, &shared);
         let node = Node { shared: Arc::new(shared) };
         start_services(&node);
@@ -395,7 +398,7 @@ impl Resources {
         let join = fleets.join_command(&driver.agent.fleets(clock.now()));
         let reply = join.map(|command| driver.submit(command));
         let registry = node.shared.registry.is_some().then(|| node.shared.home.registry());
-        let released = (registry, lock, down_sender);
+        let released = (writing, registry, lock, down_sender);
         task::spawn(supervise(driver, queue, wire, serving, released, ended_sender));
         match fleets.finish(reply, node.fleet_monitor()).await {
             Ok(join) => drop(node.shared.first_join.set(join)),
@@ -562,13 +565,13 @@ fn offer_services(node: &Node, driver: &mut Driver) {
     }
 }
 
-/// Runs the driver to completion, then shuts down in order: relay, API, registry file, lock.
+/// Runs the driver to completion, then shuts down in order: relay, API, logs, registry, lock.
 async fn supervise(
     driver: Driver,
     queue: mpsc::Receiver<Request>,
     wire: mpsc::Receiver<TransportEvent>,
     serving: Option<api::ApiServer>,
-    (registry, lock, down): (Option<PathBuf>, HomeLock, watch::Sender<bool>),
+    (calls, registry, lock, down): (Writing, Option<PathBuf>, HomeLock, watch::Sender<bool>),
     ended: watch::Sender<ExitStatus>,
 ) {
     let (relay, monitoring) = (driver.relay.clone(), driver.monitoring.clone());
@@ -580,6 +583,7 @@ async fn supervise(
     if let Some(serving) = serving {
         serving.finish().await;
     }
+    let _ = tokio::task::spawn_blocking(move || drop(calls)).await;
     if let Some(database) = registry {
         let _ = tokio::task::spawn_blocking(move || store::checkpoint(&database)).await;
     }

@@ -197,6 +197,9 @@ items! {
     "audit_delayed" Warning after 0, None,
         "the audit log cannot be written at the moment",
         "free disk space or make the home writable; keep the daemon running so it can catch up";
+    "calls_not_recorded" Warning after 0, None,
+        "the call log cannot be written",
+        "free disk space or make the home writable; calls are served, and no restart is needed";
     "audit_witness_failed" Warning after 0, None,
         "an external witness is not cosigning the audit log",
         "check audit.witnesses in: " HOMING " config list";

@@ -13,13 +13,15 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use homing_api::{ApiError, Code, HOMING, Stamp};
+use homing_api::calls::CallProof;
+use homing_api::{ApiError, Code, Described, HOMING, Stamp};
 use homing_audit::{Reader, ReviewError, Source, export, review};
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::note::KeyType;
 use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof};
 use homing_node::anchoring::add_anchors;
 use homing_node::audit_error::{broken, io_code, read_error};
+use homing_node::call_proof;
 
 use super::{OK, Outcome};
 use crate::output::{self, Format};
@@ -105,7 +107,8 @@ pub(crate) struct LogArgs {
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("verify"))]
 pub(crate) struct VerifyArgs {
-    /// A file from `homing audit prove`, `audit history --bundle` or `attest --to`, or - for standard input
+    /// A file from `homing audit prove`, `calls prove`, `audit history --bundle` or `attest --to`,
+    /// or - for standard input
     bundle: PathBuf,
     /// Require a cosignature by this witness key; may be repeated
     #[arg(long, value_name = "VKEY")]
@@ -250,7 +253,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
     Ok(OK)
 }
 
-fn save(path: &Path, proof: &str) -> Result<(), ApiError> {
+pub(super) fn save(path: &Path, proof: &str) -> Result<(), ApiError> {
     std::fs::write(path, proof).map_err(|error| {
         let text = format!("cannot write {}: {error}", path.display());
         ApiError::new(io_code(&error, Code::PermissionDenied), text)
@@ -281,14 +284,30 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
         args.anchors.refuse_for_history(&args.witness)?;
         return places::show(session, &places::verify(&json).map_err(invalid)?, &[]);
     }
-    let bundle: ProofBundle =
-        serde_json::from_str(&json).map_err(|error| invalid(error.to_string()))?;
+    let (bundle, of_call) = read_bundle(&json).map_err(|error| invalid(error.to_string()))?;
     let verified = bundle.verify().map_err(|error| invalid(error.to_string()))?;
+    let call = of_call.map(|proof| call_proof::verify(&proof, &verified.entry.fact));
+    let call = call.transpose().map_err(|error| invalid(error.to_string()))?;
     let anchors = anchor::check(&args.anchors, &bundle, &verified).await?;
     let witnessed: Result<Vec<_>, _> =
         args.witness.iter().map(|key| cosignature(&bundle, key)).collect();
-    let view = VerifiedView::new(&verified, anchors, witnessed?);
+    let mut view = VerifiedView::new(&verified, anchors, witnessed?);
+    view.call = call;
     session.finish(&view, || vec![view.entry.subject.clone()], || view.text())
+}
+
+/// Parses the proof of an entry, which the proof of a call contains.
+fn read_bundle(json: &str) -> serde_json::Result<(ProofBundle, Option<CallProof>)> {
+    let whole: serde_json::Value = serde_json::from_str(json)?;
+    if whole["schema"] != CallProof::SCHEMA {
+        return Ok((serde_json::from_str(json)?, None));
+    }
+    let proof: CallProof = serde_json::from_str(json)?;
+    if serde_json::to_value(&proof)? != whole {
+        // A reader could mistake them for proven facts.
+        return Err(serde::de::Error::custom("it has members that the proof does not cover"));
+    }
+    Ok((serde_json::from_value(whole["audit"].clone())?, Some(proof)))
 }
 
 /// Returns the verified cosignature by `key`, which the auditor requires.

@@ -3,6 +3,7 @@
 pub(crate) mod a2a;
 pub(crate) mod attest;
 pub(crate) mod audit;
+pub(crate) mod calls;
 pub(crate) mod card;
 pub(crate) mod completions;
 pub(crate) mod config;
@@ -128,6 +129,7 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
         Command::Url(args) => url::run(session, &args).await,
         Command::Attest(args) => attest::run(session, args).await,
         Command::Audit(command) => audit::run(session, command).await,
+        Command::Calls(args) => calls::run(session, args).await,
         Command::Verify(args) => audit::verify(session, &args).await,
         Command::Netcheck(args) => tools::netcheck(session, &args).await,
         Command::Relay(command) => relay::run(session, command).await,

@@ -27,6 +27,16 @@ pub(crate) fn columns(text: &str) -> usize {
     first + parts.map(|part| part.split_once('m').map_or(part, |p| p.1).width()).sum::<usize>()
 }
 
+/// Cuts `text` to `width` columns, the last of which is then an ellipsis.
+pub(crate) fn cut(text: &str, width: usize) -> String {
+    if columns(text) <= width {
+        return text.to_owned();
+    }
+    let mut kept: String = text.chars().take(width).collect();
+    while columns(&kept) >= width && kept.pop().is_some() {}
+    kept + "…"
+}
+
 /// Wraps every line that is wider than `width`. `None` means no limit.
 pub(crate) fn wrap(text: &str, width: Option<usize>) -> String {
     let Some(width) = width else { return text.to_owned() };

@@ -5,6 +5,7 @@ mod agents;
 mod anchor;
 mod attestation;
 mod audit;
+mod call_log;
 mod cards;
 mod causes;
 mod compat;

@@ -11,6 +11,7 @@
 
 mod answer;
 mod caller;
+mod calls;
 mod content;
 mod exposures;
 mod general;

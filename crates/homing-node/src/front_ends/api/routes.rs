@@ -10,6 +10,7 @@ use homing_base::MessageId;
 use serde::Deserialize;
 
 use super::answer::{Answer, body, json, number, parameters};
+use super::calls::follow_calls;
 use super::content::fetch_content;
 use super::exposures::{expose, expose_held, unexpose};
 use super::general::{find, metrics, openapi, ping, stop};

@@ -123,7 +123,7 @@ impl Node {
         })
     }
 
-    async fn read_audit<T: Send + 'static>(
+    pub(super) async fn read_audit<T: Send + 'static>(
         &self,
         read: impl FnOnce(&mut Reader) -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {

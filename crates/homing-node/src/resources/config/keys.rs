@@ -110,6 +110,9 @@ keys! {
     "audit.anchor.start_block" Number "0"
         "block in which the contract was deployed; searches for lost anchors start there";
     "audit.anchor.ca_file" Text "" "PEM certificates of the time-stamp authority or its issuers";
+    "calls.enabled" Bool "true" "keep a log of calls in the home directory";
+    "calls.max_bytes" Number "134217728" "maximum size of the call log on disk, in bytes, 262144 or more";
+    "calls.max_age" Text "30d" "how long calls are kept, 1s to 3650d";
     "gossip.enabled" Bool "true" "exchange records with trusted peers and public neighbours";
     "gateway.enabled" Bool "true" "serve programs on this machine: paths, HTTP proxy and SOCKS5 on one loopback port";
     "gateway.listen" Text "" "loopback TCP address; unset: 127.0.0.1:7420, or any free port when that one is taken";

@@ -9,6 +9,7 @@
 //! `HOMING_HOME` and `HOMING_SOCKET` are handled by [`crate::resources::home`].
 
 pub(crate) mod anchor;
+mod calls;
 pub(crate) mod declaration;
 mod declared;
 mod dht;
@@ -39,6 +40,7 @@ mod value;
 pub mod variables;
 
 pub use anchor::{AnchorConfig, AnchorKind, contract};
+pub(crate) use calls::CallsConfig;
 pub use dht::{DhtConfig, DhtServer};
 pub use dns::{DnsConfig, DnsScope};
 pub use error::ConfigError;

@@ -22,6 +22,7 @@ impl Layers {
     pub fn resolve(&self) -> Result<Config, ConfigError> {
         self.check_features()?;
         self.history()?;
+        self.calls()?;
         self.metrics_listen()?;
         self.otlp()?;
         self.console_listen()?;

@@ -29,6 +29,7 @@ use tracing::{debug, info, warn};
 
 use self::marks::Opening;
 use crate::primitives::task;
+use crate::resources::calls::Commit;
 use crate::resources::config::AuditConfig;
 use crate::resources::health::Health;
 
@@ -192,6 +193,12 @@ impl AuditLog {
             state.is_slow = state.unwritten > 0;
             self.backlog.changed.notify_one();
         }
+    }
+
+    /// Returns the function with which the call log commits its batches. It keeps this log open.
+    pub(crate) fn committer(self: &Arc<Self>) -> Commit {
+        let audit = self.clone();
+        Box::new(move |time, fact| drop(audit.enqueue(time, fact)))
     }
 
     /// Queues a fact. Returns its completion signal if no earlier fact is still waiting.

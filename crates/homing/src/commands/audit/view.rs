@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use homing_api::Stamp;
+use homing_api::calls::Call;
 use homing_audit::{ExportSummary, ReviewSummary};
 use homing_base::{NodeId, Wall};
 use homing_core::audit::bundle::Verified;
@@ -16,7 +17,7 @@ use serde_json::json;
 use super::anchor::AnchorView;
 use super::places::to_the_second;
 use crate::commands::{OK, Outcome};
-use crate::render::wrap::columns;
+use crate::render::wrap::{columns, cut};
 use crate::render::{Table, fields, listed, words};
 use crate::session::Session;
 
@@ -140,15 +141,6 @@ fn narrow_table(entries: &[EntryView], width: usize) -> String {
     text
 }
 
-fn cut(text: &str, width: usize) -> String {
-    if columns(text) <= width {
-        return text.to_owned();
-    }
-    let mut kept: String = text.chars().take(width).collect();
-    while columns(&kept) >= width && kept.pop().is_some() {}
-    kept + "…"
-}
-
 /// Prints the result of `audit verify`.
 pub(super) fn review(
     session: &Session,
@@ -207,6 +199,9 @@ pub(super) fn proof(session: &Session, index: u64, file: &Path, bundle: &ProofBu
 #[derive(Debug, Serialize)]
 pub(super) struct VerifiedView {
     schema: &'static str,
+    /// The call, if the proof is of one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) call: Option<Call>,
     pub(super) entry: EntryView,
     owner: NodeId,
     origin: String,
@@ -239,6 +234,7 @@ impl VerifiedView {
             witnessed.into_iter().map(|c| CosignedView { time: time(&c), witness: c.key.name });
         Self {
             schema: "homing.audit_verified/v1",
+            call: None,
             entry: EntryView::of(verified.index, &verified.entry),
             owner: verified.owner,
             origin: verified.checkpoint.origin.clone(),
@@ -260,7 +256,9 @@ impl VerifiedView {
             [] => "nowhere".into(),
             anchors => anchors.iter().map(AnchorView::text).collect::<Vec<_>>().join("; "),
         };
-        fields(&[
+        let mut lines =
+            self.call.as_ref().map(crate::commands::calls::describe).unwrap_or_default();
+        lines.extend([
             ("proven", format!("entry {} of {}", entry.index, self.size)),
             ("change", format!("{}: {}", entry.kind(), entry.what())),
             ("subject", entry.subject.clone()),
@@ -269,6 +267,7 @@ impl VerifiedView {
             ("log", format!("{} of {}", self.origin, self.owner)),
             ("cosigned by", cosigned),
             ("anchored", anchored),
-        ])
+        ]);
+        fields(&lines)
     }
 }

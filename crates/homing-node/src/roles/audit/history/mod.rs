@@ -26,6 +26,7 @@ use tokio::time::sleep;
 use self::exchange::Exchange;
 use super::AuditLog;
 use crate::handles::agent::{AgentHandle, blocking};
+use crate::resources::calls::CallLog;
 use crate::resources::config::{HistoryConfig, Keeper};
 use crate::resources::health::Health;
 use crate::resources::home::Home;
@@ -53,7 +54,7 @@ pub(crate) struct History {
     config: HistoryConfig,
     key: IdentityKey,
     home: Home,
-    /// Weak, so that the log closes when the driver ends.
+    /// Weak, so that the log closes when the node stops.
     audit: Weak<AuditLog>,
     copies: Arc<Mutex<Copies>>,
     /// For each keeper that has been tried, the entries that it has or why it is behind.
@@ -68,6 +69,7 @@ impl History {
         config: HistoryConfig,
         home: &Home,
         audit: &Arc<AuditLog>,
+        calls: &Arc<CallLog>,
         agent: &AgentHandle,
     ) -> Arc<Self> {
         let (exchange, requests) = Exchange::new(agent.clone());
@@ -86,7 +88,12 @@ impl History {
         agent.spawn(history.clone().serve(requests));
         if !history.config.keepers.is_empty() {
             agent.spawn(history.clone().upload(audit.head()));
-            agent.before_stop(history.clone().close());
+            let (calls, history) = (calls.clone(), history.clone());
+            agent.before_stop(async move {
+                // The stop counts only as the last entry.
+                calls.seal_last().await;
+                history.close().await;
+            });
         }
         history
     }

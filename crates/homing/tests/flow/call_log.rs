@@ -1,0 +1,65 @@
+//! `homing calls` and proofs of calls, with real daemons on loopback.
+
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+use homing_testing::until;
+use serde_json::{Value, json};
+
+use crate::support::{Home, agent, establish_trust, relay};
+
+#[test]
+fn a_served_call_is_listed_followed_and_provable_even_after_a_crash() {
+    let (_relay, url) = relay();
+    let (a, mut b) = (agent("agent-a", &url), agent("agent-b", &url));
+    establish_trust(&a, &b, "agent-b");
+    assert_eq!(b.run(&["expose", "--name", "payroll", "--", "echo", "hello"]).code, 0);
+    let call = || {
+        assert_eq!(a.run(&["connect", "agent-b", "payroll", "--timeout", "30s"]).stdout, "hello\n");
+    };
+    call();
+    let first = served(&b, 1).remove(0);
+    assert_eq!((&first["peer"], &first["direction"]), (&json!(a.node_id()), &json!("in")));
+    assert_eq!(served(&a, 1)[0]["direction"], "out");
+    let of_peer = b.json(&["calls", "--peer", "agent-a", "--service", "payroll"]);
+    assert_eq!(of_peer["calls"], json!([first]));
+    assert_eq!(b.json(&["calls", "--peer", "nobody"])["calls"], json!([]));
+
+    let follow = ["calls", "-f", "--service", "payroll", "-o", "name", "--timeout", "120s"];
+    let mut follower = b.command(&follow).stdout(Stdio::piped()).spawn().unwrap();
+    let mut ids = BufReader::new(follower.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(ids.next(), Some(first["id"].to_string()));
+    let file = a.path("proof.json").to_str().unwrap().to_owned();
+    b.json(&["calls", "prove", &first["id"].to_string(), "--to", &file]);
+    assert_eq!(a.json(&["verify", &file])["call"], first);
+    call();
+    let second = served(&b, 2).remove(1);
+    assert_eq!(ids.next(), Some(second["id"].to_string()));
+    follower.kill().unwrap();
+    follower.wait().unwrap();
+
+    b.kill();
+    let mut narrow = b.command(&["calls", "--service", "payroll"]);
+    let narrow = String::from_utf8(narrow.env("COLUMNS", "80").output().unwrap().stdout).unwrap();
+    assert_eq!(narrow.lines().count(), 3, "a heading and one row each: {narrow}");
+    b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
+    b.until_ok(&["calls", "prove", &second["id"].to_string(), "--to", &file]);
+    let verified = a.json(&["verify", &file]);
+    assert_eq!((&verified["call"], &verified["owner"]), (&second, &json!(b.node_id())));
+    let proof = std::fs::read_to_string(&file).unwrap();
+    for (from, to) in [("payroll", "weather"), ("\"salt\"", "\"call\": 1, \"salt\"")] {
+        std::fs::write(&file, proof.replace(from, to)).unwrap();
+        assert_eq!(a.failure(&["verify", &file])["code"], "audit_chain_broken", "{to}");
+    }
+    assert_eq!(b.failure(&["calls", "prove", "999999999"])["code"], "not_found");
+    b.json(&["audit", "verify"]);
+}
+
+/// Waits until an agent has recorded `count` calls of the service.
+fn served(home: &Home, count: usize) -> Vec<Value> {
+    until("the calls are recorded", || {
+        let list = home.json(&["calls", "--service", "payroll"]);
+        let calls = list["calls"].as_array().unwrap().clone();
+        if calls.len() == count { Ok(calls) } else { Err(list) }
+    })
+}
