@@ -344,6 +344,19 @@ impl Agent {
         self.state.fleets.machine.views(now)
     }
 
+    /// Applies the policy of each known fleet that two other agents share.
+    #[must_use]
+    pub fn fleet_verdicts(
+        &self,
+        now: Now,
+        from: NodeId,
+        to: NodeId,
+        service: &Service,
+    ) -> Vec<(Name, homing_base::fleet::Verdict)> {
+        let verdicts = self.state.fleets.machine.verdicts(now, from, to, service);
+        verdicts.map(|(fleet, verdict)| (fleet.clone(), verdict)).collect()
+    }
+
     /// Returns the ledger of a fleet that this node is involved in or carries.
     #[must_use]
     pub fn fleet_ledger(&self, fleet: FleetId) -> Option<&Ledger> {

@@ -82,6 +82,7 @@ pub(crate) struct Shared {
     pub(crate) exposures: Arc<Exposures>,
     pub(crate) attester: Arc<Attester>,
     pub(crate) cards: Cards,
+    pub(crate) call_maps: crate::roles::call_map::Gatherer,
     /// Content-addressed files.
     pub(crate) content: Arc<Content>,
     /// DHT lookups that the local user asked for.

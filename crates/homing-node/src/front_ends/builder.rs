@@ -362,6 +362,7 @@ impl Resources {
                 exposures: exposures.clone(),
                 changing: Arc::default(),
             },
+            call_maps: crate::roles::call_map::Gatherer::start(&dialer),
             members: crate::roles::fleet::member_cache::MemberCache::new(),
             planner: crate::roles::planner::Planner::new(self.options.program),
             first_join: OnceLock::new(),
@@ -559,7 +560,7 @@ fn offer_services(node: &Node, driver: &mut Driver) {
     let Shared { cards, dialer, exposures, streams, .. } = &*node.shared;
     let mut commands = exposures.restore(dialer.fleet_activity.subscribe());
     commands.push(Command::SetCard(cards.first_card(driver.agent.own_card())));
-    cards.clone().serve(streams);
+    cards.clone().serve(streams, node.shared.call_maps.own.clone());
     for command in commands {
         drop(driver.submit(command));
     }

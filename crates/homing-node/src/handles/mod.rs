@@ -10,5 +10,6 @@ pub(crate) mod memberships;
 pub(crate) mod own_record;
 pub(crate) mod problem;
 pub(crate) mod replicas;
+pub(crate) mod reports;
 pub mod service_list;
 pub mod streams;

@@ -4,6 +4,8 @@
 //! publish ─► write card.json atomically ─► put its URL and SHA-256 in the record
 //! trusted peer ─► stream to the service "card" ─► HTTP/1.1 GET, any path ─► the stored bytes
 //! ```
+//! A few paths lead to the list of services and to [`reports`] instead.
+//!
 //! At startup the declared card, or else the file, is authoritative. The record keeps its previous
 //! URL if the digest still matches, and otherwise uses the tunnel path. The card's content and
 //! signatures are not examined here.
@@ -31,11 +33,13 @@ use sha2::{Digest, Sha256};
 use tracing::debug;
 
 use crate::handles::agent::AgentHandle;
+use crate::handles::reports;
 use crate::handles::streams::{Stream, Streams};
 use crate::primitives::{disk, task};
+use crate::roles::call_map::{self, OwnSummary};
 use crate::roles::declared::DeclaredCard;
 use crate::roles::exposure::Exposures;
-use crate::roles::registry;
+use crate::roles::{readiness, registry};
 
 /// The path of a card without a public URL (A2A 1.0 §8.2).
 const TUNNEL_PATH: &str = "/.well-known/agent-card.json";
@@ -113,9 +117,10 @@ impl Cards {
     }
 
     /// Serves the card from now on, until the node stops.
-    pub(crate) fn serve(self, streams: &Arc<Streams>) {
+    pub(crate) fn serve(self, streams: &Arc<Streams>, summary: OwnSummary) {
+        let sources = (self, streams.clone(), summary);
         let answer =
-            move |stream| tokio::time::timeout(STREAM_TIMEOUT, serve(self.clone(), stream));
+            move |stream| tokio::time::timeout(STREAM_TIMEOUT, serve(sources.clone(), stream));
         task::spawn(streams.listen_built_in(Service::CARD).serve(STREAMS_MAX, usize::MAX, answer));
     }
 
@@ -178,13 +183,21 @@ fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {
     Ok(CardRef { url, sha256: Sha256::digest(text.as_bytes()).into() })
 }
 
-async fn serve(cards: Cards, stream: Stream) {
+async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
     let peer = stream.peer();
     let (http, ours) = tokio::io::duplex(16 * 1_024);
     let (from_http, to_http) = tokio::io::split(ours);
     let answer = service_fn(move |request: Request<Incoming>| {
-        let cards = cards.clone();
+        let (cards, streams, summary) = sources.clone();
         async move {
+            if let Some((window, proof)) = call_map::requested(request.uri().path()) {
+                return Ok(reports::response(summary.rows_for(peer, window, proof).await));
+            }
+            if let Some(wanted) = readiness::requested(request.uri().path()) {
+                let (agent, exposures) = (&cards.agent, &cards.exposures);
+                let state = readiness::of_service(agent, &streams, exposures, peer, &wanted).await;
+                return Ok(reports::response(state.ok().flatten()));
+            }
             if let Some(wanted) = crate::handles::service_list::requested(request.uri().path()) {
                 let list = cards.exposures.service_list(peer, &wanted).await;
                 let protocol = cards.exposures.protocol_of(&wanted);

@@ -8,6 +8,7 @@ pub mod anchoring;
 pub mod attestation;
 pub(crate) mod attestation_file;
 pub(crate) mod audit;
+pub(crate) mod call_map;
 pub(crate) mod capacity;
 pub(crate) mod cards;
 #[cfg_attr(not(feature = "console"), path = "absent/console.rs")]
@@ -28,6 +29,7 @@ pub(crate) mod message_state;
 pub(crate) mod missing;
 pub(crate) mod monitoring;
 pub(crate) mod planner;
+pub(crate) mod readiness;
 pub(crate) mod reference_watch;
 #[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]
 pub(crate) mod registry;

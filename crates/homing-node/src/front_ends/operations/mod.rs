@@ -6,6 +6,7 @@ mod alert_metrics;
 #[cfg(feature = "attestation")]
 mod attestation;
 mod audit;
+mod call_map;
 mod calls;
 #[cfg(feature = "console")]
 mod console;

@@ -29,8 +29,8 @@ pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
         )
         .why(reason.to_string())
         .hint(format!(
-            "{HOMING} fleet policy show {fleet}; on the machine with the fleet key: homing \
-                     fleet policy edit {fleet}"
+            "{HOMING} explain self {what} {service}; on the machine with the fleet key: homing \
+             fleet policy edit {fleet}"
         )),
     }
 }

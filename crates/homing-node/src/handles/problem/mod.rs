@@ -228,7 +228,10 @@ pub(crate) fn of_refusal(what: &str, refusal: Refusal) -> ApiError {
             Code::ScopeDenied,
             format!("{what} does not allow you to use this service"),
         )
-        .hint(format!("request access: {HOMING} handshake {what} --allow SERVICE")),
+        .hint(format!(
+            "see why: {HOMING} explain self {what} SERVICE; or request access: {HOMING} handshake \
+             {what} --allow SERVICE"
+        )),
         Refusal::TrustExpired => not_trusted(what, TrustState::Expired),
         Refusal::RateLimited => {
             ApiError::new(Code::RateLimited, format!("{what} is rate-limiting requests"))

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use homing_api::exposures::Target;
 use homing_base::Service;
 use homing_core::Command;
 use tokio::sync::watch;
@@ -10,6 +11,7 @@ use tokio::time::sleep;
 use super::limits::LOOK_INTERVAL;
 use super::probe::Probe;
 use super::{Exposure, Exposures, named};
+use crate::resources::config::declaration::find_program;
 
 impl Exposures {
     /// Lists the services in the record whose every server is down.
@@ -21,6 +23,28 @@ impl Exposures {
             named(&table, name).next().is_some() && named(&table, name).all(|(_, e)| is_down(e))
         });
         services
+    }
+
+    /// Returns whether a service of this name is exposed, even if it could not start.
+    pub(crate) fn has(&self, name: &Service) -> bool {
+        named(&self.table.lock(), name).next().is_some()
+    }
+
+    /// Finds out without calling it whether a service has a target; `None` if that is not possible.
+    pub(crate) fn is_target_up(&self, name: &Service) -> Option<bool> {
+        let is_up = |exposure: &Exposure| match &exposure.entry.target {
+            _ if exposure.running.is_err() => Some(false),
+            Target::Directory { path } => Some(path.is_dir()),
+            Target::Command { argv, .. } => {
+                let program = std::path::Path::new(argv.first()?);
+                let is_on_path = || find_program(&argv[0]).map(|_| true);
+                program.is_absolute().then(|| program.is_file()).or_else(is_on_path)
+            }
+            _ => exposure.probe.as_ref()?.is_up(),
+        };
+        let states: Vec<_> = named(&self.table.lock(), name).map(|(_, e)| is_up(e)).collect();
+        let is_one_up = states.contains(&Some(true));
+        (is_one_up || !states.contains(&None)).then_some(is_one_up)
     }
 
     /// Tells the core whenever the services that are down differ from those `reported`.

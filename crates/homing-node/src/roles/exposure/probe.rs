@@ -43,6 +43,11 @@ impl Probe {
     pub(super) fn is_down(&self) -> bool {
         self.upstream.is_down()
     }
+
+    /// Finds out without connecting whether the server is up; `None` if that is not possible.
+    pub(super) fn is_up(&self) -> Option<bool> {
+        self.upstream.is_listening().or(self.is_down().then_some(false))
+    }
 }
 
 impl Drop for Probe {

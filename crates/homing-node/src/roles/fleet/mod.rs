@@ -15,6 +15,7 @@ mod connection;
 mod details;
 mod imports;
 mod invitations;
+pub(crate) mod key_proof;
 mod keyring;
 mod keys;
 pub(crate) mod losses;

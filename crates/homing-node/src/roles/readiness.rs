@@ -1,0 +1,73 @@
+//! What only a service's host knows about a call, which it tells that caller without taking it.
+//!
+//! See `spec/24-reports.md`.
+
+use homing_api::ApiError;
+use homing_base::{NodeId, Service};
+use homing_core::io::EvidenceStatus;
+use serde::{Deserialize, Serialize};
+
+use crate::handles::agent::AgentHandle;
+use crate::handles::streams::Streams;
+use crate::roles::exposure::Exposures;
+
+/// The request path, followed by the service's name.
+pub(crate) const PATH: &str = "/.well-known/homing/readiness/";
+
+/// The state of a service for one permitted caller. `None` means that the host cannot tell.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Readiness {
+    pub(crate) requires_evidence: bool,
+    /// Whether the caller's evidence meets the requirements.
+    pub(crate) attested: Option<bool>,
+    /// Why it does not.
+    pub(crate) objection: Option<String>,
+    pub(crate) offered: Option<bool>,
+    pub(crate) draining: bool,
+    pub(crate) target_up: Option<bool>,
+}
+
+/// Returns the service that a request asks about, or `None` for any other path.
+pub(crate) fn requested(path: &str) -> Option<Service> {
+    path.strip_prefix(PATH)?.parse().ok()
+}
+
+/// Returns `None` if `peer` may not use the service, so that it learns nothing about it.
+pub(crate) async fn of_service(
+    agent: &AgentHandle,
+    streams: &Streams,
+    exposures: &Exposures,
+    peer: NodeId,
+    service: &Service,
+) -> Result<Option<Readiness>, ApiError> {
+    let has_listener = streams.services().contains(service);
+    let is_console = service.is_console() && !has_listener;
+    let (now, asked) = (agent.now(), service.clone());
+    let evidence = agent.query(move |agent| {
+        let access = agent.access(now, peer);
+        let decision = access.incoming(&asked);
+        let is_permitted =
+            decision.is_permitted() && (!is_console || access.may_use_console(&asked));
+        is_permitted.then_some(decision.evidence)
+    });
+    let Some(evidence) = evidence.await? else { return Ok(None) };
+    let is_in_core = [Service::PING, Service::MESSAGE, Service::TOPIC].contains(&service.as_str());
+    let is_exposed = exposures.has(service);
+    Ok(Some(Readiness {
+        requires_evidence: evidence.by_grant.is_some() || !evidence.by_service.is_empty(),
+        attested: match evidence.status {
+            EvidenceStatus::Verified => Some(true),
+            EvidenceStatus::Rejected(_) => Some(false),
+            // The next call makes the host ask for it.
+            EvidenceStatus::Unchecked | EvidenceStatus::Expired => None,
+        },
+        objection: evidence.status.objection().map(str::to_owned),
+        offered: (!is_console).then_some(has_listener || is_in_core || is_exposed),
+        draining: streams.is_draining() && !service.is_reserved() && !is_console && !is_in_core,
+        target_up: match is_exposed {
+            true => exposures.is_target_up(service),
+            false => (has_listener || is_in_core).then_some(true),
+        },
+    }))
+}
