@@ -122,6 +122,9 @@ pub(crate) enum Command {
     /// Diagnose common problems and suggest fixes
     #[command(after_help = help_text!("doctor"))]
     Doctor,
+    Explain(crate::commands::explain::ExplainArgs),
+    Logs(crate::commands::logs::LogsArgs),
+    SupportBundle(crate::commands::support_bundle::BundleArgs),
     /// Demonstrate moving an agent, using only this machine
     #[command(after_help = help_text!("demo"))]
     Demo,
@@ -237,6 +240,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "service",
         ],
     ),
+    ("Troubleshoot", &["explain", "logs", "support-bundle"]),
     ("Trust", &["handshake", "pending", "approve", "reject", "trust", "fleet"]),
     (
         "Connect",
@@ -263,7 +267,8 @@ impl Command {
     /// Returns whether the command acts as the running agent, so that `--identity` must match it.
     pub(crate) fn acts_as_daemon(&self) -> bool {
         use Command::{
-            Completions, Config, Demo, Doctor, Key, Lab, Record, Restart, Schema, Verify,
+            Completions, Config, Demo, Doctor, Key, Lab, Logs, Record, Restart, Schema,
+            SupportBundle, Verify,
         };
         let offline = matches!(
             self,
@@ -273,6 +278,8 @@ impl Command {
                 | Doctor
                 | Key(_)
                 | Lab(_)
+                | Logs(_)
+                | SupportBundle(_)
                 | Record(_)
                 | Restart(_)
                 | Schema(_)

@@ -46,10 +46,11 @@ fn full_help() -> String {
 
 fn group(command: &clap::Command, title: &str, names: &[&str]) -> String {
     let mut text = format!("{title}:\n");
+    let width = names.iter().map(|name| name.len()).fold(12, usize::max);
     for name in names {
         let about = command.find_subcommand(name).and_then(clap::Command::get_about);
         let about = about.map(ToString::to_string).unwrap_or_default();
-        text.push_str(&format!("  {name:<12} {about}\n"));
+        text.push_str(&format!("  {name:<width$} {about}\n"));
     }
     text + "\n"
 }

@@ -56,6 +56,7 @@ pub(crate) struct CallsArgs {
 
 #[derive(Debug, Subcommand)]
 enum CallsCommand {
+    Map(super::call_map::MapArgs),
     /// Create a proof of one call that can be verified offline and reveals no other call
     #[command(after_help = help_text!("calls-prove"))]
     Prove {
@@ -68,8 +69,10 @@ enum CallsCommand {
 }
 
 pub(crate) async fn run(session: &Session, args: CallsArgs) -> Outcome {
-    if let Some(CallsCommand::Prove { id, to }) = args.command {
-        return prove(session, id, to.as_deref()).await;
+    match args.command {
+        Some(CallsCommand::Map(args)) => return super::call_map::run(session, args).await,
+        Some(CallsCommand::Prove { id, to }) => return prove(session, id, to.as_deref()).await,
+        None => {}
     }
     let mut query = CallQuery::default();
     (query.peer, query.service, query.tool) = (args.peer, args.service, args.tool);

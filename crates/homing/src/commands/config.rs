@@ -106,6 +106,12 @@ pub(crate) fn layers(session: &Session) -> Result<Layers, ApiError> {
     Ok(read_layers(session)?.0)
 }
 
+/// Lists every setting with its origin, whether or not the values are valid together.
+pub(super) fn values(session: &Session) -> Result<serde_json::Value, ApiError> {
+    let entries: Vec<Entry> = layers(session)?.settings().iter().map(entry).collect();
+    Ok(serde_json::json!(entries))
+}
+
 /// Warns about saved flags that override `config.toml` or are skipped.
 pub(super) fn warn_about_saved_flags(session: &Session) -> Result<(), ApiError> {
     read_layers(session)?.1.iter().for_each(|text| output::inform(&format!("warning: {text}")));

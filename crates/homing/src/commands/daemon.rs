@@ -1,6 +1,5 @@
 //! `homing daemon start|stop|status|run|logs` and `homing down`.
 
-use std::io::{Read, Seek, SeekFrom};
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -14,8 +13,7 @@ use super::daemon_run::{self, RunArgs};
 use super::drain::{self, Grace};
 use super::service::lifecycle;
 use super::start::{self, DaemonState, StartArgs};
-use super::{OK, Outcome, info, restart};
-use crate::output;
+use super::{OK, Outcome, info, logs, restart};
 use crate::session::Session;
 
 /// Gives a daemon that has drained time to notify its peers.
@@ -46,7 +44,7 @@ pub(crate) enum DaemonCommand {
     /// Run the daemon in the foreground, for systemd and containers; flags are not saved
     #[command(after_help = help_text!("daemon-run"))]
     Run(RunArgs),
-    /// Show the daemon's log
+    /// Print the daemon's log as it is stored; `homing logs` is easier to read
     #[command(after_help = help_text!("daemon-logs"))]
     Logs {
         /// Keep printing new lines
@@ -71,7 +69,7 @@ pub(crate) async fn run(session: &Session, command: DaemonCommand) -> Outcome {
         DaemonCommand::Stop { grace } => stop(session, grace).await,
         DaemonCommand::Status { check } => status(session, check).await,
         DaemonCommand::Run(args) => daemon_run::run(session, &args).await,
-        DaemonCommand::Logs { follow, lines } => logs(session, follow, lines).await,
+        DaemonCommand::Logs { follow, lines } => logs::raw(session, follow, lines).await,
     }
 }
 
@@ -170,28 +168,4 @@ async fn status(session: &Session, check: bool) -> Outcome {
     let state = DaemonState::new(info, None);
     let names = || state.info.iter().map(|info| info.node_id.to_string()).collect();
     session.finish(&state, names, || text)
-}
-
-async fn logs(session: &Session, follow: bool, lines: usize) -> Outcome {
-    let path = session.home.log();
-    let mut file = std::fs::File::open(&path).map_err(|e| {
-        ApiError::new(Code::NotFound, format!("{}: {e}", path.display()))
-            .hint("a foreground daemon logs to standard error instead")
-    })?;
-    let mut text = String::new();
-    let broken = |e: std::io::Error| ApiError::new(Code::Internal, format!("daemon.log: {e}"));
-    file.read_to_string(&mut text).map_err(broken)?;
-    let skip = text.lines().count().saturating_sub(lines);
-    text.lines().skip(skip).for_each(|line| output::print(&format!("{line}\n")));
-    if !follow {
-        return Ok(OK);
-    }
-    let mut at = text.len() as u64;
-    loop {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        file.seek(SeekFrom::Start(at)).map_err(broken)?;
-        let mut more = String::new();
-        at += file.read_to_string(&mut more).map_err(broken)? as u64;
-        output::print(&more);
-    }
 }

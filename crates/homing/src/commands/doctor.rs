@@ -1,6 +1,7 @@
 //! `homing doctor`: checks for common problems, with or without a running daemon.
 
 use std::path::Path;
+use std::time::Duration;
 
 use homing_api::Code;
 use homing_api::network::{Check, Doctor, Outcome as Verdict};
@@ -11,6 +12,7 @@ use homing_node::disk::Disk;
 use homing_node::home::Home;
 use homing_node::store::{self, Store};
 use homing_node::{clock, health, identity_file};
+use tokio::time::timeout;
 
 use super::{OK, Outcome, config, info};
 use crate::render::{Table, words};
@@ -19,7 +21,20 @@ use crate::session::{Session, api_error};
 const RESTORE: &str = "restore it from a backup; peers can restore trust, but not messages";
 
 pub(crate) async fn run(session: &Session) -> Outcome {
-    let key_file = session.identity_file().await.unwrap_or_else(|_| session.home.identity());
+    let doctor = report(session, Duration::MAX).await;
+    let worst = doctor.checks.iter().map(|c| c.outcome).max().unwrap_or(Verdict::Ok);
+    let names = || {
+        let bad = doctor.checks.iter().filter(|c| c.outcome != Verdict::Ok);
+        bad.map(|c| c.name.clone()).collect()
+    };
+    session.out.result(&doctor, names, || text(&doctor));
+    Ok(if worst == Verdict::Fail { Code::Internal.exit() } else { OK })
+}
+
+/// Runs every check, and waits up to `patience` for each answer of the daemon.
+pub(super) async fn report(session: &Session, patience: Duration) -> Doctor {
+    let key_file = timeout(patience, session.identity_file()).await.ok().and_then(Result::ok);
+    let key_file = key_file.unwrap_or_else(|| session.home.identity());
     let home = &session.home;
     let mut checks = vec![
         identity(home, &key_file),
@@ -30,15 +45,9 @@ pub(crate) async fn run(session: &Session) -> Outcome {
     ];
     checks.extend(registry_database(home));
     let can_start = checks.iter().all(|check| check.outcome != Verdict::Fail);
-    checks.extend(daemon(session, can_start).await);
-    let worst = checks.iter().map(|c| c.outcome).max().unwrap_or(Verdict::Ok);
-    let doctor = Doctor { schema: Schema::new(), checks };
-    let names = || {
-        let bad = doctor.checks.iter().filter(|c| c.outcome != Verdict::Ok);
-        bad.map(|c| c.name.clone()).collect()
-    };
-    session.out.result(&doctor, names, || text(&doctor));
-    Ok(if worst == Verdict::Fail { Code::Internal.exit() } else { OK })
+    let silent = |_| vec![Check::new("daemon", Verdict::Fail, "it does not answer")];
+    checks.extend(timeout(patience, daemon(session, can_start)).await.unwrap_or_else(silent));
+    Doctor { schema: Schema::new(), checks }
 }
 
 fn text(doctor: &Doctor) -> String {

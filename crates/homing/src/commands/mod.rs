@@ -3,6 +3,7 @@
 pub(crate) mod a2a;
 pub(crate) mod attest;
 pub(crate) mod audit;
+pub(crate) mod call_map;
 pub(crate) mod calls;
 pub(crate) mod card;
 pub(crate) mod completions;
@@ -17,6 +18,7 @@ pub(crate) mod dht;
 pub(crate) mod dns;
 pub(crate) mod doctor;
 pub(crate) mod drain;
+pub(crate) mod explain;
 pub(crate) mod expose;
 pub(crate) mod fetch;
 pub(crate) mod find;
@@ -30,6 +32,7 @@ pub(crate) mod lab;
 pub(crate) mod last_start;
 mod launch;
 pub(crate) mod listen;
+pub(crate) mod logs;
 pub(crate) mod mcp;
 pub(crate) mod name;
 mod owners;
@@ -55,6 +58,7 @@ pub(crate) mod services;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod streams;
+pub(crate) mod support_bundle;
 pub(crate) mod timeout;
 pub(crate) mod tools;
 pub(crate) mod topic;
@@ -91,6 +95,9 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
         Command::Status(args) => status::run(session, &args).await,
         Command::Wait(command) => wait::run(session, &command).await,
         Command::Doctor => doctor::run(session).await,
+        Command::Explain(args) => explain::run(session, args).await,
+        Command::Logs(args) => logs::run(session, &args).await,
+        Command::SupportBundle(args) => support_bundle::run(session, &args).await,
         Command::Demo => demo::run(session).await,
         Command::Daemon(command) => daemon::run(session, command).await,
         Command::Service(args) => service::run(session, args).await,

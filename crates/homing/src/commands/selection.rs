@@ -15,7 +15,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn check(session: &Session, command: &Command) -> Result<(), ApiError> {
     let uses_socket = match command {
         Command::Audit(_) => false,
-        Command::Doctor | Command::Restart(_) => true,
+        Command::Doctor | Command::Restart(_) | Command::SupportBundle(_) => true,
         // These ask a running daemon where its key is.
         Command::Key(_) | Command::Record(_) => session.home.holder().is_some(),
         _ => command.acts_as_daemon() || command.serves(),

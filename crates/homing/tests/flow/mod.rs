@@ -45,6 +45,7 @@ mod service;
 mod settings;
 mod start;
 mod stream_failures;
+mod support_bundle;
 mod tampering;
 mod terminal;
 mod tool_rules;

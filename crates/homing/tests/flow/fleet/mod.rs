@@ -3,6 +3,7 @@
 mod attestation;
 mod choosing;
 mod clock;
+mod explain;
 mod handshakes;
 mod http_rules;
 mod invitations;

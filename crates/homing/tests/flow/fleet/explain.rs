@@ -1,0 +1,139 @@
+//! `homing explain` at both ends of a call and at the key holder, and the map of calls.
+
+use std::fs::File;
+use std::net::Shutdown;
+
+use homing_testing::until;
+use serde_json::{Value, json};
+
+use super::{
+    Fleet, expose_echo, invite, member, open, set_policy, text, until_members, until_refused,
+    wait_until_closed, write,
+};
+use crate::support::{Home, agent, establish_trust, finished, relay};
+
+const POLICY: &str = "default = 'allow'
+[[rule]]
+from = 'tag:worker'
+to = 'tag:db'
+services = ['vault']
+action = 'deny'
+[[rule]]
+from = 'tag:worker'
+to = 'tag:db'
+services = ['mcp']
+tools = ['delete']
+action = 'deny'
+";
+
+/// Waits until the seven steps have these states: `+` for ok, `x` for failed and `?` for unknown.
+/// A `~` is ok or unknown, since not every system shows whether a TCP port has a listener.
+#[track_caller]
+fn until_steps(home: &Home, call: &str, states: &str) -> Value {
+    let args: Vec<_> = ["explain", "--json"].into_iter().chain(call.split(' ')).collect();
+    until(&format!("the steps of {call} are {states}"), || {
+        let done = home.run(&args);
+        let explanation: Value = serde_json::from_str(&done.stdout).unwrap_or_default();
+        let mark = |step: &Value| match step["state"].as_str() {
+            Some("ok") => '+',
+            Some("failed") => 'x',
+            _ => '?',
+        };
+        let steps = explanation["steps"].as_array().into_iter().flatten();
+        let marks: String = steps.map(mark).collect();
+        if ["+", "?"].iter().all(|mark| marks != states.replace('~', mark)) {
+            return Err(done);
+        }
+        assert_eq!(done.code == 0, !states.contains('x'), "{done:?}");
+        Ok(explanation["steps"].clone())
+    })
+}
+
+fn research() -> (Fleet, Home, Home) {
+    let fleet = Fleet::new();
+    set_policy(&fleet.admin, POLICY);
+    let worker = member("worker-3", &invite(&fleet.admin, &["--tag", "worker"]));
+    let db = member("db-1", &invite(&fleet.admin, &["--tag", "db"]));
+    expose_echo(&db, &["web", "vault", "mcp"]);
+    until_members(&fleet.admin, 3);
+    (fleet, worker, db)
+}
+
+#[test]
+fn a_call_is_explained_at_both_ends_and_by_the_key_holder() {
+    let (fleet, worker, db) = research();
+    let admin = &fleet.admin;
+    until_steps(&worker, "self tag:db web", "++++++~");
+    until_steps(&db, "worker-3 self web", "++++++~");
+    let steps = until_steps(admin, "worker-3 db-1 web", "+++??+?");
+    assert_eq!(steps[4]["hint"], "on worker-3: homing explain worker-3 db-1 web");
+
+    for home in [&worker, &db, admin] {
+        let steps = until_steps(home, "worker-3 db-1 vault", "++x????");
+        assert!(text(&steps[2]["detail"]).contains("research rule 1"), "{steps}");
+        until_steps(home, "worker-3 db-1 mcp --tool delete", "++x????");
+    }
+    until_steps(&worker, "self db-1 mcp --tool search", "++++++~");
+    until_steps(&worker, "self db-1 nothing", "+++++x?");
+    until_steps(&worker, "self nobody web", "x??????");
+    let refusal = until_refused(&worker, "db-1.research", "vault", "policy_denied");
+    assert!(text(&refusal["hint"]).contains("explain self db-1.research vault"), "{refusal}");
+}
+
+#[test]
+fn a_call_between_two_peers_is_explained_without_reaching_the_service() {
+    let (_relay, url) = relay();
+    let (planner, mut worker) = (agent("planner", &url), agent("worker", &url));
+    establish_trust(&planner, &worker, "worker");
+    let socket = worker.path("web.sock");
+    let server = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+    worker.json(&["expose", &format!("unix:{}", socket.display()), "--name", "web", "--tcp"]);
+    server.set_nonblocking(true).unwrap();
+    // Exposing it may have checked the target.
+    let _ = server.incoming().take(8).map_while(Result::ok).count();
+    until_steps(&planner, "self worker web", "+++++++");
+    assert!(server.accept().is_err(), "the service was called");
+    drop(server);
+    until_steps(&planner, "self worker web", "++++++x");
+
+    worker.json(&["approve", "planner", "--allow", "other"]);
+    until_steps(&planner, "self worker web", "++x????");
+    worker.kill();
+    until_steps(&planner, "self worker other", "+++?x??");
+}
+
+#[test]
+fn the_map_counts_each_call_once_and_is_only_for_those_who_may_read_it() {
+    let (fleet, worker, db) = research();
+    let stream = until("the stream opens", || open(&worker, "db-1.research", "web"));
+    stream.shutdown(Shutdown::Write).unwrap();
+    wait_until_closed(&stream);
+    drop(stream);
+    until_refused(&worker, "db-1.research", "vault", "policy_denied");
+
+    let read = ["api", "/v1/calls/map"];
+    let edge = |map: &Value, service: &str| {
+        let edges = map["edges"].as_array().unwrap();
+        edges.iter().find(|edge| edge["service"] == service).cloned().unwrap_or_default()
+    };
+    db.until_json(&read, |map| edge(map, "web")["served"] == 1);
+    worker.until_json(&read, |map| edge(map, "web")["served"] == 1);
+    let map = fleet.admin.until_json(&read, |map| {
+        map["answered"] == 3 && edge(map, "vault")["rule"] == "research rule 1"
+    });
+    let web = edge(&map, "web");
+    assert_eq!(json!([web["from"]["name"], web["to"]["name"]]), json!(["worker-3", "db-1"]));
+    assert_eq!((web["served"].as_u64(), edge(&map, "card")), (Some(1), Value::Null), "{map}");
+
+    // The default allows every service, but not this.
+    worker.until_json(&read, |map| map["answered"] == 1 && map["missing"][0]["reason"] == "denied");
+    let request = write(&worker, "request", "GET /.well-known/homing/calls/60 HTTP/1.0\r\n\r\n");
+    until("the host refuses its summary", || {
+        let mut command = worker.command(&["connect", "db-1.research", "card"]);
+        let done = finished(command.stdin(File::open(&request).unwrap()).output().unwrap());
+        if done.stdout.contains(" 403 ") { Ok(()) } else { Err(done) }
+    });
+    let rule = "[[rule]]\nfrom = 'tag:worker'\nto = '*'\nservices = ['console-calls']\n";
+    set_policy(&fleet.admin, &format!("{POLICY}{rule}"));
+    worker.until_json(&read, |map| map["answered"] == 3);
+}
