@@ -10,17 +10,17 @@ const HEADERS_MAX: usize = 100;
 
 /// The first line and the headers of a request or response.
 #[derive(Debug)]
-pub struct Head<'a> {
+pub(crate) struct Head<'a> {
     /// The method and target of a request.
-    pub request: Option<(&'a str, &'a str)>,
+    pub(crate) request: Option<(&'a str, &'a str)>,
     /// The status of a response.
-    pub status: Option<u16>,
-    pub headers: &'a [Header<'a>],
+    pub(crate) status: Option<u16>,
+    pub(crate) headers: &'a [Header<'a>],
 }
 
 impl<'a> Head<'a> {
     /// Returns the first header of this name, if it is text.
-    pub fn header(&self, name: &str) -> Option<&'a str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&'a str> {
         let header = self.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
         std::str::from_utf8(header.value).ok()
     }
@@ -28,7 +28,7 @@ impl<'a> Head<'a> {
 
 /// What the receiver of a head knows about the bytes after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub(crate) enum Next {
     /// A body, if the headers announce one.
     Body,
     /// No body, whatever the headers say, as in the response to `HEAD`.
@@ -40,7 +40,7 @@ pub enum Next {
 }
 
 /// Receives the parts of each message.
-pub trait Parts {
+pub(crate) trait Parts {
     fn on_head(&mut self, head: &Head<'_>) -> Next;
     fn on_body(&mut self, bytes: &[u8]);
     fn on_end(&mut self);
@@ -61,7 +61,7 @@ enum State {
 
 /// Reads the requests or the responses of one connection.
 #[derive(Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     reads_requests: bool,
     state: State,
     /// The start of a head or line whose end has not come yet.
@@ -69,21 +69,21 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn of_requests() -> Self {
+    pub(crate) fn of_requests() -> Self {
         Self { reads_requests: true, state: State::Head, partial: Vec::new() }
     }
 
-    pub fn of_responses() -> Self {
+    pub(crate) fn of_responses() -> Self {
         Self { reads_requests: false, ..Self::of_requests() }
     }
 
     /// Returns whether the bytes are not HTTP/1, or no longer.
-    pub fn has_stopped(&self) -> bool {
+    pub(crate) fn has_stopped(&self) -> bool {
         self.state == State::Stopped
     }
 
     /// Reads more bytes.
-    pub fn push(&mut self, mut bytes: &[u8], parts: &mut impl Parts) {
+    pub(crate) fn push(&mut self, mut bytes: &[u8], parts: &mut impl Parts) {
         while !bytes.is_empty() {
             let used = match self.state {
                 State::Stopped => return,

@@ -34,11 +34,6 @@ impl RunningCall {
         Self { call: Some(call), log: log.clone(), clock, began: now.mono }
     }
 
-    /// Starts another record with the same beginning and details, as for one call of a batch.
-    pub(crate) fn fork(&self) -> Self {
-        Self { call: self.call.clone(), log: self.log.clone(), ..*self }
-    }
-
     /// Ends the call without a record.
     pub(crate) fn discard(mut self) {
         self.call = None;
