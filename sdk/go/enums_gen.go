@@ -28,6 +28,46 @@ const (
 	BodyKindEvent BodyKind = "event"
 )
 
+// CallKind is the kinds of call. A stream has a record, and so has each request on it.
+type CallKind string
+
+const (
+	// A connection to a service.
+	CallKindStream CallKind = "stream"
+	// An HTTP request that is neither a tool call nor a task.
+	CallKindHTTP CallKind = "http"
+	// A call of an MCP tool.
+	CallKindTool CallKind = "tool"
+	// An A2A request that starts, continues or reads a task.
+	CallKindTask CallKind = "task"
+	// A message.
+	CallKindMessage CallKind = "message"
+)
+
+// CallOutcome: What came of a call.
+type CallOutcome string
+
+const (
+	// It was served. An HTTP status below 500 counts as served.
+	CallOutcomeOK CallOutcome = "ok"
+	// A grant or rule does not allow it.
+	CallOutcomeDenied CallOutcome = "denied"
+	// It was over a rate or another limit.
+	CallOutcomeLimited CallOutcome = "limited"
+	// It was allowed, but did not reach the service, broke or ended in an error.
+	CallOutcomeFailed CallOutcome = "failed"
+)
+
+// CallRoute: How the two sides of a call were connected.
+type CallRoute string
+
+const (
+	// From host to host.
+	CallRouteDirect CallRoute = "direct"
+	// Through a relay.
+	CallRouteRelayed CallRoute = "relayed"
+)
+
 // Code is a machine-readable error code.
 type Code string
 
@@ -166,6 +206,16 @@ const (
 	DHTRoleClient DHTRole = "client"
 )
 
+// Direction is the side of a call that this agent was on.
+type Direction string
+
+const (
+	// A peer called this agent.
+	DirectionIn Direction = "in"
+	// This agent called a peer.
+	DirectionOut Direction = "out"
+)
+
 // GrantEffect: How a request or grant relates to a fleet's policy.
 type GrantEffect string
 
@@ -293,6 +343,18 @@ const (
 	SeverityWarning Severity = "warning"
 	// The feature does not work.
 	SeverityError Severity = "error"
+)
+
+// StepState is the result of one step.
+type StepState string
+
+const (
+	// It was checked and holds.
+	StepStateOK StepState = "ok"
+	// It was checked and does not hold.
+	StepStateFailed StepState = "failed"
+	// This agent cannot check it.
+	StepStateUnknown StepState = "unknown"
 )
 
 // StreamState is the state of a stream.

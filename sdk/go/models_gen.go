@@ -154,6 +154,9 @@ type ApproveRequest struct {
 	// Whether a fellow member may use the services even if the fleet's policy denies them, and
 	// after its removal. Otherwise a new grant only narrows the policy.
 	BeyondPolicy bool `json:"beyond_policy,omitzero"`
+	// Services to allow within limits. With any, only these and services are allowed. Other
+	// services keep their earlier limits; an empty list removes them all.
+	Limits []ServiceLimits `json:"limits,omitzero"`
 }
 
 // Asked is a registry that was asked.
@@ -296,6 +299,114 @@ type AuditProof struct {
 	Witnesses []string `json:"witnesses"`
 	// The external anchors that cover the entry.
 	Anchors []AuditAnchor `json:"anchors"`
+}
+
+// Call is one stream, request or message, as one of its two sides saw it. It holds no body,
+// argument, query string or credential.
+type Call struct {
+	// Its number in this agent's call log. It is the first member of a line there.
+	ID uint64 `json:"id"`
+	// When it began.
+	At time.Time `json:"at"`
+	// Whether this agent was called or made the call.
+	Direction Direction `json:"direction"`
+	// What kind of call it was.
+	Kind CallKind `json:"kind"`
+	// The other side's node ID, if it is known.
+	Peer string `json:"peer,omitzero"`
+	// The other side's alias or name at the time.
+	PeerName string `json:"peer_name,omitzero"`
+	// The other side's tags in the fleets that both were in.
+	PeerTags []string `json:"peer_tags,omitzero"`
+	// The service that was called.
+	Service string `json:"service"`
+	// The HTTP method, or the JSON-RPC method of a tool call or task.
+	Method string `json:"method,omitzero"`
+	// The HTTP path, without its query.
+	Path string `json:"path,omitzero"`
+	// The name of the MCP tool.
+	Tool string `json:"tool,omitzero"`
+	// The ID of the A2A task.
+	Task string `json:"task,omitzero"`
+	// The HTTP status.
+	Status *int `json:"status,omitzero"`
+	// What came of it.
+	Outcome CallOutcome `json:"outcome"`
+	// The code of the error, such as policy_denied.
+	Error string `json:"error,omitzero"`
+	// The grant or rule that decided, such as research rule 3.
+	Rule string `json:"rule,omitzero"`
+	// The bytes that this agent received.
+	ReceivedBytes uint64 `json:"received_bytes"`
+	// The bytes that this agent sent.
+	SentBytes uint64 `json:"sent_bytes"`
+	// How long it took.
+	DurationMs float64 `json:"duration_ms"`
+	// How the two sides were connected.
+	Route CallRoute `json:"route,omitzero"`
+	// The W3C trace ID.
+	TraceID string `json:"trace_id,omitzero"`
+	// The ID of the span that this agent exported for it.
+	SpanID string `json:"span_id,omitzero"`
+	// The ID of the span that made the call.
+	ParentSpanID string `json:"parent_span_id,omitzero"`
+}
+
+// CallEdge is the calls from one agent to one service of another.
+type CallEdge struct {
+	// The caller.
+	From MapAgent `json:"from"`
+	// The host of the service.
+	To MapAgent `json:"to"`
+	// The service.
+	Service string `json:"service"`
+	// The number of calls that were served.
+	Served uint64 `json:"served"`
+	// The number of calls that were denied or limited.
+	Denied uint64 `json:"denied"`
+	// The number of calls that failed.
+	Failed uint64 `json:"failed"`
+	// The bytes in both directions.
+	TotalBytes uint64 `json:"total_bytes"`
+	// The rule behind the latest denial.
+	Rule string `json:"rule,omitzero"`
+}
+
+// CallList is the response to GET /v1/calls.
+type CallList struct {
+	// The latest matching calls, oldest first.
+	Calls []Call `json:"calls"`
+	// The number of calls that could not be recorded since the daemon started.
+	Dropped uint64 `json:"dropped"`
+}
+
+// CallMap is the response to GET /v1/calls/map.
+type CallMap struct {
+	// The time that it covers.
+	WindowS uint64 `json:"window_s"`
+	// The calls, by caller, host and service.
+	Edges []CallEdge `json:"edges"`
+	// The number of agents that gave a summary, including this one.
+	Answered int `json:"answered"`
+	// The members that gave none.
+	Missing []MissingSummary `json:"missing"`
+	// Whether there were too many edges, so that some are left out.
+	Truncated bool `json:"truncated"`
+}
+
+// CallProof is a proof of one call that reveals no other, in the format that homing verify
+// reads.
+type CallProof struct {
+	// Always homing.call_proof/v1.
+	Schema string `json:"schema"`
+	// The call's line of JSON, exactly as it was written.
+	Record string `json:"record"`
+	// The salt of its hash, in hexadecimal.
+	Salt string `json:"salt"`
+	// The hashes that lead to the root of its batch, each after left: or right:.
+	Path []string `json:"path"`
+	// The proof of the audit entry that contains that root.
+	Audit AuditProof `json:"audit"`
 }
 
 // CardFacts is the location and digest of a card, as listed in an agent's record.
@@ -690,6 +801,44 @@ type Event struct {
 	Detail map[string]any `json:"detail,omitzero"`
 }
 
+// ExplainRequest is the body of POST /v1/explain.
+type ExplainRequest struct {
+	// The caller's name, address or node ID.
+	From string `json:"from"`
+	// The agent that is called, or tag:NAME.
+	To string `json:"to"`
+	// The service's name or port.
+	Service string `json:"service"`
+	// The MCP tool that is called.
+	Tool string `json:"tool,omitzero"`
+	// The HTTP method.
+	Method string `json:"method,omitzero"`
+	// The HTTP path.
+	Path string `json:"path,omitzero"`
+	// The fleet in which names are looked up.
+	Fleet string `json:"fleet,omitzero"`
+}
+
+// ExplainedStep is one thing that a call needs.
+type ExplainedStep struct {
+	// name, membership, rule, evidence, path, service or target.
+	Step string `json:"step"`
+	// Whether it holds.
+	State StepState `json:"state"`
+	// What was found.
+	Detail string `json:"detail"`
+	// What to do next.
+	Hint string `json:"hint,omitzero"`
+}
+
+// Explanation is the response to POST /v1/explain.
+type Explanation struct {
+	// Whether no step failed. Some may be unknown.
+	Works bool `json:"works"`
+	// The steps, in the order in which a call takes them.
+	Steps []ExplainedStep `json:"steps"`
+}
+
 // ExposeRequest is the request body of POST /v1/services.
 type ExposeRequest struct {
 	// The local resource behind a service.
@@ -995,6 +1144,20 @@ type FleetPolicy struct {
 	Text string `json:"text"`
 }
 
+// FleetPreview: What a change to a fleet would do.
+type FleetPreview struct {
+	// The number of the new policy's tests, all of which hold.
+	Tests uint64 `json:"tests"`
+	// The known members that would lose their membership.
+	Removed []string `json:"removed"`
+	// The removed member's invitation, if it could still admit new keys afterwards.
+	Invitation string `json:"invitation,omitzero"`
+	// Likely mistakes and side effects, one sentence each.
+	Warnings []string `json:"warnings"`
+	// Limits of the change's effect.
+	Notes []string `json:"notes"`
+}
+
 // FleetRelay is a relay of a fleet, from this agent's view.
 type FleetRelay struct {
 	// The relay's URL and certificate pin.
@@ -1188,6 +1351,9 @@ type HandshakeRequest struct {
 	// Whether a fellow member may use the services even if the fleet's policy denies them, and
 	// after its removal. Otherwise the grant only narrows the policy.
 	BeyondPolicy bool `json:"beyond_policy,omitzero"`
+	// Services to allow within limits. With any, only these and services are allowed. Other
+	// services keep their earlier limits; an empty list removes them all.
+	Limits []ServiceLimits `json:"limits,omitzero"`
 }
 
 // HealthItem is an ongoing condition that affects the agent.
@@ -1506,6 +1672,16 @@ type ListenRequest struct {
 	Protocol Protocol `json:"protocol,omitzero"`
 }
 
+// MapAgent is one end of an edge.
+type MapAgent struct {
+	// Its node ID.
+	NodeID string `json:"node_id"`
+	// Its name, as this agent knows it.
+	Name string `json:"name,omitzero"`
+	// Its tags, as this agent knows them.
+	Tags []string `json:"tags"`
+}
+
 // Membership is an agent's verified membership of a fleet.
 type Membership struct {
 	// The fleet's name.
@@ -1538,6 +1714,14 @@ type MessageRef struct {
 	From string `json:"from"`
 	// The message's ID.
 	ID string `json:"id"`
+}
+
+// MissingSummary is a member that gave no summary.
+type MissingSummary struct {
+	// The member.
+	Agent MapAgent `json:"agent"`
+	// offline, denied, too_old or not_asked.
+	Reason string `json:"reason"`
 }
 
 // NameHolder is the member that holds a name.
@@ -1776,6 +1960,10 @@ type PendingRequest struct {
 	SeenBefore bool `json:"seen_before"`
 	// How fleets bear on trust with the peer; absent if they do not.
 	Fleet *FleetStanding `json:"fleet,omitzero"`
+	// The limits that our request or grant places on the peer's calls; absent without any.
+	Limits []ServiceLimits `json:"limits,omitzero"`
+	// The limits that the peer's request or grant places on our calls; absent without any.
+	LimitsByPeer []ServiceLimits `json:"limits_by_peer,omitzero"`
 }
 
 // PingRequest is the request body of POST /v1/ping.
@@ -1830,6 +2018,14 @@ type PolicyRule struct {
 	Services []string `json:"services,omitzero"`
 	// The attestation that callers must present, if any.
 	Require string `json:"require,omitzero"`
+	// The MCP tools; a * at the end stands for any rest. Absent for any request.
+	Tools []string `json:"tools,omitzero"`
+	// The HTTP methods. Absent for any request.
+	Methods []string `json:"methods,omitzero"`
+	// The prefixes of HTTP paths. Absent for any request.
+	Paths []string `json:"paths,omitzero"`
+	// The most calls in a second, minute or hour, such as 10/s.
+	Rate string `json:"rate,omitzero"`
 }
 
 // PolicyVerdict: Whether one member may use a service of another, and why.
@@ -1844,12 +2040,14 @@ type PolicyVerdict struct {
 	Service string `json:"service"`
 	// Whether access is allowed.
 	Allowed bool `json:"allowed"`
-	// The deciding rule; unset if the default or a limit outside the policy decided.
+	// The deciding rule, whose tools, methods, paths and rate are only in reason; unset if the
+	// default or a limit outside the policy decided.
 	Rule *PolicyRule `json:"rule,omitzero"`
 	// A one-line explanation.
 	Reason string `json:"reason"`
 	// What decided: rule, default, sensitive, built_in, not_usable, not_offered,
-	// unknown_requirement, or trust between the two members. Older daemons omit it.
+	// unknown_requirement, second_requirement, bypasses_limits, or trust between the two members.
+	// Older daemons omit it.
 	DecidedBy string `json:"decided_by,omitzero"`
 }
 
@@ -1861,6 +2059,19 @@ type Pong struct {
 	RTTMs float64 `json:"rtt_ms"`
 	// The path that the answer took.
 	Path Path `json:"path"`
+}
+
+// PreviewFleetChange is the request body of POST /v1/fleets/preview, which needs exactly one
+// of the three changes.
+type PreviewFleetChange struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// A new policy, as TOML. It is an error if the policy is invalid or one of its tests fails.
+	Policy string `json:"policy,omitzero"`
+	// The name, address or node ID of a member to remove.
+	Remove string `json:"remove,omitzero"`
+	// The ID or token of an invitation to revoke, or a delegate's name.
+	Revoke string `json:"revoke,omitzero"`
 }
 
 // PublishCardRequest is the request body of POST /v1/card.
@@ -2232,6 +2443,20 @@ type ServedRelay struct {
 	Allowed []string `json:"allowed"`
 }
 
+// ServiceLimits is a grant's limits on the calls to one service.
+type ServiceLimits struct {
+	// The service or port.
+	Service string `json:"service"`
+	// The MCP tools; a * at the end stands for any rest. Absent for any request.
+	Tools []string `json:"tools,omitzero"`
+	// The HTTP methods. Absent for any request.
+	Methods []string `json:"methods,omitzero"`
+	// The prefixes of HTTP paths. Absent for any request.
+	Paths []string `json:"paths,omitzero"`
+	// The most calls in a second, minute or hour, such as 10/s.
+	Rate string `json:"rate,omitzero"`
+}
+
 // ServiceReplica is a member that offers a service.
 type ServiceReplica struct {
 	// The member's node ID.
@@ -2381,6 +2606,12 @@ type TestPolicy struct {
 	Service string `json:"service"`
 	// A draft policy to test instead of the fleet's, as TOML.
 	Policy string `json:"policy,omitzero"`
+	// The MCP tool to test a call of, in place of the whole service.
+	Tool string `json:"tool,omitzero"`
+	// The method of the HTTP request to test; GET if only a path is given.
+	Method string `json:"method,omitzero"`
+	// The path of the HTTP request to test; / if only a method is given.
+	Path string `json:"path,omitzero"`
 }
 
 // TopicList is the response to GET /v1/topics.
@@ -2413,6 +2644,10 @@ type TrustChange struct {
 	Delivered bool `json:"delivered"`
 	// How fleets bear on trust with the peer; absent if they do not.
 	Fleet *FleetStanding `json:"fleet,omitzero"`
+	// The limits that our request or grant places on the peer's calls; absent without any.
+	Limits []ServiceLimits `json:"limits,omitzero"`
+	// The limits that the peer's request or grant places on our calls; absent without any.
+	LimitsByPeer []ServiceLimits `json:"limits_by_peer,omitzero"`
 }
 
 // TrustEntry: Everything known about trust with one peer.
@@ -2431,6 +2666,10 @@ type TrustEntry struct {
 	Theirs *StatementFacts `json:"theirs,omitzero"`
 	// How fleets bear on trust with the peer; absent if they do not.
 	Fleet *FleetStanding `json:"fleet,omitzero"`
+	// The limits that our request or grant places on the peer's calls; absent without any.
+	Limits []ServiceLimits `json:"limits,omitzero"`
+	// The limits that the peer's request or grant places on our calls; absent without any.
+	LimitsByPeer []ServiceLimits `json:"limits_by_peer,omitzero"`
 }
 
 // TrustFacts is a summary of trust with one peer.
@@ -2467,6 +2706,10 @@ type TrustShow struct {
 	Theirs *StatementFacts `json:"theirs,omitzero"`
 	// How fleets bear on trust with the peer; absent if they do not.
 	Fleet *FleetStanding `json:"fleet,omitzero"`
+	// The limits that our request or grant places on the peer's calls; absent without any.
+	Limits []ServiceLimits `json:"limits,omitzero"`
+	// The limits that the peer's request or grant places on our calls; absent without any.
+	LimitsByPeer []ServiceLimits `json:"limits_by_peer,omitzero"`
 }
 
 // TunFacts: This node's TUN interface and its traffic since the daemon started.

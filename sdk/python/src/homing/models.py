@@ -29,6 +29,14 @@ __all__ = [
     "AuditLog",
     "AuditProof",
     "BodyKind",
+    "Call",
+    "CallEdge",
+    "CallKind",
+    "CallList",
+    "CallMap",
+    "CallOutcome",
+    "CallProof",
+    "CallRoute",
     "CardFacts",
     "Check",
     "Claims",
@@ -53,10 +61,13 @@ __all__ = [
     "DhtStep",
     "DhtTraffic",
     "DhtValue",
+    "Direction",
     "Doctor",
     "Done",
     "DrainStatus",
     "Event",
+    "ExplainedStep",
+    "Explanation",
     "Exposed",
     "ExtendedInvitation",
     "FetchProgress",
@@ -71,6 +82,7 @@ __all__ = [
     "FleetMember",
     "FleetMembers",
     "FleetPolicy",
+    "FleetPreview",
     "FleetRelay",
     "FleetRelays",
     "FleetRemoval",
@@ -98,7 +110,9 @@ __all__ = [
     "LayerTime",
     "LedgerUsage",
     "ListenReady",
+    "MapAgent",
     "Membership",
+    "MissingSummary",
     "Mode",
     "Model",
     "NameHolder",
@@ -142,6 +156,7 @@ __all__ = [
     "ServedGateway",
     "ServedRegistry",
     "ServedRelay",
+    "ServiceLimits",
     "ServiceReplica",
     "ServiceRequirement",
     "ServiceView",
@@ -149,6 +164,7 @@ __all__ = [
     "Severity",
     "StatementFacts",
     "Status",
+    "StepState",
     "StreamOutcome",
     "StreamState",
     "Target",
@@ -180,6 +196,29 @@ BodyKind = Literal[
     "event",
 ]
 """The type of a message body."""
+
+CallKind = Literal[
+    "stream",
+    "http",
+    "tool",
+    "task",
+    "message",
+]
+"""The kinds of call. A stream has a record, and so has each request on it."""
+
+CallOutcome = Literal[
+    "ok",
+    "denied",
+    "limited",
+    "failed",
+]
+"""What came of a call."""
+
+CallRoute = Literal[
+    "direct",
+    "relayed",
+]
+"""How the two sides of a call were connected."""
 
 Code = Literal[
     "internal",
@@ -255,6 +294,12 @@ DhtRole = Literal[
 ]
 """A node's role in the DHT."""
 
+Direction = Literal[
+    "in",
+    "out",
+]
+"""The side of a call that this agent was on."""
+
 GrantEffect = Literal[
     "within_policy",
     "beyond_policy",
@@ -327,6 +372,13 @@ Severity = Literal[
     "error",
 ]
 """The severity of a health condition."""
+
+StepState = Literal[
+    "ok",
+    "failed",
+    "unknown",
+]
+"""The result of one step."""
 
 StreamState = Literal[
     "open",
@@ -621,6 +673,125 @@ class AuditProof(Model):
     """The witnesses' public keys."""
     anchors: list[AuditAnchor]
     """The external anchors that cover the entry."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Call(Model):
+    """One stream, request or message, as one of its two sides saw it. It holds no body,
+    argument, query string or credential."""
+
+    schema = "homing.call/v1"
+    id: int
+    """Its number in this agent's call log. It is the first member of a line there."""
+    at: datetime
+    """When it began."""
+    direction: Direction
+    """Whether this agent was called or made the call."""
+    kind: CallKind
+    """What kind of call it was."""
+    peer: str | None = None
+    """The other side's node ID, if it is known."""
+    peer_name: str | None = None
+    """The other side's alias or name at the time."""
+    peer_tags: list[str] = dataclasses.field(default_factory=list)
+    """The other side's tags in the fleets that both were in."""
+    service: str
+    """The service that was called."""
+    method: str | None = None
+    """The HTTP method, or the JSON-RPC method of a tool call or task."""
+    path: str | None = None
+    """The HTTP path, without its query."""
+    tool: str | None = None
+    """The name of the MCP tool."""
+    task: str | None = None
+    """The ID of the A2A task."""
+    status: int | None = None
+    """The HTTP status."""
+    outcome: CallOutcome
+    """What came of it."""
+    error: str | None = None
+    """The code of the error, such as `policy_denied`."""
+    rule: str | None = None
+    """The grant or rule that decided, such as `research rule 3`."""
+    received_bytes: int
+    """The bytes that this agent received."""
+    sent_bytes: int
+    """The bytes that this agent sent."""
+    duration_ms: float
+    """How long it took."""
+    route: CallRoute | None = None
+    """How the two sides were connected."""
+    trace_id: str | None = None
+    """The W3C trace ID."""
+    span_id: str | None = None
+    """The ID of the span that this agent exported for it."""
+    parent_span_id: str | None = None
+    """The ID of the span that made the call."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class CallEdge(Model):
+    """The calls from one agent to one service of another."""
+
+    from_: MapAgent
+    """The caller."""
+    to: MapAgent
+    """The host of the service."""
+    service: str
+    """The service."""
+    served: int
+    """The number of calls that were served."""
+    denied: int
+    """The number of calls that were denied or limited."""
+    failed: int
+    """The number of calls that failed."""
+    total_bytes: int
+    """The bytes in both directions."""
+    rule: str | None = None
+    """The rule behind the latest denial."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class CallList(Model):
+    """The response to `GET /v1/calls`."""
+
+    schema = "homing.calls/v1"
+    calls: list[Call]
+    """The latest matching calls, oldest first."""
+    dropped: int
+    """The number of calls that could not be recorded since the daemon started."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class CallMap(Model):
+    """The response to `GET /v1/calls/map`."""
+
+    schema = "homing.call_map/v1"
+    window_s: int
+    """The time that it covers."""
+    edges: list[CallEdge]
+    """The calls, by caller, host and service."""
+    answered: int
+    """The number of agents that gave a summary, including this one."""
+    missing: list[MissingSummary]
+    """The members that gave none."""
+    truncated: bool
+    """Whether there were too many edges, so that some are left out."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class CallProof(Model):
+    """A proof of one call that reveals no other, in the format that `homing verify` reads."""
+
+    schema = "homing.call_proof/v1"
+    record: str
+    """The call's line of JSON, exactly as it was written."""
+    salt: str
+    """The salt of its hash, in hexadecimal."""
+    path: list[str]
+    """The hashes that lead to the root of its batch, each after `left:` or `right:`."""
+    audit: AuditProof
+    """The proof of the audit entry that contains that root."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1023,6 +1194,31 @@ class Event(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class ExplainedStep(Model):
+    """One thing that a call needs."""
+
+    step: str
+    """`name`, `membership`, `rule`, `evidence`, `path`, `service` or `target`."""
+    state: StepState
+    """Whether it holds."""
+    detail: str
+    """What was found."""
+    hint: str | None = None
+    """What to do next."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Explanation(Model):
+    """The response to `POST /v1/explain`."""
+
+    schema = "homing.explanation/v1"
+    works: bool
+    """Whether no step failed. Some may be unknown."""
+    steps: list[ExplainedStep]
+    """The steps, in the order in which a call takes them."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Exposed(Model):
     """The result of exposing a service."""
 
@@ -1310,6 +1506,23 @@ class FleetPolicy(Model):
     """The rules, in order."""
     text: str
     """The policy as TOML."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetPreview(Model):
+    """What a change to a fleet would do."""
+
+    schema = "homing.fleet_preview/v1"
+    tests: int
+    """The number of the new policy's tests, all of which hold."""
+    removed: list[str]
+    """The known members that would lose their membership."""
+    invitation: str | None = None
+    """The removed member's invitation, if it could still admit new keys afterwards."""
+    warnings: list[str]
+    """Likely mistakes and side effects, one sentence each."""
+    notes: list[str]
+    """Limits of the change's effect."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1804,6 +2017,18 @@ class ListenReady(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class MapAgent(Model):
+    """One end of an edge."""
+
+    node_id: str
+    """Its node ID."""
+    name: str | None = None
+    """Its name, as this agent knows it."""
+    tags: list[str]
+    """Its tags, as this agent knows them."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Membership(Model):
     """An agent's verified membership of a fleet."""
 
@@ -1829,6 +2054,16 @@ class Membership(Model):
     """When the membership expires unless it is renewed."""
     renewable_until: datetime
     """When its invitation expires, which ends automatic renewal."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class MissingSummary(Model):
+    """A member that gave no summary."""
+
+    agent: MapAgent
+    """The member."""
+    reason: str
+    """`offline`, `denied`, `too_old` or `not_asked`."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2083,6 +2318,10 @@ class PendingRequest(Model):
     """Whether there was an earlier request or trust relationship."""
     fleet: FleetStanding | None = None
     """How fleets bear on trust with the peer; absent if they do not."""
+    limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits that our request or grant places on the peer's calls; absent without any."""
+    limits_by_peer: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits that the peer's request or grant places on our calls; absent without any."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2136,6 +2375,14 @@ class PolicyRule(Model):
     """The services, ports and port ranges covered; `None` means all."""
     require: str | None = None
     """The attestation that callers must present, if any."""
+    tools: list[str] = dataclasses.field(default_factory=list)
+    """The MCP tools; a `*` at the end stands for any rest. Absent for any request."""
+    methods: list[str] = dataclasses.field(default_factory=list)
+    """The HTTP methods. Absent for any request."""
+    paths: list[str] = dataclasses.field(default_factory=list)
+    """The prefixes of HTTP paths. Absent for any request."""
+    rate: str | None = None
+    """The most calls in a second, minute or hour, such as `10/s`."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2154,12 +2401,14 @@ class PolicyVerdict(Model):
     allowed: bool
     """Whether access is allowed."""
     rule: PolicyRule | None = None
-    """The deciding rule; `None` if the default or a limit outside the policy decided."""
+    """The deciding rule, whose tools, methods, paths and rate are only in `reason`; `None` if
+    the default or a limit outside the policy decided."""
     reason: str
     """A one-line explanation."""
     decided_by: str | None = None
     """What decided: `rule`, `default`, `sensitive`, `built_in`, `not_usable`, `not_offered`,
-    `unknown_requirement`, or `trust` between the two members. Older daemons omit it."""
+    `unknown_requirement`, `second_requirement`, `bypasses_limits`, or `trust` between the
+    two members. Older daemons omit it."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2477,6 +2726,22 @@ class ServedRelay(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class ServiceLimits(Model):
+    """A grant's limits on the calls to one service."""
+
+    service: str
+    """The service or port."""
+    tools: list[str] = dataclasses.field(default_factory=list)
+    """The MCP tools; a `*` at the end stands for any rest. Absent for any request."""
+    methods: list[str] = dataclasses.field(default_factory=list)
+    """The HTTP methods. Absent for any request."""
+    paths: list[str] = dataclasses.field(default_factory=list)
+    """The prefixes of HTTP paths. Absent for any request."""
+    rate: str | None = None
+    """The most calls in a second, minute or hour, such as `10/s`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class ServiceReplica(Model):
     """A member that offers a service."""
 
@@ -2655,6 +2920,10 @@ class TrustChange(Model):
     """Whether the peer has received the statement. If not, it is sent when both are online."""
     fleet: FleetStanding | None = None
     """How fleets bear on trust with the peer; absent if they do not."""
+    limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits that our request or grant places on the peer's calls; absent without any."""
+    limits_by_peer: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits that the peer's request or grant places on our calls; absent without any."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2675,6 +2944,10 @@ class TrustEntry(Model):
     """The peer's newest statement."""
     fleet: FleetStanding | None = None
     """How fleets bear on trust with the peer; absent if they do not."""
+    limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits that our request or grant places on the peer's calls; absent without any."""
+    limits_by_peer: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits that the peer's request or grant places on our calls; absent without any."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2719,6 +2992,10 @@ class TrustShow(Model):
     """The peer's newest statement."""
     fleet: FleetStanding | None = None
     """How fleets bear on trust with the peer; absent if they do not."""
+    limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits that our request or grant places on the peer's calls; absent without any."""
+    limits_by_peer: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits that the peer's request or grant places on our calls; absent without any."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
