@@ -36,7 +36,8 @@ fn prometheus_scrapes_daemons_answers_the_dashboard_and_alerts_on_denied_calls()
     prometheus.until(r#"homing_calls_total{service="web",kind="http",outcome="ok"} > 0"#, "\"in\"");
     prometheus.until("sum(homing_gateway_requests_total) > bool 0", "=> 1 @");
     prometheus.until("homing_fleet_members", "=> 1 @");
-    prometheus.until("count(homing_fleet_invitation_end_timestamp_seconds > time())", "=> 1 @");
+    // The founder has an invitation too.
+    prometheus.until("count(homing_fleet_invitation_end_timestamp_seconds > time())", "=> 2 @");
     // A healthy new agent has only informational items.
     prometheus
         .until(r#"absent(homing_health_active{severity!="info"}) * absent(ALERTS)"#, "=> 1 @");

@@ -37,7 +37,8 @@ fn bundle(home: &Home, file: &str) -> (Vec<String>, String) {
 fn a_bundle_has_no_secret_whether_or_not_the_daemon_runs() {
     let (port, home) = (ReservedPort::any(), Home::new());
     home.json(&["up", "--hostname", "keeper", "--listen", "127.0.0.1:0"]);
-    home.json(&["expose", "--name", "tool", "--", "echo", "--key", "s3cret-argument"]);
+    let exposed = home.run(&["expose", "--name", "tool", "--", "echo", "--key", "s3cret-argument"]);
+    assert_eq!(exposed.code, 0, "{exposed:?}");
     home.json(&["expose", &format!("http://{}/s3cret-path", port.address()), "--name", "web"]);
     home.json(&["fleet", "create", "research"]);
     let token = invite(&home, &[]);
