@@ -32,7 +32,7 @@ async function invite(page, tag) {
 test("an invited member arrives while its token stays on the page, and nowhere else", async () => {
   const page = await browser.sharedPage(admin);
   const token = await invite(page, "worker");
-  await worker.run("fleet", "join", mesh.file("token", token));
+  await worker.run("fleet", "join", mesh.file("worker.token", token));
   await sees(page.locator(`#member-${worker.id}`), /^Online$/);
   assert((await page.locator("#token").innerText()).endsWith(token));
   assert(!page.url().includes(token));
@@ -143,7 +143,8 @@ test("nobody else can invite or sign, and no peer reads the calls", async () => 
 
 test("an invitation is extended, and revoking it removes the members that it names", async () => {
   const page = await browser.sharedPage(admin);
-  await other.run("fleet", "join", mesh.file("token", await invite(page, "guest")));
+  // A member watches its token file, so the worker's must not be reused.
+  await other.run("fleet", "join", mesh.file("guest.token", await invite(page, "guest")));
   await page.locator(`#member-${other.id}`).waitFor();
   const row = rowOf(page, "Invitations", "guest");
   await follow(row, "Extend invitation");

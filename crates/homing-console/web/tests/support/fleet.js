@@ -7,6 +7,7 @@ import { eventually } from "./mesh.js";
 
 const POLICY = `default = "deny"
 
+# Operators reach everything.
 [[rule]]
 from = "tag:admin"
 to = "*"
@@ -21,6 +22,14 @@ services = ["search"]
 from = "tag:search"
 to = "tag:db"
 services = ["5432"]
+
+# Workers read the plans, and cannot change them.
+[[rule]]
+from = "tag:worker"
+to = "tag:admin"
+services = ["plans"]
+methods = ["GET"]
+rate = "10/s"
 `;
 
 /** The number of members with each tag, and the service that they offer. */
@@ -32,6 +41,7 @@ export async function buildFleet(mesh) {
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
   const planner = await mesh.agent("planner", REGISTRY);
   await planner.run("fleet", "create", "research", "--policy", mesh.file("policy.toml", POLICY));
+  await planner.run("expose", `http://127.0.0.1:${server.address().port}`, "--name", "plans");
   const members = { planner };
   for (const [tag, [count, service]] of Object.entries(ROLES)) {
     const lifetime = tag === "db" ? ["--expires", "5d"] : [];
@@ -46,8 +56,9 @@ export async function buildFleet(mesh) {
     }
   }
 
-  const call = async (from, to, service) => {
-    const response = await fetch(`${members[from].info.gateway.url}/@${to}.research/${service}/papers`);
+  const call = async (from, to, service, method = "GET") => {
+    const url = `${members[from].info.gateway.url}/@${to}.research/${service}/papers`;
+    const response = await fetch(url, { method });
     await response.arrayBuffer();
     if (!response.ok && response.status !== 403) throw new Error(`${from} → ${to}: ${response.status}`);
   };
@@ -57,7 +68,10 @@ export async function buildFleet(mesh) {
   await call("worker-1", "search-3", "search").catch(() => {});
   await eventually(() => call("search-1", "db-1", "5432"));
   await eventually(() => call("planner", "search-1", "search"));
-  for (const target of ["db-1", "db-1", "planner"]) await eventually(() => call("worker-1", target, "5432"));
+  await eventually(() => call("worker-1", "db-1", "5432"));
+  for (const from of ["worker-2", "worker-3", "worker-2"]) {
+    for (const method of ["GET", "DELETE"]) await eventually(() => call(from, "planner", "plans", method));
+  }
   await Promise.all([members["worker-5"].stop(), members["worker-6"].stop()]);
   await (await mesh.agent("db-1", { HOMING_HOME: `${mesh.dir}/impostor` })).ask(
     planner,
