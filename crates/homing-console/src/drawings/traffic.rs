@@ -73,7 +73,8 @@ pub(crate) fn draw(edges: &[&CallEdge], explain: &dyn Fn(&CallEdge) -> String) -
     let busiest = bundles.values().map(|bundle| bundle.allowed).max().unwrap_or(0);
     let mut bundles: Vec<_> = bundles.into_iter().collect();
     bundles.sort_by_key(|(_, bundle)| Reverse((bundle.denied, bundle.allowed)));
-    let (mut taken, mut lines, mut marks) = (Vec::new(), Vec::new(), Vec::new());
+    let mut taken = Vec::new();
+    let (mut lines, mut denials, mut counts) = (Vec::new(), Vec::new(), Vec::new());
     for ((from, to), bundle) in &bundles {
         let ends = (callers.y(*from, height), hosts.y(*to, height));
         let (caller, host) = (&callers.rows[*from].0, &hosts.rows[*to].0);
@@ -84,7 +85,7 @@ pub(crate) fn draw(edges: &[&CallEdge], explain: &dyn Fn(&CallEdge) -> String) -
             let shift = if bundle.allowed > 0 { 7 } else { 0 };
             let ends = (ends.0 + shift, ends.1 + shift);
             let text = format!("✕ {}", short(bundle.denied));
-            marks.push(html! { a.denied.bad href=(explain(bundle.worst)) aria-label=(about) {
+            denials.push(html! { a.denied.bad href=(explain(bundle.worst)) aria-label=(about) {
                 title { (about) }
                 path.flow.refused d=(curve(ends)) {}
                 (mark(ends, &text, &mut taken))
@@ -96,7 +97,7 @@ pub(crate) fn draw(edges: &[&CallEdge], explain: &dyn Fn(&CallEdge) -> String) -
                 title { (about) ": " (count(bundle.allowed, "call")) " allowed" }
                 path.flow d=(curve(ends)) stroke-width=(format!("{width:.1}")) {}
             } });
-            marks.push(html! { g.info { (mark(ends, &short(bundle.allowed), &mut taken)) } });
+            counts.push(html! { g.info { (mark(ends, &short(bundle.allowed), &mut taken)) } });
         }
     }
     let key =
@@ -106,7 +107,7 @@ pub(crate) fn draw(edges: &[&CallEdge], explain: &dyn Fn(&CallEdge) -> String) -
             svg.drawing.traffic viewBox=(format!("0 0 {WIDTH} {}", TOP + height)) {
                 (Point(LEFT - 14, 10).text("note end", "Callers"))
                 (Point(RIGHT + 14, 10).text("note start", "Hosts and services"))
-                @for shape in lines.iter().chain(marks.iter().rev()) { (shape) }
+                @for shape in lines.iter().chain(denials.iter().rev()).chain(&counts) { (shape) }
                 (callers.draw(LEFT, height)) (hosts.draw(RIGHT, height))
             }
         }

@@ -63,11 +63,11 @@ fn online(counts: &AgentCounts) -> usize {
 fn summary(counts: &AgentCounts) -> String {
     let trusted = match counts.all.saturating_sub(counts.untrusted) {
         0 => "No trusted agents.".to_owned(),
-        all => format!("{} of {} online.", number(online(counts)), count(all, "trusted agent")),
+        all => format!("{} of {} online.", number(online(counts)), count(all, "other agent")),
     };
     match counts.untrusted {
         0 => trusted,
-        n => format!("{trusted} Also known: {}, such as relays and strangers.", count(n, "other")),
+        n => format!("{trusted} Not counted: {} untrusted, such as relays.", number(n)),
     }
 }
 
@@ -81,7 +81,7 @@ fn filters(visit: &Visit, counts: &AgentCounts) -> Markup {
         ("outdated", "Outdated", counts.outdated),
     ];
     html! { form.toolbar role="search" data-instant {
-        (forms::field("Search", "q", visit.query.text("q"), "name, address or service"))
+        (forms::field("Search", "q", visit.query.text("q"), "name or service"))
         (forms::field("Fleet", "fleet", visit.query.text("fleet"), "any"))
         (forms::field("Tag", "tag", visit.query.text("tag"), "any"))
         @for name in ["filter", "sort"] { (forms::hidden(name, visit.query.text(name))) }

@@ -3,7 +3,7 @@
 use homing_api::calls::{Call, CallList, CallOutcome, Direction};
 use homing_api::client::with_query;
 use homing_api::words::{self, count};
-use homing_api::{ApiError, operations as op};
+use homing_api::{ApiError, Code, operations as op};
 use maud::{Markup, html};
 
 use super::explain;
@@ -45,6 +45,10 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             Ok(list) => (table(visit, list, path != op::CALLS)),
             Err(error) => (ui::problem(error)),
         }
+        p.muted {
+            "The " a href="/map" { "map" } " counts the calls of the whole fleet, "
+            "including those that a caller's own copy of the policy stopped."
+        }
     } };
     let summary =
         format!("The latest calls to and from {}, without their contents.", visit.label());
@@ -81,6 +85,7 @@ fn row(visit: &Visit, call: &Call) -> Markup {
         (None, Some(method)) => format!("{method} {}", call.path.as_deref().unwrap_or_default()),
         (None, None) => call.kind.label().to_owned(),
     };
+    let error = call.error.as_deref().filter(|error| *error != Code::PolicyDenied.as_str());
     ui::cells(&[
         &time(call.at),
         &html! {
@@ -93,15 +98,20 @@ fn row(visit: &Visit, call: &Call) -> Markup {
         &html! {
             (ui::badge(tone, &outcome))
             @if let Some(status) = call.status { " " span.muted { (status) } }
-            @if let Some(error) = &call.error { " " span.muted { (untrusted(error)) } }
+            @if let Some(error) = error { " " span.muted { (untrusted(error)) } }
         },
         &html! {
             span { (untrusted(call.rule.as_deref().unwrap_or(NONE))) }
             @if let Some(link) = explanation(visit, call).filter(|_| !is_ok) { " " a.button href=(link) { "Explain" } }
         },
         &words::bytes(call.received_bytes.saturating_add(call.sent_bytes)),
-        &words::millis(call.duration_ms),
+        &took(call.duration_ms),
     ])
+}
+
+/// Formats a duration, in seconds if it is long, as that of a stream often is.
+fn took(ms: f64) -> String {
+    if ms < 10_000.0 { words::millis(ms) } else { format!("{:.0} s", ms / 1_000.0) }
 }
 
 fn explanation(visit: &Visit, call: &Call) -> Option<String> {

@@ -3,9 +3,11 @@
 use homing_api::client::with_query;
 use homing_api::explain::{Explanation, StepState};
 use homing_api::{ApiError, operations as op};
+use homing_base::NodeId;
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 
+use super::rosters::{self, Roster};
 use crate::backend::parse;
 use crate::ui::format::{argument, capitalize, untrusted};
 use crate::ui::{self, Tone, forms};
@@ -36,10 +38,16 @@ pub(super) fn link(
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let (mut request, mut command) = (Map::new(), "homing explain".to_owned());
+    let rosters = rosters::load(visit).await?;
+    let text = |name: &str| {
+        let typed = visit.query.text(name);
+        let is_agent = name == "from" || name == "to";
+        member_name(&rosters, typed).filter(|_| is_agent).unwrap_or_else(|| typed.to_owned())
+    };
     for (index, (_, name, _)) in FIELDS.into_iter().enumerate() {
-        let Some(value) = visit.query.optional(name) else { continue };
+        let Some(value) = visit.query.optional(name).map(|_| text(name)) else { continue };
         let flag = if index < REQUIRED { String::new() } else { format!("--{name} ") };
-        command.push_str(&format!(" {flag}{}", argument(value)));
+        command.push_str(&format!(" {flag}{}", argument(&value)));
         request.insert(name.to_owned(), value.into());
     }
     let is_complete = FIELDS[..REQUIRED].iter().all(|(_, name, _)| request.contains_key(*name));
@@ -56,7 +64,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let (required, optional) = FIELDS.split_at(REQUIRED);
     let form = html! { form.stack {
         @for fields in [required, optional] { div.toolbar { @for (label, name, example) in fields {
-            (forms::field(label, name, visit.query.text(name), example))
+            (forms::field(label, name, &text(name), example))
         } } }
         div.buttons { button.primary { "Explain" } }
     } };
@@ -66,10 +74,26 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     Ok(Screen { live: false, ..Screen::new("Explain a call", summary, body).source(&command, "") })
 }
 
+/// Returns the full name of the member with a node ID, so that the steps do not speak in hex.
+fn member_name(rosters: &[Roster], id: &str) -> Option<String> {
+    let id: NodeId = id.parse().ok()?;
+    let mut members = rosters.iter().flat_map(|roster| &roster.members);
+    members.find(|member| member.node_id == id)?.membership.full_name()
+}
+
 fn steps(explanation: &Explanation) -> Markup {
     let first = |state: StepState| explanation.steps.iter().find(|step| step.state == state);
+    // A rule that passes has a hint only if it covers some of the service's requests.
+    let is_partial = explanation
+        .steps
+        .iter()
+        .any(|step| step.step == "rule" && step.state == StepState::Ok && step.hint.is_some());
     let (tone, verdict) = match (first(StepState::Failed), first(StepState::Unknown)) {
         (Some(failed), _) => (Tone::Bad, format!("The call fails at this step: {}", failed.step)),
+        (None, _) if is_partial => {
+            let advice = "Only some requests are allowed. Enter a tool, or a method and a path";
+            (Tone::Warn, advice.to_owned())
+        }
         (None, Some(_)) => {
             (Tone::Info, "No step fails, but some cannot be checked here".to_owned())
         }

@@ -57,7 +57,9 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         number(total(|edge| edge.denied)),
         count(map.answered, "agent"),
     );
-    let command = format!("homing api GET {}", argument(&path));
+    let of_fleet = fleet_name.map(|name| format!(" --fleet {name}")).unwrap_or_default();
+    let window = visit.query.optional("window").map(|s| format!(" --window {}s", argument(s)));
+    let command = format!("homing calls map{of_fleet}{}", window.unwrap_or_default());
     Ok(Screen::new("Who calls whom", &summary, body).source(&command, &path))
 }
 
@@ -123,8 +125,11 @@ fn missing(visit: &Visit, missing: &[MissingSummary]) -> Markup {
     for summary in missing {
         by_reason.entry(summary.reason.as_str()).or_default().push(label(&summary.agent));
     }
+    for names in by_reason.values_mut() {
+        names.sort();
+    }
     html! {
-        p { "Calls between these members are missing from the map." }
+        p { "Their calls are on the map only if the other side reported them." }
         ul.prose { @for (reason, names) in &by_reason { li {
             b { (cause(reason)) " (" (number(names.len())) "): " }
             (untrusted(&names[..names.len().min(NAMED_MAX)].join(", ")))

@@ -52,7 +52,10 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         div.columns {
             (card("Paths", html! {
                 (map::draw(visit, &agents))
-                p { a href="/agents?sort=rtt" { "Show as a table" } }
+                p.inline {
+                    span.muted { "Idle agents have no path, and are not drawn." }
+                    a href="/agents?sort=rtt" { "Show as a table" }
+                }
             }))
             div.stack {
                 (card("Relays", relays(&check.relays)))

@@ -3,6 +3,7 @@
 use homing_api::fleets::{FleetPolicy, PolicyRule};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
+use homing_base::Service;
 use maud::{Markup, html};
 use toml::{Table, Value};
 
@@ -19,6 +20,8 @@ const LIMITS: [&str; 4] = ["tools", "methods", "paths", "rate"];
 #[derive(Debug, Default, PartialEq)]
 struct Details {
     comment: String,
+    /// The consoles that it names, which "all services" does not include.
+    consoles: Vec<Service>,
     limits: Vec<(&'static str, Vec<String>)>,
 }
 
@@ -61,6 +64,9 @@ fn table(policy: &FleetPolicy) -> Markup {
 fn row(rule: &PolicyRule, details: &Details) -> Markup {
     let services = html! {
         (peers::scope(rule.services.as_deref()))
+        @if rule.services.is_none() && !details.consoles.is_empty() {
+            " " (peers::scope(Some(details.consoles.as_slice())))
+        }
         @for (key, values) in &details.limits {
             p.limit { span.muted { (key) } @for value in values { " " (ui::code(value)) } }
         }
@@ -103,8 +109,11 @@ fn details(text: &str) -> Vec<Details> {
             value => Some((key, vec![plain(value)])),
         };
         let comment = rule.get("comment").map(plain).or_else(|| notes.get(index).cloned());
+        let named = rule.get("services").and_then(Value::as_array).into_iter().flatten();
+        let services = named.filter_map(|value| value.as_str()?.parse::<Service>().ok());
         Details {
             comment: comment.unwrap_or_default(),
+            consoles: services.filter(Service::is_console).collect(),
             limits: LIMITS.into_iter().filter_map(limit).collect(),
         }
     };
@@ -124,5 +133,11 @@ mod tests {
         assert_eq!(comments, ["", "For the backups", "signed"]);
         let limits = [("tools", vec!["search".to_owned()]), ("rate", vec!["5/s".to_owned()])];
         assert_eq!(found[0].limits, limits);
+    }
+
+    #[test]
+    fn a_console_next_to_all_services_is_not_lost() {
+        let found = details("[[rule]]\nservices = ['*', 'console', 'mcp']\n");
+        assert_eq!(found[0].consoles, ["console".parse::<Service>().unwrap()]);
     }
 }

@@ -29,13 +29,18 @@ pub(super) fn render(visit: &Visit) -> Markup {
             label.check.scripted { input type="checkbox" data-select-all; "Select all" }
             (forms::field("Allowed services", "services", "", "as requested, or: mcp, 8080"))
             (forms::field("Expires after", "expiry", "", "as requested, or: 30d"))
-            @if visit.pending.iter().any(|request| request.fleet.is_some()) { (beyond_policy()) }
             button { "Approve selected" }
             button formaction="/reject" { "Reject selected" }
         }
+        @if visit.pending.iter().any(has_policy) { (beyond_policy()) }
         (list)
     };
     card(TITLE, forms::action(visit, "/approve", &[], controls))
+}
+
+/// Returns whether a fleet's policy bears on the request. Claiming a member's name does not count.
+fn has_policy(request: &WithFleet<PendingRequest>) -> bool {
+    request.is_member() || request.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_none())
 }
 
 /// The choice to let a fellow member use what the fleet's policy denies.

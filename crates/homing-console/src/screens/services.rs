@@ -149,10 +149,10 @@ fn shared(visit: &Visit, services: &[FleetService]) -> Markup {
             &gauge(visit, service),
             &pills(visit, replicas(visit, service), NAMED_MAX, &with_query("/agents", &query)),
             &ui::tags(&service.tags),
-            &calls(&service.service),
+            &html! { a href=(with_query("/map", &query)) { "Callers" span.unseen { " of " (service.service) } } },
         ])) }
     } };
-    let columns = ["Service", "Fleet", "State", "Online", "Replicas", "Tags", "Log"];
+    let columns = ["Service", "Fleet", "State", "Online", "Replicas", "Tags", "Map"];
     html! {
         (ui::table("Services in fleets", &columns, rows, html! {}))
         (ui::pager(visit, "offset", services.len()))

@@ -29,7 +29,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let summary = format!(
         "{} has {} and {}.",
         visit.label(),
-        count(entries.iter().filter(|entry| is_trusted(entry)).count(), "trusted peer"),
+        count(entries.iter().filter(|entry| is_trusted(entry)).count(), "approved peer"),
         count(visit.pending.len(), "pending request"),
     );
     Ok(Screen::new("Trust", &summary, body)

@@ -11,7 +11,7 @@ use homing_api::ApiError;
 use homing_api::words::number;
 use maud::{Markup, Render, html};
 
-use crate::limits::PAGE_ROWS;
+use crate::limits::{PAGE_ROWS, TEXT_CHARS_MAX};
 use crate::visit::Visit;
 use format::{abbreviate, capitalize, untrusted};
 
@@ -94,10 +94,14 @@ pub(crate) fn problem(error: &ApiError) -> Markup {
     callout(Tone::Bad, &error.message, details)
 }
 
-/// Shows advice, formatting any trailing command as code.
+/// Shows advice, formatting the command that ends any of its clauses as code.
 pub(crate) fn hint(text: &str) -> Markup {
-    let (advice, command) = text.split_at(text.find("homing ").unwrap_or(text.len()));
-    html! { (untrusted(&capitalize(advice))) @if !command.is_empty() { code { (untrusted(command)) } } }
+    let text = format::truncate(text, 2 * TEXT_CHARS_MAX);
+    html! { @for (index, clause) in text.split("; ").enumerate() {
+        @let (advice, command) = clause.split_at(clause.find("homing ").unwrap_or(clause.len()));
+        @if index == 0 { (untrusted(&capitalize(advice))) } @else { "; " (untrusted(advice)) }
+        @if !command.is_empty() { (code(command)) }
+    } }
 }
 
 pub(crate) fn command(text: &str) -> Markup {
@@ -125,4 +129,15 @@ pub(crate) fn tags(tags: &[String]) -> Markup {
 pub(crate) fn bar(tone: Tone, share: f64) -> Markup {
     let percent = (share.clamp(0.0, 1.0) * 100.0).ceil() as u8;
     html! { svg.bar.(tone) aria-hidden="true" { rect width={ (percent) "%" } height="100%" {} } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_in_a_hint_ends_with_its_clause() {
+        let shown = "<bdi>Run: </bdi><code><bdi>homing up</bdi></code>; <bdi>then wait</bdi>";
+        assert_eq!(hint("run: homing up; then wait").0, shown);
+    }
 }

@@ -67,7 +67,7 @@ pub(super) fn count(denied: Option<&[Call]>) -> String {
     }
 }
 
-/// Lists denied calls, with one row for all that differ only in time.
+/// Lists denied calls, with one row for all that differ only in time or path.
 pub(super) fn calls(denied: &[Call]) -> Markup {
     let mut groups: Vec<(&Call, usize)> = Vec::new();
     for call in denied {
@@ -83,8 +83,8 @@ pub(super) fn calls(denied: &[Call]) -> Markup {
                 @if call.direction == Direction::In { "from " } @else { "to " }
                 span.name { (untrusted(peer.as_deref().unwrap_or("an unknown agent"))) } " "
                 span.service { (untrusted(&call.service)) }
-                @if let Some(tool) = &call.tool { " " (ui::code(tool)) }
-                @if let Some(rule) = &call.rule { p.muted { (untrusted(rule)) } }
+                @if let Some(what) = call.tool.as_ref().or(call.method.as_ref()) { " " (ui::code(what)) }
+                @if let Some(rule) = &call.rule { p.muted { "by " (untrusted(rule)) } }
             },
             &number(count),
             &time(call.at),
@@ -92,11 +92,14 @@ pub(super) fn calls(denied: &[Call]) -> Markup {
     } };
     html! {
         (ui::table("Denied calls", &["Call", "Times", "Latest"], rows, html! {}))
-        p { a href="/calls?denied=true" { "Show all denied calls" } }
+        p.inline {
+            a href="/calls?denied=true" { "All at this agent" }
+            a href="/map?denied=true" { "All in the fleet" }
+        }
     }
 }
 
 fn is_repeat(a: &Call, b: &Call) -> bool {
-    (a.direction, a.peer, &a.service, &a.tool, &a.rule)
-        == (b.direction, b.peer, &b.service, &b.tool, &b.rule)
+    (a.direction, a.peer, &a.service, &a.tool, &a.method, &a.rule)
+        == (b.direction, b.peer, &b.service, &b.tool, &b.method, &b.rule)
 }

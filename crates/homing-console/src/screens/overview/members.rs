@@ -18,6 +18,8 @@ use crate::visit::Visit;
 
 /// The number of agents that a card names.
 const NAMED_MAX: usize = 20;
+/// The number that it names of a larger fleet, where the tags say more.
+const SAMPLE_MAX: usize = 8;
 
 /// Counts the members that are online, and all members. An agent in two fleets counts once.
 pub(super) fn online(rosters: &[Roster]) -> (usize, usize) {
@@ -42,6 +44,7 @@ pub(super) fn fleet(visit: &Visit, roster: &Roster) -> Markup {
         let name = member.membership.name.as_ref().map(ToString::to_string);
         Pill::new(State::of_member(visit, member), name, member.node_id)
     });
+    let limit = if all > NAMED_MAX { SAMPLE_MAX } else { NAMED_MAX };
     let body = html! {
         p.inline {
             @if roster.fleet.state != "member" {
@@ -51,7 +54,7 @@ pub(super) fn fleet(visit: &Visit, roster: &Roster) -> Markup {
             a href=(with_query("/fleet", &[("fleet", Some(name))])) { "Manage" span.unseen { " " (name) } }
         }
         @if let Some(error) = &roster.error { (ui::problem(error)) }
-        (pills(visit, named.collect(), NAMED_MAX, &list))
+        (pills(visit, named.collect(), limit, &list))
         (by_tag(roster))
     };
     card(&format!("Fleet {name}"), body)

@@ -51,6 +51,8 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let services = offers.states(visit);
     let working = services.iter().filter(|state| **state != State::Down).count();
     let link = |path: &str, text: &str| html! { a href=(path) { (text) } };
+    // Members need no approval, so a stranger's request must not push the fleet off the screen.
+    let waiting = html! { @if !visit.pending.is_empty() { (requests::render(visit)) } };
     let body = html! {
         div #health .stack { @for item in &warnings { (health(item)) } }
         (ui::tiles(&[
@@ -60,7 +62,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             ("Ending soon", &number(ending.len()), &"within seven days"),
         ]))
         @if !failures.is_empty() { (card("Failing", failing::table(&failures))) }
-        @if !visit.pending.is_empty() { (requests::render(visit)) }
+        @if !has_fleet { (waiting) }
         div #activity .columns {
             div.stack {
                 @for roster in &rosters { (members::fleet(visit, roster)) }
@@ -75,6 +77,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
                 (card("Ending soon", ending::table(&ending)))
             }
         }
+        @if has_fleet { (waiting) }
         div #notes .stack { @for item in &notes { (health(item)) } }
     };
     let summary = format!("{} {}", headline(visit, &rosters), attention(visit, problems));
