@@ -14,8 +14,8 @@ use crate::resources::calls::CallLog;
 /// A call whose record is written, with its duration, when this is dropped.
 #[derive(Debug)]
 pub(crate) struct RunningCall {
-    /// `None` only while it is being dropped.
-    call: Option<Call>,
+    /// `None` only while it is being dropped. The box keeps the futures that hold a call small.
+    call: Option<Box<Call>>,
     pub(super) log: Arc<CallLog>,
     clock: Clock,
     pub(super) began: Mono,
@@ -31,7 +31,7 @@ impl RunningCall {
     ) -> Self {
         let now = clock.now();
         let call = Call::new(Stamp(now.wall), direction, kind, service.as_str());
-        Self { call: Some(call), log: log.clone(), clock, began: now.mono }
+        Self { call: Some(Box::new(call)), log: log.clone(), clock, began: now.mono }
     }
 
     /// Ends the call without a record.
@@ -74,13 +74,13 @@ impl Deref for RunningCall {
     type Target = Call;
 
     fn deref(&self) -> &Call {
-        self.call.as_ref().expect("a running call has its record")
+        self.call.as_deref().expect("a running call has its record")
     }
 }
 
 impl DerefMut for RunningCall {
     fn deref_mut(&mut self) -> &mut Call {
-        self.call.as_mut().expect("a running call has its record")
+        self.call.as_deref_mut().expect("a running call has its record")
     }
 }
 
@@ -89,7 +89,7 @@ impl Drop for RunningCall {
         if let Some(mut call) = self.call.take() {
             let took = millis(self.clock.mono().since(self.began));
             call.duration_ms = ((call.duration_ms + took) * 1e3).round() / 1e3;
-            self.log.record(call);
+            self.log.record(*call);
         }
     }
 }

@@ -5,12 +5,13 @@
 //!                            └─► flood ─► store ─► calls.jsonl ─► batch ─► the audit log
 //! ```
 //! `query` and `proof` read the files and need no lock, so they also work in another process.
-//! `spec/23-calls.md` defines the formats. Not here: what makes a record (`handles/streams/`).
+//! `spec/23-calls.md` defines the formats. Not here: what makes a record (`handles/calls/`).
 
 mod batch;
 mod files;
 mod flood;
 mod limits;
+mod line;
 pub mod proof;
 pub mod query;
 mod store;

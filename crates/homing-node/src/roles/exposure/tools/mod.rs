@@ -45,7 +45,7 @@ use crate::primitives::mcp::observe::{Framing, Observer, Seen};
 /// `call` is the request's `Http` record, with its method, path and trace. It is `None` afterwards
 /// if it has become the first `Tool` or `Task` record.
 pub(super) async fn answer<B, F>(
-    mut request: Request<RequestBody>,
+    request: Request<RequestBody>,
     scope: &Scope<'_>,
     call: &mut Option<RunningCall>,
     forward: impl FnOnce(Request<RequestBody>) -> F,
@@ -54,15 +54,33 @@ where
     F: Future<Output = Response<B>>,
     B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
 {
-    let (headers, state) = (request.headers(), scope.state);
-    let is_post = request.method() == Method::POST;
-    let is_json = is_post && Framing::of(headers) == Some(Framing::Json);
-    let rest = Seen::of_rest(request.method().as_str(), request.uri().path(), headers);
-    let (uri, is_get) = (request.uri().clone(), request.method() == Method::GET);
+    let (headers, method) = (request.headers(), request.method());
+    let is_json = method == Method::POST && Framing::of(headers) == Some(Framing::Json);
+    let rest = Seen::of_rest(method.as_str(), request.uri().path(), headers);
     if scope.is_admitted && !is_json && rest.is_none() {
+        let (uri, is_get) = (request.uri().clone(), method == Method::GET);
         return response::pass(forward(request).await, is_get, &uri, scope);
     }
+    // Its large state would otherwise be moved for every plain request too.
+    Box::pin(answer_messages(request, is_json, rest, scope, call, forward)).await
+}
 
+/// Answers a request that may hold messages, or that has to be judged. `rest` is the A2A call that
+/// its path names.
+async fn answer_messages<B, F>(
+    mut request: Request<RequestBody>,
+    is_json: bool,
+    rest: Option<Seen>,
+    scope: &Scope<'_>,
+    call: &mut Option<RunningCall>,
+    forward: impl FnOnce(Request<RequestBody>) -> F,
+) -> Response<ResponseBody<B>>
+where
+    F: Future<Output = Response<B>>,
+    B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
+{
+    let (headers, state, uri) = (request.headers(), scope.state, request.uri().clone());
+    let (is_post, is_get) = (request.method() == Method::POST, request.method() == Method::GET);
     let feed = if is_post { state.feeds.find(scope.peer, &uri) } else { None };
     let pending = feed.as_ref().map(|feed| feed.pending.clone()).unwrap_or_default();
     let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
