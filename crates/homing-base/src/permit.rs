@@ -4,6 +4,7 @@
 //! request. The first clause that matches decides. Where several grants or policies have a say,
 //! their permits are joined with [`Permit::and`] and [`Permit::or`].
 
+mod endpoints;
 mod example;
 mod limits;
 mod path;

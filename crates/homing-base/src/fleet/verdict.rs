@@ -5,7 +5,7 @@ use std::fmt;
 use super::{Action, Rule};
 use crate::Name;
 use crate::attestation::Requirement;
-use crate::permit::{Ask, Clause, Permit};
+use crate::permit::{Ask, Clause, ExampleRequest, Permit};
 
 /// Whether one member may use a service of another, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +74,16 @@ impl Verdict {
     /// Returns what the caller may do, with rules named like `research rule 3`.
     #[must_use]
     pub fn permit(&self, fleet: &Name) -> Permit {
+        self.permit_in(fleet.as_str())
+    }
+
+    /// Narrows the verdict on a stream to a request that a user has described.
+    #[must_use]
+    pub fn for_example(&self, example: &ExampleRequest) -> Self {
+        self.for_request(&self.permit_in("").as_judged(example.ask()))
+    }
+
+    fn permit_in(&self, fleet: &str) -> Permit {
         let whole = format!("{fleet} {}", self.reason.short());
         let named = |Step { clause, .. }: &Step| Clause {
             rule: format!("{fleet} {}", clause.rule),

@@ -100,8 +100,13 @@ impl Node {
         };
         // As in a call, a member comes before a stranger that claims its name.
         self.shared.agent.ask_fleets(&reference).await?;
-        let id = self.identify(&reference.to_string()).await?;
-        let label = if reference == PeerRef::NodeId(id) { id.fmt_short() } else { what.to_owned() };
+        let id = self.identify(&reference.to_string()).await.map_err(|error| match error.code {
+            // Unlike a call, this asks no neighbour about a name.
+            Code::NotFound => error.why("it is not a peer of this agent or a member of its fleets"),
+            _ => error,
+        })?;
+        let is_id = reference == PeerRef::NodeId(id);
+        let label = if is_id { self.summary(id).await?.label() } else { what.to_owned() };
         let who = if id == self.node_id() { "this agent".to_owned() } else { id.fmt_short() };
         Ok(End { id, found: format!("{label} is {who}"), label })
     }

@@ -75,7 +75,7 @@ impl Node {
         });
         let Some(decision) = decide.await?.filter(|_| policy.is_none()) else { return Ok(verdict) };
         let clause = match &example {
-            Some(example) => decision.permit.decide(&example.ask()),
+            Some(example) => decision.permit.decide(&decision.permit.as_judged(example.ask())),
             None => decision.permit.for_stream(),
         };
         let allowed = decision.is_permitted() && clause.allows;

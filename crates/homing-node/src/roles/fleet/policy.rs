@@ -147,7 +147,7 @@ impl Admin<'_> {
         let partly = (decided.has_limits() && example.is_none())
             .then_some("; rules limit its requests, so test one with --tool, --method or --path");
         let decided = match &example {
-            Some(example) => decided.for_request(&example.ask()),
+            Some(example) => decided.for_example(example),
             None => decided,
         };
         let doubt = port_doubt(&policy, &caller, &target, service);

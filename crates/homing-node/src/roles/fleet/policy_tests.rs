@@ -88,7 +88,7 @@ fn failure(
             for (from, to) in callers.iter().flat_map(|a| targets.iter().map(move |b| (a, b))) {
                 let mut verdict = policy.decide(from.party(), to.party(), &service);
                 if let Some(request) = &request {
-                    verdict = verdict.for_request(&request.ask());
+                    verdict = verdict.for_example(request);
                 }
                 if verdict.allowed != expected {
                     let verb = if verdict.allowed { "may" } else { "may not" };

@@ -159,7 +159,8 @@ impl Request {
             None => None,
         };
         let http = http.as_ref().map(|(method, path)| (*method, path.as_str()));
-        Some(permit.decide(&Ask { http, mcp: self.tool.as_deref().map(McpAsk::Tool) }))
+        let ask = Ask { http, mcp: self.tool.as_deref().map(McpAsk::Tool) };
+        Some(permit.decide(&permit.as_judged(ask)))
     }
 }
 

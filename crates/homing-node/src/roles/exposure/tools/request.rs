@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use homing_base::permit::{Ask, Clause, McpAsk, Permit, plain_path};
+use homing_base::permit::{Ask, McpAsk, Permit, plain_path};
 use http_body_util::BodyExt;
 use hyper::body::Bytes;
 use hyper::header::{
@@ -28,9 +28,6 @@ use crate::handles::calls::{Denial, Origin};
 use crate::primitives::mcp::headers::{METHOD, NAME, SESSION_ID};
 use crate::primitives::mcp::observe::{Framing, is_encoded};
 use crate::primitives::mcp::wire::MESSAGE_BYTES_MAX;
-
-/// Where MCP servers listen, without a final slash. The root is also an exposed URL's own path.
-const ENDPOINTS: [&str; 3] = ["", "/mcp", "/sse"];
 
 /// How a request was admitted.
 #[derive(Debug, Default)]
@@ -73,7 +70,7 @@ pub(super) async fn admit(
     let path = plain_path(path).unwrap_or_else(|| path.to_owned());
     let (method, permit) = (request.method().clone(), origin.source.permit());
     let plain = Ask { http: Some((method.as_str(), path.as_str())), mcp: None };
-    let is_endpoint = is_announced || is_endpoint(&permit, &path);
+    let is_endpoint = is_announced || permit.is_mcp_endpoint(&path);
     if !is_endpoint && !is_restricted_by_tools(&permit, &plain) {
         return ask(origin, &plain, false);
     }
@@ -117,16 +114,6 @@ fn ask(origin: &mut Origin, ask: &Ask<'_>, needs_mcp: bool) -> Result<Admission,
     let rule = origin.source.admit(ask).map_err(Refusal::Plain)?;
     origin.on_admitted(rule);
     Ok(Admission { needs_mcp, ..Admission::default() })
-}
-
-/// Returns whether MCP is expected at a path: a usual one, or one that a rule names with tools.
-fn is_endpoint(permit: &Permit, path: &str) -> bool {
-    let path = path.trim_end_matches('/');
-    let names_it = |clause: &Clause| {
-        !clause.filter.tools.is_empty()
-            && clause.filter.paths.iter().any(|listed| listed.trim_end_matches('/') == path)
-    };
-    ENDPOINTS.contains(&path) || permit.clauses().iter().any(names_it)
 }
 
 /// Returns whether a request is allowed as plain HTTP, but might not be as a call of some tool.
