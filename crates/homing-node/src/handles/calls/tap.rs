@@ -187,12 +187,12 @@ fn name_rule(origin: &mut Origin, http: Option<&(String, String)>, mcp: Option<M
     }
 }
 
-/// Returns the path of a request's target, without its query or the credentials of a URL.
+/// Returns the path of a request's target, without a query, parameters or a URL's credentials.
 fn path_of(target: &str) -> String {
-    if target.starts_with('/') {
-        return target.split(['?', '#']).next().unwrap_or_default().to_owned();
-    }
-    target.parse::<Uri>().map(|uri| uri.path().to_owned()).unwrap_or_default()
+    let url = if target.starts_with('/') { None } else { target.parse::<Uri>().ok() };
+    let path = url.as_ref().map_or(target, Uri::path);
+    let path = Some(path).filter(|path| path.starts_with('/')).unwrap_or_default();
+    path.split(['?', '#', ';']).next().unwrap_or_default().to_owned()
 }
 
 fn body_headers(head: &Head<'_>) -> HeaderMap {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_api::calls::{CallKind, Direction};
+use homing_api::calls::{CallKind, CallOutcome, Direction};
 use homing_api::streams::{Protocol, StreamState};
 use homing_base::{InstanceId, NodeId, Service};
 use parking_lot::Mutex;
@@ -85,6 +85,11 @@ impl Entry {
         (call.received_bytes, call.sent_bytes) = self.bytes();
         call.route = self.calls.route();
         error.into_iter().for_each(|code| call.fail(code));
+        if call.outcome == CallOutcome::Denied {
+            // The rule that allowed the stream is not the one that has ended it.
+            let permit = self.calls.permit();
+            call.rule = (!permit.is_open()).then(|| permit.for_stream().rule.clone());
+        }
     }
 
     /// Returns the state and, for a broken stream, the error.

@@ -58,7 +58,7 @@ async fn each_http_request_is_recorded_without_its_query() {
     let calls = records(&[
         ("HEAD /a?key=secret HTTP/1.1\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n"),
         (
-            "PUT http://me:secret@host/b HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc",
+            "PUT http://me:secret@host/b;id=secret HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc",
             "HTTP/1.1 429 Slow\r\nHoming-Rule: lab rule 1\r\nContent-Length: 2\r\n\r\nno",
         ),
         ("GET /c HTTP/1.1\r\n\r\n", ""),
