@@ -41,7 +41,7 @@ fn text(map: &CallMap) -> String {
         .column("DENIED", |edge| edge.denied)
         .column("FAILED", |edge| edge.failed)
         .column("BYTES", |edge| words::bytes(edge.total_bytes))
-        .list("DENIED BY", |edge| &edge.rule)
+        .list("LAST DENIED BY", |edge| &edge.rule)
         .optional(&["BYTES", "FAILED"])
         .render_or(&format!("no calls are known from the last {window}\n"));
     let mut reasons = BTreeMap::<&str, usize>::new();
@@ -50,8 +50,8 @@ fn text(map: &CallMap) -> String {
     }
     if !reasons.is_empty() {
         let counts =
-            reasons.iter().map(|(why, count)| format!("{count} {}", why.replace('_', " ")));
-        text.push_str(&format!("agents without a summary: {}\n", listed(counts)));
+            reasons.iter().map(|(why, count)| format!("{} ({count})", why.replace('_', " ")));
+        text.push_str(&format!("some agents gave no summary: {}\n", listed(counts)));
     }
     if map.truncated {
         text.push_str("there are too many edges, so some are left out\n");

@@ -23,7 +23,7 @@ impl Node {
     pub async fn call_map(&self, query: &CallMapQuery) -> Result<CallMap, ApiError> {
         let window = query.window_s.map_or(WINDOW_DEFAULT, Duration::from_secs);
         if window.is_zero() || window > WINDOW_MAX {
-            let message = format!("window_s must be from 1 to {}", WINDOW_MAX.as_secs());
+            let message = "the window must be at least a second and at most a day";
             return Err(ApiError::new(Code::Usage, message));
         }
         let now = self.now();

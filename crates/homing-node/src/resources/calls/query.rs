@@ -49,7 +49,13 @@ impl Filter {
         if query.denied {
             groups.push(vec![member("outcome", "denied"), member("outcome", "limited")]);
         }
-        groups.extend(query.tool.iter().map(|tool| vec![member("tool", tool)]));
+        groups.extend(query.tool.iter().map(|tool| match tool.strip_suffix('*') {
+            Some(start) => {
+                let whole = format!("\"tool\":{}", quoted(start));
+                vec![finder(&whole[..whole.len() - 1])]
+            }
+            None => vec![member("tool", tool)],
+        }));
         groups.extend(query.service.iter().map(|service| vec![member("service", service)]));
         if let Some(peer) = query.peer.as_deref().map(|peer| peer.trim().to_ascii_lowercase()) {
             match peer.strip_prefix("tag:") {
