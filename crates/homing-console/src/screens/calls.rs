@@ -46,8 +46,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             Err(error) => (ui::problem(error)),
         }
         p.muted {
-            "The " a href="/map" { "map" } " counts the calls of the whole fleet, "
-            "including those that a caller's own copy of the policy stopped."
+            "The " a href="/map" { "map" } " counts the calls of the whole fleet."
         }
     } };
     let summary =

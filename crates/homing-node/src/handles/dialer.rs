@@ -9,7 +9,7 @@ use homing_base::{Name, NodeId, Service};
 use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::handles::agent::{AgentHandle, expect_answer, peer_ref, tag_ref};
 use crate::handles::attestation::wait::Exchanges;
@@ -36,6 +36,9 @@ const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const SUCCESSOR_PAUSES: (Duration, Duration) =
     (Duration::from_millis(25), Duration::from_millis(400));
 
+/// The reports of withheld calls that may be on their way. Further calls are not reported.
+const WITHHELD_REPORTS_MAX: usize = 64;
+
 /// The handle for roles that open streams.
 #[derive(Clone)]
 pub(crate) struct Dialer {
@@ -49,6 +52,7 @@ pub(crate) struct Dialer {
     /// Changes whenever the members that stand for a tag, or their health, may have changed.
     pub(crate) replicas_changed: watch::Sender<()>,
     pub(super) replica_sets: Arc<ReplicaSets>,
+    pub(super) withheld_reports: Arc<Semaphore>,
     pub(crate) exchanges: Exchanges,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
@@ -66,6 +70,7 @@ impl Dialer {
             fleet_activity,
             replicas_changed: watch::Sender::default(),
             replica_sets: Arc::default(),
+            withheld_reports: Arc::new(Semaphore::new(WITHHELD_REPORTS_MAX)),
             exchanges,
             transport,
             streams,
@@ -100,7 +105,7 @@ impl Dialer {
         limit: CallLimit,
     ) -> Result<Stream, ApiError> {
         let call = Box::pin(self.connect_or_await_successor(peer, service, limit));
-        self.streams.recording_failure(CallKind::Stream, peer, service, call).await
+        self.recording_failure(CallKind::Stream, peer, service, call).await
     }
 
     /// Repeats a call that fails while its peer is being replaced. A name may pass on meanwhile.

@@ -5,6 +5,7 @@ pub(crate) mod attestation;
 pub(crate) mod call_limit;
 pub(crate) mod calls;
 pub(crate) mod dialer;
+pub(crate) mod failed_calls;
 pub(crate) mod local;
 pub(crate) mod memberships;
 pub(crate) mod own_record;

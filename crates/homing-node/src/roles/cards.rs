@@ -33,8 +33,8 @@ use sha2::{Digest, Sha256};
 use tracing::debug;
 
 use crate::handles::agent::AgentHandle;
-use crate::handles::reports;
 use crate::handles::streams::{Stream, Streams};
+use crate::handles::{failed_calls, reports};
 use crate::primitives::{disk, task};
 use crate::roles::call_map::{self, OwnSummary};
 use crate::roles::declared::DeclaredCard;
@@ -192,6 +192,10 @@ async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
         async move {
             if let Some((window, proof)) = call_map::requested(request.uri().path()) {
                 return Ok(reports::response(summary.rows_for(peer, window, proof).await));
+            }
+            if let Some((code, service)) = failed_calls::reported(request.uri().path()) {
+                let is_recorded = streams.record_withheld(peer, &service, code).await;
+                return Ok(reports::response(is_recorded.then_some(true)));
             }
             if let Some(wanted) = readiness::requested(request.uri().path()) {
                 let (agent, exposures) = (&cards.agent, &cards.exposures);

@@ -120,7 +120,7 @@ impl Mesh for Dialer {
         let lease = match lease {
             Err(_) => {
                 let (peer, failed) = (tag.to_string(), std::future::ready(lease));
-                self.streams.recording_failure(CallKind::Stream, &peer, service, failed).await?
+                self.recording_failure(CallKind::Stream, &peer, service, failed).await?
             }
             Ok(lease) => lease,
         };
@@ -157,7 +157,7 @@ impl Replica for Chosen {
         let Self { dialer, service, lease, avoid } = &*self;
         let open = || dialer.open_leased(lease.clone(), service, avoid.as_deref(), OPEN_MAX);
         let (peer, opening) = (lease.peer.to_string(), while_busy(open));
-        let opened = dialer.streams.recording_failure(CallKind::Stream, &peer, service, opening);
+        let opened = dialer.recording_failure(CallKind::Stream, &peer, service, opening);
         let (lease, stream) = count_failure(dialer, opened.await)?;
         self.lease = lease;
         Ok(TrustedStream::boxed(stream))

@@ -88,7 +88,7 @@ impl Node {
         let service = homing_base::Service::MESSAGE.parse().expect("a valid service name");
         let answer = self
             .shared
-            .streams
+            .dialer
             .recording_failure(CallKind::Message, &peer, &service, sending)
             .await?;
         expect_answer!(Answer::Sent { peer, id } = answer);

@@ -1,7 +1,7 @@
 //! Records the calls that have no stream: those that were refused or failed, and messages.
 
+use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome, Direction};
-use homing_api::{ApiError, Code};
 use homing_base::{NodeId, Now, Service};
 use homing_core::Agent;
 use homing_core::io::{MessageEvent, Verdict};
@@ -11,7 +11,7 @@ use crate::handles::calls::{Party, RunningCall, is_recorded};
 
 impl Streams {
     /// Starts the record of a call that has no stream.
-    pub(super) fn begin_record(
+    pub(crate) fn begin_record(
         &self,
         direction: Direction,
         kind: CallKind,
@@ -20,45 +20,48 @@ impl Streams {
         RunningCall::new(&self.calls, self.agent.clock, direction, kind, service)
     }
 
-    /// Completes the record of a call that got no stream.
-    pub(super) async fn record_failure(
+    /// Completes the record of a call that got no stream. Returns whether the grant or policy that
+    /// this agent knows denies it.
+    pub(crate) async fn record_failure(
         &self,
         mut call: RunningCall,
         peer: Option<NodeId>,
         service: &Service,
         code: Code,
-    ) {
+    ) -> bool {
         if !is_recorded(service) {
-            return call.discard();
+            call.discard();
+            return false;
         }
         call.fail(code);
-        let Some(peer) = peer else { return };
-        let Ok((party, _)) = self.party(peer, service, call.direction).await else { return };
+        let Some(peer) = peer else { return false };
+        let Ok((party, _)) = self.party(peer, service, call.direction).await else { return false };
         party.describe(&mut call);
+        let is_denied = !party.permit.for_stream().allows;
         // The rule that this agent knows did not cause the denial.
-        if call.outcome == CallOutcome::Denied && party.permit.for_stream().allows {
+        if call.outcome == CallOutcome::Denied && !is_denied {
             call.rule = None;
         }
+        is_denied
     }
 
-    /// Runs a call to `peer`, as the caller wrote it, and records it if it fails.
-    pub(crate) async fn recording_failure<T>(
+    /// Records a call that a peer has withheld, if this agent would have denied it too.
+    pub(crate) async fn record_withheld(
         &self,
-        kind: CallKind,
-        peer: &str,
+        peer: NodeId,
         service: &Service,
-        call: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
-        let began = self.agent.now();
-        let result = call.await;
-        if let Err(error) = &result {
-            let mut call = self.begin_record(Direction::Out, kind, service);
-            call.backdate(self.agent.clock.mono().since(began.mono));
-            call.peer_name = Some(peer.to_owned());
-            let holder = self.agent.holder(peer).await;
-            Box::pin(self.record_failure(call, holder, service, error.code)).await;
-        }
-        result
+        code: Code,
+    ) -> bool {
+        let party = self.party(peer, service, Direction::In).await;
+        let Some((party, _)) = party.ok().filter(|(it, _)| !it.permit.for_stream().allows) else {
+            return false;
+        };
+        let is_message = service.as_str() == Service::MESSAGE;
+        let kind = if is_message { CallKind::Message } else { CallKind::Stream };
+        let mut call = self.begin_record(Direction::In, kind, service);
+        party.describe(&mut call);
+        call.fail(code);
+        true
     }
 
     /// Records a message that has arrived, was refused, or has left the outbox.

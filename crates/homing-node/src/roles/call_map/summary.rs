@@ -30,7 +30,7 @@ pub(crate) struct Row {
 pub(super) struct Counts {
     pub(super) streams: Tally,
     pub(super) requests: Tally,
-    /// The streams that the caller's own copy of the policy refused, which the host never saw.
+    /// The streams that the caller's own copy of the policy refused. The host is told of them.
     pub(super) withheld: u64,
 }
 
@@ -51,8 +51,7 @@ impl Counts {
             failed: (call.outcome == CallOutcome::Failed).into(),
             bytes: call.received_bytes.saturating_add(call.sent_bytes),
         };
-        let is_withheld = call.direction == Direction::Out
-            && call.error.as_deref() == Some(Code::PolicyDenied.as_str());
+        let is_withheld = call.error.as_deref() == Some(Code::PolicyDenied.as_str());
         match call.kind {
             CallKind::Stream if is_withheld => Self { withheld: 1, ..Self::default() },
             CallKind::Stream => Self { streams: tally, ..Self::default() },

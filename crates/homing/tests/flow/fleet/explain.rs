@@ -110,6 +110,12 @@ fn the_map_counts_each_call_once_and_is_only_for_those_who_may_read_it() {
     wait_until_closed(&stream);
     drop(stream);
     until_refused(&worker, "db-1.research", "vault", "policy_denied");
+    // The worker's own daemon refused the call, and has told the host.
+    for (home, peer) in [(&worker, "db-1"), (&db, "worker-3")] {
+        home.until_json(&["calls", "--denied", "--peer", peer, "--service", "vault"], |list| {
+            list["calls"][0]["rule"] == "research rule 1"
+        });
+    }
 
     let read = ["api", "/v1/calls/map"];
     let edge = |map: &Value, service: &str| {
