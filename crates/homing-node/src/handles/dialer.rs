@@ -120,7 +120,7 @@ impl Dialer {
         }
         let (ends, mut pause) =
             (self.agent.clock.mono().after(limit.with_successor()), SUCCESSOR_PAUSES.0);
-        let mut explained = None;
+        let (mut explained, mut replaced) = (None, None);
         loop {
             let error = match self.attempt(peer, service, limit).await {
                 Err(error) if may_be_replacement(&error) => error,
@@ -133,7 +133,12 @@ impl Dialer {
                 // The last attempt may have had too little time to find the reason.
                 return Err(explained.filter(|_| error.code == Code::Timeout).unwrap_or(error));
             }
-            if !is_draining && !self.agent.expects_successor(peer).await {
+            // A successor that has only just come may be too busy to answer the first attempt.
+            let instance = self.agent.instance(peer).await;
+            let is_slow_successor = *replaced.get_or_insert(instance) != instance
+                && instance.is_some()
+                && matches!(error.code, Code::PeerOffline | Code::Timeout);
+            if !is_draining && !is_slow_successor && !self.agent.expects_successor(peer).await {
                 return Err(error);
             }
             tokio::time::sleep(pause).await;
