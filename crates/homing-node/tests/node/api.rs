@@ -89,7 +89,12 @@ async fn no_operation_ignores_a_query_parameter_or_a_property() {
         let (method, path) = (operation.method, path.replace("{index}", "0"));
         let error = refusal(method, &format!("{path}?surplus=1"), None).await;
         assert!(error.contains("surplus"), "{operation:?}: {error}");
-        let error = refusal(method, &path, Some(r#"{"surplus":1,"peer":"nobody"}"#)).await;
+        // A request with a flattened part reports its missing properties first.
+        let body = match operation.request {
+            Some("TestPolicy") => r#"{"surplus":1,"from":"a","to":"b","service":"c"}"#,
+            _ => r#"{"surplus":1,"peer":"nobody"}"#,
+        };
+        let error = refusal(method, &path, Some(body)).await;
         // A proof may come from a later version, so it keeps its unknown properties.
         let is_named = error.contains("surplus") || operation.request == Some("AuditProof");
         assert!(is_named || error.contains("takes no body"), "{operation:?}: {error}");
