@@ -11,6 +11,8 @@ use super::{command, context};
 #[test]
 fn every_suggested_command_parses() {
     let mut parser = command();
+    // Subcommands get their parents' global flags only then.
+    parser.build();
     let (mut checked, mut wrong) = (0, Vec::new());
     for Literal { file, text, is_hint, .. } in all_literals() {
         let commands = commands(&text.replace("{HOMING}", "homing"));
