@@ -112,7 +112,7 @@ fn report(plan: &Value) -> Markup {
     }
 }
 
-/// Compares the DHT's modes. References are simulated too, but they are no alternative to a mode.
+/// Compares the DHT's modes. References are simulated too, but they are not a mode.
 fn evidence(advice: &Value) -> Markup {
     let is_chosen = |candidate: &Value| candidate["strategy"] == advice["strategy"];
     let (references, mut modes): (Vec<&Value>, Vec<&Value>) =

@@ -56,7 +56,7 @@ fn span(call: &Call) -> Value {
     span
 }
 
-/// Names a span without its path or task, of which there is no end.
+/// Names a span without its path or task, because those have unbounded values.
 fn name(call: &Call) -> String {
     let (method, service) = (call.method.as_deref(), &call.service);
     match call.kind {
