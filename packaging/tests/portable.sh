@@ -33,7 +33,9 @@ instruction() { sed -n "s/^$1 //p" "$(dirname "$rootfs")/Containerfile" | tr -d 
 # shellcheck disable=SC2207 # the instructions are lists of words
 the_image_keeps_its_agent_across_containers() {
   mkdir image
-  tar -xpzf "$(dirname "$rootfs")/$(instruction ADD | cut -d' ' -f1)" --numeric-owner -C image
+  local layer
+  layer=$(instruction ADD | cut -d' ' -f1)
+  tar -xpzf "$(dirname "$rootfs")/${layer/\$TARGETARCH/$(dpkg --print-architecture)}" --numeric-owner -C image
   local enter=(env -i $(instruction ENV) "$(command -v chroot)" "--userspec=$(instruction USER)" image)
   local command=($(instruction ENTRYPOINT) $(instruction CMD)) check=($(instruction 'HEALTHCHECK CMD'))
   local addresses=()

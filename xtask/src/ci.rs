@@ -6,9 +6,9 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::platform::{Arch, Platform};
 use crate::report::Report;
 use crate::run::{self, Run};
-use crate::static_binary::TARGET;
 use crate::tally::Tally;
 use crate::{console, sdk, tidy};
 
@@ -92,7 +92,8 @@ fn features(root: &Path) -> Result<Tally> {
 
 /// Checks that no dependency needs a newer compiler than the workspace declares.
 fn rust_version(root: &Path) -> Result<Tally> {
-    let args = ["metadata", "--locked", "--format-version=1", "--filter-platform", TARGET];
+    let target = Platform::of_static(Arch::NATIVE).target();
+    let args = ["metadata", "--locked", "--format-version=1", "--filter-platform", &target];
     let metadata: Value = serde_json::from_str(&run::cargo(root, &args).text()?)?;
     let declared = env!("CARGO_PKG_RUST_VERSION");
     let minor = |version: &str| version.split('.').nth(1).and_then(|n| n.parse::<u32>().ok());

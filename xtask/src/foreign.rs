@@ -74,6 +74,20 @@ pub fn install_wheel_tools(root: &Path) -> Option<PathBuf> {
     folder.join("bin/wheel").is_file().then(|| folder.join("bin/python"))
 }
 
+/// The C compiler and linker for other systems.
+const ZIG: Environment = Environment {
+    name: "zig-tools",
+    variable: "HOMING_ZIG_TOOLS",
+    packages: &["ziglang==0.17.1", "cargo-zigbuild==0.24.1"],
+    marks: &["bin/cargo-zigbuild", "bin/python-zig"],
+};
+
+/// Installs Zig and `cargo-zigbuild` if necessary, and returns a `PATH` in which they come first.
+pub fn install_zig(root: &Path) -> Option<OsString> {
+    let programs = root.join(install_python(root, &ZIG)).join("bin");
+    programs.join("cargo-zigbuild").is_file().then_some(programs).and_then(first_in_path)
+}
+
 /// A directory of npm packages.
 struct NodePackages {
     name: &'static str,

@@ -12,6 +12,7 @@ mod foreign;
 mod jobs;
 mod output;
 mod package;
+mod platform;
 mod report;
 mod run;
 mod sdk;
@@ -44,7 +45,8 @@ usage: cargo xtask <command>
   screenshots [DIR]  Save every screen of the web console in light and dark
   texts [--seed N]   Print 60 random texts for a wording review
   package [KIND]     Build the packages, or one of: tar, deb, wheel, image
-    --binary PATH    Package this binary instead of building the static one
+    --target ARCH    Also package for aarch64 or x86_64, with one image for both
+    --binary PATH    Package this binary instead of building the static one; repeatable
     --test           Build all packages twice, compare them and install them
   bench [ARGS]       Run benchmarks on this machine";
 
@@ -72,7 +74,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
         ("years", []) => years::all(&root),
         ("ci", []) => ci::all(&root),
         ("static", []) => {
-            println!("{}", static_binary::build(&root)?.display());
+            println!("{}", static_binary::build(&root, platform::Arch::NATIVE)?.display());
             Ok(true)
         }
         ("sdk", []) => sdk::all(&root),

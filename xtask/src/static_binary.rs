@@ -1,25 +1,23 @@
 //! Builds the static musl binary that all packages contain.
 //!
-//! The build needs `musl-gcc` and Rust's standard library for musl. Where rustup cannot provide
-//! that library, it is compiled from the sources in `RUST_SRC_PATH`, the toolchain or conda-forge.
-//! Paths are remapped, so the same toolchain produces the same bytes in any directory.
+//! The build needs Rust's standard library for musl. Where rustup cannot provide that library, it is
+//! compiled from the sources in `RUST_SRC_PATH`, the toolchain or conda-forge. `musl-gcc` compiles
+//! the C code for this machine's architecture, and Zig for the other one. Paths are remapped, so the
+//! same toolchain produces the same bytes in any directory.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::run;
+use crate::platform::{Arch, Platform};
+use crate::{foreign, run};
 
-/// The target of the packaged binary.
-pub const TARGET: &str = "x86_64-unknown-linux-musl";
-/// Where Debian's `musl-dev` installs the C library.
-const MUSL_LIBRARIES: &str = "/usr/lib/x86_64-linux-musl";
 /// The standard library's sources, relative to a toolchain.
 const STD_SOURCES: &str = "lib/rustlib/src/rust/library";
 
 /// Builds the binary with the `dist` profile and returns its path.
-pub fn build(root: &Path) -> Result<PathBuf> {
-    ensure!(run::is_installed("musl-gcc"), "musl-gcc is missing; run `apt install musl-tools`");
+pub fn build(root: &Path, arch: Arch) -> Result<PathBuf> {
+    let (target, is_native) = (Platform::of_static(arch).target(), arch == Arch::NATIVE);
     let target_dir = root.join(run::target_dir(root));
     let sysroot = PathBuf::from(rustc(root, "--print=sysroot")?);
     let lld =
@@ -34,28 +32,34 @@ pub fn build(root: &Path) -> Result<PathBuf> {
         remap(&sysroot, "/rust"),
         remap(&target_dir, "/target"),
     ];
-    if lld.is_dir() {
+    let args = ["rustc", "--locked", "--profile=dist", "--package=homing", "--target", &target];
+    let mut cargo = if is_native {
+        ensure!(run::is_installed("musl-gcc"), "musl-gcc is missing; run `apt install musl-tools`");
+        run::cargo(root, &args)
+    } else {
+        let path = foreign::install_zig(root).context("cannot install Zig, which needs pip")?;
+        run::program(root, "cargo-zigbuild", &args).env("PATH", path)
+    };
+    if is_native && lld.is_dir() {
         flags.push(format!("-Clink-arg=-B{}", lld.display()));
         flags.push("-Clink-args=-fuse-ld=lld -Wl,--icf=all".into());
-    }
-    let args = ["rustc", "--locked", "--profile=dist", "--package=homing", "--target", TARGET];
-    let mut cargo = run::cargo(root, &args);
-    if lld.is_dir() {
         // The prebuilt standard library brings the unwind tables back during link-time optimisation.
         cargo = cargo.arg("--").arg("-Clink-arg=-Wl,-T,packaging/static.ld");
     }
-    if !has_prebuilt_std(root, &sysroot) {
-        let sources = std_sources(root, &sysroot, &target_dir)?;
-        let unwinder = build_unwinder(&sources, &target_dir)?;
-        flags.extend([
-            remap(&sources, "/rust/library"),
-            "-Clink-self-contained=no".into(),
-            // C code calls intrinsics such as `__popcountdi2`, which only the prebuilt library has.
-            "-Clink-arg=-lgcc".into(),
-            format!("-Clink-arg=-B{MUSL_LIBRARIES}"),
-            format!("-Lnative={MUSL_LIBRARIES}"),
-            format!("-Lnative={}", unwinder.display()),
-        ]);
+    if !has_prebuilt_std(root, &sysroot, &target) {
+        let sources = std_sources(root, &sysroot, &target_dir, &target)?;
+        flags.extend([remap(&sources, "/rust/library"), "-Clink-self-contained=no".into()]);
+        // Zig has its own C library and unwinder.
+        if is_native {
+            let musl = format!("/usr/lib/{}-linux-musl", arch.name());
+            flags.extend([
+                // C code calls intrinsics such as `__popcountdi2`, which only the prebuilt library has.
+                "-Clink-arg=-lgcc".into(),
+                format!("-Clink-arg=-B{musl}"),
+                format!("-Lnative={musl}"),
+                format!("-Lnative={}", build_unwinder(&sources, &target_dir)?.display()),
+            ]);
+        }
         // Cargo has no stable way to compile the standard library or to name its sources.
         cargo = cargo
             .env("RUSTC_BOOTSTRAP", "1")
@@ -67,8 +71,8 @@ pub fn build(root: &Path) -> Result<PathBuf> {
         .env("TARGET_CFLAGS", format!("-ffile-prefix-map={}=/cargo", cargo_home()?.display()))
         // The allocator's C code embeds `__DATE__`.
         .env("SOURCE_DATE_EPOCH", "0");
-    ensure!(cargo.stream()?.success, "the static build failed");
-    Ok(target_dir.join(TARGET).join("dist/homing"))
+    ensure!(cargo.stream()?.success, "the static build for {target} failed");
+    Ok(target_dir.join(target).join("dist/homing"))
 }
 
 fn remap(from: &Path, to: &str) -> String {
@@ -87,14 +91,14 @@ fn rustc(root: &Path, flag: &str) -> Result<String> {
 }
 
 /// Returns whether the toolchain has the target, asking rustup for it unless sources were named.
-fn has_prebuilt_std(root: &Path, sysroot: &Path) -> bool {
-    sysroot.join("lib/rustlib").join(TARGET).is_dir()
+fn has_prebuilt_std(root: &Path, sysroot: &Path, target: &str) -> bool {
+    sysroot.join("lib/rustlib").join(target).is_dir()
         || (std::env::var_os("RUST_SRC_PATH").is_none()
-            && run::program(root, "rustup", &["target", "add", TARGET]).succeeds())
+            && run::program(root, "rustup", &["target", "add", target]).succeeds())
 }
 
 /// Finds or downloads the sources of this toolchain's standard library.
-fn std_sources(root: &Path, sysroot: &Path, target_dir: &Path) -> Result<PathBuf> {
+fn std_sources(root: &Path, sysroot: &Path, target_dir: &Path, target: &str) -> Result<PathBuf> {
     let version = rustc(root, "--version")?;
     let version = version.split(' ').nth(1).context("rustc printed no version")?;
     let prefix = target_dir.join(format!("rust-src-{version}"));
@@ -107,7 +111,7 @@ fn std_sources(root: &Path, sysroot: &Path, target_dir: &Path) -> Result<PathBuf
     let args = ["create", "-qy", "-c", "conda-forge", "-p", &prefix.to_string_lossy(), &package];
     ensure!(
         run::program(root, "micromamba", &args).succeeds(),
-        "Rust's standard library for musl is missing; run `rustup target add {TARGET}`, or set \
+        "Rust's standard library for musl is missing; run `rustup target add {target}`, or set \
          RUST_SRC_PATH to the `library` folder of Rust {version}"
     );
     Ok(prefix.join(STD_SOURCES))

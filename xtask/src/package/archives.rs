@@ -8,12 +8,13 @@ use anyhow::Result;
 use super::release::Release;
 use super::staging::Staging;
 
+pub const CONTAINERFILE: &str = "packaging/Containerfile";
 /// The image's user and group; `packaging/Containerfile` names the same.
 const IMAGE_UID: u32 = 65_532;
 const IMAGE_HOME: &str = "var/lib/homing";
 
 pub fn tarball(release: &Release, out: &Path) -> Result<String> {
-    let name = format!("homing-{}-{}", release.version, release.target);
+    let name = format!("homing-{}-{}", release.version, release.platform.target());
     let staging = Staging::new(out)?;
     staging.copy_executable(&release.binary, &format!("{name}/homing"))?;
     for file in ["LICENSE", "README.md", "CHANGELOG.md"] {
@@ -28,7 +29,7 @@ pub fn tarball(release: &Release, out: &Path) -> Result<String> {
 }
 
 /// The image needs no CA bundle because the binary contains Mozilla's root certificates.
-pub fn image(release: &Release, out: &Path) -> Result<String> {
+pub fn root_filesystem(release: &Release, out: &Path) -> Result<String> {
     let staging = Staging::new(out)?;
     staging.copy_executable(&release.binary, "usr/bin/homing")?;
     for library in &release.libraries {
@@ -46,12 +47,13 @@ pub fn image(release: &Release, out: &Path) -> Result<String> {
     append(release, &staging, 0, &["--exclude", "./tmp", "--exclude", &home, "."])?;
     append(release, &staging, 0, &["--mode=1777", "./tmp"])?;
     append(release, &staging, IMAGE_UID, &["--mode=700", &home])?;
-    fs::copy(release.root.join("packaging/Containerfile"), out.join("Containerfile"))?;
-    compress(release, &staging, out, "homing-rootfs")
+    fs::copy(release.root.join(CONTAINERFILE), out.join("Containerfile"))?;
+    let name = format!("homing-rootfs-{}", release.platform.arch.package_name());
+    compress(release, &staging, out, &name)
 }
 
 /// Adds files to the archive next to the staging directory.
-fn append(release: &Release, staging: &Staging, owner: u32, args: &[&str]) -> Result<()> {
+pub fn append(release: &Release, staging: &Staging, owner: u32, args: &[&str]) -> Result<()> {
     let (user, group) = (format!("--owner={owner}"), format!("--group={owner}"));
     let options = ["--append", "--format=gnu", "--sort=name", "--numeric-owner", &user, &group];
     let tar = release.tool(&staging.dir, "tar", &[&options, args, &["--file"]].concat());

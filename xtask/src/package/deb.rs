@@ -16,7 +16,7 @@ pub fn build(release: &Release, out: &Path) -> Result<String> {
     let tool = |name, args: &[&str]| release.tool(&staging.dir, name, args).text();
     let source = release.root.join("packaging/debian");
     add_contents(release, &staging, &source)?;
-    let architecture = tool("dpkg", &["--print-architecture"])?;
+    let architecture = release.platform.arch.package_name();
     let date = tool("date", &["--rfc-email", "--date", &format!("@{}", release.epoch)])?;
     // A tilde sorts a pre-release before its release.
     let version = release.version.replace('-', "~");
@@ -24,7 +24,7 @@ pub fn build(release: &Release, out: &Path) -> Result<String> {
     let template = |name| -> Result<String> {
         let text = fs::read_to_string(source.join(name))?.replace("@VERSION@", &version);
         let text = text.replace("@MAINTAINER@", &maintainer);
-        Ok(text.replace("@ARCHITECTURE@", architecture.trim()).replace("@DATE@", date.trim()))
+        Ok(text.replace("@ARCHITECTURE@", architecture).replace("@DATE@", date.trim()))
     };
     let (changelog, news) = (format!("{DOC}/changelog"), format!("{DOC}/NEWS"));
     staging.write(&changelog, &template("changelog")?)?;
@@ -48,7 +48,7 @@ pub fn build(release: &Release, out: &Path) -> Result<String> {
     }
     staging.normalize(&release.epoch)?;
 
-    let name = format!("homing_{version}_{}.deb", architecture.trim());
+    let name = format!("homing_{version}_{architecture}.deb");
     let compression = if release.fast { "-Znone" } else { "-Zxz" };
     tool("dpkg-deb", &["--root-owner-group", compression, "--build", ".", &format!("../{name}")])?;
     Ok(name)

@@ -36,21 +36,22 @@ pub fn quick(root: &Path, binary: &Path, report: &mut Report) {
         run::program(root, "strip", &["-o"]).arg(&stripped).arg(binary).text()?;
         let mut release = Release::read(root, &stripped)?;
         release.fast = true;
-        Ok(release)
+        Ok(vec![release])
     };
     test(root, &release, &out, &[CURRENT], report);
 }
 
-/// Tests the real packages on Debian 12 and 11.
-pub fn full(root: &Path, binary: &Path, out: &Path, report: &mut Report) {
+/// Tests the real packages on Debian 12 and 11. Those of a second binary are tested under QEMU.
+pub fn full(root: &Path, binaries: &[PathBuf], out: &Path, report: &mut Report) {
     let suites = [CURRENT, OLDER];
     suites.iter().for_each(|suite| bootstrap(root, suite));
-    test(root, &|| Release::read(root, binary), out, &suites, report);
+    let releases = || binaries.iter().map(|binary| Release::read(root, binary)).collect();
+    test(root, &releases, out, &suites, report);
 }
 
 fn test(
     root: &Path,
-    release: &dyn Fn() -> Result<Release>,
+    releases: &dyn Fn() -> Result<Vec<Release>>,
     out: &Path,
     suites: &[&str],
     report: &mut Report,
@@ -60,21 +61,27 @@ fn test(
     }
     let mut packages = Vec::new();
     report.part("packages", || {
-        let first = release()?;
+        let first = releases()?;
         packages = build(&first, &KINDS, out)?;
         // Compressing the debug binary again would be slow, and the .deb has the most parts.
         let repeated: Vec<_> =
-            KINDS.into_iter().filter(|(kind, _)| !first.fast || *kind == "deb").collect();
-        for package in build(&release()?, &repeated, out)? {
-            ensure!(packages.contains(&package), "two builds of {} differ", package.0.display());
+            KINDS.into_iter().filter(|(kind, _)| !first[0].fast || *kind == "deb").collect();
+        for package in build(&releases()?, &repeated, out)? {
+            ensure!(packages.contains(&package), "two builds of {} differ", package.path.display());
         }
         Ok(Tally::one(true))
     });
-    let [(tar, _), (deb, _), (wheel, _), (image, _)] = &packages[..] else { return };
+    let paths: Vec<_> = packages.iter().map(|package| &package.path).collect();
+    let [tar, deb, wheel, rootfs, ref emulated @ .., image] = paths[..] else { return };
     let tally = |script: run::Run| Ok(Tally::of_libtest(&script.stream()?));
     report.part("portable packages", || {
-        tally(script(root, "portable").arg(tar).arg(wheel).arg(image))
+        tally(script(root, "portable").arg(tar).arg(wheel).arg(rootfs))
     });
+    report.part("release files", || tally(script(root, "release").arg(tar)));
+    if let [_, other_deb, other_wheel, _] = emulated {
+        let test = script(root, "emulated").arg(other_deb).arg(other_wheel).arg(image).arg(deb);
+        report.part("emulated packages", || tally(test));
+    }
     for suite in suites {
         let test = script(root, "debian").arg(debian_root(root, suite)).arg(deb);
         report.part(&format!("install on {suite}"), || tally(test));

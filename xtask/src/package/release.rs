@@ -2,16 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::manual;
 use super::sbom::Dependencies;
 use super::staging::Staging;
+use crate::platform::{Platform, System};
 use crate::run::{self, Run};
-use crate::static_binary;
 
-/// The binary is run while it is packaged, so it has this machine's architecture.
-pub const ARCH: &str = std::env::consts::ARCH;
 /// Each shell and the file below `share` from which it loads completions.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "bash-completion/completions/homing"),
@@ -24,8 +22,8 @@ pub struct Release {
     pub root: PathBuf,
     pub binary: PathBuf,
     pub version: String,
-    pub target: String,
-    /// The shared libraries that the binary needs; none if it is static.
+    pub platform: Platform,
+    /// The shared libraries that a dynamically linked Linux binary needs.
     pub libraries: Vec<String>,
     /// The time of every packaged file, in Unix seconds.
     pub epoch: String,
@@ -41,41 +39,44 @@ impl Release {
     pub fn read(root: &Path, binary: &Path) -> Result<Self> {
         let binary =
             binary.canonicalize().with_context(|| format!("reading {}", binary.display()))?;
-        let version = homing(&binary, &["--version"])?;
+        let platform = Platform::of_binary(&binary)?;
+        if let Some(emulator) = platform.emulator() {
+            ensure!(platform.system == System::StaticLinux, "only a static binary can be emulated");
+            ensure!(
+                run::is_installed(&emulator),
+                "{emulator} is missing; run `apt install qemu-user`"
+            );
+        }
+        let version = homing(&binary, platform, &["--version"])?;
         let version =
             version.strip_prefix("homing ").and_then(|rest| rest.split_whitespace().next());
         let version = version.context("the binary is not Homing")?;
-        let linked = run::program(root, "ldd", &[]).arg(&binary).quiet()?.lines.join(" ");
-        let libraries: Vec<_> = linked
-            .split_whitespace()
-            .filter(|word| word.starts_with('/'))
-            .map(str::to_owned)
-            .collect();
-        let target = match libraries.is_empty() {
-            true => static_binary::TARGET.to_owned(),
-            false => format!("{ARCH}-unknown-linux-gnu"),
+        let linked = match platform.system {
+            System::DynamicLinux => run::program(root, "ldd", &[]).arg(&binary).text()?,
+            System::StaticLinux | System::Mac => String::new(),
         };
+        let libraries = linked.split_whitespace().filter(|word| word.starts_with('/'));
         let epoch = std::env::var("SOURCE_DATE_EPOCH")
             .or_else(|_| run::program(root, "git", &["log", "-1", "--format=%ct"]).text())
             .context("outside a git checkout, set SOURCE_DATE_EPOCH")?;
-        let dependencies = Dependencies::read(root, &target)?;
+        let dependencies = Dependencies::read(root, &platform.target())?;
         Ok(Self {
             root: root.into(),
-            manual: manual::pages(version, &|args| homing(&binary, args))?,
+            manual: manual::pages(version, &|args| homing(&binary, platform, args))?,
             sbom: dependencies.cyclonedx(),
             notices: dependencies.notices()?,
             version: version.into(),
             epoch: epoch.trim().into(),
             fast: false,
             binary,
-            target,
-            libraries,
+            platform,
+            libraries: libraries.map(str::to_owned).collect(),
         })
     }
 
     /// Runs the binary and returns its output.
     pub fn homing(&self, args: &[&str]) -> Result<String> {
-        homing(&self.binary, args)
+        homing(&self.binary, self.platform, args)
     }
 
     /// Prepares a packaging tool so that its output does not depend on the time or locale.
@@ -104,7 +105,11 @@ impl Release {
     }
 }
 
-fn homing(binary: &Path, args: &[&str]) -> Result<String> {
+/// The version, the manual and the units are what the binary itself prints.
+fn homing(binary: &Path, platform: Platform, args: &[&str]) -> Result<String> {
+    let (emulator, binary) = (platform.emulator(), binary.to_string_lossy());
+    let words: Vec<&str> = emulator.as_deref().into_iter().chain([&*binary]).collect();
+    let run = run::program(Path::new("/"), words[0], &[&words[1..], args].concat());
     // The width leaves room for the margins of a man page on an 80-column terminal.
-    run::program(Path::new("/"), &binary.to_string_lossy(), args).env("COLUMNS", "70").text()
+    run.env("COLUMNS", "70").text()
 }

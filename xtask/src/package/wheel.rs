@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use super::release::{ARCH, Release};
+use super::release::Release;
 use super::staging::Staging;
 use crate::foreign;
 
@@ -31,12 +31,7 @@ pub fn build(release: &Release, out: &Path) -> Result<String> {
     staging.copy(release.root.join("LICENSE"), &format!("{info}/licenses/LICENSE"))?;
     staging.write(&format!("{info}/licenses/THIRD-PARTY-NOTICES"), &release.notices)?;
     staging.write(&format!("{info}/sboms/homing.cdx.json"), &release.sbom)?;
-    // A static binary runs with any C library. A dynamic one makes no such promise.
-    let platforms: &[&str] = match release.libraries.is_empty() {
-        true => &["manylinux2014", "manylinux_2_17", "musllinux_1_1"],
-        false => &["linux"],
-    };
-    let platforms: Vec<_> = platforms.iter().map(|platform| format!("{platform}_{ARCH}")).collect();
+    let platforms = release.platform.wheel_tags();
     let tags: String =
         platforms.iter().map(|platform| format!("Tag: py3-none-{platform}\n")).collect();
     let metadata = format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\n{tags}");
