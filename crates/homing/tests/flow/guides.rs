@@ -65,8 +65,9 @@ macro_rules! guides {
 }
 
 guides! {
-    a2a anchoring attestation audit cards console content dns expose fleets forward getting_started
-    lab mcp messages monitoring references registry replicas spot tool_rules troubleshooting_calls
+    a2a anchoring attestation audit cards console content dns expose fleet_keys fleets forward
+    getting_started lab mcp messages monitoring references registry replicas spot tool_rules
+    troubleshooting_calls
 }
 
 #[test]
