@@ -76,14 +76,11 @@ impl Names {
         };
         html! { span.actor { (untrusted(&actor)) } }
     }
+}
 
-    /// Replaces the short ID of an entry's subject in `text` with its name.
-    fn spell_out(&self, entry: &AuditEntry, text: &str) -> String {
-        match self.0.get(&entry.subject) {
-            Some(name) => text.replace(&format!("{:.10}", entry.subject), name),
-            None => text.to_owned(),
-        }
-    }
+/// Returns what happened to the member that an entry is about, if it is about one.
+pub(super) fn predicate(entry: &AuditEntry) -> Option<&str> {
+    field(entry, "detail").strip_prefix(&format!("{:.10} ", entry.subject))
 }
 
 /// Describes a change of trust, and returns whether the peer made it.
@@ -181,7 +178,7 @@ fn table(visit: &Visit, names: &Names, entries: &[AuditEntry]) -> Markup {
             &html! { span.tag { (signed("kind", field(entry, "kind"))) } },
             &names.actor(entry),
             &names.subject(entry),
-            &change(names, entry),
+            &change(entry),
         ])) }
     } };
     let columns = ["Entry", "Proof", "When", "Kind", "By", "Subject", "Change"];
@@ -193,7 +190,7 @@ pub(super) fn field<'e>(entry: &'e AuditEntry, name: &str) -> &'e str {
 }
 
 /// Describes an entry's fact.
-pub(super) fn change(names: &Names, entry: &AuditEntry) -> Markup {
+pub(super) fn change(entry: &AuditEntry) -> Markup {
     let text = |name| signed(name, field(entry, name));
     let short =
         |name| signed_as(name, field(entry, name), ui::code(&abbreviate(field(entry, name))));
@@ -211,7 +208,7 @@ pub(super) fn change(names: &Names, entry: &AuditEntry) -> Markup {
         "evidence" => { (text("evidence")) ": " (text("verdict")) }
         "fleet" => {
             @let detail = field(entry, "detail");
-            (text("name")) ": " (signed_as("detail", detail, untrusted(&names.spell_out(entry, detail))))
+            (text("name")) ": " (signed_as("detail", detail, untrusted(predicate(entry).unwrap_or(detail))))
             @if field(entry, "event") == "policy" {
                 " " a href=(with_query("/policy", &[("fleet", Some(field(entry, "name")))])) { "Current policy" }
             }

@@ -30,7 +30,7 @@ pub(super) async fn render(visit: &Visit, index: u64) -> Result<Screen, ApiError
                 ("Kind", &signed("kind", field(entry, "kind"))),
                 ("By", &names.actor(entry)),
                 ("Subject", &names.subject(entry)),
-                ("Change", &change(&names, entry)),
+                ("Change", &change(entry)),
                 ("Log owner", &signed_as("owner", &owner, ui::identifier(&owner))),
             ])))
             (card("Verification", proofs::checks("audit", &text)))
