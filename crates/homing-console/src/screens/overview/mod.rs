@@ -1,11 +1,11 @@
 //! The overview: who is online, which services work, and what needs a decision.
 
+mod changes;
 mod ending;
 mod failing;
 mod members;
 
 use homing_api::agent::{HealthItem, Severity};
-use homing_api::directory::History;
 use homing_api::peers::FullStatus;
 use homing_api::trust::TrustState;
 use homing_api::words::{count_as, number};
@@ -15,11 +15,9 @@ use maud::{Markup, html};
 use super::services::Offers;
 use super::{requests, rosters};
 use crate::ui::state::State;
-use crate::ui::{self, Tone, card, peers};
+use crate::ui::{self, Tone, card};
 use crate::visit::{Screen, Visit};
 
-/// Events that links cause by themselves as they open and close.
-const ROUTINE_EVENTS: [&str; 3] = ["peer_connected", "peer_disconnected", "path_changed"];
 /// The rows of each of the overview's tables.
 const ROWS: usize = 8;
 
@@ -34,8 +32,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             && !status.trust.is_by_fleet()
             && !members.any(|member| member.node_id == status.peer.node_id)
     });
-    let mut events = visit.fetch::<History>(op::HISTORY).await?.events;
-    events.retain(|event| !ROUTINE_EVENTS.contains(&event.kind.as_str()));
+    let changes = changes::load(visit, &rosters).await?;
     let denied = failing::denied(visit).await;
     let ending = ending::load(visit, &rosters).await?;
 
@@ -67,7 +64,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             div.stack {
                 @for roster in &rosters { (members::fleet(visit, roster)) }
                 @if !has_fleet || !trusted.is_empty() { (members::peers(visit, &trusted)) }
-                (card("Recent changes", peers::events(&events, ROWS)))
+                (card("Recent changes", changes::table(&changes)))
             }
             div.stack {
                 (card("Services", offers.summary(visit, ROWS)))
