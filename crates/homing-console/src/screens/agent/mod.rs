@@ -7,6 +7,7 @@ use std::time::Duration;
 use homing_api::directory::FullAgentDetails;
 use homing_api::events::Event;
 use homing_api::fleet_admin::FullFleetMember;
+use homing_api::fleets::FleetMember;
 use homing_api::peers::{PathKind, PeerStatus, Presence};
 use homing_api::{ApiError, Stamp, operations as op, words};
 use maud::{Markup, html};
@@ -63,7 +64,7 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
             }
             div.stack {
                 (card("Path", both_ends(visit, &agent, presence)))
-                (card("Identity", identity(&agent)))
+                (card("Identity", identity(&agent, member)))
                 (card("Paths and moves", html! {
                     (timeline::draw(
                         "Paths and moves over time", &marks(&agent.history, agent.status.path.kind), Stamp::now().0
@@ -95,7 +96,8 @@ fn summary(status: &PeerStatus, state: State, presence: Presence) -> String {
 
 fn membership(member: &FullFleetMember) -> Markup {
     let terms = &member.membership;
-    let is_lasting = terms.renewable_until.0 > Stamp::now().0.after(LASTING);
+    let is_lasting =
+        member.confirmed == Some(true) || terms.renewable_until.0 > Stamp::now().0.after(LASTING);
     let facts = ui::facts(&[
         ("Name", &ui::code(terms.full_name().as_deref().unwrap_or(NONE))),
         ("Tags", &html! { (ui::tags(&terms.tags)) @if terms.tags.is_empty() { (NONE) } }),
@@ -181,14 +183,15 @@ fn marks(history: &[Event], current: PathKind) -> Vec<Mark<'static>> {
     marks
 }
 
-fn identity(agent: &FullAgentDetails) -> Markup {
+fn identity(agent: &FullAgentDetails, member: Option<&FleetMember>) -> Markup {
     let status = &agent.status;
+    let software = status.software.as_deref().or_else(|| member?.software.as_deref());
     let (address, node_id) = (status.peer.address.to_string(), status.peer.node_id.to_string());
     html! { div.stack data-claims {
         (ui::facts(&[
             ("Address", &proofs::signed_as("address", &address, ui::command(&address))),
             ("Node ID", &proofs::signed_as("node_id", &node_id, ui::identifier(&node_id))),
-            ("Version", &untrusted(status.software.as_deref().unwrap_or(NONE))),
+            ("Version", &untrusted(software.unwrap_or(NONE))),
             ("Record expires", &format::time_or(status.record_expires, NONE)),
         ]))
         @match &agent.record {
