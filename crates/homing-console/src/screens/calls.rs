@@ -92,7 +92,7 @@ fn row(visit: &Visit, call: &Call) -> Markup {
             @if let Some(id) = call.peer { a.name href={ "/agents/" (id) } { (name) } } @else { span { (name) } }
             " " (ui::tags(&call.peer_tags))
         },
-        &html! { span { (untrusted(&call.service)) } },
+        &html! { span.service { (untrusted(&call.service)) } },
         &ui::code(&request),
         &html! {
             (ui::badge(tone, &outcome))

@@ -37,6 +37,9 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         let (from, to) = (edge.from.node_id.to_string(), edge.to.node_id.to_string());
         explain::link(&from, &to, &edge.service, &[("fleet", fleet_name)])
     };
+    let opened: Vec<_> = search.split_whitespace().map(tag_of).collect();
+    let narrow = |text: &str| visit.link("q", text);
+    let context = traffic::Context { opened: &opened, explain: &why, search: &narrow };
     let nothing =
         if map.edges.is_empty() { "No calls were made in this time." } else { "No call matches." };
     let body = html! {
@@ -44,7 +47,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         section.card #card-map aria-label="Map" {
             (filters(visit))
             @if map.truncated { (ui::callout(Tone::Warn, "There are too many edges, so some are left out", html! {})) }
-            @if edges.is_empty() { (ui::empty(nothing, "")) } @else { (traffic::draw(&edges, &why)) }
+            @if edges.is_empty() { (ui::empty(nothing, "")) } @else { (traffic::draw(&edges, &context)) }
         }
         @if !map.missing.is_empty() { (ui::card("Members without a summary", missing(visit, &map.missing))) }
         @if !edges.is_empty() { (ui::card("Edges", table(visit, &edges, &why))) }
@@ -66,11 +69,15 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
 /// Returns whether every word of a lower-case search describes the service or one of the ends.
 fn is_found(edge: &CallEdge, search: &str) -> bool {
     search.split_whitespace().all(|word| {
-        let tag = word.strip_prefix("tag:").unwrap_or(word);
+        let tag = tag_of(word);
         let describes =
             |end: &MapAgent| label(end).contains(word) || end.tags.iter().any(|t| t == tag);
         edge.service.contains(word) || describes(&edge.from) || describes(&edge.to)
     })
+}
+
+fn tag_of(word: &str) -> &str {
+    word.strip_prefix("tag:").unwrap_or(word)
 }
 
 fn filters(visit: &Visit) -> Markup {
@@ -99,7 +106,7 @@ fn table(visit: &Visit, edges: &[&CallEdge], why: &dyn Fn(&CallEdge) -> String) 
         tr { (ui::cells(&[
             &end(&edge.from),
             &end(&edge.to),
-            &html! { span { (untrusted(&edge.service)) } },
+            &html! { span.service { (untrusted(&edge.service)) } },
             &number(edge.served),
             &html! {
                 @if edge.denied > 0 { (ui::badge(Tone::Bad, &format!("{} denied", number(edge.denied)))) }
