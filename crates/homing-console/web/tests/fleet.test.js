@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { assertAccessible, NARROW, press, sees, visit } from "./support/browser.js";
+import { edge, editAnswers } from "./support/busy.js";
 import { browser, cleanUpAfterTests, mesh } from "./support/fixture.js";
 import { eventually } from "./support/mesh.js";
 
@@ -44,6 +45,9 @@ test("an invited member arrives while its token stays on the page, and nowhere e
   await page.getByLabel("Uses", { exact: true }).fill("many");
   await press(page, "Invite");
   await sees(page, "The number of uses is invalid");
+
+  await page.goto("/");
+  await sees(page.locator("#card-recent-changes"), "worker joined research");
 });
 
 test("a denied call is in the log and on the map, whose edge leads to the explanation", async () => {
@@ -56,6 +60,31 @@ test("a denied call is in the log and on the map, whose edge leads to the explan
   await sees(rowOf(page, "Edges", "greet"), /\d denied/);
   await page.locator("svg a.denied text").first().click();
   await sees(page, "The call fails at this step: rule");
+});
+
+test("a crowded map has a row for each tag, which opens to its members", async (t) => {
+  const agent = (tag, n) => ({ node_id: String(n).padStart(64, "0"), name: `${tag}-${n}`, tags: [tag] });
+  const call = (_, n) => edge(agent("gpu", n), agent("db", 99), "5432", 100, n === 37 ? 4 : 0);
+  const edges = Array.from({ length: 40 }, call);
+  t.after(await editAnswers(admin, { "/v1/calls/map": (map) => ({ ...map, edges }) }));
+  const page = await browser.sharedPage(admin);
+  const labels = () => page.locator("svg.traffic .label").allTextContents();
+  await visit(page, "/map");
+  assert.deepEqual(await labels(), ["tag:gpu", "db-99"]);
+  await sees(page.locator("svg a.denied"), /^✕ 4$/);
+
+  await page.locator("svg.traffic .label").first().click();
+  await sees(page, /^25 agents$/);
+  assert((await labels()).includes("gpu-37"));
+});
+
+test("a confirmed member has no end, even before its own certificate says so", async (t) => {
+  const confirm = (member) => ({ ...member, confirmed: true, renewable_until: member.expires });
+  const edit = (list) => ({ ...list, members: list.members.map(confirm) });
+  t.after(await editAnswers(admin, { "/v1/fleets/members": edit }));
+  const page = await browser.sharedPage(admin);
+  await page.goto(`/agents/${worker.id}`);
+  await sees(page.locator("#card-member-of-research"), "when it is removed");
 });
 
 test("the editor shows the diff and the tests, refuses a stale draft, and signs", async () => {
@@ -106,6 +135,8 @@ test("the fleet's screens are accessible, and fit a phone", async () => {
     await assertAccessible(page);
     assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), NARROW.width, path);
   }
+  await visit(page, "/calls");
+  assert(await page.locator(".calls .scroll").evaluate((box) => box.scrollWidth <= box.clientWidth));
 });
 
 test("nobody else can invite or sign, and no peer reads the calls", async () => {

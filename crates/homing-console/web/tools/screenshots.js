@@ -5,6 +5,7 @@ import { mkdirSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { Browser, NARROW, visit } from "../tests/support/browser.js";
+import { animate } from "../tests/support/busy.js";
 import { enlist } from "../tests/support/crowd.js";
 import { buildFleet } from "../tests/support/fleet.js";
 import { Mesh } from "../tests/support/mesh.js";
@@ -18,6 +19,7 @@ const FLEET_SCREENS = {
   services: "/services",
   calls: "/calls",
   map: "/map",
+  "map-tag": "/map?q=tag:gpu",
   fleet: "/fleet",
   policy: "/policy",
   explain: "/explain?from=worker-1.research&to=db-1.research&service=5432",
@@ -90,7 +92,7 @@ async function agent(mesh) {
   await save(empty, "away");
 }
 
-/** Twelve running members, and then 488 more that are offline. */
+/** Twelve running members, and then 488 more whose presence and calls are made up. */
 async function fleet(mesh) {
   const { planner } = await buildFleet(mesh);
   const page = await browser.signIn(planner);
@@ -101,8 +103,11 @@ async function fleet(mesh) {
     }
   };
   await saveAll(12);
-  await enlist(planner, 400, "gpu", "infer");
-  await enlist(planner, 88, "edge", "sensors");
+  await enlist(planner, 240, "gpu", "infer");
+  await enlist(planner, 160, "crawler", "status");
+  await enlist(planner, 80, "edge", "sensors");
+  await enlist(planner, 8, "cache", "redis");
+  await animate(planner);
   await saveAll(500);
 }
 
