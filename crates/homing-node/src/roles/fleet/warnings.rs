@@ -71,15 +71,17 @@ pub(super) fn of(now: Wall, fleet: &FleetView, can_extend: impl Fn() -> bool) ->
 fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
     let (name, own) = (fleet.ledger.name(), fleet.membership.as_ref()?);
     let invitation = own.invitation().key;
-    let extend = extension(name, invitation, is_lasting(fleet, own), false);
+    let lasting = is_lasting(fleet, own);
+    let extend = extension(name, invitation, lasting, false) + alternative(lasting);
     let (code, text) = match fleet.validity.as_ref()? {
         Ok(()) => {
             let ends = fleet.ends?;
+            let at = to_the_minute(ends);
             match own_notice(now, fleet, own, ends)? {
                 UNCONFIRMED => {
-                    (UNCONFIRMED, format!("without a confirmation, the membership ends at {ends}"))
+                    (UNCONFIRMED, format!("without a confirmation, the membership ends at {at}"))
                 }
-                code => (code, format!("the membership ends at {ends}; to keep it, {extend}")),
+                code => (code, format!("the membership ends at {at}; to keep it, {extend}")),
             }
         }
         Err(FleetError::Uncounted | FleetError::Left) => return None,
@@ -126,16 +128,18 @@ fn of_members(now: Wall, fleet: &Name, ending: &Ending, can_extend: bool) -> Opt
         return None;
     }
     let (id, count) = (short_key(&invitation), words::count(members, "member"));
-    let (code, what) = if at <= now {
-        (MEMBERS_ENDED, format!("invitation {id} expired at {at}, and with it {count}"))
+    let (time, extend) = (to_the_minute(at), extension(fleet, invitation, lasting, can_extend));
+    let (code, text) = if at <= now {
+        let what = format!("{count} dropped out when invitation {id} expired at {time}");
+        (MEMBERS_ENDED, format!("{what}; to keep them, {extend}{}", alternative(lasting)))
     } else if lasting {
-        let what = format!("the join window of invitation {id} ends at {at}");
-        (MEMBERS_UNCONFIRMED, format!("{what}, with {count} still unconfirmed"))
+        let what = format!("the join window of invitation {id} ends at {time}");
+        let what = format!("{what}, with {count} still unconfirmed");
+        (MEMBERS_UNCONFIRMED, format!("{what}; for more time, {extend}"))
     } else {
-        (MEMBERS_ENDING, format!("invitation {id} ends at {at}, and with it {count}"))
+        let what = format!("{count} will drop out when invitation {id} expires at {time}");
+        (MEMBERS_ENDING, format!("{what}. To extend it, {extend}"))
     };
-    let remedy = if code == MEMBERS_UNCONFIRMED { "for more time" } else { "to keep them" };
-    let text = format!("{what}; {remedy}, {}", extension(fleet, invitation, lasting, can_extend));
     let warning = Warning::new(code, fleet, &text);
     Some(Warning {
         invitation: Some(invitation),
@@ -159,13 +163,22 @@ fn extension(fleet: &Name, invitation: PublicKey, lasting: bool, is_here: bool) 
     } else {
         "on the machine with the fleet key: homing".to_owned()
     };
-    let (flag, other) = if lasting {
-        ("--window", "")
-    } else {
-        ("--expires", "; with --window in place of --expires, members stay until they are removed")
-    };
+    let flag = if lasting { "--window" } else { "--expires" };
     let id = short_key(&invitation);
-    format!("{program} fleet extend {id} {flag} {SUGGESTED_PERIOD} --fleet {fleet}{other}")
+    format!("{program} fleet extend {id} {flag} {SUGGESTED_PERIOD} --fleet {fleet}")
+}
+
+/// Says how guests become lasting members.
+fn alternative(lasting: bool) -> &'static str {
+    if lasting {
+        return "";
+    }
+    "; with --window in place of --expires, members stay until they are removed"
+}
+
+/// Formats a time such as `2026-11-21 04:00 UTC`. It is absolute, so that a warning stays the same.
+fn to_the_minute(time: Wall) -> String {
+    format!("{:.16} UTC", time.to_string().replace('T', " "))
 }
 
 /// The warnings that have been announced, and when each is due again.
@@ -224,7 +237,9 @@ mod tests {
         assert_eq!(code(100 - 32, true), Some(MEMBERS_UNCONFIRMED));
         assert_eq!(code(100, true), Some(MEMBERS_ENDED));
         let text = warning_on(99, false).unwrap().text;
-        assert!(text.contains("20 members") && text.contains("fleet extend "), "{text}");
+        assert!(text.starts_with("research: 20 members will drop out when invitation "), "{text}");
+        assert!(text.contains(" expires at 1970-04-11 00:00 UTC. To extend it, run: "), "{text}");
+        assert!(text.ends_with(" --expires 60d --fleet research"), "{text}");
     }
 
     #[test]
