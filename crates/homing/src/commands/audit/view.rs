@@ -256,12 +256,20 @@ impl VerifiedView {
             [] => "nowhere".into(),
             anchors => anchors.iter().map(AnchorView::text).collect::<Vec<_>>().join("; "),
         };
-        let mut lines =
-            self.call.as_ref().map(crate::commands::calls::describe).unwrap_or_default();
+        let place = format!("entry {} of {}", entry.index, self.size);
+        let mut lines = match &self.call {
+            Some(call) => {
+                let mut lines = crate::commands::calls::describe(call);
+                lines.push(("proven", format!("in the batch of audit {place}")));
+                lines
+            }
+            None => vec![
+                ("proven", place),
+                ("change", format!("{}: {}", entry.kind(), entry.what())),
+                ("subject", entry.subject.clone()),
+            ],
+        };
         lines.extend([
-            ("proven", format!("entry {} of {}", entry.index, self.size)),
-            ("change", format!("{}: {}", entry.kind(), entry.what())),
-            ("subject", entry.subject.clone()),
             ("signed by", entry.author.to_string()),
             ("at", format!("{} by its own clock", entry.time)),
             ("log", format!("{} of {}", self.origin, self.owner)),
