@@ -139,3 +139,6 @@ pub(super) fn path(leaves: &[Digest], index: usize) -> Vec<Sibling> {
     below.push(sibling);
     below
 }
+
+#[cfg(test)]
+mod tests;
