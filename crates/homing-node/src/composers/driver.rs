@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use homing_base::{Mono, Record};
 use homing_core::io::{
-    AttestationRequest, Event, FleetCommand, LinkId, LogEvent, MessageCommand, PortEvent,
-    RequestId, StorageFault,
+    AttestationRequest, Event, FleetChange, FleetCommand, FleetEvent, LinkId, LogEvent,
+    MessageCommand, PortEvent, RequestId, StorageFault,
 };
 use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Message, Output, Write};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -466,6 +466,13 @@ impl Driver {
         }
         if matches!(event, Event::Fleet(_) | Event::Published { .. }) {
             self.fleet_activity.send_replace(());
+        }
+        if let Event::Fleet(FleetEvent { name, change, .. }) = &event {
+            match change {
+                FleetChange::Policy { .. } => info!("fleet {name}: {change}"),
+                FleetChange::PolicyConflict { .. } => warn!("fleet {name}: {change}"),
+                _ => {}
+            }
         }
         self.health.on_notice(&event);
         self.rejections.on_notice(&event, &self.agent, &self.health, self.clock.now());

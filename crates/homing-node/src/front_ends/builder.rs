@@ -399,7 +399,7 @@ impl Resources {
         let join = fleets.join_command(&driver.agent.fleets(clock.now()));
         let reply = join.map(|command| driver.submit(command));
         let registry = node.shared.registry.is_some().then(|| node.shared.home.registry());
-        let released = (writing, registry, lock, down_sender);
+        let released = (writing, registry, lock.begin_run(), down_sender);
         task::spawn(supervise(driver, queue, wire, serving, released, ended_sender));
         match fleets.finish(reply, node.fleet_monitor()).await {
             Ok(join) => drop(node.shared.first_join.set(join)),
@@ -589,6 +589,6 @@ async fn supervise(
         let _ = tokio::task::spawn_blocking(move || store::checkpoint(&database)).await;
     }
     monitoring.finish().await;
-    drop(lock);
+    lock.end_run();
     down.send_replace(true);
 }

@@ -16,6 +16,7 @@
 //! homing.sock     the local API, unless HOMING_SOCKET is set
 //! daemon.log      the log, as JSON lines
 //! daemon.pid      the daemon's process ID and lock
+//! daemon.running  present from a start until a clean stop
 //! daemon.owners   the processes that the daemon stops with, if any
 //! ```
 //! The kernel releases the `flock` when the process exits, so it is never stale. A stale socket is
@@ -239,7 +240,7 @@ impl Home {
         match locked {
             Ok(mut file) => {
                 write_pid(&mut file).map_err(failed)?;
-                Ok(HomeLock { _file: file })
+                Ok(HomeLock { _file: file, running: self.dir.join("daemon.running") })
             }
             Err((file, nix::errno::Errno::EWOULDBLOCK)) => {
                 Err(HomeError::Running { dir: self.dir.clone(), pid: read_pid(file) })
@@ -288,6 +289,26 @@ fn tighten(path: &Path, mode: u32) -> io::Result<()> {
 #[derive(Debug)]
 pub struct HomeLock {
     _file: Flock<File>,
+    /// The file that outlasts a crash. The process ID cannot serve, because it outlasts any stop.
+    running: PathBuf,
+}
+
+impl HomeLock {
+    /// Marks the home as running, and warns if the previous run has left its mark.
+    pub(crate) fn begin_run(self) -> Self {
+        let mark = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&self.running);
+        if mark.is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
+            tracing::warn!(
+                "the previous run ended without a clean stop: it crashed, was killed or lost power"
+            );
+        }
+        self
+    }
+
+    /// Removes the mark, and releases the lock.
+    pub(crate) fn end_run(self) {
+        let _ = std::fs::remove_file(&self.running);
+    }
 }
 
 fn write_pid(file: &mut File) -> io::Result<()> {
