@@ -17,6 +17,8 @@ const TPM_TOOLS: [(&str, &str); 3] =
     [("swtpm", "swtpm"), ("swtpm_setup", "swtpm-tools"), ("tpm2_quote", "tpm2-tools")];
 /// The name and package of the DNS client.
 const DIG: (&str, &str) = ("dig", "bind9-dnsutils");
+/// The programs that Homing uses on a Mac and that Linux has too, with their packages.
+const MAC_TOOLS: [(&str, &str); 2] = [("lsof", "lsof"), ("ps", "procps")];
 /// The programs that the dashboard and the alert rules are tested with, and their packages.
 const PROMETHEUS: [(&str, &str); 2] = [("prometheus", "prometheus"), ("promtool", "prometheus")];
 /// The package needed for the registry's PostgreSQL tests.
@@ -46,7 +48,7 @@ pub fn install(root: &Path, is_full: bool) {
 }
 
 fn missing_packages(is_full: bool) -> Vec<&'static str> {
-    let mut tools = [&TPM_TOOLS[..], &[DIG], &PROMETHEUS].concat();
+    let mut tools = [&TPM_TOOLS[..], &[DIG], &MAC_TOOLS, &PROMETHEUS].concat();
     if is_full {
         tools.push((console::BROWSER, console::BROWSER));
         tools.extend([&LAB_TOOLS[..], &LAB_CLIENTS, &install_tests::TOOLS].concat());

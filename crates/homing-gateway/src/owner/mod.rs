@@ -2,20 +2,21 @@
 //!
 //! Any local user can connect to a loopback port. Linux knows the owner of the client's socket and
 //! is asked in one of two ways. A closed socket shows inode 0 and user 0. It is refused, or any
-//! user could pass as root by closing right after sending. Unknown sockets are refused too. Other
-//! systems rely on [`crate::guard`] alone.
+//! user could pass as root by closing right after sending. Other systems are asked through `lsof`.
+//! Unknown sockets are refused everywhere.
 
+mod lsof;
 #[cfg(target_os = "linux")]
 mod query;
-#[cfg(target_os = "linux")]
 mod table;
 #[cfg(test)]
-#[cfg(target_os = "linux")]
 mod tests;
 
 use std::net::SocketAddr;
 
 use homing_api::{ApiError, Code};
+
+use table::{Source, Table};
 
 /// Returns whether a TCP socket of this machine listens at `address`, without connecting to it.
 /// Returns `None` if the kernel does not say.
@@ -42,24 +43,19 @@ pub(crate) enum Owners {
     /// The kernel is asked about one socket.
     #[cfg(target_os = "linux")]
     Query(query::Query),
-    /// The list of all sockets is read, for kernels and sandboxes that answer no such question.
-    #[cfg(target_os = "linux")]
-    Table(table::Table),
-    /// The owner cannot be determined.
-    #[cfg(not(target_os = "linux"))]
-    Unknown,
+    /// A list of sockets is read, for kernels and sandboxes that answer no such question.
+    Table(Table),
 }
 
 impl Owners {
     /// Chooses the query if it finds the gateway's own listener.
-    #[cfg(target_os = "linux")]
     pub(crate) fn new(listener: SocketAddr) -> Self {
-        query::Query::new(listener).map_or_else(|| Self::Table(Default::default()), Self::Query)
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub(crate) fn new(_: SocketAddr) -> Self {
-        Self::Unknown
+        #[cfg(target_os = "linux")]
+        if let Some(query) = query::Query::new(listener) {
+            return Self::Query(query);
+        }
+        let lsof = Source::Lsof { port: listener.port() };
+        Self::Table(Table::new(if cfg!(target_os = "linux") { Source::Proc } else { lsof }))
     }
 
     /// Refuses connections from other users.
@@ -87,10 +83,7 @@ impl Owners {
         match self {
             #[cfg(target_os = "linux")]
             Self::Query(query) => query.user(client, server),
-            #[cfg(target_os = "linux")]
             Self::Table(table) => table.user(client, server).await,
-            #[cfg(not(target_os = "linux"))]
-            Self::Unknown => Some(nix::unistd::geteuid().as_raw()),
         }
     }
 }

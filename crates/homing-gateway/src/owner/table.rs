@@ -1,4 +1,4 @@
-//! Finds the owner of a TCP socket in `/proc/net/tcp` and `tcp6`.
+//! Finds the owner of a TCP socket in a list: that of [`lsof`], or `/proc/net/tcp` and `tcp6`.
 //!
 //! ```text
 //!   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
@@ -13,14 +13,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Mutex;
 
+use super::lsof;
 use crate::limits::OWNER_LOOKUPS_MAX;
 
 /// The owners of open sockets, by their local and remote ends as the kernel writes them.
 type Users = HashMap<[String; 2], u32>;
 
+/// Where the list comes from.
+#[derive(Clone, Copy)]
+pub(super) enum Source {
+    Proc,
+    /// Only the sockets that have this port at either end.
+    Lsof {
+        port: u16,
+    },
+}
+
 /// The latest reading.
-#[derive(Default)]
 pub(crate) struct Table {
+    source: Source,
     /// How many readings have begun.
     begun: AtomicU64,
     /// The number and result of the last one that ended.
@@ -28,6 +39,10 @@ pub(crate) struct Table {
 }
 
 impl Table {
+    pub(super) fn new(source: Source) -> Self {
+        Self { source, begun: AtomicU64::new(0), last: Mutex::default() }
+    }
+
     /// Returns the user that owns the client's socket.
     pub(super) async fn user(&self, client: SocketAddr, server: SocketAddr) -> Option<u32> {
         // An IPv4 connection from an IPv6 socket is listed in `tcp6`.
@@ -38,7 +53,8 @@ impl Table {
             let mut last = self.last.lock().await;
             if last.0 <= too_old {
                 let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
-                *last = (number, tokio::task::spawn_blocking(read).await.ok()?);
+                let source = self.source;
+                *last = (number, tokio::task::spawn_blocking(move || read(source)).await.ok()?);
             }
             if let Some(user) = keys.iter().find_map(|key| last.1.get(key)) {
                 return Some(*user);
@@ -48,7 +64,10 @@ impl Table {
     }
 }
 
-fn read() -> Users {
+fn read(source: Source) -> Users {
+    if let Source::Lsof { port } = source {
+        return lsof::sockets(port).into_iter().map(|(ends, user)| (ends.map(key), user)).collect();
+    }
     let text = |file| std::fs::read_to_string(file).unwrap_or_default();
     ["/proc/net/tcp", "/proc/net/tcp6"].map(text).concat().lines().filter_map(row).collect()
 }

@@ -1,11 +1,22 @@
-//! Tests both ways to find a socket's owner against real sockets.
+//! Tests every way to find a socket's owner against real sockets.
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use super::{Owners, table};
+use super::table::{self, Source, Table};
+use super::{Owners, lsof};
 
-fn both(listener: &TcpListener) -> [Owners; 2] {
-    [Owners::new(listener.local_addr().unwrap()), Owners::Table(table::Table::default())]
+/// Returns this system's own way, and the others that work here.
+fn every_way(listener: &TcpListener) -> Vec<Owners> {
+    let address = listener.local_addr().unwrap();
+    let mut ways = vec![Owners::new(address)];
+    if cfg!(target_os = "linux") {
+        ways.push(Owners::Table(Table::new(Source::Proc)));
+    }
+    match std::process::Command::new(lsof::PROGRAM).arg("-v").output() {
+        Ok(_) => ways.push(Owners::Table(Table::new(Source::Lsof { port: address.port() }))),
+        Err(_) => homing_testing::skip("owners by lsof", "lsof is not installed"),
+    }
+    ways
 }
 
 #[tokio::test]
@@ -14,7 +25,7 @@ async fn an_open_socket_is_found_with_its_user_in_every_family() {
     for (listen, dial) in ways {
         let Ok(listener) = TcpListener::bind((listen, 0)) else { continue };
         let server = listener.local_addr().unwrap();
-        for owners in both(&listener) {
+        for owners in every_way(&listener) {
             let Ok(client) = TcpStream::connect((dial, server.port())) else { continue };
             let (_accepted, from) = listener.accept().unwrap();
             let own = nix::unistd::geteuid().as_raw();
@@ -29,7 +40,7 @@ async fn an_open_socket_is_found_with_its_user_in_every_family() {
 async fn a_listener_on_the_clients_port_is_not_taken_for_the_client() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server: SocketAddr = "127.0.0.1:7420".parse().unwrap();
-    for owners in both(&listener) {
+    for owners in every_way(&listener) {
         assert_eq!(owners.user(listener.local_addr().unwrap(), server).await, None);
     }
 }
@@ -42,4 +53,13 @@ fn an_orphaned_socket_is_not_roots() {
     };
     assert_eq!([user(0, 0), user(0, 7), user(1000, 7)], [None, Some(0), Some(1000)]);
     assert_eq!(["  sl  local_address rem_address", "", "torn"].map(table::row), [None, None, None]);
+}
+
+#[test]
+fn a_socket_listed_by_lsof_never_gets_the_user_of_another_process() {
+    let text = "p1\nu0\nf3\nn*:7420\nf4\nn[::1]:1->[::1]:7420\n\
+                p2\nf3\nn127.0.0.1:2->127.0.0.1:7420\n\
+                p3\nu501\nf3\nn127.0.0.1:3->127.0.0.1:7420\n\nntorn->";
+    let found = lsof::parse(text).into_iter().map(|([local, _], user)| (local.port(), user));
+    assert_eq!(Vec::from_iter(found), [(1, 0), (3, 501)]);
 }
