@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +18,10 @@ import (
 
 // controlTimeout limits the requests that a connection makes without a caller's context.
 const controlTimeout = 30 * time.Second
+
+// needsReceipt is set where the kernel may discard the input of a socket that is closed before the
+// daemon has received it.
+const needsReceipt = runtime.GOOS == "darwin"
 
 // stream is one stream of the daemon. Its data flows over a socket pair, and the upgraded
 // connection stays open so that the daemon notices if this process dies (spec/22-local-api.md).
@@ -107,8 +112,17 @@ func handOver(control *net.UnixConn) (net.Conn, error) {
 	defer syscall.Close(pair[0])
 	ours := os.NewFile(uintptr(pair[1]), "homing stream")
 	defer ours.Close()
-	if _, _, err := control.WriteMsgUnix([]byte{0}, syscall.UnixRights(pair[:]...), nil); err != nil {
+	message := []byte{0}
+	if needsReceipt {
+		message[0] = 1
+	}
+	if _, _, err := control.WriteMsgUnix(message, syscall.UnixRights(pair[:]...), nil); err != nil {
 		return nil, err
+	}
+	if needsReceipt {
+		if _, err := io.ReadFull(control, message); err != nil {
+			return nil, err
+		}
 	}
 	return net.FileConn(ours)
 }

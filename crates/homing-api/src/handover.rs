@@ -12,20 +12,27 @@
 //! daemon clears it after the last byte, so the other end sees a reset if either process dies. If
 //! the program dies, the daemon aborts the stream. A program that has shut its socket down can send
 //! another zero byte and disconnect; the daemon then completes the stream without it.
+//!
+//! macOS discards the input of a socket that only a queued message refers to. A program that wants
+//! to close its copy therefore attaches the socket to the byte 1, and waits for a zero byte.
+
+mod flags;
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{BorrowedFd, OwnedFd};
 
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+    RecvAncillaryBuffer, RecvAncillaryMessage, SendAncillaryBuffer, SendAncillaryMessage, recvmsg,
+    sendmsg,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 
 /// The payload of every message; ancillary data needs at least one byte.
 const BYTE: u8 = 0;
+/// The payload with which a program asks the daemon to confirm that it has the socket.
+const RECEIPT_REQUEST: u8 = 1;
 
 /// Signals that the daemon is ready for the socket.
 ///
@@ -63,7 +70,7 @@ pub(crate) async fn give_all(daemon: &UnixStream, sockets: &[BorrowedFd<'_>]) ->
         let mut beside = SendAncillaryBuffer::new(&mut space);
         let fits = beside.push(SendAncillaryMessage::ScmRights(sockets));
         debug_assert!(fits, "the buffer holds two descriptors");
-        sendmsg(daemon, &[IoSlice::new(&[BYTE])], &mut beside, SendFlags::NOSIGNAL)?;
+        sendmsg(daemon, &[IoSlice::new(&[BYTE])], &mut beside, flags::for_sending(daemon)?)?;
         Ok(())
     };
     daemon.async_io(Interest::WRITABLE, send).await
@@ -86,14 +93,22 @@ pub async fn take_pair(program: &UnixStream) -> io::Result<(OwnedFd, Option<Owne
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
         let (mut beside, mut byte) = (RecvAncillaryBuffer::new(&mut space), [0]);
         let mut bytes = [IoSliceMut::new(&mut byte)];
-        recvmsg(program, &mut bytes, &mut beside, RecvFlags::CMSG_CLOEXEC)?;
+        recvmsg(program, &mut bytes, &mut beside, flags::RECEIVING)?;
         let sent = beside.drain().find_map(|message| match message {
             RecvAncillaryMessage::ScmRights(mut sockets) => Some((sockets.next()?, sockets.next())),
             _ => None,
         });
-        sent.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no socket was received"))
+        let missing = || io::Error::new(io::ErrorKind::InvalidData, "no socket was received");
+        let (socket, other_end) = sent.ok_or_else(missing)?;
+        std::iter::once(&socket).chain(&other_end).try_for_each(flags::after_receiving)?;
+        Ok((socket, other_end, byte))
     };
-    program.async_io(Interest::READABLE, receive).await
+    let (socket, other_end, byte) = program.async_io(Interest::READABLE, receive).await?;
+    if byte == [RECEIPT_REQUEST] {
+        let confirm = || Ok(rustix::net::send(program, &[BYTE], flags::for_sending(program)?)?);
+        program.async_io(Interest::WRITABLE, confirm).await?;
+    }
+    Ok((socket, other_end))
 }
 
 /// Signals that the stream ended cleanly.
@@ -137,6 +152,26 @@ mod tests {
         assert!(ended(&mut daemon).await);
         drop(daemon);
         assert!(!ended(&mut program).await);
+    }
+
+    #[tokio::test]
+    async fn a_receipt_is_sent_only_on_request() {
+        for (byte, expected) in [(BYTE, &[][..]), (RECEIPT_REQUEST, &[BYTE])] {
+            let (mut daemon, program) = UnixStream::pair().unwrap();
+            let (socket, _other) = UnixStream::pair().unwrap();
+            let sockets = [socket.as_fd()];
+            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+            let mut beside = SendAncillaryBuffer::new(&mut space);
+            beside.push(SendAncillaryMessage::ScmRights(&sockets));
+            let flags = flags::for_sending(&daemon).unwrap();
+            sendmsg(&daemon, &[IoSlice::new(&[byte])], &mut beside, flags).unwrap();
+            let taken = take(&program).await.unwrap();
+            assert_eq!(rustix::io::fcntl_getfd(taken), Ok(rustix::io::FdFlags::CLOEXEC));
+            drop(program);
+            let mut answer = Vec::new();
+            daemon.read_to_end(&mut answer).await.unwrap();
+            assert_eq!(answer, expected);
+        }
     }
 
     #[tokio::test]

@@ -9,7 +9,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use homing_api::ApiError;
-use rustix::net::{AddressFamily, SocketType, sockopt};
+use rustix::net::{AddressFamily, SocketType, getsockname, sockopt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -42,7 +42,7 @@ impl Local {
         if sockopt::socket_type(&socket)? != SocketType::STREAM {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a stream socket"));
         }
-        if sockopt::socket_domain(&socket)? == AddressFamily::UNIX {
+        if getsockname(&socket)?.address_family() == AddressFamily::UNIX {
             let stream = std::os::unix::net::UnixStream::from(socket);
             stream.set_nonblocking(true)?;
             return UnixStream::from_std(stream).map(|socket| match client_end {

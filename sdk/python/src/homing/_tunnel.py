@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import sys
 from ipaddress import IPv6Address
 from typing import Any
 
@@ -28,6 +29,9 @@ LOOKUPS_MAX = 8
 CLOSE_SECONDS_MAX = 30
 """How long closing a client waits for its streams to deliver their output."""
 SIGNAL = b"\0"
+RECEIPT_REQUEST = b"\1"
+NEEDS_RECEIPT = sys.platform == "darwin"
+"""macOS may discard the input of a socket that is closed before the daemon has received it."""
 
 
 class Tunnel:
@@ -123,14 +127,18 @@ async def _hand_over(connection: Connection) -> socket.socket:
     if (connection.leftover or await receive(connection.socket, 1)) != SIGNAL:
         raise disconnected()
     ours, theirs = _descriptors.new_pair()
-    with theirs:
+    message = RECEIPT_REQUEST if NEEDS_RECEIPT else SIGNAL
+    with theirs, contextlib.ExitStack() as on_failure:
+        on_failure.enter_context(ours)
         try:
-            socket.send_fds(connection.socket, [SIGNAL], [theirs.fileno(), ours.fileno()])
+            socket.send_fds(connection.socket, [message], [theirs.fileno(), ours.fileno()])
         except OSError as error:
-            ours.close()
             raise errors.StreamBroken(
                 "cannot pass a socket to the daemon", why=str(error)
             ) from None
+        if NEEDS_RECEIPT and await receive(connection.socket, 1) != SIGNAL:
+            raise disconnected()
+        on_failure.pop_all()
     ours.setblocking(False)
     return ours
 
