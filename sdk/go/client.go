@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	socketPathBytesMax = 107
+	// The size of sun_path, minus the terminating NUL.
+	socketPathBytesMax = len(syscall.RawSockaddrUnix{}.Path) - 1
 	// The daemon closes idle connections after 30 s, so the client must do so earlier.
 	idleTimeout        = 15 * time.Second
 	idleConnectionsMax = 16

@@ -63,6 +63,8 @@ pub struct EventStream {
     decoder: SseDecoder,
 }
 
+/// The size of `sun_path`, minus the terminating NUL.
+pub const SOCKET_PATH_BYTES_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
 /// How long to wait for a response before checking that the daemon is alive.
 const LIVENESS_CHECK_DELAY: Duration = Duration::from_secs(5);
 /// The timeout of that check; generous, so that a loaded machine is not mistaken for a hung daemon.
@@ -245,7 +247,9 @@ impl Client {
             ),
             ErrorKind::InvalidInput => {
                 ApiError::new(Code::ConfigInvalid, "the socket path is too long")
-                    .why(format!("{socket}: a Unix socket path is limited to 107 bytes"))
+                    .why(format!(
+                        "{socket}: a Unix socket path is limited to {SOCKET_PATH_BYTES_MAX} bytes"
+                    ))
                     .hint("choose a shorter path with --home DIR or HOMING_HOME")
             }
             _ => ApiError::new(Code::DaemonNotRunning, "the daemon is not running")

@@ -30,8 +30,8 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
 
-/// The size of `sun_path` on Linux, minus the terminating NUL.
-pub const SOCKET_PATH_BYTES_MAX: usize = 107;
+/// The size of `sun_path`, minus the terminating NUL.
+pub const SOCKET_PATH_BYTES_MAX: usize = homing_api::client::SOCKET_PATH_BYTES_MAX;
 /// The file that marks a home which is deleted when its daemon stops.
 pub const TEMPORARY_MARK: &str = "temporary";
 

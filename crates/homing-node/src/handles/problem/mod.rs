@@ -13,7 +13,7 @@ use homing_core::message::Refusal;
 use crate::handles::problem::fleet::is_untimely;
 use crate::primitives::text_file::SAVE_AS_UTF_8;
 use crate::resources::config::{ConfigError, Origin};
-use crate::resources::home::HomeError;
+use crate::resources::home::{HomeError, SOCKET_PATH_BYTES_MAX};
 use crate::resources::identity_file::IdentityFileError;
 use crate::resources::key_format::KeyFormatError;
 use crate::resources::transport::health::RelayHealth;
@@ -393,7 +393,9 @@ impl From<&HomeError> for homing_api::ApiError {
                 }
             }
             HomeError::SocketPath { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .why("the kernel limits Unix socket paths to 107 bytes")
+                .why(format!(
+                    "the kernel limits Unix socket paths to {SOCKET_PATH_BYTES_MAX} bytes"
+                ))
                 .hint("choose a shorter path with --home DIR or HOMING_SOCKET"),
         }
     }
