@@ -43,6 +43,8 @@ pub(super) fn prepare(journal: &mut Journal) -> Result<(), JournalError> {
     db.busy_timeout(std::time::Duration::from_secs(5)).map_err(failed)?;
     db.pragma_update(None, "journal_mode", "WAL").map_err(failed)?;
     db.pragma_update(None, "synchronous", "FULL").map_err(failed)?;
+    // On macOS, a plain `fsync` leaves the data in the disk's cache.
+    db.pragma_update(None, "fullfsync", true).map_err(failed)?;
     let transaction = db.transaction().map_err(failed)?;
     let version: i64 =
         transaction.query_row("PRAGMA user_version", [], |r| r.get(0)).map_err(failed)?;

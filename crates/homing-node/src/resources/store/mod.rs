@@ -165,6 +165,8 @@ fn open_connection(path: &Path) -> rusqlite::Result<Connection> {
     check::check_agent_database(&connection)?;
     connection.pragma_update(None, "journal_mode", "WAL")?;
     connection.pragma_update(None, "synchronous", "FULL")?;
+    // On macOS, a plain `fsync` leaves the data in the disk's cache.
+    connection.pragma_update(None, "fullfsync", true)?;
     connection.pragma_update(None, "wal_autocheckpoint", WAL_PAGES_MAX)?;
     // The default 2 MB page cache is wasted on an idle daemon.
     connection.pragma_update(None, "cache_size", -512)?;
