@@ -14,6 +14,8 @@ use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
 
+use crate::resources::systemd;
+
 /// The size at which the log file is rotated.
 pub const FILE_BYTES_MAX: u64 = 10 * 1_024 * 1_024;
 /// The number of rotated files to keep.
@@ -40,7 +42,7 @@ pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
         tracing_subscriber::fmt().log_internal_errors(false).json().with_env_filter(filter);
     let writer = match target {
         // A service's standard error goes to the journal.
-        LogTarget::File(path) if crate::resources::systemd::is_service() => {
+        LogTarget::File(path) if systemd::is_service() && !systemd::is_launchd_job() => {
             BoxMakeWriter::new(LogFile::open(path)?.and(io::stderr))
         }
         LogTarget::File(path) => BoxMakeWriter::new(LogFile::open(path)?),

@@ -36,6 +36,12 @@ pub fn is_service() -> bool {
     std::env::var_os(UNIT_VARIABLE).is_some()
 }
 
+/// Returns whether that unit is a job of launchd, which has no journal and none of these protocols.
+#[must_use]
+pub fn is_launchd_job() -> bool {
+    std::env::var(UNIT_VARIABLE).is_ok_and(|unit| unit.ends_with(".plist"))
+}
+
 /// Returns the path of a credential from `LoadCredential=`, if it was passed.
 #[must_use]
 pub fn credential(name: &str) -> Option<PathBuf> {

@@ -1,14 +1,17 @@
-//! `homing service`: runs an agent, relay or registry under systemd.
+//! `homing service`: runs an agent, relay or registry under systemd, or under launchd on a Mac.
 //!
 //! A service uses the same home directory and account as `homing up`, and its unit holds no
 //! settings. It is therefore the same agent however it was started.
 //!
 //! `target` picks the unit, `unit_file` renders it, `activation` starts it through `systemctl`,
-//! and `lifecycle` keeps `up`, `down` and `restart` in step with it.
+//! and `lifecycle` keeps `up`, `down` and `restart` in step with it. `plist` and `launchd` are the
+//! Mac's counterparts of `unit_file` and `systemctl`.
 
 mod activation;
 mod install;
+mod launchd;
 pub(crate) mod lifecycle;
+mod plist;
 mod systemctl;
 mod target;
 mod unit_file;
@@ -27,7 +30,7 @@ use crate::output;
 use crate::render::{fields, yes_no};
 use crate::session::Session;
 
-/// Keep this agent running across crashes and reboots with systemd
+/// Keep this agent running across crashes and reboots
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true, after_help = help_text!("service"))]
 pub(crate) struct ServiceArgs {

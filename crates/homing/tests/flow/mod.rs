@@ -26,6 +26,7 @@ mod guides;
 mod history;
 mod homes;
 mod keys;
+mod launchd;
 mod mcp;
 mod mcp_bridge;
 mod mcp_transports;

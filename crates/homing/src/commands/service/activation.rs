@@ -55,7 +55,7 @@ pub(super) async fn activate(
     let starts = !no_start && unit.scope.is_running() && (changed || !unit.is_active().await);
     if starts {
         unit.scope.reload().await?;
-        unit.control("stop").await?;
+        unit.stop().await?;
         daemon::shut_down(session, Grace::default()).await?;
         if let Err(error) = lifecycle::start_unit(session, unit).await? {
             account.impersonate(|| previous.write().map_err(api_error))?;
@@ -113,7 +113,7 @@ impl Snapshot {
         }
         target.unit.scope.reload().await?;
         match self.daemon {
-            Some(DaemonKind::Service) => target.unit.control("start").await?,
+            Some(DaemonKind::Service) => target.unit.start().await?,
             Some(DaemonKind::Background) => {
                 launch::spawn(session, &StartArgs::default(), &[]).await?
             }

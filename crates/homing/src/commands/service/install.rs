@@ -7,14 +7,16 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_http::{VARIABLES, Variables};
 use homing_node::config::{Origin, outbound};
 use homing_node::home::Home;
+use homing_node::systemd::UNIT_VARIABLE;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::activation::{Files, activate};
+use super::plist::{self, Plist};
 use super::systemctl::{self, HEADER, Scope, Unit};
 use super::target::{self, Role, Selection, Target};
 use super::unit_file::{self, UnitFile, escape};
-use super::{Report, usage};
+use super::{Report, launchd, usage};
 use crate::commands::last_start::LastStart;
 use crate::commands::start::StartArgs;
 use crate::commands::{OK, Outcome, config, launch, registry, relay, restart};
@@ -24,10 +26,10 @@ use crate::session::{Session, api_error};
 /// Variables that affect the agent or its exposed commands, besides settings and proxy variables.
 const COPIED_VARIABLES: [&str; 2] = ["PATH", "HOMING_SOCKET"];
 
-/// Start this agent under systemd, now and at every boot
+/// Start this agent as a service, now and at every boot
 #[derive(Debug, Args)]
 #[command(
-    about = "Start this agent under systemd, now and at every boot",
+    about = "Start this agent as a service, now and at every boot",
     after_help = help_text!("service-install")
 )]
 pub(super) struct InstallArgs {
@@ -77,6 +79,7 @@ fn credential(text: &str) -> Result<(String, PathBuf), String> {
 
 pub(super) async fn run(session: &Session, selection: &Selection, args: &InstallArgs) -> Outcome {
     check_credentials(session, args)?;
+    check_supported(args)?;
     let (role, role_settings) = match &args.role {
         None => (Role::Agent, Vec::new()),
         Some(RoleArgs::Relay(flags)) => (Role::Relay, relay::settings(flags)),
@@ -104,10 +107,17 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
     if !args.print && !args.no_start {
         homing_node::preflight::check_declared(&layers).map_err(api_error)?;
     }
-    let files = render(session, &target, role, args, tun)?;
+    let files = match launchd::is_used() {
+        true => render_job(session, &target, role, tun)?,
+        false => render(session, &target, role, args, tun)?,
+    };
     if args.print {
-        let parts: Vec<_> =
-            files.iter().map(|(path, text)| format!("# {}\n{text}", path.display())).collect();
+        let part = |(path, text): (&PathBuf, &String)| match launchd::is_used() {
+            // Nothing may precede the start of an XML document.
+            true => text.clone(),
+            false => format!("# {}\n{text}", path.display()),
+        };
+        let parts: Vec<_> = files.iter().map(part).collect();
         let result = json!({"schema": "homing.service_files/v1", "files": files});
         session.out.value(&result, parts.join("\n").trim_end());
         if !flags.settings().is_empty() {
@@ -140,6 +150,19 @@ fn check_credentials(session: &Session, args: &InstallArgs) -> Result<(), ApiErr
         return Err(usage(message).hint("keep one of them"));
     }
     Ok(())
+}
+
+/// Fails if a flag asks for something that only systemd has.
+fn check_supported(args: &InstallArgs) -> Result<(), ApiError> {
+    let flags = [
+        (!args.credential.is_empty(), "--credential", "use --identity FILE or --join FILE instead"),
+        (!args.writable.is_empty(), "--writable", "omit it: a launchd job has no sandbox"),
+        (args.template, "--template", "install each agent with --instance NAME"),
+    ];
+    match flags.into_iter().find(|(is_given, ..)| *is_given && launchd::is_used()) {
+        Some((_, flag, hint)) => Err(usage(format!("{flag} needs systemd")).hint(hint)),
+        None => Ok(()),
+    }
 }
 
 /// Refuses an installation that cannot work or would displace another service.
@@ -268,6 +291,41 @@ fn render(
     Ok(files)
 }
 
+fn render_job(
+    session: &Session,
+    target: &Target,
+    role: Role,
+    tun: bool,
+) -> Result<Files, ApiError> {
+    let Target { unit, home, account } = target;
+    if tun {
+        return Err(usage("TUN is available only on Linux")
+            .hint(format!("{HOMING} service install --set tun.enabled=false")));
+    }
+    let program = std::env::current_exe().map_err(launch::cannot_run)?;
+    let mut arguments = vec![program, "--home".into(), home.clone()];
+    if session.identity_given {
+        arguments.extend(["--identity".into(), systemctl::resolved(&session.home.identity())]);
+    }
+    let command = if role == Role::Agent { ["daemon", "run"] } else { [role.word(), "serve"] };
+    arguments.extend(command.map(PathBuf::from));
+    // Every user can read the file. Proxy variables are saved in the home directory instead.
+    let mut environment =
+        vec![(UNIT_VARIABLE, unit.name.clone()), (plist::HOME_VARIABLE, plist::escape(home)?)];
+    for name in COPIED_VARIABLES {
+        let value = std::env::var_os(name).filter(|value| !value.is_empty());
+        environment.extend(value.map(plist::escape).transpose()?.map(|value| (name, value)));
+    }
+    let job = Plist {
+        label: launchd::label(unit).to_owned(),
+        arguments: arguments.iter().map(plist::escape).collect::<Result<_, _>>()?,
+        account: (unit.scope == Scope::System).then_some(plist::escape(&account.name)?),
+        environment,
+        error_file: plist::escape(home.join(launchd::ERROR_FILE))?,
+    };
+    Ok(Files::from([(unit.path(), job.render())]))
+}
+
 fn absolute(path: &Path) -> Result<String, ApiError> {
     escape(
         std::path::absolute(path).map_err(|error| usage(format!("{}: {error}", path.display())))?,
@@ -291,6 +349,9 @@ fn copied_variable(name: &str, is_printed: bool) -> Option<String> {
 
 fn advise(target: &Target, has_sandboxed_services: bool) {
     let (scope, user) = (target.unit.scope, &target.account.name);
+    if launchd::is_used() {
+        return advise_on_job(scope);
+    }
     if !scope.is_running() {
         output::inform(&format!(
             "warning: the service was not started because systemd is not running here; to start \
@@ -309,4 +370,22 @@ fn advise(target: &Target, has_sandboxed_services: bool) {
              service install --writable DIR"
         ));
     }
+}
+
+fn advise_on_job(scope: Scope) {
+    if !scope.is_running() {
+        output::inform(&format!(
+            "warning: the service was not started because you are not logged in at this Mac; to \
+             start the agent now: {HOMING} up"
+        ));
+    }
+    if scope == Scope::User {
+        output::inform(
+            "warning: a user service runs only while you are logged in; to start the agent at \
+             boot, remove the service and install it with sudo",
+        );
+    }
+    output::inform(
+        "note: there is no sandbox, so exposed commands can do all that the account can",
+    );
 }

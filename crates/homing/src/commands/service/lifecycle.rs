@@ -1,4 +1,4 @@
-//! Keeps `homing up` and `homing down` in step with systemd.
+//! Keeps `homing up` and `homing down` in step with systemd or launchd.
 //!
 //! `up` starts an enabled unit instead of a background process. A unit that starts replaces any
 //! daemon in its home directory. After `down`, the daemon's exit status prevents a restart.
@@ -7,6 +7,7 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_node::daemon::StopCause;
 use homing_node::systemd;
 
+use super::launchd;
 use super::systemctl::{Scope, Unit};
 use crate::commands::drain::Grace;
 use crate::commands::start::StartArgs;
@@ -16,6 +17,8 @@ use crate::session::{Session, api_error};
 
 /// The exit status of a service after `homing down`. No error uses it.
 pub(super) const STOPPED_EXIT: u8 = 99;
+/// The exit status that makes launchd restart a job after a signal: `EX_TEMPFAIL` in sysexits(3).
+const RESTART_EXIT: u8 = 75;
 
 /// Starts the agent as a service if one is enabled, and otherwise in the background.
 pub(crate) async fn start(
@@ -29,10 +32,18 @@ pub(crate) async fn start(
     };
     args.owner.refuse(&format!("this agent runs as the service {}", unit.name))?;
     if unit.scope == Scope::System && !nix::unistd::geteuid().is_root() {
-        output::inform(&format!(
-            "warning: starting the agent outside its service and sandbox; to hand it back: sudo systemctl start {}",
-            unit.name
-        ));
+        output::inform(&match launchd::is_used() {
+            true => format!(
+                "warning: starting the agent outside its service; to hand it back: sudo launchctl \
+                 kickstart {}",
+                launchd::target(&unit)
+            ),
+            false => format!(
+                "warning: starting the agent outside its service and sandbox; to hand it back: \
+                 sudo systemctl start {}",
+                unit.name
+            ),
+        });
         return launch::spawn(session, args, variables).await;
     }
     let previous = args.save_ahead(session)?;
@@ -48,14 +59,20 @@ pub(super) async fn start_unit(
     session: &Session,
     unit: &Unit,
 ) -> Result<Result<(), ApiError>, ApiError> {
-    // Unlike `start`, this also works while the previous process is still exiting.
-    let Err(error) = launch::wait_for_start(session, unit.control("restart")).await? else {
+    let start = async {
+        match launchd::is_used() {
+            true => launchd::start_and_wait(session, unit).await,
+            // Unlike `start`, this also works while the previous process is still exiting.
+            false => unit.control("restart").await,
+        }
+    };
+    let Err(error) = launch::wait_for_start(session, start).await? else {
         return Ok(Ok(()));
     };
     let status = unit.properties().await.remove("StatusText").filter(|text| !text.is_empty());
-    unit.control("stop").await?;
+    unit.stop().await?;
     let mut hint = unit.log_command();
-    if status.is_none() {
+    if status.is_none() && !launchd::is_used() {
         hint += &format!(
             "; if this system cannot create the sandbox: {HOMING} service install --no-sandbox"
         );
@@ -70,8 +87,11 @@ pub(crate) async fn cancel_restart(session: &Session) -> Result<bool, ApiError> 
     let is_waiting =
         unit.properties().await.get("ActiveState").is_some_and(|state| state == "activating");
     if is_waiting {
-        let hint = format!("sudo systemctl stop {}", unit.name);
-        unit.control("stop").await.map_err(|error| error.hint(hint))?;
+        let hint = match launchd::is_used() {
+            true => format!("sudo launchctl bootout {}", launchd::target(&unit)),
+            false => format!("sudo systemctl stop {}", unit.name),
+        };
+        unit.stop().await.map_err(|error| error.hint(hint))?;
     }
     Ok(is_waiting)
 }
@@ -88,7 +108,13 @@ pub(crate) async fn take_over(session: &Session) -> Result<(), ApiError> {
 /// Tells the service manager that the daemon is exiting, and returns the exit status.
 pub(crate) fn exit_status(cause: StopCause) -> u8 {
     systemd::notify("STOPPING=1", "stopped");
-    if systemd::is_service() && cause == StopCause::Request { STOPPED_EXIT } else { OK }
+    match cause == StopCause::Request {
+        // launchd can only tell 0 from other statuses.
+        true if systemd::is_launchd_job() => OK,
+        false if systemd::is_launchd_job() => RESTART_EXIT,
+        true if systemd::is_service() => STOPPED_EXIT,
+        _ => OK,
+    }
 }
 
 /// Makes the daemon's fatal error visible in `systemctl status`.

@@ -9,7 +9,7 @@ use homing_node::home::Home;
 use nix::unistd::{Gid, Uid, User, getegid, geteuid, setegid, seteuid};
 
 use super::systemctl::{Scope, Unit, resolved};
-use super::usage;
+use super::{launchd, usage};
 use crate::session::Session;
 
 /// The flags that select a service.
@@ -145,8 +145,11 @@ impl Target {
 
 fn existing_account(name: &str) -> Result<Account, ApiError> {
     Account::named(name).ok_or_else(|| {
-        ApiError::new(Code::NotFound, format!("the user {name} does not exist"))
-            .hint(format!("sudo useradd --system --create-home --base-dir /var/lib {name}"))
+        let hint = match launchd::is_used() {
+            true => format!("sudo sysadminctl -addUser {name}"),
+            false => format!("sudo useradd --system --create-home --base-dir /var/lib {name}"),
+        };
+        ApiError::new(Code::NotFound, format!("the user {name} does not exist")).hint(hint)
     })
 }
 
@@ -175,7 +178,8 @@ fn default_home(
 
 pub(super) fn unit(role: Role, instance: Option<&str>, scope: Scope) -> Unit {
     let instance = instance.map(|name| format!("@{name}")).unwrap_or_default();
-    Unit { name: format!("{}{instance}.service", role.stem()), scope }
+    let suffix = if launchd::is_used() { launchd::SUFFIX } else { ".service" };
+    Unit { name: format!("{}{instance}{suffix}", role.stem()), scope }
 }
 
 /// Derives `reviewer` from `~/.homing-reviewer` or `/srv/reviewer`, and nothing from `~/.homing`.
