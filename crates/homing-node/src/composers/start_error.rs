@@ -123,6 +123,10 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
     // EPERM: the capability is missing. EACCES: the device is not writable, or IPv6 is off.
     let not_capable = source.raw_os_error() != Some(nix::libc::EACCES);
     let (code, hint) = match source.kind() {
+        _ if !cfg!(target_os = "linux") => (
+            Code::ConfigInvalid,
+            format!("use the gateway or `forward` instead: {HOMING} up --set tun.enabled=false"),
+        ),
         PermissionDenied if not_capable && crate::resources::systemd::is_service() => (
             Code::PermissionDenied,
             format!("give the service CAP_NET_ADMIN: sudo {HOMING} service install --tun"),
@@ -152,6 +156,7 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

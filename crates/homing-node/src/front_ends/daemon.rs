@@ -14,6 +14,8 @@ use crate::resources::systemd;
 
 /// The highest open-file limit that the process requests.
 const OPEN_FILES_MAX: u64 = 65_536;
+/// What it requests if that is refused: `OPEN_MAX` of macOS, which can be below the hard limit.
+const OPEN_FILES_FALLBACK: u64 = 10_240;
 /// The time that a service manager is asked to allow for a stop, beyond the grace period.
 const STOP_MARGIN: Duration = Duration::from_secs(15);
 
@@ -97,7 +99,8 @@ pub fn raise_open_files() {
     if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
         && soft < hard
     {
-        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard.min(OPEN_FILES_MAX).max(soft), hard);
+        let raise = |to: u64| setrlimit(Resource::RLIMIT_NOFILE, hard.min(to).max(soft), hard);
+        let _ = raise(OPEN_FILES_MAX).or_else(|_| raise(OPEN_FILES_FALLBACK));
     }
 }
 

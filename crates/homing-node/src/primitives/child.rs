@@ -138,7 +138,7 @@ impl Group {
     }
 
     /// Waits for the leader to exit without reaping it, and returns the signal that killed it, if
-    /// any. Never resolves outside Linux.
+    /// any.
     pub async fn leader_ended(self) -> Option<Signal> {
         let mut pause = POLL_PERIOD / 16;
         loop {
@@ -155,14 +155,9 @@ impl Group {
     /// # Errors
     /// If waiting for the child fails.
     pub async fn wait(self, child: &mut Child) -> io::Result<ExitStatus> {
-        if cfg!(target_os = "linux") {
-            self.leader_ended().await;
-            self.kill();
-            return child.wait().await;
-        }
-        let ended = child.wait().await;
+        self.leader_ended().await;
         self.kill();
-        ended
+        child.wait().await
     }
 }
 
@@ -230,8 +225,15 @@ fn ended(process: Pid) -> Option<ProcessExit> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn ended(_: Pid) -> Option<ProcessExit> {
-    None
+fn ended(process: Pid) -> Option<ProcessExit> {
+    use rustix::process::{WaitId, WaitIdOptions, waitid};
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+    let id = WaitId::Pid(rustix::process::Pid::from_raw(process.as_raw())?);
+    let Ok(status) = waitid(id, options) else { return Some(ProcessExit(None)) };
+    // macOS also reports a process that has only been stopped.
+    let status = status.filter(|status| status.exited() || status.killed() || status.dumped())?;
+    let signal = |number| Signal::try_from(number).unwrap_or(Signal::SIGKILL);
+    Some(ProcessExit(status.terminating_signal().map(signal)))
 }
 
 #[cfg(test)]

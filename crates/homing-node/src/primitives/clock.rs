@@ -1,12 +1,21 @@
 //! The only file that reads time.
 //!
-//! Deadlines use `CLOCK_BOOTTIME`, which counts while the machine is suspended: an agent that slept
-//! for an hour must see the hour, or it would trust links that died long ago.
+//! Deadlines use a clock that counts while the machine is suspended: an agent that slept for an
+//! hour must see the hour, or it would trust links that died long ago.
 
 use std::time::Duration;
 
 use homing_base::{Mono, Now, Wall};
 use nix::time::{ClockId, clock_gettime};
+
+/// The monotonic clocks that do and do not count while the machine is suspended.
+#[cfg(target_os = "linux")]
+const CLOCKS: (ClockId, ClockId) = (ClockId::CLOCK_BOOTTIME, ClockId::CLOCK_MONOTONIC);
+#[cfg(target_os = "macos")]
+const CLOCKS: (ClockId, ClockId) = (
+    ClockId::from_raw(nix::libc::CLOCK_MONOTONIC_RAW),
+    ClockId::from_raw(nix::libc::CLOCK_UPTIME_RAW),
+);
 
 /// Both clocks of this process.
 #[derive(Clone, Copy, Debug)]
@@ -57,10 +66,10 @@ pub fn since_boot() -> Mono {
 /// Returns the time since boot excluding suspend; its difference from [`since_boot`] reveals a
 /// suspend.
 pub(crate) fn awake_since_boot() -> Mono {
-    let time = clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from);
-    Mono::default().after(time.expect("Linux has a monotonic clock"))
+    let time = clock_gettime(CLOCKS.1).map(Duration::from);
+    Mono::default().after(time.expect("the system has a monotonic clock"))
 }
 
 fn boot_time() -> Duration {
-    clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from).expect("Linux has a boot-time clock")
+    clock_gettime(CLOCKS.0).map(Duration::from).expect("the system has a boot-time clock")
 }

@@ -317,7 +317,8 @@ fn process_metrics(text: &mut Text) {
     if let Some(bytes) = resident_bytes() {
         text.gauge("process_resident_memory_bytes", "Resident memory.", bytes);
     }
-    if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
+    let descriptors = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
+    if let Ok(open) = std::fs::read_dir(descriptors) {
         text.gauge("process_open_fds", "Open file descriptors.", open.count());
     }
 }

@@ -56,8 +56,8 @@ impl HistoryConfig {
     /// Returns the label for this host. Only an agent with a keeper logs its host name unasked.
     pub(crate) fn place(&self) -> Option<String> {
         let host = || {
-            let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
-            place(name.trim()).ok().filter(|_| !self.keepers.is_empty())
+            let system = nix::sys::utsname::uname().ok()?;
+            place(system.nodename().to_str()?.trim()).ok().filter(|_| !self.keepers.is_empty())
         };
         self.place.clone().or_else(host)
     }

@@ -1,43 +1,36 @@
-//! Detects network changes with rtnetlink(7), and detects a suspend by comparing `CLOCK_BOOTTIME`
-//! with `CLOCK_MONOTONIC`.
+//! Detects network changes, and detects a suspend by comparing two monotonic clocks. Linux says when
+//! to look; other systems are polled.
 //!
 //! iroh migrates its sockets a quarter of a second after a change and does not notice a suspend.
 //! This module notifies the [relays](super::relays) immediately, and the core once iroh
 //! has migrated. A change is a new source address or an interface coming back up. The source
 //! address is found by connecting a UDP socket, which sends nothing.
 
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(not(target_os = "linux"))]
+mod polling;
+
 use std::collections::BTreeSet;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
 use homing_base::Mono;
-use nix::errno::Errno;
 use nix::net::if_::InterfaceFlags;
-use nix::sys::socket::{
-    AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, SockaddrStorage, bind, socket,
-};
-use nix::sys::time::TimeSpec;
-use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
-use tokio::io::AsyncReadExt;
-use tokio::net::UdpSocket;
-use tokio::net::unix::pipe;
+use nix::sys::socket::SockaddrStorage;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::limits::{
-    NETLINK_RETRY_DELAY, NETWORK_DEBOUNCE, REBIND_DELAY, SLEEP_MIN, SUSPEND_CHECK_PERIOD,
-};
+use super::limits::{NETLINK_RETRY_DELAY, NETWORK_DEBOUNCE, REBIND_DELAY, SLEEP_MIN};
 use super::shared::Shared;
 use super::types::{Change, TransportEvent};
 use crate::primitives::clock;
+#[cfg(target_os = "linux")]
+use linux as system;
+#[cfg(not(target_os = "linux"))]
+use polling as system;
 
-/// Multicast groups of rtnetlink(7): links, addresses and routes of both families.
-const GROUPS: u32 = 0x1 | 0x10 | 0x40 | 0x100 | 0x400;
-/// The netlink buffer size. Truncation is harmless because the content is ignored.
-const NOTIFICATION_BYTES: usize = 4_096;
 /// Documentation addresses (RFC 5737, RFC 3849) stand for "somewhere on the internet".
 const ROUTE_PROBES: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
@@ -46,21 +39,15 @@ const ROUTE_PROBES: [SocketAddr; 2] = [
 
 /// Watches for changes and publishes the latest one.
 pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Change>>) {
-    let notifications = match listen() {
-        Ok(notifications) => Some(notifications),
-        Err(error) => {
-            tracing::debug!(%error, "cannot subscribe to network changes");
-            None
-        }
-    };
+    let mut notifications = system::Notifications::open();
     let mut before = NetworkState::read();
     let mut clocks = Clocks::read();
-    let mut alarm = clock_alarm().ok();
+    let mut alarm = system::ClockAlarm::open();
     let mut moving = false;
     let mut moved = std::pin::pin!(sleep(REBIND_DELAY));
     loop {
         tokio::select! {
-            received = next_notification(notifications.as_ref()) => {
+            received = notifications.next() => {
                 if let Err(error) = received {
                     // The state is read again below, so lost notifications do not matter.
                     tracing::debug!(%error, "missed network change notifications");
@@ -80,7 +67,7 @@ pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
                 moving = false;
                 shared.emit(TransportEvent::NetworkChanged).await;
             }
-            () = next_clock_change(alarm.as_mut()) => {
+            () = alarm.next() => {
                 let now = Clocks::read();
                 if now.slept_since(&clocks) >= SLEEP_MIN {
                     notifier.send_replace(Some(Change::Sleep));
@@ -136,7 +123,7 @@ pub(crate) fn own_v4() -> Option<IpAddr> {
 /// Returns the MTU of the IPv4 route to `destination`, or else of the default route.
 pub(super) fn mtu_v4(destination: Option<SocketAddr>) -> Option<u32> {
     let mut destinations = destination.into_iter().chain(ROUTE_PROBES).filter(SocketAddr::is_ipv4);
-    rustix::net::sockopt::ip_mtu(destinations.find_map(route)?).ok()
+    system::mtu(&destinations.find_map(route)?)
 }
 
 /// Returns the source address for packets to `destination`, or `None` if there is no route.
@@ -170,54 +157,6 @@ impl Clocks {
 
     fn slept_since(&self, before: &Self) -> Duration {
         self.all.since(before.all).saturating_sub(self.awake.since(before.awake))
-    }
-}
-
-/// Opens a timer that never expires, but that the kernel cancels whenever the wall clock jumps. It
-/// does so on every resume; see `TFD_TIMER_CANCEL_ON_SET` in `timerfd_create(2)`.
-fn clock_alarm() -> io::Result<pipe::Receiver> {
-    let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
-    let timer = TimerFd::new(ClockId::CLOCK_REALTIME, flags)?;
-    let never = Expiration::OneShot(TimeSpec::new(u32::MAX.into(), 0));
-    let flags = TimerSetTimeFlags::TFD_TIMER_ABSTIME | TimerSetTimeFlags::TFD_TIMER_CANCEL_ON_SET;
-    timer.set(never, flags)?;
-    // Tokio polls and reads it like a pipe.
-    pipe::Receiver::from_owned_fd_unchecked(timer.as_fd().try_clone_to_owned()?)
-}
-
-/// Waits until the machine may have been suspended.
-async fn next_clock_change(alarm: Option<&mut pipe::Receiver>) {
-    let is_jump = |error: io::Error| error.raw_os_error() == Some(Errno::ECANCELED as i32);
-    if let Some(alarm) = alarm
-        && alarm.read(&mut [0; 8]).await.is_err_and(is_jump)
-    {
-        return;
-    }
-    sleep(SUSPEND_CHECK_PERIOD).await;
-}
-
-/// Opens the netlink socket, wrapped as a `UdpSocket` so that Tokio can poll it.
-fn listen() -> io::Result<UdpSocket> {
-    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-    let socket =
-        socket(AddressFamily::Netlink, SockType::Datagram, flags, SockProtocol::NetlinkRoute)?;
-    bind(socket.as_raw_fd(), &NetlinkAddr::new(0, GROUPS))?;
-    UdpSocket::from_std(socket.into())
-}
-
-/// Waits for a notification and drains the socket.
-async fn next_notification(notifications: Option<&UdpSocket>) -> io::Result<()> {
-    let Some(notifications) = notifications else { return std::future::pending().await };
-    notifications.readable().await?;
-    let mut buffer = [0; NOTIFICATION_BYTES];
-    loop {
-        match notifications.try_recv(&mut buffer) {
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-            // An overflow also indicates a change.
-            Err(error) if error.raw_os_error() == Some(Errno::ENOBUFS as i32) => {}
-            Err(error) => return Err(error),
-        }
     }
 }
 

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use homing_base::{Address, NodeId};
 use tokio::task::JoinSet;
-use tun_rs::{GROTable, VIRTIO_NET_HDR_LEN};
 
 use super::counts::Drop;
+use super::device::{GROTable, VIRTIO_NET_HDR_LEN};
 use super::frame::{Fragments, Reassembly};
 use super::{Interface, limits, packet};
 use crate::handles::streams::{Listener, Stream};

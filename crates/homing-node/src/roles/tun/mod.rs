@@ -8,6 +8,7 @@
 //! process. See `docs/design/tun.md` for the design and [`crate::roles::dns`] for names.
 
 mod counts;
+mod device;
 mod frame;
 mod incoming;
 mod limits;
@@ -20,11 +21,11 @@ use std::sync::Arc;
 
 use homing_api::agent::TunFacts;
 use homing_base::{Address, Service};
-use tun_rs::{AsyncDevice, DeviceBuilder, VIRTIO_NET_HDR_LEN};
 
 use crate::handles::dialer::Dialer;
 use crate::resources::config::TunConfig;
 use counts::{Counts, Drop};
+use device::{AsyncDevice, VIRTIO_NET_HDR_LEN, is_gone};
 use outgoing::Outgoing;
 
 /// The prefix of all agent addresses (RFC 4193 §3.1). More specific routes take precedence.
@@ -50,12 +51,9 @@ impl Interface {
     ///
     /// # Errors
     /// If `CAP_NET_ADMIN` or `/dev/net/tun` is missing, IPv6 is disabled, or the name is taken.
+    /// Always outside Linux.
     pub(crate) fn open(wanted: &TunConfig, address: Address) -> io::Result<Arc<Self>> {
-        let builder = DeviceBuilder::new().name(&wanted.name).mtu(wanted.mtu);
-        let builder = builder.ipv6(address.ip(), PREFIX_BITS).with(|device| {
-            device.offload(true);
-        });
-        let device = builder.build_async()?;
+        let device = device::open(wanted, address.ip(), PREFIX_BITS)?;
         let (name, mtu) = (wanted.name.clone(), wanted.mtu);
         Ok(Arc::new(Self { device, address, name, mtu, counts: Counts::default() }))
     }
@@ -104,11 +102,4 @@ impl Interface {
             self.counts.dropped(Drop::Device, 1);
         }
     }
-}
-
-/// Returns whether the error means that the device was deleted.
-fn is_gone(error: &io::Error) -> bool {
-    use nix::errno::Errno;
-    let gone = [Errno::EBADF, Errno::EBADFD, Errno::ENODEV, Errno::ENXIO];
-    error.raw_os_error().is_some_and(|code| gone.contains(&Errno::from_raw(code)))
 }

@@ -18,9 +18,9 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::debug;
-use tun_rs::VIRTIO_NET_HDR_LEN;
 
 use super::counts::Drop;
+use super::device::VIRTIO_NET_HDR_LEN;
 use super::packet::{self, Unreachable};
 use super::{Interface, frame, limits};
 use crate::handles::dialer::Dialer;

@@ -5,15 +5,10 @@
 //! never succeeds. Both sides therefore start with probes that open their own NAT but expire before
 //! the peer's, and raise the hop limit in step.
 
-use std::ffi::OsString;
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
-use std::os::unix::ffi::OsStringExt;
 
 use homing_core::ports::limits::PROBE_MAX;
-use nix::libc;
-use nix::sys::socket::setsockopt;
-use nix::sys::socket::sockopt::SetOsString;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
@@ -26,9 +21,23 @@ use crate::resources::transport::limits::SETTLE_TICK;
 /// this also applies at the destination, which matters when both hosts are on one LAN.
 const EXPIRING_TIMESTAMP: [u8; 8] = [68, 8, 9, 14 << 4, 0, 0, 0, 0];
 
-#[derive(Clone, Copy)]
-struct IpOptions;
-nix::setsockopt_impl!(IpOptions, libc::IPPROTO_IP, libc::IP_OPTIONS, OsString, SetOsString<'_>);
+/// Sets the IP options of later packets, where that is possible.
+#[cfg(target_os = "linux")]
+fn set_ip_options(socket: &UdpSocket, options: Vec<u8>) {
+    use std::ffi::OsString;
+    use std::os::unix::ffi::OsStringExt;
+
+    use nix::libc;
+    use nix::sys::socket::sockopt::SetOsString;
+
+    #[derive(Clone, Copy)]
+    struct IpOptions;
+    nix::setsockopt_impl!(IpOptions, libc::IPPROTO_IP, libc::IP_OPTIONS, OsString, SetOsString<'_>);
+    nix::sys::socket::setsockopt(socket, IpOptions, &OsString::from_vec(options)).ok();
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_ip_options(_: &UdpSocket, _: Vec<u8>) {}
 
 /// How far a probe may travel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,10 +75,10 @@ pub(super) async fn send(
     };
     let ttl = socket.ttl()?;
     socket.set_ttl(routers + 1)?;
-    // Some sandboxes lack IP options; the TTL alone works if a router separates the hosts.
-    setsockopt(socket, IpOptions, &OsString::from_vec(options)).ok();
+    // macOS and some sandboxes lack IP options; the TTL alone works if a router separates the hosts.
+    set_ip_options(socket, options);
     let sent = socket.send_to(probe, to).await;
-    setsockopt(socket, IpOptions, &OsString::new()).ok();
+    set_ip_options(socket, Vec::new());
     socket.set_ttl(ttl)?;
     sent
 }
