@@ -23,6 +23,7 @@ mod help;
 mod json;
 mod memory;
 mod options;
+#[cfg(target_os = "linux")]
 mod orphans;
 mod output;
 mod pipes;
@@ -35,8 +36,14 @@ use std::process::ExitCode;
 use homing_http::{Outbound, Variables};
 use homing_node::config::outbound;
 
+#[cfg(target_os = "linux")]
 fn main() -> ExitCode {
     orphans::reap_during(run)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn main() -> ExitCode {
+    run()
 }
 
 fn run() -> ExitCode {

@@ -24,7 +24,7 @@ use super::process::{self, Process, lacks_flag};
 use crate::session::api_error;
 
 /// How often a daemon checks its owners.
-const CHECK_PERIOD: Duration = Duration::from_millis(250);
+const CHECK_PERIOD: Duration = Duration::from_millis(if process::HAS_FILES { 250 } else { 1_000 });
 const OWNERS: &str = "daemon.owners";
 
 /// The flags that limit a daemon's life. They are never saved.

@@ -290,8 +290,9 @@ async fn overrides_saved_flags(
     args: &StartArgs,
     daemon: &Info,
 ) -> Result<bool, ApiError> {
-    let line = std::fs::read(process::file(daemon.pid, "cmdline")).unwrap_or_default();
-    let has_flags = !line.ends_with(b"\0daemon\0run\0") && !line.ends_with(b"\0serve\0");
+    let words = process::arguments(daemon.pid).unwrap_or_default();
+    let words: Vec<_> = words.iter().map(String::as_str).collect();
+    let has_flags = !matches!(words[..], [_, .., "daemon", "run"] | [_, .., "serve"]);
     let (given, running) = (args.settings(), session.client()?.config().await?.values);
     let mut variables = running.iter().filter(|setting| matches!(setting.origin, Origin::Env));
     Ok(has_flags || variables.any(|setting| given.iter().any(|(key, _)| *key == setting.key)))

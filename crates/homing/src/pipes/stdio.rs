@@ -9,6 +9,7 @@ use std::time::Duration;
 use nix::sys::stat::fstat;
 use rustix::net::{Shutdown, shutdown};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, Stdin, Stdout};
+use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// How long a stream may take to finish after `SIGHUP`.
@@ -95,16 +96,45 @@ fn close_stdout() -> io::Result<()> {
 pub(crate) async fn proxy_hangup() {
     use std::os::unix::fs::FileTypeExt;
     let piped = std::fs::metadata("/dev/stdout").is_ok_and(|stdout| stdout.file_type().is_fifo());
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // SIGHUP is signal 1, the lowest bit of the mask (proc_pid_status(5)).
     if piped
-        && ignored.is_some_and(|mask| mask & 1 == 0)
+        && hangup_is_fatal().await
         && let Ok(mut hangup) = signal(SignalKind::hangup())
     {
         hangup.recv().await;
         return;
     }
     std::future::pending().await
+}
+
+/// Returns whether `SIGHUP` is known not to be ignored.
+async fn hangup_is_fatal() -> bool {
+    if !cfg!(target_os = "linux") {
+        return hangup_kills(Command::new("/bin/sh")).await;
+    }
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    // SIGHUP is signal 1, the lowest bit of the mask (proc_pid_status(5)).
+    ignored.is_some_and(|mask| mask & 1 == 0)
+}
+
+/// Tries the signal on a shell, which ignores it if this process does.
+async fn hangup_kills(mut shell: Command) -> bool {
+    use std::os::unix::process::ExitStatusExt;
+    let ended =
+        shell.args(["-c", "kill -HUP $$"]).stdin(std::process::Stdio::null()).output().await;
+    ended.is_ok_and(|ended| ended.status.signal() == Some(nix::libc::SIGHUP))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_shell_shows_whether_a_hangup_is_ignored() {
+        assert_eq!(hangup_kills(Command::new("/bin/sh")).await, hangup_is_fatal().await);
+        let mut ignoring = Command::new("/bin/sh");
+        ignoring.args(["-c", "trap '' HUP; exec /bin/sh \"$@\"", "sh"]);
+        assert!(!hangup_kills(ignoring).await);
+    }
 }

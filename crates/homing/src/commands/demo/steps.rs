@@ -14,11 +14,18 @@ use crate::render::words;
 
 const PING_TIMEOUT: Duration = Duration::from_millis(1_800);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Where my-agent runs before and after its move. macOS has only one IPv4 address on loopback.
+const PLACES: [&str; 2] = match cfg!(target_os = "linux") {
+    true => ["127.0.0.2:0", "127.0.0.3:0"],
+    false => ["127.0.0.1:0", "127.0.0.1:0"],
+};
+const MOVE: &str =
+    if cfg!(target_os = "linux") { "from 127.0.0.2 to 127.0.0.3" } else { "to another port" };
 
 pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiError> {
     let began = Instant::now();
     let relay = open_relay(sandbox, to).await?;
-    let a = start_agent(sandbox, to, "host-1", "my-agent", "127.0.0.2:0", &relay).await?;
+    let a = start_agent(sandbox, to, "host-1", "my-agent", PLACES[0], &relay).await?;
     start_agent(sandbox, to, "host-2", "agent-b", "127.0.0.1:0", &relay).await?;
     establish_trust(sandbox, to, &a).await?;
     let client = sandbox.client("host-2");
@@ -133,7 +140,7 @@ async fn move_agent(
     to.inform("$ cp identity.json …          (to another host)");
     let began = Instant::now();
     let watcher = sandbox.client("host-2");
-    let starting = start_agent(sandbox, to, "host-3", "my-agent", "127.0.0.3:0", relay);
+    let starting = start_agent(sandbox, to, "host-3", "my-agent", PLACES[1], relay);
     let pinging = answered_by_new(&watcher, sandbox);
     let (info, pong) = tokio::try_join!(starting, pinging)?;
     let (pong, at) = pong;
@@ -192,7 +199,7 @@ fn check(report: &Report) -> Result<(), ApiError> {
 
 fn conclude(to: &Printer, report: &Report) {
     to.inform(&format!(
-        "\n✓ my-agent moved from 127.0.0.2 to 127.0.0.3 and is still {}\n\
+        "\n✓ my-agent moved {MOVE} and is still {}\n\
          ✓ trust is still mutual; agent-b needed no changes\n\
          ✓ first ping answered {:.0} ms after the new daemon started\n\n\
          To try this across machines, run `homing relay serve` on one and \
