@@ -14,7 +14,7 @@ pub mod web;
 use std::io::Write;
 
 pub use polling::{Outcome, WAIT_LIMIT, until, until_async, within};
-pub use port::ReservedPort;
+pub use port::{ReservedPort, tcp_socket};
 
 /// Reports that a test cannot run on this machine. `cargo xtask test` counts it as skipped.
 pub fn skip(test: &str, reason: &str) {

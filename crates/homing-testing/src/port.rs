@@ -3,7 +3,19 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
-use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
+use rustix::net::{self, AddressFamily, SocketType};
+
+/// Opens an IPv4 socket that is neither bound nor connected, and that no child process inherits.
+#[must_use]
+pub fn tcp_socket() -> OwnedFd {
+    let (family, kind) = (AddressFamily::INET, SocketType::STREAM);
+    #[cfg(target_os = "linux")]
+    let socket = net::socket_with(family, kind, net::SocketFlags::CLOEXEC, None);
+    // Unlike the original, the duplicate is closed by `exec`.
+    #[cfg(not(target_os = "linux"))]
+    let socket = net::socket(family, kind, None).unwrap().try_clone();
+    socket.unwrap()
+}
 
 /// A TCP port that is bound but not listening, so connections to it are refused.
 ///
@@ -16,8 +28,7 @@ impl ReservedPort {
     /// Reserves a free port until the value is dropped.
     #[must_use]
     pub fn any() -> Self {
-        let (family, kind) = (AddressFamily::INET, SocketType::STREAM);
-        let socket = net::socket_with(family, kind, SocketFlags::CLOEXEC, None).unwrap();
+        let socket = tcp_socket();
         net::bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
         // Set after binding, so that the kernel does not pick a port that is being shared.
         net::sockopt::set_socket_reuseaddr(&socket, true).unwrap();

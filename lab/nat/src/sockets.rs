@@ -21,6 +21,12 @@ use crate::namespace::Namespace;
 
 const BACKLOG: i32 = 128;
 
+/// The flags for receiving and sending. The lab runs only on Linux, but compiles everywhere.
+#[cfg(target_os = "linux")]
+const FLAGS: (RecvFlags, SendFlags) = (RecvFlags::CMSG_CLOEXEC, SendFlags::NOSIGNAL);
+#[cfg(not(target_os = "linux"))]
+const FLAGS: (RecvFlags, SendFlags) = (RecvFlags::empty(), SendFlags::empty());
+
 /// A source of sockets in one namespace.
 #[derive(Debug)]
 pub struct Sockets {
@@ -59,7 +65,7 @@ impl Sockets {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let (mut control, mut byte) = (RecvAncillaryBuffer::new(&mut space), [0]);
         let mut bytes = [IoSliceMut::new(&mut byte)];
-        net::recvmsg(&*channel, &mut bytes, &mut control, RecvFlags::CMSG_CLOEXEC)?;
+        net::recvmsg(&*channel, &mut bytes, &mut control, FLAGS.0)?;
         let socket = control.drain().find_map(|message| match message {
             RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
             _ => None,
@@ -84,7 +90,7 @@ pub fn supply() -> io::Result<()> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(&sockets));
-        net::sendmsg(&channel, &[IoSlice::new(&[0])], &mut control, SendFlags::NOSIGNAL)?;
+        net::sendmsg(&channel, &[IoSlice::new(&[0])], &mut control, FLAGS.1)?;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use homing_testing::until;
 use nix::sys::socket::{setsockopt, sockopt};
-use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
+use rustix::net;
 
 use crate::flow::forward::{noise, pair};
 use crate::flow::stream_failures::{echo, echo_client, expose_echo};
@@ -80,8 +80,7 @@ fn narrow_listener() -> TcpListener {
 }
 
 fn narrow_stream(address: &str) -> TcpStream {
-    let (family, kind) = (AddressFamily::INET, SocketType::STREAM);
-    let socket = net::socket_with(family, kind, SocketFlags::CLOEXEC, None).unwrap();
+    let socket = homing_testing::tcp_socket();
     narrow(&socket);
     net::connect(&socket, &address.parse::<SocketAddr>().unwrap()).unwrap();
     socket.into()
