@@ -1,22 +1,22 @@
 //! `homing calls`: lists, follows and proves the calls that this agent made or received.
 
+mod follow;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use homing_api::calls::{Call, CallList, CallQuery, Direction};
-use homing_api::events::Event;
-use homing_api::{ApiError, Code, HOMING, Stamp};
+use homing_api::{Code, HOMING, Stamp};
 use homing_node::call_query::Filter;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::{OK, Outcome};
 use crate::output::{self, Format};
 use crate::render::wrap::{columns, cut};
 use crate::render::{Table, fields, listed, words};
-use crate::session::{Session, daemon_stopped};
+use crate::session::Session;
 
 /// The calls that are listed by default, and those that `--follow` begins with.
 const LIMIT_DEFAULT: u32 = 100;
@@ -78,7 +78,7 @@ pub(crate) async fn run(session: &Session, args: CallsArgs) -> Outcome {
     (query.peer, query.service, query.tool) = (args.peer, args.service, args.tool);
     (query.denied, query.since, query.before) = (args.denied, args.since, args.before);
     query.limit = args.limit.or(Some(if args.follow { LIMIT_FOLLOW } else { LIMIT_DEFAULT }));
-    if args.follow { follow(session, &query).await } else { list(session, &query).await }
+    if args.follow { follow::run(session, &query).await } else { list(session, &query).await }
 }
 
 async fn list(session: &Session, query: &CallQuery) -> Outcome {
@@ -104,38 +104,6 @@ async fn list(session: &Session, query: &CallQuery) -> Outcome {
     }
     warn_of_dropped(session, &list);
     Ok(OK)
-}
-
-async fn follow(session: &Session, query: &CallQuery) -> Outcome {
-    let client = session.client()?;
-    // Subscribing first leaves no gap after the earlier calls.
-    let mut live = query.clone();
-    live.limit = None;
-    let mut events = client.follow_calls(&live).await?;
-    let mut printed = 0;
-    if query.limit != Some(0) {
-        let earlier = client.calls(query).await?;
-        for call in &earlier.calls {
-            print_call(session, call);
-            printed = call.id;
-        }
-        warn_of_dropped(session, &earlier);
-    }
-    while let Some(event) = events.recv().await? {
-        match event.event.as_str() {
-            "call" => {
-                let call: Call = parse(&event.data)?;
-                if call.id > printed {
-                    print_call(session, &call);
-                }
-            }
-            "lagged" => {
-                output::inform(&format!("warning: {}", parse::<Event>(&event.data)?.message));
-            }
-            _ => {}
-        }
-    }
-    Err(daemon_stopped())
 }
 
 async fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
@@ -169,12 +137,6 @@ async fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
     Ok(OK)
 }
 
-fn parse<T: DeserializeOwned>(data: &str) -> Result<T, ApiError> {
-    serde_json::from_str(data).map_err(|error| {
-        ApiError::new(Code::Internal, "the daemon sent an invalid event").why(error.to_string())
-    })
-}
-
 fn warn_of_dropped(session: &Session, list: &CallList) {
     if list.dropped > 0 && session.out.format != Format::Json {
         output::inform(&format!(
@@ -182,20 +144,6 @@ fn warn_of_dropped(session: &Session, list: &CallList) {
              disk or a flood of refused calls",
             words::count_as(list.dropped, "call was", "calls were")
         ));
-    }
-}
-
-fn print_call(session: &Session, call: &Call) {
-    match session.out.format {
-        Format::Json | Format::Jsonl => session.out.line(call),
-        Format::Name => output::print(&format!("{}\n", call.id)),
-        Format::Auto | Format::Table => {
-            let cells = [call.id.to_string(), time(call), peer(call), one_line(&call.service)];
-            let line = format!("{}  {}  {}", cells.join("  "), action(call), result(call));
-            let line = format!("{line}  {}", reason(call));
-            let width = output::width().unwrap_or(usize::MAX);
-            output::print(&format!("{}\n", cut(line.trim_end(), width)));
-        }
     }
 }
 
@@ -219,7 +167,7 @@ fn table(calls: &[Call]) -> String {
         .column("SERVICE", |call| cut(&one_line(&call.service), services))
         .column("CALL", |call| cut(&action(call), actions))
         .column("RESULT", result)
-        .column("BYTES", |call| words::bytes(call.received_bytes.saturating_add(call.sent_bytes)))
+        .column("BYTES", bytes)
         .column("TOOK", took)
         .column("RULE", reason)
         .optional(&["BYTES", "TOOK", "RULE"])
@@ -274,6 +222,10 @@ fn result(call: &Call) -> String {
 
 fn reason(call: &Call) -> String {
     one_line(call.rule.as_deref().or(call.error.as_deref()).unwrap_or_default())
+}
+
+fn bytes(call: &Call) -> String {
+    words::bytes(call.received_bytes.saturating_add(call.sent_bytes))
 }
 
 fn took(call: &Call) -> String {
