@@ -176,6 +176,53 @@ fn over_http_a_batch_is_split_and_a_rule_for_tools_opens_nothing_else() {
 }
 
 #[test]
+fn over_http_a_rate_without_tools_counts_each_call_of_a_batch() {
+    let (_relay, a, b, _) = pair();
+    let Some(()) = expose_fixture(&b) else { return python::skip("batches under a rate") };
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    b.json(&["expose", &format!("http://{}", server.local_addr().unwrap()), "--name", "echo"]);
+    std::thread::spawn(move || server.incoming().take(100).flatten().for_each(echo_body));
+    approve(&b, &a, &["mcp", "echo"], &["--rate", "4/h"]);
+    let ping = request(1, "ping", json!({}));
+    let batch = json!([ping, call(2, "state"), call(3, "state"), call(4, "state")]).to_string();
+    let limited = |url: &str, headers: &str| {
+        let (_, body) = send(url, "POST", headers, &batch);
+        let all: Vec<Value> = serde_json::from_str(&body).unwrap();
+        assert_eq!(all.len(), 4, "{body}");
+        let limited = all.iter().filter(|response| refusal(response)["code"] == "rate_limited");
+        limited.map(|response| response["id"].as_u64().unwrap()).collect::<Vec<_>>()
+    };
+
+    let bridge = url(&a, "mcp");
+    let session = open_session(&bridge, VERSIONS[1]);
+    let marked = send(&bridge, "POST", &session, &format!("\u{feff}{batch}")).0;
+    assert!(&marked[9..12] == "400" && marked.contains("homing-rule: "), "{marked}");
+    assert_eq!(limited(&bridge, &session), [4]);
+    assert_eq!(&send(&bridge, "POST", &session, &batch).0[9..12], "429");
+    let explained = a.run(&["explain", "self", "agent-b", "mcp"]);
+    assert!(explained.stdout.contains("has used up the 4/h"), "{explained:?}");
+
+    // A web server gets any other JSON as it is, and that counts once.
+    let web = format!("{}/api", url(&a, "echo").trim_end_matches('/'));
+    let card = json!({ "method": "card", "note": "x".repeat(100_000) });
+    for body in [json!([card, card]).to_string(), card.to_string()] {
+        assert!(send(&web, "POST", "", &body).1 == body);
+    }
+    assert_eq!(limited(&web, ""), [4]);
+}
+
+/// Answers one request with its own body.
+fn echo_body(stream: TcpStream) {
+    let mut reader = BufReader::new(&stream);
+    let lines = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+    let length = |line: String| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok();
+    let (length, mut body): (u64, _) = (lines.filter_map(length).max().unwrap_or(0), String::new());
+    reader.take(length).read_to_string(&mut body).ok();
+    let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close";
+    write!(&stream, "{head}\r\ncontent-length: {length}\r\n\r\n{body}").ok();
+}
+
+#[test]
 fn a_stdio_session_is_recorded_and_follows_changes_of_its_rule() {
     let (_relay, a, b, _) = pair();
     let Some(()) = expose_fixture(&b) else { return python::skip("a changing rule") };

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use homing_base::permit::{Ask, CallRate, McpAsk};
+use homing_base::permit::{Ask, CallRate, Clause, McpAsk, Permit};
 use homing_base::{Mono, NodeId, Service};
 use parking_lot::Mutex;
 
@@ -45,13 +45,15 @@ pub(crate) struct Denial {
 }
 
 impl CallSource {
+    /// Decides on a request without counting it. Returns the rule that allows it.
+    pub(crate) fn decide(&self, ask: &Ask<'_>) -> Result<String, Denial> {
+        decide(&self.permit(), ask)
+    }
+
     /// Decides on a request and counts it against its rate. Returns the rule that allows it.
     pub(crate) fn admit(&self, ask: &Ask<'_>) -> Result<String, Denial> {
         let permit = self.permit();
-        let clause = permit.decide(ask);
-        if !clause.allows {
-            return Err(Denial { rule: clause.rule.clone(), retry_after: None });
-        }
+        let allowing = decide(&permit, ask)?;
         let meter = permit.meter(ask);
         // A rate for tools is not spent on starting a session. Any other HTTP request counts, or a
         // body that looks like MCP would be a way round the rate of a path.
@@ -63,11 +65,31 @@ impl CallSource {
             let limited = |wait| Denial { rule: meter.rule.clone(), retry_after: Some(wait) };
             self.rates.take(self.clock.mono(), key).map_err(limited)?;
         }
-        Ok(clause.rule.clone())
+        Ok(allowing)
     }
 }
 
+fn decide(permit: &Permit, ask: &Ask<'_>) -> Result<String, Denial> {
+    let clause = permit.decide(ask);
+    let rule = clause.rule.clone();
+    if clause.allows { Ok(rule) } else { Err(Denial { rule, retry_after: None }) }
+}
+
 impl Rates {
+    /// Returns how long a caller has to wait for a clause's rate, if that is used up.
+    pub(crate) fn wait(
+        &self,
+        now: Mono,
+        peer: NodeId,
+        service: &Service,
+        clause: &Clause,
+    ) -> Option<Duration> {
+        let (service, rule) = (service.clone(), clause.rule.clone());
+        let key = Key { peer, service, rule, rate: clause.rate? };
+        let known = self.0.lock().full_at.get(&key).copied();
+        after_call(now.since(Mono::default()), known, key.rate).err()
+    }
+
     /// Takes one call from a bucket, or returns how long that has to wait.
     fn take(&self, now: Mono, key: Key) -> Result<(), Duration> {
         let now = now.since(Mono::default());
@@ -76,14 +98,21 @@ impl Rates {
         if known.is_none() && !buckets.has_room(now) {
             return Err(SWEEP_PERIOD);
         }
-        let CallRate { calls, per, .. } = key.rate;
-        let full_at = known.unwrap_or(now).max(now) + per / calls.max(1);
-        if full_at > now + per {
-            return Err(full_at - (now + per));
-        }
+        let full_at = after_call(now, known, key.rate)?;
         buckets.full_at.insert(key, full_at);
         Ok(())
     }
+}
+
+/// Returns when a bucket is full again after one more call, or how long that call has to wait.
+fn after_call(
+    now: Duration,
+    full_at: Option<Duration>,
+    rate: CallRate,
+) -> Result<Duration, Duration> {
+    let CallRate { calls, per, .. } = rate;
+    let full_at = full_at.unwrap_or(now).max(now) + per / calls.max(1);
+    if full_at > now + per { Err(full_at - (now + per)) } else { Ok(full_at) }
 }
 
 impl Buckets {

@@ -157,7 +157,10 @@ async fn answer(
     let request = request.map(|body| RequestBody::new(body, record.received.clone()));
     let forward = |request| forward(request, context, form);
     let (peer, calls, state) = (context.peer, &context.calls, &context.host.tools);
-    let scope = tools::Scope { peer, calls, state, is_admitted: !record.permit.names_tools() };
+    let is_mcp =
+        matches!(context.host.content, Content::Command(_)) || calls.service.as_str() == "mcp";
+    let is_admitted = !record.permit.names_tools();
+    let scope = tools::Scope { peer, calls, state, is_admitted, is_mcp };
     tools::answer(request, &scope, &mut record.call, forward).await
 }
 

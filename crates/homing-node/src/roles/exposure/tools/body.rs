@@ -13,6 +13,8 @@ type Watcher = Box<dyn FnMut(&[u8]) + Send + Sync>;
 
 /// The body of a peer's request.
 pub(crate) struct RequestBody {
+    /// What has been read from `source` and comes before the rest of it.
+    ahead: Option<(Bytes, OwnedSemaphorePermit)>,
     source: Source,
     received: Arc<AtomicU64>,
     watcher: Option<Watcher>,
@@ -30,14 +32,22 @@ enum Source {
 impl RequestBody {
     /// Wraps a body, and adds to `received` the bytes that are read from the peer.
     pub(crate) fn new(body: Incoming, received: Arc<AtomicU64>) -> Self {
-        Self { source: Source::Streamed(body), received, watcher: None }
+        Self { ahead: None, source: Source::Streamed(body), received, watcher: None }
     }
 
     pub(super) fn watch(&mut self, mut watcher: impl FnMut(&[u8]) + Send + Sync + 'static) {
+        if let Some((bytes, _)) = &self.ahead {
+            watcher(bytes);
+        }
         match &self.source {
             Source::Streamed(_) => self.watcher = Some(Box::new(watcher)),
             Source::Held { bytes, .. } => watcher(bytes),
         }
+    }
+
+    /// Returns to the body the bytes that have been read from it.
+    pub(super) fn put_back(&mut self, bytes: Bytes, memory: OwnedSemaphorePermit) {
+        self.ahead = Some((bytes, memory));
     }
 
     /// Replaces what is left of the body, including its trailers.
@@ -55,6 +65,9 @@ impl Body for RequestBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let this = self.get_mut();
+        if let Some((bytes, _)) = this.ahead.take() {
+            return Poll::Ready(Some(Ok(Frame::data(bytes))));
+        }
         let frame = match &mut this.source {
             Source::Streamed(body) => ready!(Pin::new(body).poll_frame(cx)),
             Source::Held { bytes, .. } if bytes.is_empty() => return Poll::Ready(None),
@@ -75,14 +88,18 @@ impl Body for RequestBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.source {
-            Source::Streamed(body) => body.is_end_stream(),
+            Source::Streamed(body) => self.ahead.is_none() && body.is_end_stream(),
             Source::Held { bytes, .. } => bytes.is_empty(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
-            Source::Streamed(body) => body.size_hint(),
+            Source::Streamed(body) => {
+                let ahead = self.ahead.as_ref().map_or(0, |(bytes, _)| bytes.len() as u64);
+                let exact = body.size_hint().exact().map(|rest| ahead + rest);
+                exact.map_or_else(SizeHint::default, SizeHint::with_exact)
+            }
             Source::Held { bytes, .. } => SizeHint::with_exact(bytes.len() as u64),
         }
     }

@@ -1,5 +1,6 @@
 //! Judges each message of a body or line, and words and records the refusals.
 
+use std::mem::take;
 use std::time::Duration;
 
 use homing_api::Code;
@@ -27,15 +28,22 @@ pub(super) struct Ruling<'a> {
     pub(super) denial: Option<Denial>,
 }
 
+/// Judges a batch. If its HTTP request `is_counted` against the rate already, that covers the first
+/// call and the messages of the session.
 pub(super) fn judge<'a>(
     batch: &Batch<'a>,
     http: Option<(&str, &str)>,
+    is_counted: bool,
     origin: &mut Origin,
 ) -> Ruling<'a> {
-    let mut ruling = Ruling::default();
+    let (mut ruling, mut is_first) = (Ruling::default(), true);
     for message in &batch.messages {
         let seen = observe(message.text.as_bytes()).pop().unwrap_or_default();
-        match origin.source.admit(&Ask { http, mcp: Some(message.ask()) }) {
+        let ask = Ask { http, mcp: Some(message.ask()) };
+        let is_covered = is_counted && (message.ask() == McpAsk::Session || take(&mut is_first));
+        let source = &origin.source;
+        let admitted = if is_covered { source.decide(&ask) } else { source.admit(&ask) };
+        match admitted {
             Ok(rule) => {
                 origin.on_admitted(rule);
                 origin.on_message(seen);

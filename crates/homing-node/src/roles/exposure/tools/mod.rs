@@ -5,12 +5,16 @@
 //! client's messages    watched as they pass        held, parsed (`strict`) and judged (`judge`)
 //! server's messages    watched as they pass        held, and lists filtered (`sieve`)
 //! ```
+//! A caller with a rate also has its HTTP batches held and counted (`batches`).
+//!
 //! HTTP requests enter at [`answer`], and the raw stream of a command at [`attach`]. The permit is
 //! read again for each message, so a change applies to running sessions.
 //! See docs/reference/tool-rules.md. Not here: rules for methods and paths ([`super::guard`]).
 
+mod batches;
 mod body;
 mod feeds;
+pub(crate) mod fuzzing;
 mod judge;
 mod limits;
 mod request;
@@ -32,7 +36,6 @@ use hyper::{Method, Request, Response};
 use parking_lot::Mutex;
 
 pub(super) use self::body::RequestBody;
-use self::request::Admission;
 use self::response::BoxError;
 pub(super) use self::response::ResponseBody;
 pub(super) use self::scope::{Scope, ServiceState};
@@ -57,7 +60,7 @@ where
     let (headers, method) = (request.headers(), request.method());
     let is_json = method == Method::POST && Framing::of(headers) == Some(Framing::Json);
     let rest = Seen::of_rest(method.as_str(), request.uri().path(), headers);
-    if scope.is_admitted && !is_json && rest.is_none() {
+    if scope.is_admitted && !is_json && rest.is_none() && !batches::may_hold(&request, scope) {
         let (uri, is_get) = (request.uri().clone(), method == Method::GET);
         return response::pass(forward(request).await, is_get, &uri, scope);
     }
@@ -90,17 +93,19 @@ where
         call.fail(Code::StreamBroken);
     }
     let mut origin = Origin::new(scope.calls.clone(), call.take(), pending.clone(), traceparent);
-    let mut admission = Admission::default();
-    if !scope.is_admitted {
-        match request::admit(&mut request, &mut origin, feed.is_some(), &state.budget).await {
-            Ok(admitted) => admission = admitted,
-            Err(refusal) => {
-                let response = response::refuse(refusal, &mut origin, feed).await;
-                *call = origin.request.take().map(unbroken);
-                return response.map(Either::Right);
-            }
+    let admitted = if scope.is_admitted {
+        batches::count(&mut request, &mut origin, scope).await
+    } else {
+        request::admit(&mut request, &mut origin, feed.is_some(), scope).await
+    };
+    let admission = match admitted {
+        Ok(admission) => admission,
+        Err(refusal) => {
+            let response = response::refuse(refusal, &mut origin, feed).await;
+            *call = origin.request.take().map(unbroken);
+            return response.map(Either::Right);
         }
-    }
+    };
     let rest = rest.filter(|_| !admission.is_judged);
     if let Some(rest) = &rest {
         origin.on_rest(rest);

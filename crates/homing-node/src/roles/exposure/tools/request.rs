@@ -20,9 +20,11 @@ use hyper::{HeaderMap, Method, Request};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use super::batches;
 use super::body::RequestBody;
-use super::judge::{self, joined};
+use super::judge::{self, Ruling, joined};
 use super::limits::BODY_TIMEOUT;
+use super::scope::Scope;
 use super::strict::{Batch, Doubt, is_other_data};
 use crate::handles::calls::{Denial, Origin};
 use crate::primitives::mcp::headers::{METHOD, NAME, SESSION_ID};
@@ -62,7 +64,7 @@ pub(super) async fn admit(
     request: &mut Request<RequestBody>,
     origin: &mut Origin,
     is_announced: bool,
-    budget: &Arc<Semaphore>,
+    scope: &Scope<'_>,
 ) -> Result<Admission, Refusal> {
     let unread = |doubt| Refusal::Doubt(doubt, Bytes::new());
     // An ambiguous path gets this far only if no rule names paths.
@@ -72,9 +74,10 @@ pub(super) async fn admit(
     let plain = Ask { http: Some((method.as_str(), path.as_str())), mcp: None };
     let is_endpoint = is_announced || permit.is_mcp_endpoint(&path);
     if !is_endpoint && !is_restricted_by_tools(&permit, &plain) {
-        return ask(origin, &plain, false);
+        ask(origin, &plain, false)?;
+        return batches::count(request, origin, scope).await;
     }
-    let (body, memory) = read(request.body_mut(), budget).await.map_err(unread)?;
+    let (body, memory) = read(request.body_mut(), &scope.state.budget).await.map_err(unread)?;
     // The permit may have changed while the body arrived.
     let is_open = origin.source.permit().decide(&plain).allows;
     let doubtful = |doubt| Refusal::Doubt(doubt, body.clone());
@@ -98,16 +101,27 @@ pub(super) async fn admit(
         return Err(doubtful(Doubt::Encoding));
     }
     batch.check_headers(headers).map_err(doubtful)?;
-    let ruling = judge::judge(&batch, plain.http, origin);
-    let (responses, is_array) = (ruling.refusals, batch.is_array);
-    let refused = match ruling.denial.map(|denial| Refused { denial, responses, is_array }) {
-        Some(refused) if ruling.allowed.is_empty() => return Err(Refusal::Messages(refused)),
+    let ruling = judge::judge(&batch, plain.http, false, origin);
+    let refused = apply(ruling, batch.is_array, request, &body, memory)?;
+    Ok(Admission { is_judged: true, needs_mcp: !is_open, refused })
+}
+
+/// Leaves in a request the messages of its body that are allowed, and returns the others.
+pub(super) fn apply(
+    ruling: Ruling<'_>,
+    is_array: bool,
+    request: &mut Request<RequestBody>,
+    body: &Bytes,
+    memory: OwnedSemaphorePermit,
+) -> Result<Option<Refused>, Refusal> {
+    let Ruling { allowed, refusals: responses, denial } = ruling;
+    let refused = match denial.map(|denial| Refused { denial, responses, is_array }) {
+        Some(refused) if allowed.is_empty() => return Err(Refusal::Messages(refused)),
         refused => refused,
     };
-    let passed =
-        if refused.is_some() { joined(&ruling.allowed, true).into() } else { body.clone() };
+    let passed = if refused.is_some() { joined(&allowed, true).into() } else { body.clone() };
     hold(request, passed, memory);
-    Ok(Admission { is_judged: true, needs_mcp: !is_open, refused })
+    Ok(refused)
 }
 
 fn ask(origin: &mut Origin, ask: &Ask<'_>, needs_mcp: bool) -> Result<Admission, Refusal> {
@@ -131,7 +145,7 @@ fn is_of_session(method: &Method, headers: &HeaderMap) -> bool {
 }
 
 /// Refuses a request whose bytes the server would read differently, and asks for a plain response.
-fn check_head(headers: &mut HeaderMap) -> Result<(), Doubt> {
+pub(super) fn check_head(headers: &mut HeaderMap) -> Result<(), Doubt> {
     let is_utf8 = |kind: &HeaderValue| {
         let kind = String::from_utf8_lossy(kind.as_bytes()).to_ascii_lowercase().replace('"', "");
         let mut charsets = kind.split(';').map(str::trim).filter(|part| part.contains("charset"));
@@ -146,7 +160,7 @@ fn check_head(headers: &mut HeaderMap) -> Result<(), Doubt> {
 }
 
 /// Reads a body to its end, even if it cannot be held: a client that is sending sees no refusal.
-async fn read(
+pub(super) async fn read(
     body: &mut RequestBody,
     budget: &Arc<Semaphore>,
 ) -> Result<(Bytes, OwnedSemaphorePermit), Doubt> {
@@ -170,7 +184,7 @@ async fn read(
     timeout(BODY_TIMEOUT, reading).await.unwrap_or(Err(Doubt::Incomplete))
 }
 
-fn hold(request: &mut Request<RequestBody>, body: Bytes, memory: OwnedSemaphorePermit) {
+pub(super) fn hold(request: &mut Request<RequestBody>, body: Bytes, memory: OwnedSemaphorePermit) {
     let headers = request.headers_mut();
     if headers.remove(TRANSFER_ENCODING).is_some() || !body.is_empty() {
         headers.insert(CONTENT_LENGTH, body.len().into());

@@ -283,9 +283,13 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Filtered<B> {
             }
             let bytes = match ready!(Pin::new(body).poll_frame(cx)).map(|f| f.map(Frame::into_data))
             {
-                Some(Ok(Ok(chunk))) => {
-                    this.sieve.push(chunk, visibility(&this.source, Some(this.path.as_str())))
-                }
+                Some(Ok(Ok(chunk))) => match visibility(&this.source, Some(this.path.as_str())) {
+                    // The refusals can only be added to a body that is held.
+                    None if !this.refusals.is_empty() => {
+                        this.sieve.push(chunk, Some(|_: &str| true))
+                    }
+                    shows => this.sieve.push(chunk, shows),
+                },
                 Some(Ok(Err(trailers))) if this.sieve.is_empty() => {
                     return Poll::Ready(Some(Ok(trailers)));
                 }

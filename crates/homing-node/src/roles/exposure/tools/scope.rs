@@ -17,6 +17,8 @@ pub(crate) struct Scope<'a> {
     pub(crate) state: &'a ServiceState,
     /// Whether the request has been admitted already, because no rule names tools.
     pub(crate) is_admitted: bool,
+    /// Whether the service is known to be an MCP server.
+    pub(crate) is_mcp: bool,
 }
 
 /// What the streams of one service share.

@@ -66,7 +66,7 @@ pub(super) struct Message<'a> {
     pub(super) id: Option<Value>,
     /// `None` in a reply to the server.
     pub(super) method: Option<String>,
-    tool: Option<String>,
+    pub(super) tool: Option<String>,
 }
 
 impl<'a> Batch<'a> {
