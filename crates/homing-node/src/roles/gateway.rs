@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use homing_api::agent::ServedGateway;
 use homing_api::calls::CallKind;
 use homing_api::{ApiError, Code};
-use homing_base::{Name, NodeId, Service};
+use homing_base::{Mono, Name, NodeId, Service};
 use homing_gateway::{Choice, Holder, Mesh, MeshStream, Peer, Replica, Settings, Target};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
@@ -107,6 +107,7 @@ impl Mesh for Dialer {
         let Target { peer: Peer::Tag(tag), service } = target else {
             return Err(ApiError::new(Code::Internal, format!("{} is not a tag", target.peer)));
         };
+        let began = self.agent.clock.mono();
         let (lease, avoid) = match choice {
             Choice::Except(avoid) => (
                 self.lease_replica(tag, Some(service), avoid, OPEN_MAX).await,
@@ -116,13 +117,9 @@ impl Mesh for Dialer {
                 (self.lease_member(tag, service, member, OPEN_MAX.timeout).await, None)
             }
         };
-        let lease = count_failure(self, lease);
         let lease = match lease {
-            Err(_) => {
-                let (peer, failed) = (tag.to_string(), std::future::ready(lease));
-                self.recording_failure(CallKind::Stream, &peer, service, failed).await?
-            }
             Ok(lease) => lease,
+            Err(error) => return Err(failed(self, &tag.to_string(), service, began, error).await),
         };
         Ok(Box::new(Chosen { dialer: self.clone(), service: service.clone(), lease, avoid }))
     }
@@ -130,7 +127,8 @@ impl Mesh for Dialer {
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
         let peer = target.peer.to_string();
         let opened = while_busy(|| self.connect_for_user(&peer, &target.service, OPEN_MAX)).await;
-        count_failure(self, opened).map(TrustedStream::boxed)
+        // The dialer has recorded a failure.
+        opened.inspect_err(|_| count_failure(self)).map(TrustedStream::boxed)
     }
 }
 
@@ -156,9 +154,13 @@ impl Replica for Chosen {
     async fn open(&mut self) -> Result<Box<dyn MeshStream>, ApiError> {
         let Self { dialer, service, lease, avoid } = &*self;
         let open = || dialer.open_leased(lease.clone(), service, avoid.as_deref(), OPEN_MAX);
-        let (peer, opening) = (lease.peer.to_string(), while_busy(open));
-        let opened = dialer.recording_failure(CallKind::Stream, &peer, service, opening);
-        let (lease, stream) = count_failure(dialer, opened.await)?;
+        let (peer, began) = (lease.peer, dialer.agent.clock.mono());
+        let (lease, stream) = match while_busy(open).await {
+            Ok(opened) => opened,
+            Err(error) => {
+                return Err(failed(dialer, &peer.to_string(), service, began, error).await);
+            }
+        };
         self.lease = lease;
         Ok(TrustedStream::boxed(stream))
     }
@@ -172,10 +174,21 @@ impl Replica for Chosen {
     }
 }
 
-fn count_failure<T>(dialer: &Dialer, result: Result<T, ApiError>) -> Result<T, ApiError> {
-    let failures = &dialer.streams.counts.gateway_unconnected;
-    failures.fetch_add(result.is_err().into(), Ordering::Relaxed);
-    result
+/// Counts and records a request to a tag that got no stream, and returns its error.
+async fn failed(
+    dialer: &Dialer,
+    peer: &str,
+    service: &Service,
+    began: Mono,
+    error: ApiError,
+) -> ApiError {
+    count_failure(dialer);
+    dialer.record_failure(CallKind::Stream, peer, service, began, error.code).await;
+    error
+}
+
+fn count_failure(dialer: &Dialer) {
+    dialer.streams.counts.gateway_unconnected.fetch_add(1, Ordering::Relaxed);
 }
 
 /// Repeats a call that its peer has no room for.
