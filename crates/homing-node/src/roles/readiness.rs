@@ -3,6 +3,7 @@
 //! See `spec/24-reports.md`.
 
 use homing_api::ApiError;
+use homing_base::permit::{CallRate, Clause};
 use homing_base::{NodeId, Service};
 use homing_core::io::EvidenceStatus;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,16 @@ pub(crate) struct Readiness {
     pub(crate) offered: Option<bool>,
     pub(crate) draining: bool,
     pub(crate) target_up: Option<bool>,
+    pub(crate) spent_rates: Vec<SpentRate>,
+}
+
+/// A rate that the caller has used up.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SpentRate {
+    pub(crate) rule: String,
+    pub(crate) rate: CallRate,
+    /// The time until it allows the next call.
+    pub(crate) retry_after_ms: u64,
 }
 
 /// Returns the service that a request asks about, or `None` for any other path.
@@ -44,14 +55,19 @@ pub(crate) async fn of_service(
     let has_listener = streams.services().contains(service);
     let is_console = service.is_console() && !has_listener;
     let (now, asked) = (agent.now(), service.clone());
-    let evidence = agent.query(move |agent| {
+    let decision = agent.query(move |agent| {
         let access = agent.access(now, peer);
         let decision = access.incoming(&asked);
         let is_permitted =
             decision.is_permitted() && (!is_console || access.may_use_console(&asked));
-        is_permitted.then_some(decision.evidence)
+        is_permitted.then_some((decision.evidence, decision.permit))
     });
-    let Some(evidence) = evidence.await? else { return Ok(None) };
+    let Some((evidence, permit)) = decision.await? else { return Ok(None) };
+    let spent = |clause: &Clause| {
+        let wait = streams.rate_wait(peer, service, clause)?;
+        let retry_after_ms = wait.as_micros().div_ceil(1_000) as u64;
+        Some(SpentRate { rule: clause.rule.clone(), rate: clause.rate?, retry_after_ms })
+    };
     let is_in_core = [Service::PING, Service::MESSAGE, Service::TOPIC].contains(&service.as_str());
     let is_exposed = exposures.has(service);
     Ok(Some(Readiness {
@@ -69,5 +85,6 @@ pub(crate) async fn of_service(
             true => exposures.is_target_up(service),
             false => (has_listener || is_in_core).then_some(true),
         },
+        spent_rates: permit.clauses().iter().filter_map(spent).collect(),
     }))
 }

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_api::calls::Direction;
+use homing_base::permit::Clause;
 use homing_base::{NodeId, Now, Service};
 use homing_core::Agent;
 use iroh::endpoint::Connection;
@@ -44,6 +46,16 @@ impl Streams {
     ) -> Arc<CallSource> {
         let shared = (self.calls.clone(), self.rates.clone(), self.agent.clock);
         Arc::new(CallSource::new(shared, party, service.clone(), direction, connection))
+    }
+
+    /// Returns how long a caller has to wait for a clause's rate, if that is used up.
+    pub(crate) fn rate_wait(
+        &self,
+        peer: NodeId,
+        service: &Service,
+        clause: &Clause,
+    ) -> Option<Duration> {
+        self.rates.wait(self.agent.clock.mono(), peer, service, clause)
     }
 
     /// Reads the permits of all open streams again.

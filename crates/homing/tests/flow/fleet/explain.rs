@@ -1,7 +1,8 @@
 //! `homing explain` at both ends of a call and at the key holder, and the map of calls.
 
 use std::fs::File;
-use std::net::Shutdown;
+use std::io::Write;
+use std::net::{Shutdown, TcpStream};
 
 use homing_testing::until;
 use serde_json::{Value, json};
@@ -23,6 +24,22 @@ from = 'tag:worker'
 to = 'tag:db'
 services = ['mcp']
 tools = ['delete']
+action = 'deny'
+[[rule]]
+from = 'tag:worker'
+to = 'tag:db'
+services = ['rare']
+rate = '1/h'
+[[rule]]
+from = 'tag:worker'
+to = 'tag:db'
+services = ['docs']
+paths = ['/search']
+rate = '2/h'
+[[rule]]
+from = 'tag:worker'
+to = 'tag:db'
+services = ['backup', 'ledger']
 action = 'deny'
 ";
 
@@ -54,7 +71,7 @@ fn research() -> (Fleet, Home, Home) {
     set_policy(&fleet.admin, POLICY);
     let worker = member("worker-3", &invite(&fleet.admin, &["--tag", "worker"]));
     let db = member("db-1", &invite(&fleet.admin, &["--tag", "db"]));
-    expose_echo(&db, &["web", "vault", "mcp"]);
+    expose_echo(&db, &["web", "vault", "mcp", "rare"]);
     until_members(&fleet.admin, 3);
     (fleet, worker, db)
 }
@@ -78,6 +95,15 @@ fn a_call_is_explained_at_both_ends_and_by_the_key_holder() {
     until_steps(&worker, "self nobody web", "x??????");
     let refusal = until_refused(&worker, "db-1.research", "vault", "policy_denied");
     assert!(text(&refusal["hint"]).contains("explain self db-1.research vault"), "{refusal}");
+
+    until_steps(&worker, "self db-1 rare", "++++++~");
+    open(&worker, "db-1.research", "rare").unwrap();
+    for home in [&worker, &db] {
+        let detail = text(&until_steps(home, "worker-3 db-1 rare", "++x+++~")[2]["detail"]);
+        assert!(detail.contains("1/h of research rule 3, which allows a call in 3"), "{detail}");
+    }
+    let steps = until_steps(admin, "worker-3 db-1 docs", "+++????");
+    assert!(text(&steps[2]["detail"]).contains("2/h"), "{steps}");
 }
 
 #[test]
@@ -117,6 +143,20 @@ fn the_map_counts_each_call_once_and_is_only_for_those_who_may_read_it() {
         });
     }
 
+    // A call to a tag is recorded with one of its members, also if it comes through the gateway.
+    assert_eq!(open(&worker, "tag:db", "backup").unwrap_err()["code"], "policy_denied");
+    let web = text(&worker.json(&["url", "tag:db", "web"])["url"]);
+    let (host, path) = web["http://".len()..].split_once('/').unwrap();
+    let (mut client, path) = (TcpStream::connect(host).unwrap(), path.replace("web", "ledger"));
+    write!(client, "GET /{path} HTTP/1.0\r\nhost: {host}\r\n\r\n").unwrap();
+    for (home, peer) in [(&worker, "db-1"), (&db, "worker-3")] {
+        for service in ["backup", "ledger"] {
+            home.until_json(&["calls", "--denied", "--peer", peer, "--service", service], |list| {
+                list["calls"][0]["rule"] == "research rule 5"
+            });
+        }
+    }
+
     let read = ["api", "/v1/calls/map"];
     let edge = |map: &Value, service: &str| {
         let edges = map["edges"].as_array().unwrap();
@@ -127,6 +167,8 @@ fn the_map_counts_each_call_once_and_is_only_for_those_who_may_read_it() {
     let map = fleet.admin.until_json(&read, |map| {
         map["answered"] == 3 && edge(map, "vault")["rule"] == "research rule 1"
     });
+    let backup = edge(&map, "backup");
+    assert!(backup["to"]["name"] == "db-1" && backup["denied"] == 1, "{map}");
     let web = edge(&map, "web");
     assert_eq!(json!([web["from"]["name"], web["to"]["name"]]), json!(["worker-3", "db-1"]));
     assert_eq!((web["served"].as_u64(), edge(&map, "card")), (Some(1), Value::Null), "{map}");

@@ -3,6 +3,7 @@
 use homing_api::{ApiError, Code};
 use homing_base::Name;
 use homing_base::attestation::printable;
+use homing_base::permit::Permit;
 use homing_core::access::{Decision, Relation, Verdict};
 
 use super::steps::{Case, Finding, Step, Steps};
@@ -50,19 +51,19 @@ impl Node {
         };
         if !is_caller {
             let own = readiness::of_service(agent, streams, exposures, peer, &case.service).await?;
-            set_readiness(case, own, steps);
+            set_readiness(case, &permit, own, steps);
         } else if let Ok(card) = card {
-            self.ask_host(case, card, steps).await;
+            self.ask_host(case, &permit, card, steps).await;
         }
         Ok(())
     }
 
-    async fn ask_host(&self, case: &Case, card: Stream, steps: &mut Steps) {
+    async fn ask_host(&self, case: &Case, permit: &Permit, card: Stream, steps: &mut Steps) {
         let to = &case.to;
         let why = match reports::fetch(card, &format!("{}{}", readiness::PATH, case.service)).await
         {
-            Ok(Reply::Report(state)) => return set_readiness(case, Some(state), steps),
-            Ok(Reply::Refused) => return set_readiness(case, None, steps),
+            Ok(Reply::Report(state)) => return set_readiness(case, permit, Some(state), steps),
+            Ok(Reply::Refused) => return set_readiness(case, permit, None, steps),
             Ok(Reply::TooOld) => format!("{} runs a version that cannot tell", to.label),
             Err(error) => error.message,
         };
@@ -100,7 +101,7 @@ fn step_of(error: &ApiError) -> Step {
 }
 
 /// Records what the host says; `None` means that it denies the call.
-fn set_readiness(case: &Case, state: Option<Readiness>, steps: &mut Steps) {
+fn set_readiness(case: &Case, permit: &Permit, state: Option<Readiness>, steps: &mut Steps) {
     let Case { from, to, service, .. } = case;
     let Some(state) = state else {
         let detail = format!(
@@ -111,6 +112,7 @@ fn set_readiness(case: &Case, state: Option<Readiness>, steps: &mut Steps) {
         steps.set(Step::Rule, Finding::failed(detail).hint(case.command_on(to)));
         return;
     };
+    steps.amend(Step::Rule, |rule| case.within_rates(rule, permit, &state.spent_rates));
     let evidence = match state.attested {
         Some(true) if state.requires_evidence => {
             Finding::ok(format!("{} has accepted the evidence of {}", to.label, from.label))

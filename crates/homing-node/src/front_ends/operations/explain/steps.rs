@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use homing_api::explain::{ExplainRequest, ExplainedStep, Explanation, StepState};
 use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code};
+use homing_base::attestation::printable;
 use homing_base::permit::{Ask, Clause, McpAsk, Permit, plain_path};
 use homing_base::{NodeId, Service};
 use homing_core::access::Basis;
+
+use crate::roles::readiness::SpentRate;
 
 /// What a call needs, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,6 +99,13 @@ impl Steps {
         }
     }
 
+    /// Revises the result of a step that has one.
+    pub(super) fn amend(&mut self, step: Step, revise: impl FnOnce(Finding) -> Finding) {
+        if let Some(finding) = self.0.remove(&step) {
+            self.0.insert(step, revise(finding));
+        }
+    }
+
     /// Gives all steps that have no result the same one.
     pub(super) fn fill(&mut self, finding: impl Fn() -> Finding) {
         for (step, _) in STEPS {
@@ -151,6 +161,22 @@ impl Request {
 
     /// Returns the clause that decides, or `None` for a path that rules refuse to read.
     pub(super) fn clause<'p>(&self, permit: &'p Permit) -> Option<&'p Clause> {
+        self.select(permit, Permit::decide)
+    }
+
+    /// Lists the clauses that may count the request against a rate, whether they have one or not.
+    fn meters<'p>(&self, permit: &'p Permit) -> Vec<&'p Clause> {
+        if self.is_whole() && !permit.is_open() {
+            return permit.clauses().iter().filter(|clause| clause.allows).collect();
+        }
+        self.select(permit, Permit::meter).into_iter().collect()
+    }
+
+    fn select<'p>(
+        &self,
+        permit: &'p Permit,
+        pick: fn(&'p Permit, &Ask<'_>) -> &'p Clause,
+    ) -> Option<&'p Clause> {
         if self.is_whole() || permit.is_open() || !permit.for_stream().allows {
             return Some(permit.for_stream());
         }
@@ -160,7 +186,7 @@ impl Request {
         };
         let http = http.as_ref().map(|(method, path)| (*method, path.as_str()));
         let ask = Ask { http, mcp: self.tool.as_deref().map(McpAsk::Tool) };
-        Some(permit.decide(&permit.as_judged(ask)))
+        Some(pick(permit, &permit.as_judged(ask)))
     }
 }
 
@@ -224,11 +250,43 @@ impl Case {
             });
         }
         let rate = clause.rate.map(|rate| format!(", at up to {rate}")).unwrap_or_default();
+        let mut detail = format!("allowed by {rule}{rate}{why}");
+        for other in self.request.meters(permit).into_iter().filter(|other| *other != clause) {
+            detail.extend(other.rate.map(|rate| format!("; {} allows up to {rate}", other.rule)));
+        }
         if self.request.is_whole() && !permit.is_open() {
-            return Finding::ok(format!("some requests to {what} are allowed by {rule}{why}"))
+            return Finding::ok(format!("some requests to {what} are {detail}"))
                 .hint("to check one, add --tool, or --method and --path");
         }
-        Finding::ok(format!("{what} is allowed by {rule}{rate}{why}"))
+        Finding::ok(format!("{what} is {detail}"))
+    }
+
+    /// Adds to the result of [`Case::rule`] the rates that the host reports as used up.
+    pub(super) fn within_rates(
+        &self,
+        finding: Finding,
+        permit: &Permit,
+        spent: &[SpentRate],
+    ) -> Finding {
+        let is_of = |it: &SpentRate, c: &Clause| it.rule == c.rule && Some(it.rate) == c.rate;
+        let words = |it: &SpentRate| {
+            let (rule, seconds) = (printable(&it.rule), it.retry_after_ms.div_ceil(1_000));
+            let (from, rate) = (&self.from.label, it.rate);
+            format!("{from} has used up the {rate} of {rule}, which allows a call in {seconds} s")
+        };
+        let meters = self.request.meters(permit);
+        let blocking: Option<Vec<_>> =
+            meters.iter().map(|meter| spent.iter().find(|it| is_of(it, meter))).collect();
+        let soonest = blocking.into_iter().flatten().min_by_key(|it| it.retry_after_ms);
+        if let Some(soonest) = soonest.filter(|_| finding.state == StepState::Ok) {
+            return Finding::failed(words(soonest)).hint("wait until then, or raise the rate");
+        }
+        // Only the host knows the rules for the port behind a service.
+        let may_apply = |it: &&SpentRate| {
+            meters.iter().any(|meter| is_of(it, meter))
+                || !permit.clauses().iter().any(|clause| is_of(it, clause))
+        };
+        spent.iter().filter(may_apply).fold(finding, |finding, it| finding.noting(&words(it)))
     }
 
     pub(super) fn draining(&self) -> Finding {
