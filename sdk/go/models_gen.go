@@ -2026,6 +2026,9 @@ type PolicyRule struct {
 	Paths []string `json:"paths,omitzero"`
 	// The most calls in a second, minute or hour, such as 10/s.
 	Rate string `json:"rate,omitzero"`
+	// The services that it names besides *, where services is unset. A rule allows tun and the
+	// consoles only if it names them.
+	AlsoServices []string `json:"also_services,omitzero"`
 }
 
 // PolicyVerdict: Whether one member may use a service of another, and why.
@@ -2040,8 +2043,8 @@ type PolicyVerdict struct {
 	Service string `json:"service"`
 	// Whether access is allowed.
 	Allowed bool `json:"allowed"`
-	// The deciding rule, whose tools, methods, paths and rate are only in reason; unset if the
-	// default or a limit outside the policy decided.
+	// The deciding rule, without also_services, and with its tools, methods, paths and rate only
+	// in reason; unset if the default or a limit outside the policy decided.
 	Rule *PolicyRule `json:"rule,omitzero"`
 	// A one-line explanation.
 	Reason string `json:"reason"`

@@ -46,13 +46,18 @@ pub struct FullPolicyRule {
     /// The requests that it applies to, and their rate.
     #[serde(flatten)]
     pub limits: RequestLimits,
+    /// The services that it names besides `*`, where `services` is `null`. A rule allows `tun` and
+    /// the consoles only if it names them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub also_services: Vec<Service>,
 }
 
 impl FullPolicyRule {
     /// Adds its limits to a rule.
     #[must_use]
     pub fn new(rule: PolicyRule, limits: RequestLimits) -> Self {
-        Self { rule, limits }
+        Self { rule, limits, also_services: Vec::new() }
     }
 }
 
@@ -159,8 +164,8 @@ pub struct PolicyVerdict {
     pub service: Service,
     /// Whether access is allowed.
     pub allowed: bool,
-    /// The deciding rule, whose tools, methods, paths and rate are only in `reason`; `null` if the
-    /// default or a limit outside the policy decided.
+    /// The deciding rule, without `also_services`, and with its tools, methods, paths and rate only
+    /// in `reason`; `null` if the default or a limit outside the policy decided.
     #[cfg_attr(test, schemars(with = "Option<FullPolicyRule>"))]
     pub rule: Option<PolicyRule>,
     /// A one-line explanation.

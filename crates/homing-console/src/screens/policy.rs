@@ -1,9 +1,8 @@
 //! A fleet's policy: its rules with their comments and limits, and its text.
 
-use homing_api::fleets::{FleetPolicy, PolicyRule};
+use homing_api::fleets::{FullFleetPolicy, FullPolicyRule};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
-use homing_base::Service;
 use maud::{Markup, html};
 use toml::{Table, Value};
 
@@ -20,8 +19,6 @@ const LIMITS: [&str; 4] = ["tools", "methods", "paths", "rate"];
 #[derive(Debug, Default, PartialEq)]
 struct Details {
     comment: String,
-    /// The consoles that it names, which "all services" does not include.
-    consoles: Vec<Service>,
     limits: Vec<(&'static str, Vec<String>)>,
 }
 
@@ -30,7 +27,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         return Ok(fleets::without_fleet("Policy"));
     };
     let (path, name) = (source(op::FLEET_POLICY, &fleet), &fleet.name);
-    let policy: FleetPolicy = visit.fetch(&path).await?;
+    let policy: FullFleetPolicy = visit.fetch(&path).await?;
     let edit = html! { div.buttons {
         a.button.primary href=(source(policy_editor::PATH, &fleet)) { "Edit the policy" }
         a.button href="/explain" { "Explain a call" }
@@ -48,7 +45,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         .source(&format!("homing fleet policy edit {name}"), ""))
 }
 
-fn table(policy: &FleetPolicy) -> Markup {
+fn table(policy: &FullFleetPolicy) -> Markup {
     let (details, none) = (details(&policy.text), Details::default());
     let rows = html! {
         @for (index, rule) in policy.rules.iter().enumerate() {
@@ -61,11 +58,11 @@ fn table(policy: &FleetPolicy) -> Markup {
     ui::table("Policy", &["Rule", "Action", "From", "To", "Services", "Comment"], rows, html! {})
 }
 
-fn row(rule: &PolicyRule, details: &Details) -> Markup {
+fn row(rule: &FullPolicyRule, details: &Details) -> Markup {
     let services = html! {
         (peers::scope(rule.services.as_deref()))
-        @if rule.services.is_none() && !details.consoles.is_empty() {
-            " " (peers::scope(Some(details.consoles.as_slice())))
+        @if !rule.also_services.is_empty() {
+            " " (peers::scope(Some(rule.also_services.as_slice())))
         }
         @for (key, values) in &details.limits {
             p.limit { span.muted { (key) } @for value in values { " " (ui::code(value)) } }
@@ -109,11 +106,8 @@ fn details(text: &str) -> Vec<Details> {
             value => Some((key, vec![plain(value)])),
         };
         let comment = rule.get("comment").map(plain).or_else(|| notes.get(index).cloned());
-        let named = rule.get("services").and_then(Value::as_array).into_iter().flatten();
-        let services = named.filter_map(|value| value.as_str()?.parse::<Service>().ok());
         Details {
             comment: comment.unwrap_or_default(),
-            consoles: services.filter(Service::is_console).collect(),
             limits: LIMITS.into_iter().filter_map(limit).collect(),
         }
     };
@@ -133,11 +127,5 @@ mod tests {
         assert_eq!(comments, ["", "For the backups", "signed"]);
         let limits = [("tools", vec!["search".to_owned()]), ("rate", vec!["5/s".to_owned()])];
         assert_eq!(found[0].limits, limits);
-    }
-
-    #[test]
-    fn a_console_next_to_all_services_is_not_lost() {
-        let found = details("[[rule]]\nservices = ['*', 'console', 'mcp']\n");
-        assert_eq!(found[0].consoles, ["console".parse::<Service>().unwrap()]);
     }
 }

@@ -2383,6 +2383,9 @@ class PolicyRule(Model):
     """The prefixes of HTTP paths. Absent for any request."""
     rate: str | None = None
     """The most calls in a second, minute or hour, such as `10/s`."""
+    also_services: list[str] = dataclasses.field(default_factory=list)
+    """The services that it names besides `*`, where `services` is `None`. A rule allows `tun`
+    and the consoles only if it names them."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2401,8 +2404,8 @@ class PolicyVerdict(Model):
     allowed: bool
     """Whether access is allowed."""
     rule: PolicyRule | None = None
-    """The deciding rule, whose tools, methods, paths and rate are only in `reason`; `None` if
-    the default or a limit outside the policy decided."""
+    """The deciding rule, without `also_services`, and with its tools, methods, paths and rate
+    only in `reason`; `None` if the default or a limit outside the policy decided."""
     reason: str
     """A one-line explanation."""
     decided_by: str | None = None

@@ -47,7 +47,12 @@ impl Admin<'_> {
         let source = crate::primitives::text_file::read(&path, policy_file::BYTES_MAX).ok();
         let source = source.filter(|text| policy_file::parse(text).is_ok_and(|p| p == *policy));
         let full = |(number, rule): (usize, &Rule)| {
-            FullPolicyRule::new(describe(policy, number), rule.limits().into())
+            let mut full = FullPolicyRule::new(describe(policy, number), rule.limits().into());
+            if full.services.is_none() {
+                let named = rule.services.iter().filter(|service| !is_wildcard(service));
+                full.also_services = named.cloned().collect();
+            }
+            full
         };
         FleetPolicy {
             schema: Schema::new(),
@@ -222,11 +227,15 @@ fn current(ledger: &Ledger) -> Result<(u32, &Policy), ApiError> {
     })
 }
 
+fn is_wildcard(service: &Service) -> bool {
+    service.as_str() == "all"
+}
+
 /// Describes the rule at a position, with its groups spelled out.
 fn describe(policy: &Policy, number: usize) -> PolicyRule {
     let rule = &policy.rules[number - 1];
     let items = |set: &Selector| policy.expand(set).map(Selector::to_string).collect();
-    let covers_all = rule.services.iter().any(|service| service.as_str() == "all");
+    let covers_all = rule.services.iter().any(is_wildcard);
     PolicyRule {
         number: number as u32,
         action: rule.action.unwrap_or(Action::Allow).to_string(),

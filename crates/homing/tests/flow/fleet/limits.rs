@@ -9,9 +9,12 @@ use crate::support::{Home, establish_trust, relay};
 fn a_policy_shows_and_tests_its_limits() {
     let Fleet { admin, .. } = &Fleet::new();
     let policy = "default = 'deny'\n[[rule]]\nfrom = '*'\nto = '*'\nservices = 'api'\n\
-        methods = ['GET']\npaths = ['/v1/']\nrate = '10/s'\n";
+        methods = ['GET']\npaths = ['/v1/']\nrate = '10/s'\n\
+        [[rule]]\nfrom = 'tag:ops'\nto = '*'\nservices = ['*', 'console']\n";
     set_policy(admin, policy);
-    let rule = &admin.json(&["fleet", "policy", "show"])["rules"][0];
+    let rules = &admin.json(&["fleet", "policy", "show"])["rules"];
+    let (rule, wide) = (&rules[0], &rules[1]);
+    assert!(wide["services"].is_null() && wide["also_services"] == json!(["console"]), "{wide}");
     assert_eq!((&rule["paths"], &rule["rate"]), (&json!(["/v1/"]), &json!("10/s")));
     let exit = |request: &[&str]| {
         admin.run(&[&["fleet", "policy", "test", "tag:a", "tag:b", "api"], request].concat()).code
