@@ -1,7 +1,7 @@
 //! Groups, ranges and tests in a policy, rules about exposed ports, and conflicts between signers.
 
 use homing_testing::until;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     Fleet, LOOPBACK, expose_echo, invite, member, open, set_policy, text, until_health,
@@ -66,6 +66,11 @@ fn a_denied_port_is_denied_under_the_name_that_exposes_it() {
 
     set_policy(admin, &denying("1024-65535"));
     wait_until_closed(&stream);
+    // The default allowed the stream, and only it has carried bytes.
+    let is_cut = |call: &Value| call["received_bytes"] == 1 && call["rule"] == "research rule 1";
+    db.until_json(&["calls", "--denied"], |list| {
+        list["calls"].as_array().unwrap().iter().any(is_cut)
+    });
     until_refused(admin, "db-1.research", "web", "scope_denied");
     let test = ["fleet", "policy", "test", "laptop", "db-1", "web"];
     let unsure = admin.until_ok(&test);
