@@ -17,7 +17,7 @@ from a2a.server.events import EventQueue
 from a2a.types import AgentCard, Role, SendMessageRequest
 from mcp.client.streamable_http import streamable_http_client
 from mcp.server.mcpserver import Context, MCPServer
-from support import ROOT, Gate
+from support import ROOT, Gate, eventually
 from warehouse import CARD, Warehouse
 
 import homing.a2a
@@ -52,6 +52,39 @@ async def test_an_unchanged_mcp_application_knows_its_caller(
         mcp.Client(streamable_http_client(url, http_client=http), mode=mode) as client,
     ):
         assert (await client.call_tool("caller")).content[0].text == me.node_id
+
+
+@pytest.mark.own_mesh
+async def test_a_caller_that_may_search_lists_and_calls_only_that(
+    me: Client, worker: Client
+) -> None:
+    server, ran = MCPServer("notes", log_level="WARNING"), []
+
+    @server.tool()
+    def search(context: Context) -> str:
+        return homing.mcp.caller(context).node_id
+
+    @server.tool()
+    def delete() -> None:
+        ran.append("delete")
+
+    async def recorded() -> None:
+        calls = (await worker.calls(service="mcp")).calls
+        tools = [(call.tool, call.outcome, call.rule) for call in calls if call.tool]
+        assert sorted(tools) == 2 * [("delete", "denied", "grant")] + 2 * [
+            ("search", "ok", "grant")
+        ]
+
+    await worker.approve(me, limits={"mcp": {"tools": "search"}})
+    async with homing.mcp.serve(worker, server):
+        for mode in "auto", "legacy":
+            async with mcp.Client(homing.mcp.transport(me, "agent://worker"), mode=mode) as client:
+                assert [tool.name for tool in (await client.list_tools()).tools] == ["search"]
+                assert (await client.call_tool("search")).content[0].text == me.node_id
+                with pytest.raises(mcp.MCPError, match="grant"):
+                    await client.call_tool("delete")
+    assert not ran
+    await eventually(recorded)
 
 
 async def test_the_cli_reaches_an_mcp_server(mesh: Mesh, worker: Client, service: str) -> None:
