@@ -83,7 +83,10 @@ impl ResetCause {
             Self::Filtered => {
                 ApiError::new(Code::ScopeDenied, "the peer does not allow you to send raw bytes")
                     .why("its rule names tools, methods or paths, so it accepts only HTTP or MCP")
-                    .hint("use an HTTP or MCP client, or ask the peer's owner for a wider rule")
+                    .hint(
+                        "use an HTTP or MCP client, or ask the peer's owner to widen the rule or \
+                         to serve HTTP with `homing expose`, Python's serve_asgi or Go's AsHTTP",
+                    )
             }
             Self::RateLimited => {
                 ApiError::new(Code::RateLimited, "the peer limits your rate of new streams")

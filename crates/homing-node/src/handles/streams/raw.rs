@@ -4,12 +4,17 @@ use std::sync::Arc;
 
 use homing_api::{ApiError, Code};
 use homing_base::permit::Ask;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::Stream;
 use crate::handles::calls::CallSource;
 use crate::primitives::reset::ResetCause;
 use crate::primitives::task;
+
+/// What the owner of a service can do for a caller with a filter.
+const FILTER_HINT: &str = "if the service speaks HTTP, expose it without --tcp, or use Python's \
+                           serve_asgi or Go's AsHTTP; if not, remove the rule's tools, methods \
+                           and paths";
 
 impl Stream {
     /// Counts the stream as one call, and resets it as soon as its caller's permit has a filter.
@@ -20,7 +25,12 @@ impl Stream {
             return Some(self);
         }
         if let Some((cause, error)) = entry.calls.objection_to_bytes() {
-            debug!(peer = %entry.peer.fmt_short(), %error, "stream refused");
+            let (peer, service) = (entry.peer.fmt_short(), &entry.service);
+            if cause == ResetCause::Filtered {
+                warn!(%peer, %service, %error, hint = FILTER_HINT, "stream refused");
+            } else {
+                debug!(%peer, %service, %error, "stream refused");
+            }
             entry.reset(cause, error);
             return None;
         }
@@ -62,6 +72,7 @@ impl CallSource {
         let permit = self.permit();
         let rule = &permit.clauses().iter().find(|clause| !clause.filter.is_empty())?.rule;
         let error = ApiError::new(Code::ScopeDenied, format!("{rule} does not allow raw bytes"));
-        Some(error.why("it names tools, methods or paths, which only HTTP and MCP have"))
+        let why = "it names tools, methods or paths, which only HTTP and MCP have";
+        Some(error.why(why).hint(FILTER_HINT))
     }
 }
