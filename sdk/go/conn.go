@@ -71,6 +71,9 @@ type StreamOption func(*Protocol)
 func Resumable() StreamOption { return func(p *Protocol) { *p = ProtocolSessions } }
 
 // AsHTTP makes a listener announce that it speaks HTTP, which "homing mcp connect" relies on.
+//
+// It also lets the daemon apply limits on tools, methods, paths and rates to each request. Without
+// it, a caller whose rules name tools, methods or paths is refused.
 func AsHTTP() StreamOption { return func(p *Protocol) { *p = ProtocolHTTP } }
 
 func protocolOf(opts []StreamOption) (protocol Protocol, err error) {

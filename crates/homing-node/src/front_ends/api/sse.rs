@@ -16,9 +16,10 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::answer::{ErrorResponse, body, parameters};
 use super::state::{ApiState, AppState, Body, Parameters};
-use crate::handles::streams::{Group, Listener};
+use crate::handles::streams::Group;
 use crate::primitives::task;
 use crate::resources::events::lagged;
+use crate::roles::exposure::{Arrival, ProgramListener};
 
 /// An incoming stream is refused if no caller accepts it within this time.
 const TAKE_MAX: Duration = Duration::from_secs(10);
@@ -78,8 +79,9 @@ pub(super) async fn listen(
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
     let request: ListenRequest = body(bytes)?;
-    let (streams, group) = (&state.node.shared.streams, parameters(query)?.group);
-    let listener = streams.listen(request.service.clone(), request.protocol, group)?;
+    let (agent, streams) = (&state.node.shared.agent, &state.node.shared.streams);
+    let (service, group) = (request.service.clone(), parameters(query)?.group);
+    let listener = ProgramListener::new(agent, streams, service, request.protocol, group)?;
     let ready = ListenReady { schema: Schema::new(), service: request.service };
     let arrivals = stream::unfold((listener, state), |(mut listener, state)| async move {
         Some((arrival(&mut listener, &state).await.ok()?, (listener, state)))
@@ -87,20 +89,28 @@ pub(super) async fn listen(
     Ok(respond_after(event("ready", &ready), arrivals))
 }
 
-/// Waits for an incoming stream and holds it until a caller accepts it.
-async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, ApiError> {
-    let Some(stream) = listener.accept().await else {
+/// Waits for an incoming stream or a connection of its proxy, and holds it until a caller accepts it.
+async fn arrival(listener: &mut ProgramListener, state: &ApiState) -> Result<SseEvent, ApiError> {
+    let Some(arrival) = listener.accept().await else {
         return Err(crate::handles::problem::stopping());
     };
-    let (id, peer, service) = (stream.id(), stream.peer(), stream.service().clone());
+    let (id, peer) = match &arrival {
+        Arrival::Stream(stream) => (stream.id(), stream.peer()),
+        Arrival::Connection(connection) => (connection.id, connection.peer),
+    };
     // Stored before the next await: if that is cancelled, dropping the stream would end it cleanly.
-    state.waiting.lock().insert(id, stream);
-    let waiting = state.waiting.clone();
+    state.waiting.lock().insert(id, arrival);
+    let (waiting, service) = (state.waiting.clone(), listener.service().clone());
     task::spawn(async move {
         tokio::time::sleep(TAKE_MAX).await;
-        let unclaimed = waiting.lock().remove(&id);
-        if let Some(stream) = unclaimed {
-            stream.abort();
+        let mut waiting = waiting.lock();
+        match waiting.remove(&id) {
+            Some(Arrival::Stream(stream)) => stream.abort(),
+            // The proxy gives up sooner, so this is a later connection of the same stream.
+            Some(Arrival::Connection(later)) if !later.socket.is_closed() => {
+                waiting.insert(id, Arrival::Connection(later));
+            }
+            _ => {}
         }
     });
     let (peer, fleets) = state.node.shared.agent.caller(peer).await?;

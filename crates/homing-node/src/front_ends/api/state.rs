@@ -9,14 +9,14 @@ use axum::extract::{Query, State};
 use parking_lot::Mutex;
 
 use crate::composers::node::Node;
-use crate::handles::streams::Stream;
+use crate::roles::exposure::Arrival;
 
 /// The state shared by all handlers.
 #[derive(Clone, Debug)]
 pub(super) struct ApiState {
     pub(super) node: Node,
-    /// Incoming streams that no caller has accepted yet.
-    pub(super) waiting: Arc<Mutex<BTreeMap<u64, Stream>>>,
+    /// What no program has accepted yet, by the ID of its stream.
+    pub(super) waiting: Arc<Mutex<BTreeMap<u64, Arrival>>>,
 }
 
 pub(super) type Body = Result<Bytes, BytesRejection>;

@@ -11,12 +11,12 @@ use axum::extract::{Path, Query, Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::Response;
 use homing_api::agent::Done;
-use homing_api::streams::{FullStreamOutcome, StreamOutcome};
+use homing_api::streams::{FullStreamOutcome, Protocol, StreamOutcome};
 use homing_api::{
     ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
     HEADER_STREAM, Schema, UPGRADE_PROTOCOL, UPGRADE_SOCKET, handover,
 };
-use homing_base::Address;
+use homing_base::{Address, NodeId};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
@@ -33,6 +33,7 @@ use crate::handles::local::Local;
 use crate::handles::streams::Stream;
 use crate::primitives::reset::ResetCause;
 use crate::primitives::task;
+use crate::roles::exposure::{Arrival, ProxyConnection};
 
 /// The default connect timeout.
 const TIMEOUT_DEFAULT_MS: u64 = 10_000;
@@ -93,12 +94,19 @@ pub(super) async fn accept_stream(
     mut request: Request,
 ) -> Result<Response, ErrorResponse> {
     let (id, switch) = (number(&id)?, upgradable(&mut request)?);
-    let stream = state.waiting.lock().remove(&id);
-    let stream = stream.ok_or_else(|| {
+    let arrival = state.waiting.lock().remove(&id);
+    let arrival = arrival.ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("stream {id} is not waiting to be accepted"))
             .why("it was already accepted, or it expired after 10 seconds")
     })?;
-    carry(switch, stream, &state.node).await
+    match arrival {
+        Arrival::Stream(stream) => carry(switch, stream, &state.node).await,
+        Arrival::Connection(connection) => {
+            let (to, peer) = (switch.to, connection.peer);
+            task::spawn(give_to_proxy(switch, connection));
+            switching(to, id, peer, Protocol::Http, &state.node).await
+        }
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -174,15 +182,7 @@ async fn carry(
     stream: Stream,
     node: &Node,
 ) -> Result<Response, ErrorResponse> {
-    let peer = stream.peer();
-    let mut response = Response::builder()
-        .status(StatusCode::SWITCHING_PROTOCOLS)
-        .header(header::CONNECTION, "upgrade")
-        .header(header::UPGRADE, to)
-        .header(HEADER_STREAM, stream.id())
-        .header(HEADER_PEER, peer.to_string())
-        .header(HEADER_PEER_ADDRESS, Address::of(&peer).to_string())
-        .header(HEADER_PROTOCOL, stream.protocol().as_str());
+    let (id, peer, protocol) = (stream.id(), stream.peer(), stream.protocol());
     let owner = node.clone();
     task::spawn(async move {
         let ended = match switch.await {
@@ -198,10 +198,54 @@ async fn carry(
             debug!(%error, "stream broke");
         }
     });
+    switching(to, id, peer, protocol, node).await
+}
+
+/// Builds the 101 response that describes a stream.
+async fn switching(
+    to: &'static str,
+    id: u64,
+    peer: NodeId,
+    protocol: Protocol,
+    node: &Node,
+) -> Result<Response, ErrorResponse> {
+    let mut response = Response::builder()
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(header::CONNECTION, "upgrade")
+        .header(header::UPGRADE, to)
+        .header(HEADER_STREAM, id)
+        .header(HEADER_PEER, peer.to_string())
+        .header(HEADER_PEER_ADDRESS, Address::of(&peer).to_string())
+        .header(HEADER_PROTOCOL, protocol.as_str());
     if let Some(name) = node.summary(peer).await?.name {
         response = response.header(HEADER_PEER_NAME, name.as_str());
     }
     Ok(response.body(Body::empty()).expect("the parts are valid"))
+}
+
+/// Passes the upgraded connection, or the caller's socket, to the proxy that is waiting for it. After
+/// a failure, the proxy answers its request with 502.
+async fn give_to_proxy(PendingUpgrade { to, switch }: PendingUpgrade, connection: ProxyConnection) {
+    let Ok(upgraded) = switch.await else { return };
+    let Ok(parts) = upgraded.downcast::<TokioIo<UnixStream>>() else { return };
+    let mut caller = parts.io.into_inner();
+    if to != UPGRADE_SOCKET {
+        connection.socket.send(Local::Unix(caller)).ok();
+    } else if let Ok(local) = take_socket(&mut caller).await
+        && connection.socket.send(local).is_ok()
+    {
+        // The caller would take an earlier close for a broken stream.
+        handover::ended(&mut caller).await;
+    }
+}
+
+async fn take_socket(caller: &mut UnixStream) -> std::io::Result<Local> {
+    let handed = async {
+        handover::invite(caller).await?;
+        let (socket, other_end) = handover::take_pair(caller).await?;
+        Local::of(socket, other_end)
+    };
+    timeout(HANDOVER_MAX, handed).await?
 }
 
 /// Forwards the stream over the caller's socket, and aborts it if the caller disconnects without
@@ -212,13 +256,7 @@ async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<
         return Ok(());
     };
     let mut caller = parts.io.into_inner();
-    let handed = async {
-        handover::invite(&mut caller).await?;
-        let (socket, other_end) = handover::take_pair(&caller).await?;
-        Local::of(socket, other_end)
-    };
-    let late = |_| Err(std::io::ErrorKind::TimedOut.into());
-    let local = match timeout(HANDOVER_MAX, handed).await.unwrap_or_else(late) {
+    let local = match take_socket(&mut caller).await {
         Ok(local) => local,
         Err(error) => {
             debug!(%error, "no socket was handed over");

@@ -4,7 +4,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use homing_base::NodeId;
 use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::limits::CONNECT_TIMEOUT;
@@ -21,6 +23,8 @@ pub(super) enum TargetAddress {
     Unix {
         path: Arc<PathBuf>,
     },
+    /// A program that accepts connections through the local API.
+    Program(Arc<ProgramAddress>),
 }
 
 impl TargetAddress {
@@ -30,9 +34,43 @@ impl TargetAddress {
             match self {
                 TargetAddress::Tcp { host, port } => tcp(host, *port).await.map(Local::Tcp),
                 TargetAddress::Unix { path } => UnixStream::connect(&**path).await.map(Local::Unix),
+                TargetAddress::Program(program) => program.connect().await,
             }
         };
         timeout(CONNECT_TIMEOUT, connecting).await?
+    }
+}
+
+/// A connection that the proxy of a stream is waiting for.
+#[derive(Debug)]
+pub(crate) struct ProxyConnection {
+    /// The ID of the stream.
+    pub(crate) id: u64,
+    pub(crate) peer: NodeId,
+    /// Takes the socket that leads to the program. It is closed once the proxy has given up.
+    pub(crate) socket: oneshot::Sender<Local>,
+}
+
+/// Asks a program for connections on behalf of one stream.
+#[derive(Debug)]
+pub(super) struct ProgramAddress {
+    id: u64,
+    peer: NodeId,
+    /// Locked until the program has accepted, because an ID can wait only once at a time.
+    program: Mutex<mpsc::Sender<ProxyConnection>>,
+}
+
+impl ProgramAddress {
+    pub(super) fn new(id: u64, peer: NodeId, program: mpsc::Sender<ProxyConnection>) -> Self {
+        Self { id, peer, program: Mutex::new(program) }
+    }
+
+    async fn connect(&self) -> io::Result<Local> {
+        let (socket, accepted) = oneshot::channel();
+        let program = self.program.lock().await;
+        let connection = ProxyConnection { id: self.id, peer: self.peer, socket };
+        program.send(connection).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        Ok(accepted.await.map_err(|_| io::ErrorKind::ConnectionAborted)?)
     }
 }
 

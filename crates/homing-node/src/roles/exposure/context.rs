@@ -100,7 +100,7 @@ pub(super) struct Host {
     pub(super) streams: Arc<Streams>,
     pub(super) entry: Entry,
     pub(super) content: Content,
-    pub(super) tools: super::tools::ServiceState,
+    pub(super) tools: Arc<super::tools::ServiceState>,
     /// The IDs of the open streams.
     pub(super) open: Arc<Mutex<std::collections::BTreeSet<u64>>>,
     pub(super) phase: watch::Receiver<Phase>,

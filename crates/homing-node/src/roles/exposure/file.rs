@@ -11,6 +11,7 @@ use std::io;
 use std::path::Path;
 
 use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,14 @@ impl Entry {
     pub(super) fn new(name: Service, request: ExposeRequest, since: Stamp) -> Self {
         let ExposeRequest { target, mode, keep_host, unlisted, .. } = request;
         Self { name, target, mode, keep_host, unlisted, since }
+    }
+
+    /// Returns the protocol announced to peers. For a plain port it is not known in advance.
+    pub(super) fn protocol(&self) -> Protocol {
+        match (&self.target, self.mode) {
+            (Target::Url { .. } | Target::Directory { .. }, _) | (_, Mode::Http) => Protocol::Http,
+            _ => Protocol::Bytes,
+        }
     }
 
     /// Returns whether both entries have the same target and options.

@@ -8,7 +8,7 @@
 //! service resets the affected streams. [`crate::handles::streams`] does the access checks.
 //!
 //! Reading order: `file`, `serve`, `detect`, `http`, `headers`, `proxy`, `directory`,
-//! `command`, `process`, `bridge`.
+//! `command`, `process`, `bridge`, `program`.
 
 mod address;
 mod announced;
@@ -33,6 +33,7 @@ mod ports;
 mod probe;
 mod problem;
 mod process;
+mod program;
 mod proxy;
 mod record;
 mod replay;
@@ -40,7 +41,7 @@ mod serve;
 mod startup;
 #[cfg(test)]
 mod tests;
-mod tools;
+pub(crate) mod tools;
 
 use std::collections::{BTreeMap, btree_map};
 use std::path::PathBuf;
@@ -49,7 +50,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use homing_api::agent::Done;
-use homing_api::exposures::{ExposeRequest, Exposed, Mode, ServiceView, Services, Target};
+use homing_api::exposures::{ExposeRequest, Exposed, ServiceView, Services};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
@@ -59,11 +60,13 @@ use homing_core::io::ExposedPorts;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
+pub(crate) use self::address::ProxyConnection;
 pub(crate) use self::checks::check_declared;
 use self::file::Entry;
 pub use self::hold::HeldExposure;
 pub(crate) use self::hold::HoldOptions;
 use self::probe::{Probe, Probes};
+pub(crate) use self::program::{Arrival, ProgramListener};
 use crate::handles::agent::AgentHandle;
 use crate::handles::streams::Streams;
 use crate::resources::health::Health;
@@ -350,20 +353,12 @@ fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> Service
         name: entry.name.clone(),
         target: entry.target.clone(),
         mode: entry.mode,
-        protocol: protocol(entry),
+        protocol: entry.protocol(),
         keep_host: entry.keep_host,
         listed: advertised.contains(&entry.name),
         kept: hold.is_none(),
         since: entry.since,
         streams: running.as_ref().map_or(0, RunningService::streams),
         error: running.as_ref().err().cloned(),
-    }
-}
-
-/// Returns the protocol announced to peers. For a plain port it is not known in advance.
-fn protocol(entry: &Entry) -> Protocol {
-    match (&entry.target, entry.mode) {
-        (Target::Url { .. } | Target::Directory { .. }, _) | (_, Mode::Http) => Protocol::Http,
-        _ => Protocol::Bytes,
     }
 }

@@ -113,6 +113,7 @@ impl Upstream {
                     _ => (error.raw_os_error() == Some(EPROTOTYPE)).then_some(true),
                 }
             }
+            TargetAddress::Program(_) => None,
         }
     }
 

@@ -51,6 +51,23 @@ pub(super) type ShutdownSignal = Shared<BoxFuture<'static, ()>>;
 /// An empty SETTINGS frame (RFC 9113 §6.5).
 const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 
+/// The limits that the proxies of one service share.
+#[derive(Clone)]
+pub(super) struct Capacity {
+    requests: Arc<Shares>,
+    connections: Arc<Semaphore>,
+}
+
+impl Default for Capacity {
+    fn default() -> Self {
+        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        Self { requests: Shares::of(REQUESTS_PER_PEER_MAX), connections }
+    }
+}
+
+/// A server's address, TLS server name, authority and path.
+type Location = (TargetAddress, Option<String>, String, String);
+
 /// A web server behind a service.
 pub(super) struct Proxy {
     pub(super) upstream: Upstream,
@@ -81,7 +98,7 @@ impl Proxy {
         let wrong = |why: String| {
             ApiError::new(Code::Usage, format!("{target} cannot be exposed")).why(why)
         };
-        let (place, tls_host, authority, base) = match target {
+        let location = match target {
             Target::Tcp { host, port } => {
                 let place = TargetAddress::Tcp { host: host.as_str().into(), port: *port };
                 let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
@@ -94,8 +111,19 @@ impl Proxy {
             Target::Url { url } => of_url(url).ok_or_else(|| wrong("it has no host".into()))?,
             Target::Directory { .. } | Target::Command { .. } => return Ok(None),
         };
+        Self::at(location, keep_host, Capacity::default()).map(Some).map_err(wrong)
+    }
+
+    /// Creates a proxy to a program that accepts connections itself, and sees the caller's `Host`.
+    pub(super) fn of_program(place: TargetAddress, capacity: Capacity) -> Self {
+        let location = (place, None, "localhost".to_owned(), String::new());
+        Self::at(location, true, capacity).expect("localhost is a valid host")
+    }
+
+    fn at(location: Location, keep_host: bool, capacity: Capacity) -> Result<Self, String> {
+        let (place, tls_host, authority, base) = location;
+        let Capacity { requests, connections: room } = capacity;
         let upstream = Upstream::new(place);
-        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let (first, second) = match &tls_host {
             None => {
                 let plain = Connector::plain(upstream.clone(), room);
@@ -103,29 +131,29 @@ impl Proxy {
             }
             Some(host) => {
                 let tls = |protocols: &[&[u8]]| {
-                    Connector::tls(upstream.clone(), room.clone(), host, protocols).map_err(wrong)
+                    Connector::tls(upstream.clone(), room.clone(), host, protocols)
                 };
                 (tls(&[b"http/1.1"])?, tls(&[b"h2", b"http/1.1"])?)
             }
         };
         let scheme = if tls_host.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
         let origin = format!("{scheme}://{authority}");
-        let value = |text: &str| HeaderValue::from_str(text).map_err(|e| wrong(e.to_string()));
+        let value = |text: &str| HeaderValue::from_str(text).map_err(|e| e.to_string());
         let local = if keep_host { None } else { Some((value(&authority)?, value(&origin)?)) };
-        Ok(Some(Self {
+        Ok(Self {
             http1: client(first, false),
             http2: client(second.clone(), true),
             second,
             upstream,
             speaks_http2: Mutex::default(),
-            requests: Shares::of(REQUESTS_PER_PEER_MAX),
+            requests,
             origins: same_machine(&scheme, &authority, origin),
-            authority: authority.parse().map_err(|_| wrong("its host is invalid".into()))?,
+            authority: authority.parse().map_err(|_| "its host is invalid")?,
             scheme,
             base,
             announced: AnnouncedPaths::default(),
             local,
-        }))
+        })
     }
 
     /// Forwards a request to the target. `form` is the answer to a form that overrides the method.
@@ -334,7 +362,7 @@ fn error_response(status: StatusCode, code: &str, text: &str) -> Answer {
 }
 
 /// Splits a URL into address, TLS server name, authority and path.
-fn of_url(text: &str) -> Option<(TargetAddress, Option<String>, String, String)> {
+fn of_url(text: &str) -> Option<Location> {
     let url = Url::parse(text).ok()?;
     let (host, port) = (url.host_str()?, url.port_or_known_default()?);
     let bare = host.trim_start_matches('[').trim_end_matches(']');

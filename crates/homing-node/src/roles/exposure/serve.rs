@@ -25,7 +25,7 @@ use super::probe::Upstream;
 use super::process::CommandLine;
 use super::proxy::Proxy;
 use super::replay::ReplayStream;
-use super::{command, http, protocol};
+use super::{command, http};
 use crate::handles::agent::AgentHandle;
 use crate::handles::streams::{Group, Listener, Stream, Streams};
 use crate::primitives::reset::ResetCause;
@@ -71,7 +71,7 @@ impl RunningService {
             }
         };
         let upstream = upstream_of(&content).cloned();
-        let listener = streams.listen(entry.name.clone(), protocol(entry), group)?;
+        let listener = streams.listen(entry.name.clone(), entry.protocol(), group)?;
         let open = Arc::new(Mutex::default());
         let (stop, stopped) = watch::channel(Phase::Serving);
         let host = Host {
@@ -79,7 +79,7 @@ impl RunningService {
             streams: streams.clone(),
             entry: entry.clone(),
             content,
-            tools: Default::default(),
+            tools: Arc::default(),
             open: open.clone(),
             phase: stopped.clone(),
         };
@@ -138,7 +138,7 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
     }
 }
 
-async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
+pub(super) async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     let (peer, id) = (stream.peer(), stream.id());
     host.open.lock().insert(id);
     let Ok((summary, fleets)) = host.agent.caller(peer).await else { return stream.abort() };

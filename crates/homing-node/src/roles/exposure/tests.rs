@@ -1,5 +1,6 @@
 //! Tests the role without a node; the test answers in place of the driver.
 
+use homing_api::exposures::{Mode, Target};
 use homing_core::Answer;
 
 use super::*;
