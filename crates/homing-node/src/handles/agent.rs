@@ -6,8 +6,9 @@ use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING, HomeFlag};
 use homing_base::fleet::{MemberName, TagRef};
-use homing_base::{InstanceId, NodeId, Now};
+use homing_base::{NodeId, Now};
 use homing_core::io::PeerRef;
+use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command, Failure};
 use homing_gateway::Peer;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -100,10 +101,13 @@ impl AgentHandle {
         self.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
     }
 
-    /// Returns the instance in the known record of the agent that a name or address means now.
-    pub(crate) async fn instance(&self, peer: &str) -> Option<InstanceId> {
-        let (now, holder) = (self.now(), self.holder(peer).await?);
-        self.query(move |agent| agent.peer(now, holder).record.map(|r| r.instance)).await.ok()?
+    /// Describes the agent that a name or address means now, without asking the network.
+    pub(crate) async fn view(&self, peer: &str) -> Option<PeerView> {
+        let (now, reference) = (self.now(), peer_ref(peer).ok()?);
+        let view = self.query(move |agent| {
+            agent.resolve_locally(now, &reference).ok().map(|peer| agent.peer(now, peer))
+        });
+        view.await.ok()?
     }
 
     /// Returns whether `peer` is draining or has just drained, so that a successor may follow.

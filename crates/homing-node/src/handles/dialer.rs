@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_api::calls::{CallKind, Direction};
 use homing_api::{ApiError, Code};
-use homing_base::{Name, NodeId, Service};
+use homing_base::{Mono, Name, NodeId, Service};
 use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
@@ -25,6 +25,9 @@ use crate::resources::transport::{StreamError, StreamHeader, Transport};
 
 /// A live peer accepts or refuses a stream within this time; a shorter timeout proves nothing.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
+
+/// What arrives this soon after a call began may have been sent by a peer that has died since.
+const IN_FLIGHT_MAX: Duration = Duration::from_millis(250);
 
 /// The core times out this much earlier, because its error lists the routes it tried.
 pub(super) const CORE_AHEAD: Duration = Duration::from_millis(100);
@@ -134,7 +137,7 @@ impl Dialer {
                 return Err(explained.filter(|_| error.code == Code::Timeout).unwrap_or(error));
             }
             // A successor that has only just come may be too busy to answer the first attempt.
-            let instance = self.agent.instance(peer).await;
+            let instance = self.agent.view(peer).await.and_then(|view| Some(view.record?.instance));
             let is_slow_successor = *replaced.get_or_insert(instance) != instance
                 && instance.is_some()
                 && matches!(error.code, Code::PeerOffline | Code::Timeout);
@@ -154,26 +157,40 @@ impl Dialer {
         limit: CallLimit,
     ) -> Result<Stream, ApiError> {
         let (timeout, first_id) = (limit.timeout, self.streams.next_id());
+        let began = self.agent.clock.mono();
         let mut opening = Box::pin(self.connect_twice(peer, service, timeout));
         let within = tokio::time::timeout(timeout, &mut opening).await.ok();
-        if within.as_ref().is_none_or(is_timeout) && self.exchanges.delay(peer).await {
-            // A stream that the peer is holding must not be opened a second time.
-            if within.is_some() {
-                opening = Box::pin(self.connect_twice(peer, service, EXTENSION));
+        if within.as_ref().is_none_or(is_timeout) {
+            let delay = if self.exchanges.delay(peer).await {
+                Some(Delay::Attestation)
+            } else if limit.extensible && self.has_answered(peer, began, first_id).await {
+                Some(Delay::Busy)
+            } else {
+                None
+            };
+            if let Some(delay) = delay {
+                // A stream that the peer is holding must not be opened a second time.
+                if within.is_some() {
+                    opening = Box::pin(self.connect_twice(peer, service, EXTENSION));
+                }
+                return limit.extend(peer, delay, opening).await;
             }
-            return limit.extend(peer, Delay::Attestation, opening).await;
         }
-        // A peer that has accepted other streams in the meantime is busy, not gone.
-        let is_busy = |id| self.streams.has_opened(id, first_id);
         if let Some(result) = within {
             result
-        } else if limit.extensible && self.agent.holder(peer).await.is_some_and(is_busy) {
-            limit.extend(peer, Delay::Busy, opening).await
         } else if timeout < SILENCE_MIN {
             Err(problem::timeout_too_short(peer))
         } else {
             Err(self.with_missing_relay(problem::silent(peer, timeout)))
         }
+    }
+
+    /// Returns whether a peer has shown during a call that it is slow, not gone: it has sent
+    /// something on a link, or accepted a stream from `first_id` on.
+    async fn has_answered(&self, peer: &str, began: Mono, first_id: u64) -> bool {
+        let Some(view) = self.agent.view(peer).await else { return false };
+        view.links.iter().any(|link| link.last_heard > began.after(IN_FLIGHT_MAX))
+            || self.streams.has_opened(view.node_id, first_id)
     }
 
     fn with_missing_relay(&self, error: ApiError) -> ApiError {
