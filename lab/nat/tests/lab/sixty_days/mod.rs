@@ -8,8 +8,8 @@
 //! 3. The host is reclaimed, and the next one starts with the key and the same command line.
 //! 4. Once every caller has reached the new host, its inbox is read and all calls are judged.
 //!
-//! Nothing here limits a time. The gap after a kill ends for each caller with its first answer from
-//! the new host.
+//! The gap after a kill ends for each caller with its first answer from the new host. Outside it, no
+//! call may fail. That limits a time, because the gateway gives up on a peer that is silent for 1.8 s.
 
 mod story;
 mod traffic;
@@ -29,8 +29,11 @@ use crate::harness::{Notes, Scenario, Skip};
 use crate::members::wait;
 use crate::world::ms;
 
-pub(crate) const SCENARIOS: &[Scenario] =
-    &[Scenario { name: "sixty_days_on_spot_instances", needs_binary: true, run: sixty_days }];
+pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
+    name: "timed::sixty_days_on_spot_instances",
+    needs_binary: true,
+    run: sixty_days,
+}];
 
 const DAYS: usize = 60;
 
