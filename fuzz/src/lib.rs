@@ -5,6 +5,8 @@
 //! `tests/corpus` replays the corpora on stable Rust.
 
 pub mod base;
+#[cfg(feature = "node")]
+pub mod calls;
 pub mod core;
 #[cfg(feature = "node")]
 pub mod evidence;

@@ -16,6 +16,7 @@ use super::replay::Target;
 pub const TARGETS: &[Target] = &[
     ("attestation", attestation),
     ("call_log", call_log),
+    ("certificate_end", certificate_end),
     ("config_file", config_file),
     ("contract_event", contract_event),
     ("fleet_update", fleet_update),
@@ -164,4 +165,11 @@ pub fn call_log(data: &[u8]) {
     let (event, purpose) = ("sealed 1 call".into(), "call log".into());
     let fact = Fact::Key(KeyEvent { event, purpose, key: None, digest: Some(Hash::empty()) });
     assert!(homing_node::call_proof::verify(&proof, &fact).is_err());
+}
+
+/// Checks that bytes after a certificate do not change when it expires.
+pub fn certificate_end(data: &[u8]) {
+    if let Some(end) = homing_node::fuzzing::certificate_end(data) {
+        assert_eq!(homing_node::fuzzing::certificate_end(&data.repeat(2)), Some(end));
+    }
 }

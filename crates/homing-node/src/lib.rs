@@ -28,6 +28,8 @@ mod roles;
 pub use composers::node::Node;
 pub use composers::{node, preflight};
 pub use front_ends::builder::{Builder, StartError};
+#[doc(hidden)]
+pub use front_ends::fuzzing;
 pub use front_ends::{builder, daemon};
 pub use handles::streams::{Listener, Stream};
 pub use handles::{service_list, streams};

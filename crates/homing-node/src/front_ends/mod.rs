@@ -3,5 +3,7 @@
 pub(crate) mod api;
 pub mod builder;
 pub mod daemon;
+#[doc(hidden)]
+pub mod fuzzing;
 pub(crate) mod metrics_endpoint;
 pub(crate) mod operations;

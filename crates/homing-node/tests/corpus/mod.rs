@@ -1,5 +1,8 @@
 //! Replays the committed fuzz corpora of this crate's decoders.
 
+#[path = "../../../../fuzz/src/calls.rs"]
+#[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
+mod calls;
 #[path = "../../../../fuzz/src/evidence.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod evidence;
@@ -12,6 +15,7 @@ mod replay;
 
 #[test]
 fn committed_inputs_keep_their_promises() {
+    replay::replay(calls::TARGETS);
     replay::replay(evidence::TARGETS);
     replay::replay(node::TARGETS);
 }

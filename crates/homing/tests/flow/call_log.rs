@@ -1,12 +1,14 @@
 //! `homing calls` and proofs of calls, with real daemons on loopback.
 
 use std::io::{BufRead, BufReader};
-use std::process::Stdio;
+use std::process::Command;
 
 use homing_testing::until;
 use serde_json::{Value, json};
 
-use crate::support::{Home, agent, establish_trust, relay};
+use crate::support::{Home, Running, agent, converse_with, establish_trust, relay};
+
+const UNCLEAN: &str = "the previous run ended without a clean stop";
 
 #[test]
 fn a_served_call_is_listed_followed_and_provable_even_after_a_crash() {
@@ -25,24 +27,46 @@ fn a_served_call_is_listed_followed_and_provable_even_after_a_crash() {
     assert_eq!(of_peer["calls"], json!([first]));
     assert_eq!(b.json(&["calls", "--peer", "nobody"])["calls"], json!([]));
 
-    let follow = ["calls", "-f", "--service", "payroll", "-o", "name", "--timeout", "120s"];
-    let mut follower = b.command(&follow).stdout(Stdio::piped()).spawn().unwrap();
-    let mut ids = BufReader::new(follower.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let follow = ["calls", "-f", "--service", "payroll", "--timeout", "120s"];
+    let mut follower = Running(converse_with(&mut b.command(&follow)));
+    let mut rows = BufReader::new(follower.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(rows.next().unwrap().starts_with("ID "));
+    let mut ids = rows.map(|row| row.split(' ').next().unwrap().to_owned());
     assert_eq!(ids.next(), Some(first["id"].to_string()));
     let file = a.path("proof.json").to_str().unwrap().to_owned();
     b.json(&["calls", "prove", &first["id"].to_string(), "--to", &file]);
     assert_eq!(a.json(&["verify", &file])["call"], first);
+    let shown = a.run(&["verify", &file]).stdout;
+    assert!(shown.contains("in the batch of audit entry") && !shown.contains("key:"), "{shown}");
     call();
     let second = served(&b, 2).remove(1);
     assert_eq!(ids.next(), Some(second["id"].to_string()));
-    follower.kill().unwrap();
-    follower.wait().unwrap();
 
+    assert!(!log(&b).contains(UNCLEAN));
     b.kill();
+    let mut notes = BufReader::new(follower.0.stderr.take().unwrap()).lines();
+    assert!(notes.next().unwrap().unwrap().contains("waiting for it"));
+    // The follower must find the next call in the log.
+    let signal = |name: &str| {
+        let pid = follower.0.id().to_string();
+        assert!(
+            Command::new("sh").args(["-c", "kill $0 $1", name, &pid]).status().unwrap().success()
+        );
+    };
+    signal("-STOP");
     let mut narrow = b.command(&["calls", "--service", "payroll"]);
     let narrow = String::from_utf8(narrow.env("COLUMNS", "80").output().unwrap().stdout).unwrap();
     assert_eq!(narrow.lines().count(), 3, "a heading and one row each: {narrow}");
     b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
+    assert!(log(&b).lines().any(|line| line.contains(UNCLEAN) && line.contains("WARN")));
+    a.until_ok(&["ping", "agent-b", "--count", "1"]);
+    call();
+    let third = served(&b, 3).remove(2);
+    signal("-CONT");
+    assert_eq!(ids.next(), Some(third["id"].to_string()));
+    call();
+    assert_eq!(ids.next(), Some(served(&b, 4)[3]["id"].to_string()));
+
     b.until_ok(&["calls", "prove", &second["id"].to_string(), "--to", &file]);
     let verified = a.json(&["verify", &file]);
     assert_eq!((&verified["call"], &verified["owner"]), (&second, &json!(b.node_id())));
@@ -53,6 +77,15 @@ fn a_served_call_is_listed_followed_and_provable_even_after_a_crash() {
     }
     assert_eq!(b.failure(&["calls", "prove", "999999999"])["code"], "not_found");
     b.json(&["audit", "verify"]);
+
+    b.json(&["down"]);
+    b.kill();
+    b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
+    assert!(!log(&b).contains(UNCLEAN));
+}
+
+fn log(home: &Home) -> String {
+    std::fs::read_to_string(home.path("run.log")).unwrap()
 }
 
 /// Waits until an agent has recorded `count` calls of the service.

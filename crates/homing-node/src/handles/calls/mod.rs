@@ -20,6 +20,10 @@ pub(crate) use rpc::{Origin, Pending};
 pub(crate) use running::RunningCall;
 pub(crate) use source::{CallSource, DatedParty, Party};
 pub(crate) use tap::Tap;
+pub(crate) use trace::continue_trace;
+
+/// The response header in which a serving agent names the rule that refused a request.
+pub(crate) const RULE_HEADER: &str = "homing-rule";
 
 /// Returns whether a service's streams belong in the call log. What daemons fetch from each other
 /// on their own, such as cards and evidence, does not.

@@ -26,7 +26,11 @@ impl RunningCall {
     }
 }
 
-fn continue_trace(call: &mut Call, traceparent: Option<&str>, exports: bool) -> Option<String> {
+pub(crate) fn continue_trace(
+    call: &mut Call,
+    traceparent: Option<&str>,
+    exports: bool,
+) -> Option<String> {
     let parent = traceparent.and_then(Parent::parse);
     call.trace_id = parent.map(|parent| parent.trace_id.to_owned());
     call.parent_span_id = parent.map(|parent| parent.span_id.to_owned());

@@ -16,7 +16,7 @@ pub(crate) fn end_of_file(chain: &Path) -> Option<Wall> {
 }
 
 /// Follows the layout in section 4.1 of RFC 5280.
-fn not_after(der: &[u8]) -> Option<Wall> {
+pub(crate) fn not_after(der: &[u8]) -> Option<Wall> {
     let (_, certificate) = elements(der).next()?;
     let (_, signed) = elements(certificate).next()?;
     // The serial number, the algorithm and the issuer come first.

@@ -6,7 +6,8 @@ use homing_testing::until;
 
 use super::clock::Clock;
 use super::{
-    LOOPBACK, invite, ping, text, until_confirmed, until_members, until_no_warning, until_state,
+    LOOPBACK, invite, ping, set_policy, text, until_confirmed, until_members, until_no_warning,
+    until_state,
 };
 use crate::support::{Home, Running, relay_in};
 
@@ -49,6 +50,11 @@ fn the_key_holder_and_the_members_are_warned_before_and_after_an_invitation_ends
     until_members(&admin, 2);
     ping(&worker, "laptop.research");
     until_no_warning(&admin);
+    set_policy(&admin, "default = 'allow'");
+    for home in [&admin, &worker] {
+        let log = || read_to_string(home.path("run.log")).unwrap();
+        until("the policy is logged", || log().contains("fleet research: policy version 2"));
+    }
     let mut listen = admin.command(&["events", "--json"]);
     let _events =
         Running(listen.stdout(File::create(admin.path("events")).unwrap()).spawn().unwrap());
