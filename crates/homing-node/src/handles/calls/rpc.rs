@@ -24,9 +24,10 @@ pub(crate) struct Origin {
     /// The record of the HTTP request, until it becomes that of its first call.
     pub(crate) request: Option<RunningCall>,
     pub(crate) pending: Arc<Pending>,
+    /// The request's path, once its record has gone.
     path: Option<String>,
     traceparent: Option<String>,
-    /// The rule that admitted the request, or the latest message.
+    /// The rule that admitted the latest message, unless `request` has it.
     rule: Option<String>,
 }
 
@@ -37,16 +38,19 @@ impl Origin {
         pending: Arc<Pending>,
         traceparent: Option<String>,
     ) -> Self {
-        let path = request.as_ref().and_then(|call| call.path.clone());
-        let rule = request.as_ref().and_then(|call| call.rule.clone());
-        Self { source, request, pending, path, traceparent, rule }
+        Self { source, request, pending, path: None, traceparent, rule: None }
+    }
+
+    /// Returns the path of the HTTP request.
+    pub(super) fn path(&self) -> Option<&str> {
+        self.request.as_ref().map_or(&self.path, |request| &request.path).as_deref()
     }
 
     pub(crate) fn on_admitted(&mut self, rule: String) {
-        if let Some(request) = &mut self.request {
-            request.rule = Some(rule.clone());
+        match &mut self.request {
+            Some(request) => request.rule = Some(rule),
+            None => self.rule = Some(rule),
         }
-        self.rule = Some(rule);
     }
 
     /// Notes a message on its way to the server.
@@ -76,6 +80,9 @@ impl Origin {
         let kind = if seen.is_task_call() { CallKind::Task } else { CallKind::Tool };
         let is_first = self.request.is_some();
         let mut call = self.request.take().unwrap_or_else(|| self.source.begin(kind));
+        if is_first {
+            (self.path, self.rule) = (call.path.clone(), call.rule.clone());
+        }
         // The first call keeps the request's span, which the server may have been told of.
         let is_traced = is_first && (call.parent_span_id.is_some() || seen.traceparent.is_none());
         if !is_traced {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use homing_api::{Code, Stamp};
 use homing_base::{Mono, Service, Wall};
+use hyper::Uri;
 
 use crate::primitives::clock::Clock;
 use crate::resources::calls::CallLog;
@@ -45,6 +46,11 @@ impl RunningCall {
         self.duration_ms = millis(by);
     }
 
+    /// Notes the first line of an HTTP request.
+    pub(crate) fn set_request(&mut self, method: &str, target: &str) {
+        (self.method, self.path) = (Some(method.to_owned()), Some(path_of(target)));
+    }
+
     /// Notes that a rule has refused the call.
     pub(crate) fn refuse(&mut self, code: Code, rule: &str) {
         self.fail(code);
@@ -56,6 +62,14 @@ impl RunningCall {
         self.outcome = outcome_of(code);
         self.error = Some(code.as_str().to_owned());
     }
+}
+
+/// Returns a target's path, without what can hold secrets: a query, parameters, a URL's credentials.
+fn path_of(target: &str) -> String {
+    let url = if target.starts_with('/') { None } else { target.parse::<Uri>().ok() };
+    let path = url.as_ref().map_or(target, Uri::path);
+    let end = path.bytes().position(|byte| matches!(byte, b'?' | b'#' | b';'));
+    if path.starts_with('/') { path[..end.unwrap_or(path.len())].to_owned() } else { String::new() }
 }
 
 fn millis(time: Duration) -> f64 {
@@ -91,5 +105,18 @@ impl Drop for RunningCall {
             call.duration_ms = ((call.duration_ms + took) * 1e3).round() / 1e3;
             self.log.record(*call);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_recorded_path_has_no_query_parameters_or_credentials() {
+        for target in
+            ["/cart;jsessionid=1", "/cart?key=1", "/cart#1", "http://me:1@shop/cart?key=1"]
+        {
+            assert_eq!(super::path_of(target), "/cart");
+        }
+        assert_eq!(super::path_of("me:1@shop:443"), "");
     }
 }

@@ -10,15 +10,14 @@ use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome};
 use homing_base::permit::{Ask, McpAsk};
 use hyper::header::{HeaderName, HeaderValue};
-use hyper::{HeaderMap, StatusCode, Uri};
+use hyper::{HeaderMap, Method, StatusCode};
 
+use super::RULE_HEADER;
 use super::rpc::{Origin, UNANSWERED};
 use super::source::CallSource;
 use crate::primitives::http1::{Head, Next, Parts, Reader};
 use crate::primitives::mcp::observe::{Framing, Observer, Seen};
 
-/// The response header in which a serving agent names the rule that refused a request.
-const RULE: &str = "homing-rule";
 /// Requests that may await their responses before the stream is no longer followed.
 const PIPELINE_MAX: usize = 1_024;
 /// The headers that say whether a body holds tool calls or tasks.
@@ -99,8 +98,8 @@ impl Http {
 /// One HTTP request with its response, or a whole session of JSON-RPC lines.
 pub(crate) struct Exchange {
     origin: Origin,
-    /// The method and path.
-    http: Option<(String, String)>,
+    /// `None` for lines.
+    method: Option<Method>,
     is_rest: bool,
     sent: Option<Observer>,
     received: Option<Observer>,
@@ -110,29 +109,27 @@ impl Exchange {
     fn of_lines(source: Arc<CallSource>) -> Self {
         let [sent, received] = [(); 2].map(|()| Some(Observer::new(Framing::Lines)));
         let origin = Origin::new(source, None, Arc::default(), None);
-        Self { origin, http: None, is_rest: false, sent, received }
+        Self { origin, method: None, is_rest: false, sent, received }
     }
 
     fn of_request(source: &Arc<CallSource>, method: &str, target: &str, head: &Head<'_>) -> Self {
-        let (path, traceparent) = (path_of(target), head.header("traceparent"));
-        let mut call = source.begin(CallKind::Http);
-        (call.method, call.path) = (Some(method.to_owned()), Some(path.clone()));
-        (call.outcome, call.error) = (CallOutcome::Failed, Some(UNANSWERED.to_owned()));
+        let (mut call, traceparent) = (source.begin(CallKind::Http), head.header("traceparent"));
+        call.set_request(method, target);
         call.trace(traceparent);
         let headers = body_headers(head);
-        let rest = Seen::of_rest(method, &path, &headers);
-        let sent = Framing::of(&headers).filter(|_| method == "POST").map(Observer::new);
+        let rest = call.path.as_deref().and_then(|path| Seen::of_rest(method, path, &headers));
+        let sent = if method == "POST" { Framing::of(&headers).map(Observer::new) } else { None };
         let traceparent = traceparent.map(str::to_owned);
         let origin = Origin::new(source.clone(), Some(call), Arc::default(), traceparent);
-        let http = Some((method.to_owned(), path));
-        let mut exchange = Self { origin, http, is_rest: rest.is_some(), sent, received: None };
-        name_rule(&mut exchange.origin, exchange.http.as_ref(), None);
+        let method = Method::from_bytes(method.as_bytes()).ok();
+        let mut exchange = Self { origin, method, is_rest: rest.is_some(), sent, received: None };
+        name_rule(&mut exchange.origin, exchange.method.as_ref(), None);
         rest.iter().for_each(|seen| exchange.origin.on_rest(seen));
         exchange
     }
 
     fn on_sent(&mut self, bytes: &[u8]) {
-        let Self { origin, http, is_rest, sent, .. } = self;
+        let Self { origin, method, is_rest, sent, .. } = self;
         if let Some(call) = &mut origin.request {
             call.sent_bytes += bytes.len() as u64;
         }
@@ -142,13 +139,13 @@ impl Exchange {
                 return origin.pending.on_rest_body(seen);
             }
             let ask = seen.tool.as_deref().map_or(McpAsk::Session, McpAsk::Tool);
-            name_rule(origin, http.as_ref(), Some(ask));
+            name_rule(origin, method.as_ref(), Some(ask));
             origin.on_message(seen);
         });
     }
 
     fn on_response(&mut self, status: StatusCode, head: &Head<'_>) {
-        let refusal = head.header(RULE).map(|rule| {
+        let refusal = head.header(RULE_HEADER).map(|rule| {
             let is_rate = status == StatusCode::TOO_MANY_REQUESTS;
             (if is_rate { Code::RateLimited } else { Code::PolicyDenied }, rule)
         });
@@ -177,22 +174,25 @@ impl Exchange {
     }
 }
 
-/// Names the rule that this agent expects to apply. A refusal replaces it with the peer's word.
-fn name_rule(origin: &mut Origin, http: Option<&(String, String)>, mcp: Option<McpAsk<'_>>) {
-    let permit = origin.source.permit();
-    if !permit.is_open() {
-        let http = http.map(|(method, path)| (method.as_str(), path.as_str()));
-        let clause = permit.decide(&Ask { http, mcp });
-        origin.on_admitted(if clause.allows { clause } else { permit.for_stream() }.rule.clone());
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        if let Some(call) = &mut self.origin.request
+            && call.status.is_none()
+            && call.error.is_none()
+        {
+            (call.outcome, call.error) = (CallOutcome::Failed, Some(UNANSWERED.to_owned()));
+        }
     }
 }
 
-/// Returns the path of a request's target, without a query, parameters or a URL's credentials.
-fn path_of(target: &str) -> String {
-    let url = if target.starts_with('/') { None } else { target.parse::<Uri>().ok() };
-    let path = url.as_ref().map_or(target, Uri::path);
-    let path = Some(path).filter(|path| path.starts_with('/')).unwrap_or_default();
-    path.split(['?', '#', ';']).next().unwrap_or_default().to_owned()
+/// Names the rule that this agent expects to apply. A refusal replaces it with the peer's word.
+fn name_rule(origin: &mut Origin, method: Option<&Method>, mcp: Option<McpAsk<'_>>) {
+    let permit = origin.source.permit();
+    if !permit.is_open() {
+        let http = method.map(Method::as_str).zip(origin.path());
+        let clause = permit.decide(&Ask { http, mcp });
+        origin.on_admitted(if clause.allows { clause } else { permit.for_stream() }.rule.clone());
+    }
 }
 
 fn body_headers(head: &Head<'_>) -> HeaderMap {
@@ -233,7 +233,7 @@ impl Parts for Responses<'_> {
             return Next::Head;
         }
         exchange.on_response(status, head);
-        match (exchange.http.as_ref().map(|(method, _)| method.as_str()), status.as_u16()) {
+        match (exchange.method.as_ref().map(Method::as_str), status.as_u16()) {
             (Some("CONNECT"), _) | (_, 101) => Next::Stop,
             (Some("HEAD"), _) | (_, 204 | 304) => Next::End,
             _ => Next::Body,

@@ -16,7 +16,7 @@ use super::problem::problem;
 use crate::handles::calls::{CallSource, Denial};
 
 /// Names the rule behind a refusal. A target's own responses never carry it.
-pub(super) const RULE: HeaderName = HeaderName::from_static("homing-rule");
+pub(super) const RULE: HeaderName = HeaderName::from_static(crate::handles::calls::RULE_HEADER);
 
 const FORBIDDEN: &str = "does not allow this request";
 const OVERRIDDEN: &str = "does not allow a request that overrides its method or path";

@@ -28,10 +28,6 @@ pub(super) const STDERR_LINE_BYTES_MAX: u64 = 1_024;
 pub(super) const PROCESS_END_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of the request line and headers.
 pub(super) const HEADER_BYTES_MAX: usize = 64 * 1_024;
-/// How much of a request's method is recorded.
-pub(super) const METHOD_BYTES_MAX: usize = 32;
-/// How much of a request's path is recorded.
-pub(super) const PATH_BYTES_MAX: usize = 1_024;
 /// The most bytes read to detect HTTP.
 pub(super) const FIRST_LINE_BYTES_MAX: usize = 8 * 1_024;
 /// The timeout for request headers, including idle time between requests.

@@ -13,7 +13,6 @@ use hyper::header::{CONTENT_LENGTH, HeaderName};
 use hyper::{Method, Request, Response, StatusCode};
 
 use super::guard::{self, Refusal};
-use super::limits::{METHOD_BYTES_MAX, PATH_BYTES_MAX};
 use super::problem::ProblemCode;
 use super::tools::ResponseBody;
 use crate::handles::calls::{CallSource, RunningCall};
@@ -42,8 +41,7 @@ impl Record {
     /// Starts the record, and continues the request's trace.
     pub(super) fn begin<B>(calls: &Arc<CallSource>, request: &mut Request<B>) -> Self {
         let mut call = calls.begin(CallKind::Http);
-        call.method = Some(shortened(request.method().as_str(), METHOD_BYTES_MAX));
-        call.path = Some(recorded_path(request.uri().path()));
+        call.set_request(request.method().as_str(), request.uri().path());
         let parent = request.headers().get(TRACEPARENT).and_then(|value| value.to_str().ok());
         if let Some(Ok(value)) = call.trace(parent).map(|next| next.parse()) {
             request.headers_mut().insert(TRACEPARENT, value);
@@ -115,16 +113,6 @@ impl Drop for Record {
     }
 }
 
-/// Drops a path's parameters, which can hold a session's ID, and bounds its length.
-fn recorded_path(path: &str) -> String {
-    shortened(path.split(';').next().unwrap_or_default(), PATH_BYTES_MAX)
-}
-
-fn shortened(text: &str, bytes_max: usize) -> String {
-    let end = (0..=bytes_max.min(text.len())).rfind(|end| text.is_char_boundary(*end));
-    text[..end.unwrap_or_default()].to_owned()
-}
-
 /// A response body that keeps its request counted as running, and counts its bytes.
 ///
 /// It is not generic: with a boxed error among its parameters, rustc cannot prove that a future
@@ -171,17 +159,5 @@ impl Body for RecordedBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_recorded_path_has_no_parameters_and_a_bounded_length() {
-        assert_eq!(recorded_path("/cart;jsessionid=secret"), "/cart");
-        let long = format!("/{}", "é".repeat(PATH_BYTES_MAX));
-        assert_eq!(recorded_path(&long).len(), PATH_BYTES_MAX - 1);
     }
 }
