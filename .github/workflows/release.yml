@@ -1,5 +1,5 @@
 # Pushing a tag such as v0.3.0 tests the commit, builds the packages on each platform and publishes
-# them as a GitHub release. See "Releasing" in CONTRIBUTING.md.
+# them as a GitHub release. See "Cutting a release" in CONTRIBUTING.md.
 name: release
 
 on:
@@ -77,10 +77,6 @@ jobs:
           cargo xtask package --binary target/dist/homing
       - name: Install the wheel, and run two agents and a relay
         run: |
-          # The demo moves an agent between loopback addresses, of which a Mac has only one.
-          if [ "$RUNNER_OS" = macOS ]; then
-            for last in 2 3 4 5; do sudo ifconfig lo0 alias "127.0.0.$last"; done
-          fi
           python3 -m venv "$RUNNER_TEMP/venv"
           "$RUNNER_TEMP/venv/bin/pip" install --no-index --no-deps target/packages/*.whl
           "$RUNNER_TEMP/venv/bin/homing" demo

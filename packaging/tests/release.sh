@@ -55,7 +55,8 @@ the_formula_names_each_archive_with_its_checksum_and_real_files() {
   sed -nE 's/^ *(url|sha256) "(.*\/)?(.*)"/\3/p' release/homing.rb | paste - - >pairs
   (($(wc -l <pairs) == 4))
   while read -r file checksum; do grep -Fx "$checksum  $file" release/SHA256SUMS; done <pairs
-  while read -r file; do compgen -G "real/$file"; done < <(grep '\.install' release/homing.rb | grep -oP '"\K[^", ]+(?=")')
+  grep '\.install' release/homing.rb | grep -oP '"\K[^", ]+(?=")' >installed
+  while read -r file; do compgen -G "real/$file"; done <installed
 }
 
 the_script_installs_and_updates_from_a_pipe() {
