@@ -63,9 +63,9 @@ the_image_has_a_program_for_each_architecture() {
 
 agents_of_both_architectures_talk_and_swap_homes() {
   local a=$native b=$foreign relay address before
-  "$native" --home relay relay --listen 127.0.0.1:0 --print-url >relay.url 3>&- &
-  eventually test -s relay.url
-  relay=$(<relay.url)
+  "$native" --home relay relay serve --listen 127.0.0.1:0 --quic-port 0 --hostname 127.0.0.1 --json >relay.json 3>&- &
+  eventually test -s relay.json
+  relay=$(grep -oP '"relay": ?"\K[^"]+' relay.json)
   head -c 3M /dev/urandom >data
   "$a" --home a up --hostname a --relay "$relay" 3>&-
   "$b" --home b up --hostname b --relay "$relay" 3>&-
