@@ -10,6 +10,7 @@ mod console;
 mod failures;
 mod foreign;
 mod jobs;
+mod mac;
 mod output;
 mod package;
 mod platform;
@@ -39,6 +40,7 @@ usage: cargo xtask <command>
   compat COMMIT...   Run daemons and relays of a release together with today's
   years              Run twenty daemons of a fleet through 400 days on a moved clock
   static             Build only the static binary and print its path
+  mac                Lint for both Mac targets and link one, on Linux; runs nothing
   sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
   generate           Regenerate the OpenAPI documents and the SDKs' models
   tidy               Check the repository's conventions
@@ -77,6 +79,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
             println!("{}", static_binary::build(&root, platform::Arch::NATIVE)?.display());
             Ok(true)
         }
+        ("mac", []) => mac::all(&root),
         ("sdk", []) => sdk::all(&root),
         ("generate", []) => sdk::generate(&root),
         ("tidy", []) => tidy::all(&root),

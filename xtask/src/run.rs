@@ -49,18 +49,10 @@ pub struct Completion {
     pub lines: Vec<String>,
 }
 
-/// Prepares a cargo command with the current toolchain. Cargo's per-package variables are removed
-/// because they would make build scripts rerun.
+/// Prepares a cargo command with the current toolchain.
 pub fn cargo(root: &Path, args: &[&str]) -> Run {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut run = Run::new(root, cargo, args);
-    for (name, _) in std::env::vars_os() {
-        let name = name.to_string_lossy();
-        if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|own| name.starts_with(own)) {
-            run.0.env_remove(&*name);
-        }
-    }
-    run
+    Run::new(root, cargo, args).without_package_variables()
 }
 
 pub fn program(root: &Path, name: &str, args: &[&str]) -> Run {
@@ -81,6 +73,17 @@ impl Run {
         // Packages are installed uncompiled, so without the cache each import would compile them.
         command.env_remove("PYTHONDONTWRITEBYTECODE");
         Self(command)
+    }
+
+    /// Removes cargo's per-package variables, which would make build scripts rerun.
+    pub fn without_package_variables(mut self) -> Self {
+        for (name, _) in std::env::vars_os() {
+            let name = name.to_string_lossy();
+            if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|own| name.starts_with(own)) {
+                self.0.env_remove(&*name);
+            }
+        }
+        self
     }
 
     /// Adds an environment variable.

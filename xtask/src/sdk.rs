@@ -101,6 +101,21 @@ pub fn lint(root: &Path, report: &mut Report) {
     report.part("mypy", || each([python(&["-m", "mypy"])]));
 }
 
+/// Checks the types of both SDKs for a Mac.
+pub fn check_for_mac(root: &Path, report: &mut Report) {
+    if has_go(root) {
+        let vet = |arch| go(root, &["vet", "./..."]).env("GOOS", "darwin").env("GOARCH", arch);
+        report.part("go vet", || each(["arm64", "amd64"].map(vet)));
+    } else {
+        report.skip("go vet", NO_GO);
+    }
+    let Some(environment) = install_python(root) else {
+        return report.skip("mypy", NO_PYTHON);
+    };
+    let mypy = python(root, &environment, &["-m", "mypy", "--platform", "darwin"]);
+    report.part("mypy", || each([mypy]));
+}
+
 fn lint_go(root: &Path, report: &mut Report) {
     report.part("go vet", || {
         each([go(root, &["vet", "./..."]), go(root, &["-C", "../../bench/sdk", "vet"])])
