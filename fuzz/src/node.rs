@@ -19,6 +19,7 @@ pub const TARGETS: &[Target] = &[
     ("certificate_end", certificate_end),
     ("config_file", config_file),
     ("contract_event", contract_event),
+    ("fleet_oidc", fleet_oidc),
     ("fleet_update", fleet_update),
     ("fleet_policy_file", fleet_policy_file),
     ("json_scan", json_scan),
@@ -110,6 +111,26 @@ pub fn sse_events(data: &[u8]) {
         std::iter::from_fn(|| decoder.poll_event()).collect::<Vec<_>>()
     };
     assert_eq!(decode(1), decode(usize::MAX));
+}
+
+/// Checks that join codes and the messages of a join survive a round trip, and that no OIDC token or
+/// key set causes a panic.
+pub fn fleet_oidc(data: &[u8]) {
+    use homing_node::fleet::oidc::jwt::{KeySet, UnverifiedJwt};
+    use homing_node::fleet::oidc::{JoinCode, wire};
+    let text = String::from_utf8_lossy(data);
+    if let Ok(printed) = text.parse::<JoinCode>().map(|code| code.to_string()) {
+        assert_eq!(printed.parse::<JoinCode>().map(|code| code.to_string()).ok(), Some(printed));
+    }
+    if let Some(request) = wire::Request::parse(data) {
+        assert_eq!(wire::Request::parse(&cbor::encode(&request)), Some(request));
+    }
+    if let Some(reply) = wire::Reply::parse(data) {
+        assert_eq!(wire::Reply::parse(&cbor::encode(&reply)), Some(reply));
+    }
+    let now = homing_base::Wall(1_795_230_000_000);
+    drop(UnverifiedJwt::parse(&text).and_then(|jwt| jwt.check(now, "https://issuer.test", "a")));
+    drop(KeySet::parse(data));
 }
 
 /// Checks that an accepted fleet update survives a round trip.

@@ -4,6 +4,7 @@
 
 mod compaction;
 mod copies;
+mod issuers;
 mod relays;
 mod standing;
 
@@ -167,8 +168,8 @@ impl Ledger {
         self.index(notice.clone());
         if retires {
             self.rebuild(|_| false);
-        } else if matches!(notice.body(), Body::Relays { .. }) {
-            self.prune_relays();
+        } else if compaction::is_repeated(&notice) {
+            self.prune_repeated();
         }
         Ok(true)
     }
@@ -298,10 +299,11 @@ impl Ledger {
         Body::Rotation { key, generation: self.generation + 1, keep }
     }
 
-    /// Prepares a dismissal that ends the delegate's invitations and keeps its other notices.
+    /// Prepares a dismissal that ends the delegate's invitations and rules, and keeps the rest.
     #[must_use]
     pub fn dismissal(&self, key: PublicKey) -> Body {
-        let keep = self.signed_by(key).filter(|notice| notice.invitation().is_none());
+        let ends = |notice: &Notice| matches!(notice.body(), Body::Invitation(_) | Body::Issuer(_));
+        let keep = self.signed_by(key).filter(|notice| !ends(notice));
         Body::Dismissal { key, keep: keep.map(Notice::id).collect() }
     }
 

@@ -46,6 +46,10 @@ pub const POLICIES_MAX: usize = 4;
 pub const FLEET_RELAYS_MAX: usize = 16;
 /// Maximum number of listed and removed relays in one notice.
 pub const RELAY_ENTRIES_MAX: usize = 64;
+/// Maximum number of claims in an issuer rule.
+pub const ISSUER_CLAIMS_MAX: usize = 16;
+/// Maximum size of each URL, claim name and claim value in an issuer rule.
+pub const ISSUER_TEXT_BYTES_MAX: usize = 512;
 /// Maximum length of a token.
 pub const TOKEN_CHARS_MAX: usize = 120_000;
 /// Maximum number of peers in a token.

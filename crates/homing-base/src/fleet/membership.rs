@@ -186,7 +186,7 @@ struct Parsed {
 }
 
 impl Membership {
-    /// Signs a membership for a period that starts now.
+    /// Signs a membership for a period that starts now. A confirmation needs no `secret`.
     ///
     /// # Errors
     /// Fails if a key does not match, or the terms exceed the invitation.
@@ -197,8 +197,15 @@ impl Membership {
         secret: &IdentityKey,
         terms: Terms,
     ) -> Result<Self, FleetError> {
-        let terms = terms.renewed(now, invitation.as_invitation()?);
-        Self::parse(&Self::sign_unchecked(identity, invitation, secret, terms))
+        let limits = invitation.as_invitation()?;
+        let terms = terms.renewed(now, limits);
+        if limits.confirmed().is_none() {
+            return Self::parse(&Self::sign_unchecked(identity, invitation, secret, terms));
+        }
+        let invitation = invitation.bytes().to_vec();
+        let certificate =
+            Certificate { invitation, terms, counted: Some(true) }.signed_by(identity);
+        Self::parse(&Acceptance { certificate, sealed: [0; 32] }.signed_by(identity))
     }
 
     /// Signs any terms with any keys, for test vectors and simulated adversaries.
@@ -263,15 +270,8 @@ impl Membership {
         notice: &Notice,
         terms: Terms,
     ) -> Result<Self, FleetError> {
-        let invitation = notice.as_invitation()?;
-        if invitation.confirmed().is_none() {
-            let secret = mask(identity, self.invitation().key, self.0.sealed);
-            return Self::issue(now, identity, notice, &IdentityKey::from_seed(secret), terms);
-        }
-        let (invitation, terms) = (notice.bytes().to_vec(), terms.renewed(now, invitation));
-        let certificate =
-            Certificate { invitation, terms, counted: Some(true) }.signed_by(identity);
-        Self::parse(&Acceptance { certificate, sealed: [0; 32] }.signed_by(identity))
+        let secret = mask(identity, self.invitation().key, self.0.sealed);
+        Self::issue(now, identity, notice, &IdentityKey::from_seed(secret), terms)
     }
 
     /// Returns whether a signer has confirmed the member, which then no longer needs its invitation.

@@ -10,6 +10,7 @@
 mod closure;
 mod error;
 mod invitation;
+mod issuer;
 mod ledger;
 pub mod limits;
 mod membership;
@@ -32,6 +33,7 @@ use crate::name::{LabelError, Name};
 pub use closure::Closure;
 pub use error::FleetError;
 pub use invitation::{Invitation, NamePattern, UseLimit};
+pub use issuer::Issuer;
 pub use ledger::{Ledger, Losses, RelayEntry, Usage, rank_relays};
 pub use membership::{Membership, Terms};
 pub use notice::{Body, Notice, NoticeId};

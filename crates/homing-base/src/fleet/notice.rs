@@ -18,7 +18,7 @@ use super::error::{FleetError, within};
 use super::limits::{INVITATION_BYTES_MAX, MEMBER_TAGS_MAX, NOTICE_BYTES_MAX, REMOVAL_MEMBERS_MAX};
 use super::signed::Payload;
 use super::snapshot::{Mark, Snapshot, Subject};
-use super::{Closure, FleetId, Invitation, Policy, RelayEntry};
+use super::{Closure, FleetId, Invitation, Issuer, Policy, RelayEntry};
 use crate::{IdentityKey, Name, NodeId, PublicKey, Wall, cbor};
 
 /// The first 16 bytes of the SHA-256 of a signed notice.
@@ -145,6 +145,9 @@ pub enum Body {
         #[n(0)]
         entries: Vec<RelayEntry>,
     },
+    /// Lets the holders of certain OIDC tokens join under an invitation.
+    #[n(15)]
+    Issuer(#[n(0)] Issuer),
 }
 
 impl Body {
@@ -155,7 +158,8 @@ impl Body {
             Self::Readmission { .. }
             | Self::Closure(_)
             | Self::Snapshot(_)
-            | Self::Relays { .. } => Self::Removal { members: Vec::new() },
+            | Self::Relays { .. }
+            | Self::Issuer(_) => Self::Removal { members: Vec::new() },
             // The fleet's first key is never a delegate, so dismissing it has no other effect.
             Self::Retention { keep } => Self::Dismissal { key: fleet.0, keep: keep.clone() },
             Self::Confirmer { key, name, .. } => Self::Delegation { key: *key, name: name.clone() },
@@ -245,6 +249,7 @@ impl Notice {
             }
             Body::Closure(closure) => closure.check()?,
             Body::Relays { entries } => RelayEntry::check_all(entries)?,
+            Body::Issuer(issuer) => issuer.check()?,
             Body::Snapshot(snapshot) => snapshot.check(content.issued)?,
             Body::Confirmer { tags, .. } => within("tags", tags.len(), 4 * MEMBER_TAGS_MAX)?,
             Body::Policy { policy, .. } => policy.check_limits()?,
@@ -366,7 +371,8 @@ impl Notice {
             | Body::Exclusion { .. }
             | Body::Readmission { .. }
             | Body::Closure(_)
-            | Body::Relays { .. } => 6,
+            | Body::Relays { .. }
+            | Body::Issuer(_) => 6,
             Body::Policy { .. } => 7,
         };
         (rank, self.issued().0, self.id)

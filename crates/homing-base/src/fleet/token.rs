@@ -38,6 +38,8 @@ struct Encoded {
     relays: Vec<RelayRef>,
     #[n(4)]
     peers: Vec<Ticket>,
+    #[n(5)]
+    confirmation: Option<ByteVec>,
 }
 
 impl Token {
@@ -50,6 +52,26 @@ impl Token {
     /// Fails if the ledger has no such invitation.
     pub fn new(ledger: &Ledger, secret: IdentityKey) -> Result<Self, FleetError> {
         let notice = ledger.invitation(&secret.public()).ok_or_else(damaged)?;
+        Self::with_notice(ledger, secret, notice)
+    }
+
+    /// Creates a token without a secret, which only the member of `confirmation` can use.
+    ///
+    /// # Errors
+    /// Fails if the notice is not a confirmation of an invitation in the ledger.
+    pub fn personal(ledger: &Ledger, confirmation: &Notice) -> Result<Self, FleetError> {
+        let copy = confirmation.invitation().filter(|copy| copy.confirmed().is_some());
+        let copy = copy.filter(|_| confirmation.fleet() == ledger.id());
+        let original = copy.and_then(|copy| ledger.invitation(&copy.key)).ok_or_else(damaged)?;
+        let token = Self::with_notice(ledger, IdentityKey::from_seed([0; 32]), original)?;
+        Ok(Self { notice: confirmation.clone(), ..token })
+    }
+
+    fn with_notice(
+        ledger: &Ledger,
+        secret: IdentityKey,
+        notice: &Notice,
+    ) -> Result<Self, FleetError> {
         let policy =
             ledger.policy_notice().filter(|notice| notice.bytes().len() <= TOKEN_POLICY_BYTES_MAX);
         let ledger =
@@ -83,7 +105,7 @@ impl Token {
 
     fn decode(body: &str) -> Option<Self> {
         let bytes = BASE32_NOPAD.decode(body.to_ascii_uppercase().as_bytes()).ok()?;
-        let Encoded { secret, notices, relays, peers } =
+        let Encoded { secret, notices, relays, peers, confirmation } =
             cbor::decode(&bytes, TOKEN_CHARS_MAX).ok()?;
         let well_formed = relays.len() <= RELAYS_MAX
             && peers.len() <= TOKEN_PEERS_MAX
@@ -91,7 +113,10 @@ impl Token {
             && peers.iter().all(|peer| peer.to_string().parse::<Ticket>().is_ok());
         let notices: Result<_, _> = notices.iter().map(|bytes| Notice::parse(bytes)).collect();
         let ledger = Ledger::restore(notices.ok()?).ok()?;
-        let token = Self::new(&ledger, IdentityKey::from_seed(secret)).ok()?;
+        let token = match confirmation {
+            Some(bytes) => Self::personal(&ledger, &Notice::parse(&bytes).ok()?).ok()?,
+            None => Self::new(&ledger, IdentityKey::from_seed(secret)).ok()?,
+        };
         well_formed.then_some(Self { relays, peers, ..token })
     }
 }
@@ -103,6 +128,10 @@ impl fmt::Display for Token {
             notices: self.ledger.notices().map(|notice| notice.bytes().to_vec().into()).collect(),
             relays: self.relays.iter().take(RELAYS_MAX).cloned().collect(),
             peers: self.peers.iter().take(TOKEN_PEERS_MAX).cloned().collect(),
+            confirmation: self
+                .invitation()
+                .confirmed()
+                .map(|_| self.notice.bytes().to_vec().into()),
         });
         write!(f, "{}{}", Self::PREFIX, BASE32_NOPAD.encode(&encoded).to_ascii_lowercase())
     }

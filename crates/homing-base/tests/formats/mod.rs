@@ -7,6 +7,7 @@ mod arbitrary;
 mod attestation;
 mod cbor;
 mod fleet;
+mod fleet_issuers;
 mod fleet_ledger;
 mod fleet_relays;
 mod foreign_cose;

@@ -363,6 +363,15 @@ impl Agent {
         self.state.fleets.machine.ledger(fleet)
     }
 
+    /// Returns the ledger of the fleet with this name that the agent has joined or administers, and
+    /// whether a connected peer has the same.
+    #[must_use]
+    pub fn named_ledger(&self, fleet: &Name) -> Option<(&Ledger, bool)> {
+        let machine = &self.state.fleets.machine;
+        let id = machine.ids(Some(fleet)).next()?;
+        Some((machine.ledger(id)?, machine.has_peer_in_sync(id)))
+    }
+
     /// Lists the relays that this agent has just added to a fleet, and that lack its ledger.
     #[must_use]
     pub fn unaware_relays(&self) -> Vec<homing_base::RelayRef> {

@@ -46,7 +46,8 @@ impl Fleets {
             return Ok(false);
         }
         let confirmed = usable.filter(is_same).filter(|old| old.is_confirmed());
-        let latest = ledger.invitation(&token.invitation().key);
+        let is_personal = token.invitation().confirmed().is_some();
+        let latest = ledger.invitation(&token.invitation().key).filter(|_| !is_personal);
         let notice = confirmed.map(Membership::notice).or(latest).unwrap_or(token.notice());
         let invitation = notice.invitation().unwrap_or(token.invitation());
         let mut terms = Terms::new(now.wall, self.key.public(), invitation);

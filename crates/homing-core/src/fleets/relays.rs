@@ -75,6 +75,12 @@ impl Fleets {
         let theirs = self.peers.get(&peer).and_then(|peer| peer.follows.get(&id));
         theirs.zip(self.ledger(id)).is_some_and(|(digest, ledger)| *digest == ledger.digest())
     }
+
+    /// Returns whether any connected peer has confirmed that.
+    pub(crate) fn has_peer_in_sync(&self, id: FleetId) -> bool {
+        let digest = self.ledger(id).map(Ledger::digest);
+        self.followers(id).any(|(_, peer)| Some(peer.follows[&id]) == digest)
+    }
 }
 
 fn candidates<'a>(

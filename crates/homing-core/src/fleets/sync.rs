@@ -349,6 +349,7 @@ impl Fleets {
         let mut changes: Vec<_> = added.iter().flat_map(changes_in).collect();
         changes.extend(FleetChange::of_policy(&before, &directory.ledger));
         changes.extend(FleetChange::of_relays(&before, &directory.ledger));
+        changes.extend(FleetChange::of_issuers(&before, &directory.ledger));
         // Members that lose their invitation, or that only a snapshot removes, are not named.
         let named: BTreeSet<NodeId> = changes.iter().filter_map(removed_member).collect();
         let lost = directory.iter().map(|member| &member.membership).filter(|membership| {

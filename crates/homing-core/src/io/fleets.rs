@@ -273,6 +273,13 @@ pub enum FleetChange {
     RelayAdded(RelayRef),
     /// A relay was removed from the list.
     RelayRemoved(RelayRef),
+    /// An invitation has got an issuer rule, or another one.
+    IssuerTrusted {
+        /// The invitation's key.
+        invitation: PublicKey,
+        /// The issuer's URL.
+        issuer: String,
+    },
     /// A key may sign for the fleet.
     Delegated {
         /// The delegate's key.
@@ -310,6 +317,14 @@ impl FleetChange {
         added.map(Self::RelayAdded).chain(removed.map(Self::RelayRemoved)).collect()
     }
 
+    /// Lists the issuer rules that are new or changed in the later state of a ledger.
+    pub(crate) fn of_issuers(before: &Ledger, after: &Ledger) -> Vec<Self> {
+        let known: Vec<_> = before.issuers().collect();
+        let new = after.issuers().filter(|issuer| !known.contains(issuer));
+        new.map(|it| Self::IssuerTrusted { invitation: it.invitation, issuer: it.url.clone() })
+            .collect()
+    }
+
     /// Returns a stable name for events and the audit log.
     #[must_use]
     pub fn label(&self) -> &'static str {
@@ -329,6 +344,7 @@ impl FleetChange {
             Self::PolicyConflict { .. } => "policy_conflict",
             Self::RelayAdded(_) => "relay_added",
             Self::RelayRemoved(_) => "relay_removed",
+            Self::IssuerTrusted { .. } => "issuer_trusted",
             Self::Delegated { .. } => "delegated",
             Self::Dismissed { .. } => "dismissed",
             Self::Rotated { .. } => "rotated",
@@ -347,6 +363,7 @@ impl FleetChange {
             Self::Revoked { invitation }
             | Self::Invited { invitation }
             | Self::Extended { invitation }
+            | Self::IssuerTrusted { invitation, .. }
             | Self::Closed { invitation } => invitation.to_string(),
             Self::Delegated { key } | Self::Dismissed { key } | Self::Rotated { key } => {
                 key.to_string()
@@ -400,6 +417,9 @@ impl fmt::Display for FleetChange {
             }
             Self::RelayAdded(relay) => write!(f, "relay {} added", relay.authority()),
             Self::RelayRemoved(relay) => write!(f, "relay {} removed", relay.authority()),
+            Self::IssuerTrusted { invitation, issuer } => {
+                write!(f, "issuer {issuer} trusted for invitation {}", short_key(invitation))
+            }
             Self::Delegated { key } => write!(f, "delegate {} added", short_key(key)),
             Self::Dismissed { key } => write!(f, "delegate {} dismissed", short_key(key)),
             Self::Rotated { key } => write!(f, "key rotated to {}", short_key(key)),

@@ -15,7 +15,7 @@ use homing_core::audit::history::Link;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
 use homing_core::{Agent, Command};
 use homing_http::Outbound;
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::sync::{Notify, broadcast, mpsc, watch};
 use tracing::{info, warn};
 
 use crate::VERSION;
@@ -81,6 +81,8 @@ pub struct Builder {
     environment: bool,
     takeover: bool,
     no_api: bool,
+    /// Ends the wait for a fleet's admission.
+    pub(super) interrupt: Arc<Notify>,
 }
 
 impl Node {
@@ -163,7 +165,7 @@ impl Builder {
     }
 
     /// Starts the node and returns once it is listening; relays and peers connect in the
-    /// background.
+    /// background. With a join code, it first waits until the fleet has admitted it.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -193,13 +195,15 @@ impl Builder {
         let socket = if self.no_api { None } else { Some(home.socket()?) };
         home.ensure()?;
         let lock = home.lock()?;
-        let fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
+        let mut fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
         let proxy = self.install_outbound(&home, &config, &fleets)?;
         let (key, is_key_new) = load_or_create(&home)?;
         let losses = preflight::losses(&home, &config);
         layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
         declared.apply(&layers, home.dir(), &key)?;
+        let (rows, wait) = (&contents.stored.fleets, layers.join_wait()?);
+        fleets.apply(clock.now(), &key, &mut config, rows, wait, &self.interrupt).await?;
         let damaged = contents.damaged_rows;
         let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
         health.set_all("store_damaged", losses.into_iter().chain(rows));
@@ -244,7 +248,8 @@ impl Builder {
         }
         let outbound = Outbound::new(&crate::resources::config::outbound::effective(home)?);
         let joined = fleets.token_relays.values().flat_map(|token| &token.relays);
-        let relays: Vec<_> = config.relays.iter().chain(joined).cloned().collect();
+        let coded = fleets.application.iter().flat_map(|it| &it.code.relays);
+        let relays: Vec<_> = config.relays.iter().chain(joined).chain(coded).cloned().collect();
         let proxy = Proxy::for_relays(&outbound.proxies, &relays)?;
         outbound.install();
         Ok(proxy)

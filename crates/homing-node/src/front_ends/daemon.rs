@@ -1,5 +1,6 @@
 //! Runs a node until a signal or `homing down` stops it.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use homing_api::agent::Info;
@@ -9,7 +10,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::info;
 
 use crate::composers::node::Node;
-use crate::front_ends::builder::Builder;
+use crate::front_ends::builder::{Builder, StartError};
 use crate::resources::systemd;
 
 /// The highest open-file limit that the process requests.
@@ -49,7 +50,19 @@ pub async fn run_until_stopped(
 ) -> Result<StopCause, ApiError> {
     raise_open_files();
     let mut terminate = listen(SignalKind::terminate())?;
-    let node = builder.start().await.map_err(|error| ApiError::from(&error))?;
+    let (start_interrupt, mut start) = (builder.interrupt.clone(), pin!(builder.start()));
+    // A start can wait for a fleet's admission. One that does not is completed, and then stopped.
+    let (started, is_terminated) = tokio::select! {
+        started = &mut start => (started, false),
+        _ = terminate.recv() => {
+            start_interrupt.notify_one();
+            (start.await, true)
+        }
+    };
+    let node = match started {
+        Err(StartError::Join(_)) if is_terminated => return Ok(StopCause::Signal),
+        started => started.map_err(|error| ApiError::from(&error))?,
+    };
     // Until here, Ctrl-C has its default effect and ends a slow start at once.
     let mut interrupt = listen(SignalKind::interrupt())?;
     info!(me = %node.node_id().fmt_short(), "running");
@@ -60,6 +73,7 @@ pub async fn run_until_stopped(
     tokio::select! {
         ended = node.stopped() => return ended.map(|()| StopCause::Request),
         _ = terminate.recv() => info!("stopping: SIGTERM"),
+        () = std::future::ready(()), if is_terminated => info!("stopping: SIGTERM"),
         _ = interrupt.recv() => info!("stopping: SIGINT"),
     }
     let drain = &node.shared.drain;

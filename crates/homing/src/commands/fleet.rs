@@ -6,6 +6,7 @@
 mod args;
 mod changes;
 mod invite;
+mod issuers;
 mod join;
 pub(super) mod members;
 mod overview;
@@ -51,6 +52,8 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     match args.command {
         FleetCommand::Create(args) => changes::create(context, args).await,
         FleetCommand::Invite(args) => invite::run(context, *args).await,
+        FleetCommand::TrustIssuer(args) => issuers::trust(context, *args).await,
+        FleetCommand::Issuers(_) => issuers::list(context).await,
         FleetCommand::Extend { invitation, period } => {
             periods::extend(context, invitation, &period).await
         }

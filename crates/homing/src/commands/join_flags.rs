@@ -11,7 +11,8 @@ use clap::Args;
 use homing_api::fleets::{Fleet, JoinFleet, Membership};
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{Notice, Token};
-use homing_node::fleet::{startup, token_files, update};
+use homing_node::fleet::startup::{self, Credential};
+use homing_node::fleet::{token_files, update};
 
 use crate::output;
 use crate::session::Session;
@@ -20,8 +21,8 @@ const IGNORED: &str = "note: the token was ignored, because this agent has joine
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct JoinFlags {
-    /// Join a fleet: a token from `homing fleet invite`, a file that contains it and is then
-    /// watched, or - for standard input [default: $HOMING_JOIN or $HOMING_JOIN_FILE]
+    /// Join a fleet: a token from `homing fleet invite` or a code from `homing fleet trust-issuer`, a
+    /// file that contains it and is then watched, or - for standard input [default: $HOMING_JOIN or $HOMING_JOIN_FILE]
     #[arg(long, value_name = "TOKEN", alias = "join-file")]
     join: Option<String>,
     /// Drop this agent from the fleet's member lists soon after it stops
@@ -29,7 +30,7 @@ pub(crate) struct JoinFlags {
     pub(super) ephemeral: bool,
     // A pipe can be read only once.
     #[arg(skip)]
-    token: OnceLock<Option<Box<Token>>>,
+    token: OnceLock<Option<Credential>>,
 }
 
 impl JoinFlags {
@@ -37,16 +38,23 @@ impl JoinFlags {
         Self { join: Some(source), ephemeral, token: OnceLock::new() }
     }
 
-    /// Reads the token from the flag or else the environment.
-    pub(super) fn token(&self) -> Result<Option<&Token>, ApiError> {
-        if let Some(token) = self.token.get() {
-            return Ok(token.as_deref());
+    /// Reads the token or join code from the flag or else the environment.
+    pub(super) fn credential(&self) -> Result<Option<&Credential>, ApiError> {
+        if let Some(credential) = self.token.get() {
+            return Ok(credential.as_ref());
         }
-        let token = match &self.join {
-            Some(source) => Some(startup::read_token(source)?),
-            None => startup::environment_token()?,
+        let credential = match &self.join {
+            Some(source) => Some(startup::read_credential(source)?),
+            None => startup::environment_credential()?,
         };
-        Ok(self.token.get_or_init(|| token.map(Box::new)).as_deref())
+        Ok(self.token.get_or_init(|| credential).as_ref())
+    }
+
+    fn token(&self) -> Result<Option<&Token>, ApiError> {
+        Ok(match self.credential()? {
+            Some(Credential::Token(token)) => Some(token),
+            _ => None,
+        })
     }
 
     /// Reads the token for a start. A member starts even if its token file is gone or damaged.
@@ -87,9 +95,11 @@ impl JoinFlags {
 
     /// Hands the flag's token to the daemon that is about to start.
     pub(super) fn stage(&self, session: &Session) -> Result<(), ApiError> {
-        let Some(token) = self.token()? else { return Ok(()) };
-        self.watch(session, token)?;
-        if self.join.is_some() { startup::stage(&session.home, token) } else { Ok(()) }
+        if let Some(token) = self.token()? {
+            self.watch(session, token)?;
+        }
+        let given = self.credential()?.filter(|_| self.join.is_some());
+        given.map_or(Ok(()), |credential| credential.stage(&session.home))
     }
 
     /// If there is a token, waits for the result of the join. A daemon that `is_new`, because this
@@ -99,8 +109,19 @@ impl JoinFlags {
         session: &Session,
         is_new: bool,
     ) -> Result<Option<Fleet>, ApiError> {
-        let Some(token) = self.token()? else { return Ok(None) };
+        let Some(credential) = self.credential()? else { return Ok(None) };
         startup::unstage(&session.home);
+        let token: &Token = match credential {
+            Credential::Token(token) => token,
+            Credential::Code(_) if self.join.is_none() && credential.has_left(&session.home) => {
+                return Ok(None);
+            }
+            Credential::Code(application) => {
+                let token = application.to_secret_text().to_string();
+                let request = JoinFleet { token, ephemeral: self.ephemeral };
+                return session.client()?.join_fleet(&request).await.map(Some);
+            }
+        };
         if session.home.dir().exists() {
             self.watch(session, token)?;
         }

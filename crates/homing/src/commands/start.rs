@@ -376,7 +376,7 @@ fn differing_settings(args: &StartArgs, running: &ConfigView) -> Result<Vec<Stri
     let listen = args.listen.map(|listen| ("listen", listen.to_string()));
     let tun = args.tun.then(|| ("tun.enabled", "true".to_owned()));
     // With a token, the new membership is ephemeral whatever the daemon's setting.
-    let needs_setting = args.join.ephemeral && args.join.token()?.is_none();
+    let needs_setting = args.join.ephemeral && args.join.credential()?.is_none();
     let flags = [listen, tun, needs_setting.then(|| ("ephemeral", "true".to_owned()))];
     let set = args.set.iter().filter(|(key, _)| ![EXPOSE, CARD].contains(key)).cloned();
     let set = set.chain(args.keeper_settings().into_iter().flatten());

@@ -6,6 +6,7 @@ use homing_api::fleets::{Membership, StreamArrival};
 use homing_api::{ApiError, Code};
 use homing_http::Stream;
 use homing_node::child::{Group, Program};
+use homing_node::fleet::oidc;
 use homing_node::fleet::startup::{JOIN_FILE_VARIABLE, JOIN_VARIABLE};
 use tokio::process::Command;
 
@@ -33,6 +34,8 @@ impl End {
             Command::new("/bin/sh")
                 .args(["-c", command])
                 .envs(environment)
+                .env_remove(oidc::TOKEN_VARIABLE)
+                .env_remove(oidc::TOKEN_FILE_VARIABLE)
                 .env_remove(JOIN_VARIABLE)
                 .env_remove(JOIN_FILE_VARIABLE),
         )

@@ -100,8 +100,11 @@ impl Ledger {
         };
         let mut notices: Vec<_> =
             parts.into_iter().chain([part]).map(sign).collect::<Result<_, _>>()?;
-        // A node that knows only their older form drops the relay notices from before a snapshot.
-        for body in self.relay_history() {
+        // A node that knows only their older form drops these notices from before a snapshot.
+        let rules =
+            self.issuers().filter(|it| compacted.may_set_issuer(&key.public(), &it.invitation));
+        let rules: Vec<_> = rules.cloned().map(Body::Issuer).collect();
+        for body in self.relay_history().into_iter().chain(rules) {
             match compacted.sign(now, key, body) {
                 Ok(notice) => notices.push(notice),
                 // The earlier notices then stay in force.
@@ -137,10 +140,10 @@ impl Ledger {
         }
     }
 
-    /// Drops the relay notices that have become unnecessary.
-    pub(super) fn prune_relays(&mut self) {
-        let relays = self.notices.values().filter(|n| matches!(n.body(), Body::Relays { .. }));
-        let gone: BTreeSet<_> = relays.filter(|n| self.is_replaced(n)).map(Notice::id).collect();
+    /// Drops the relay notices and issuer rules that have become unnecessary.
+    pub(super) fn prune_repeated(&mut self) {
+        let repeated = self.notices.values().filter(|notice| is_repeated(notice));
+        let gone: BTreeSet<_> = repeated.filter(|n| self.is_replaced(n)).map(Notice::id).collect();
         if !gone.is_empty() {
             self.rebuild(|notice| gone.contains(&notice.id()));
         }
@@ -167,6 +170,12 @@ impl Ledger {
             Body::Retention { .. } => notice.issued() < self.horizon,
             Body::Relays { .. } => {
                 notice.issued() < self.compacted && self.has_later_relays(notice)
+            }
+            Body::Issuer(issuer) => {
+                notice.issued() < self.horizon
+                    || is_folded(&issuer.invitation)
+                    || (notice.issued() < self.compacted
+                        && self.has_later_issuer(notice, &issuer.invitation))
             }
             Body::Removal { .. }
             | Body::Exclusion { .. }
@@ -246,6 +255,11 @@ impl Ledger {
             relays: self.loses_relays(after),
         }
     }
+}
+
+/// Returns whether a compaction signs notices of this kind again.
+pub(super) fn is_repeated(notice: &Notice) -> bool {
+    matches!(notice.body(), Body::Relays { .. } | Body::Issuer(_))
 }
 
 fn replaces(new: &Notice, old: &Notice) -> bool {

@@ -70,7 +70,7 @@ impl Ledger {
     /// Returns whether a key may confirm this member.
     #[must_use]
     pub fn may_confirm(&self, key: &PublicKey, membership: &Membership) -> bool {
-        *key == self.root || self.delegate_may_confirm(key, membership.invitation())
+        self.may_admit(key, membership.invitation())
     }
 
     pub(super) fn delegate_may_confirm(&self, key: &PublicKey, invitation: &Invitation) -> bool {
@@ -91,15 +91,27 @@ impl Ledger {
         if !self.needs_confirmation(now, membership) {
             return Err(FleetError::Invalid("the member cannot be confirmed now".into()));
         }
-        let mut copy = membership.invitation().clone();
+        let (member, ephemeral) = (membership.member, membership.is_ephemeral());
+        self.sign_confirmation(now, key, membership.notice(), member, ephemeral)
+    }
+
+    pub(super) fn sign_confirmation(
+        &self,
+        now: Wall,
+        key: &IdentityKey,
+        of: &Notice,
+        member: PublicKey,
+        ephemeral: bool,
+    ) -> Result<Notice, FleetError> {
+        let mut copy = of.as_invitation()?.clone();
         copy.lasting = Some(true);
         // As its own counter, the member can sign its memberships without the invitation's secret.
-        copy.limit = Some(UseLimit { count: 1, counter: membership.member });
+        copy.limit = Some(UseLimit { count: 1, counter: member });
         copy.expires = NEVER;
-        if membership.is_ephemeral() {
+        if ephemeral {
             (copy.ephemeral, copy.expires) = (Some(true), now.after(EPHEMERAL_CONFIRMATION));
         }
-        let notice = self.reissue(now, key, membership.notice(), copy, true)?;
+        let notice = self.reissue(now, key, of, copy, true)?;
         self.check_authority(&notice).map(|()| notice)
     }
 

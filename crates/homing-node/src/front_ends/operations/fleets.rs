@@ -1,6 +1,7 @@
 //! Joins, leaves and lists fleets. Operations that sign are on [`Node::fleet_admin`].
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -26,9 +27,12 @@ use crate::handles::agent::peer_ref;
 use crate::handles::problem::fleet as problem;
 use crate::resources::config::Value;
 use crate::resources::events::state_of;
+use crate::resources::identity_file;
 use crate::resources::transport::paths;
 use crate::roles::fleet::monitor::Monitor;
-use crate::roles::fleet::startup::Join;
+use crate::roles::fleet::oidc::limits::SHORT_WAIT;
+use crate::roles::fleet::oidc::workload::Workload;
+use crate::roles::fleet::startup::{Credential, Join};
 use crate::roles::fleet::{
     Admin, Daemon, Keyring, implement_daemon, losses, roster, select, services, startup, update,
     view,
@@ -127,7 +131,10 @@ impl Node {
         let is_start = first.is_some();
         let Join { fleet: id, route, invitation } = match first {
             Some(join) => join,
-            None => self.join_by_token(request).await?,
+            None => match self.join_by_token(request).await? {
+                ControlFlow::Continue(join) => join,
+                ControlFlow::Break(kept) => return Ok(kept),
+            },
         };
         let has_route = !(route.relays.is_empty() && route.peers.is_empty());
         let is_counted = |f: &FleetView| !matches!(f.validity, Some(Err(FleetError::Uncounted)));
@@ -154,12 +161,39 @@ impl Node {
         Ok(view::fleet(&fleet, &Keyring::of(self.home()), 1))
     }
 
-    async fn join_by_token(&self, request: &JoinFleet) -> Result<Join, ApiError> {
-        let token = startup::parse_token(&request.token)?;
+    /// Breaks with the fleet if a join code is older than the membership.
+    async fn join_by_token(
+        &self,
+        request: &JoinFleet,
+    ) -> Result<ControlFlow<Fleet, Join>, ApiError> {
         let mut settings = self.shared.settings.iter();
         let ephemeral = request.ephemeral
             || settings.any(|s| s.key == "ephemeral" && s.value == Some(Value::Bool(true)));
-        startup::join(&self.shared.agent, self.home(), &token, ephemeral).await
+        let token = match Credential::parse(&request.token)? {
+            Credential::Token(token) => *token,
+            Credential::Code(application) => {
+                let id = application.code.ledger().id().to_string();
+                let key =
+                    identity_file::load(&self.home().identity()).map_err(|e| ApiError::from(&e))?;
+                let (held, name) =
+                    (self.fleet(Some(&id)).await.ok(), self.shared.config.name.as_ref());
+                let workload = Workload { application: &application, key: &key, name, ephemeral };
+                match workload.token(held.as_ref(), SHORT_WAIT).await? {
+                    Some(token) => token,
+                    None => {
+                        let kept = self.fleet(Some(&id)).await?;
+                        return Ok(ControlFlow::Break(view::fleet(
+                            &kept,
+                            &Keyring::of(self.home()),
+                            1,
+                        )));
+                    }
+                }
+            }
+        };
+        startup::join(&self.shared.agent, self.home(), &token, ephemeral)
+            .await
+            .map(ControlFlow::Continue)
     }
 
     /// Leaves a fleet and closes the streams that depend on it.

@@ -51,6 +51,7 @@ keys! {
     "transport.port_prediction" Bool "true" "predict ports to cross symmetric NATs; both trusted peers must enable it";
     "record_lifetime" Text "24h" "lifetime of the published record, 1m to 24h";
     "drain.grace" Text "25s" "how long running requests may take to finish when the agent stops, 0s to 10m";
+    "join.wait" Text "2m" "how long a start with a join code waits for the fleet to admit the agent";
     "log.level" Text "info" "error, warn, info, debug, trace, or directives";
     "relay.enabled" Bool "false" "relay packets for other agents";
     "relay.listen" Text "[::]:3340" "TCP address of the relay";

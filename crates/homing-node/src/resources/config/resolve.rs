@@ -28,6 +28,7 @@ impl Layers {
         self.console_listen()?;
         self.declared_services()?;
         self.drain_grace()?;
+        self.join_wait()?;
         Ok(Config {
             name: self.maybe("name", spelling::name)?,
             listen: self.optional("listen")?,

@@ -11,7 +11,8 @@ pub const RESTARTED: &str = "HOMING_RESTARTED";
 /// Makes a daemon return to the settings of the previous start.
 pub const ROLLBACK: &str = "HOMING_ROLLBACK";
 /// Variables that locate files.
-const LOCATIONS: [&str; 4] = ["HOME", "SOCKET", "JOIN", "JOIN_FILE"];
+const LOCATIONS: [&str; 6] =
+    ["HOME", "SOCKET", "JOIN", "JOIN_FILE", "OIDC_TOKEN", "OIDC_TOKEN_FILE"];
 /// Variables that Homing sets for the programs it runs.
 const EXPORTED: &[&str] = &[
     "UNIT",

@@ -253,6 +253,9 @@ fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> E
         C::Closed { invitation } => {
             ("fleet_invitation_closed", None, json!({"invitation": invitation}))
         }
+        C::IssuerTrusted { invitation, issuer } => {
+            ("fleet_issuer_trusted", None, json!({"invitation": invitation, "issuer": issuer}))
+        }
         C::RelayAdded(relay) => ("fleet_relay_added", None, json!({"relay": relay})),
         C::RelayRemoved(relay) => ("fleet_relay_removed", None, json!({"relay": relay})),
         C::Undone(lost) => {

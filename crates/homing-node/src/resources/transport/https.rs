@@ -9,7 +9,7 @@ use data_encoding::BASE64;
 use homing_base::{Mono, Now, Record, RelayRef, UnverifiedRecord};
 use homing_core::io::DialError;
 use homing_http::{UnknownAuthority, client, tls};
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::SendRequest;
 use hyper::{Request, StatusCode, header};
@@ -26,7 +26,7 @@ pub(super) const PING_PATH: &str = "/ping";
 
 /// A kept-alive connection with a relay.
 pub(super) struct Http {
-    sender: SendRequest<Empty<Bytes>>,
+    sender: SendRequest<Full<Bytes>>,
     authority: String,
 }
 
@@ -51,9 +51,19 @@ impl Http {
         path: &str,
         bytes_max: usize,
     ) -> Result<(StatusCode, Bytes), String> {
-        let request = Request::get(path)
+        self.send(Request::get(path), Vec::new(), bytes_max).await
+    }
+
+    /// Works like [`Http::get`] for any request.
+    pub(super) async fn send(
+        &mut self,
+        request: hyper::http::request::Builder,
+        body: Vec<u8>,
+        bytes_max: usize,
+    ) -> Result<(StatusCode, Bytes), String> {
+        let request = request
             .header(header::HOST, &self.authority)
-            .body(Empty::new())
+            .body(Full::from(body))
             .map_err(|e| e.to_string())?;
         self.sender.ready().await.map_err(|e| e.to_string())?;
         let answer = self.sender.send_request(request).await.map_err(|e| match e.is_parse() {
@@ -76,7 +86,7 @@ impl Http {
             .header(header::SEC_WEBSOCKET_VERSION, "13")
             .header(header::SEC_WEBSOCKET_KEY, BASE64.encode(&[0; 16]))
             .header(header::SEC_WEBSOCKET_PROTOCOL, protocols.join(", "))
-            .body(Empty::new())
+            .body(Full::default())
             .expect("an earlier request has used the same host");
         self.sender.ready().await?;
         Ok(self.sender.send_request(request).await?.status())

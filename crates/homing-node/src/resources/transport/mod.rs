@@ -191,6 +191,11 @@ impl Transport {
         self.shared.relays.set_fleets(relays);
     }
 
+    /// Returns the relay that this node serves.
+    pub(crate) fn own_relay(&self) -> Option<OwnRelay> {
+        self.shared.book.own.clone()
+    }
+
     /// Allows an endpoint to use the main door.
     pub fn admit(&self, endpoint: InstanceId, peer: NodeId) {
         self.shared.admission.admit(endpoint, peer);

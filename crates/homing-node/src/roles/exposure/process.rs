@@ -21,6 +21,7 @@ use super::limits::{
 use crate::primitives::child::Program;
 use crate::primitives::shares::{Share, Shares};
 use crate::primitives::task;
+use crate::roles::fleet::oidc;
 use crate::roles::fleet::startup::{JOIN_FILE_VARIABLE, JOIN_VARIABLE};
 
 static PROCESSES: Semaphore = Semaphore::const_new(PROCESSES_MAX);
@@ -91,6 +92,8 @@ impl CommandLine {
         }
         command
             .envs(Membership::environment(caller.membership))
+            .env_remove(oidc::TOKEN_VARIABLE)
+            .env_remove(oidc::TOKEN_FILE_VARIABLE)
             .env_remove(JOIN_VARIABLE)
             .env_remove(JOIN_FILE_VARIABLE);
         if let Some(cwd) = &self.cwd {

@@ -1,4 +1,4 @@
-//! Confirms members with the signing keys in this home.
+//! Confirms members with the signing keys in this home, and has workloads admitted with them.
 //!
 //! The key is read for each pass, so moving it offline takes effect at once.
 
@@ -16,6 +16,7 @@ use homing_core::Command;
 use homing_core::io::FleetCommand;
 
 use super::keyring::Keyring;
+use super::oidc::verifier::Verifiers;
 use crate::handles::agent::blocking;
 use crate::handles::dialer::Dialer;
 use crate::handles::problem::fleet as problem;
@@ -28,12 +29,14 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Runs until the agent stops.
 pub(super) async fn run(dialer: Dialer, keyring: Keyring) {
     let mut activity = dialer.fleet_activity.subscribe();
+    let mut verifiers = Verifiers::default();
     loop {
         activity.mark_unchanged();
-        let names = dialer.fleet_names.read().clone();
-        let (mut has_key, mut problems) = (false, Vec::new());
-        for name in names.into_iter().filter(|name| keyring.key_file(name).exists()) {
-            has_key = true;
+        let mut names = dialer.fleet_names.read().clone();
+        names.retain(|name| keyring.key_file(name).exists());
+        let (has_key, mut problems) = (!names.is_empty(), Vec::new());
+        verifiers.update(&dialer, &keyring, names.clone()).await;
+        for name in names {
             if let Err(error) = confirm(&dialer, &keyring, name.clone()).await {
                 problems.push(format!("{name}: {error}"));
             }
@@ -78,7 +81,11 @@ async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), A
 
 impl Keyring {
     /// Appends confirmations, except those of ephemeral members, which are too many to retain.
-    fn record_confirmations(&self, fleet: &Name, notices: &[Notice]) -> Result<(), ApiError> {
+    pub(super) fn record_confirmations(
+        &self,
+        fleet: &Name,
+        notices: &[Notice],
+    ) -> Result<(), ApiError> {
         let permanent =
             notices.iter().filter(|n| n.invitation().is_some_and(|i| i.ends().is_none()));
         // Each entry starts a line, so that one torn by a crash does not damage the next.

@@ -11,7 +11,9 @@ use homing_api::fleet_admin::{
 use homing_api::fleets::{FleetChange, InviteRequest, Invited};
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::limits::{NEVER, TOKEN_PEERS_MAX};
-use homing_base::fleet::{Body, Invitation, Ledger, Notice, Token, UseLimit, short_key};
+use homing_base::fleet::{
+    Body, Invitation, Ledger, NamePattern, Notice, Token, UseLimit, short_key,
+};
 use homing_base::limits::RELAYS_MAX;
 use homing_base::{Name, NodeId, PublicKey, Ticket, Wall};
 
@@ -263,10 +265,7 @@ fn invitation(
     invitation.uses = request.may_use.clone();
     invitation.offers = request.may_offer.clone();
     invitation.ephemeral = request.ephemeral.then_some(true);
-    invitation.names = request.name.as_deref().map(str::parse).transpose().map_err(|error| {
-        ApiError::new(Code::Usage, format!("the name pattern is invalid: {error}"))
-            .hint("use a name such as db-1, or a prefix such as 'db-*'")
-    })?;
+    invitation.names = request.name.as_deref().map(name_pattern).transpose()?;
     if let Some(count) = request.uses {
         let counter = request.counter.or(agent.map(|agent| agent.public_key)).ok_or_else(|| {
             ApiError::new(Code::DaemonNotRunning, "a use limit requires an agent to count the uses")
@@ -282,6 +281,13 @@ fn invitation(
         invitation.lifetime_ms = seconds.saturating_mul(1_000);
     }
     Ok(invitation)
+}
+
+pub(super) fn name_pattern(text: &str) -> Result<NamePattern, ApiError> {
+    text.parse().map_err(|error| {
+        ApiError::new(Code::Usage, format!("the name pattern is invalid: {error}"))
+            .hint("use a name such as db-1, or a prefix such as 'db-*'")
+    })
 }
 
 /// Parses tags, and sorts them without repeats.

@@ -5,6 +5,7 @@
 //! NAME/key.next.json   the new key during a rotation
 //! NAME/ledger          every known notice, so that signing works offline
 //! NAME/confirmations   the confirmations that this home has signed
+//! NAME/oidc-tokens     the hashes of the OIDC tokens that this home has accepted
 //! NAME/policy.toml     the policy as it was written, with its comments
 //! NAME/first-token     the creator's invitation, until its daemon has joined
 //! ```

@@ -21,6 +21,7 @@ mod keys;
 pub(crate) mod losses;
 pub(crate) mod member_cache;
 pub(crate) mod monitor;
+pub mod oidc;
 mod policy;
 mod policy_conflict;
 pub mod policy_file;

@@ -6,16 +6,20 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{FleetId, Notice, Token};
+use homing_base::fleet::{FleetId, Ledger, Notice, Token};
 use homing_base::{IdentityKey, Now, PublicKey, RelayRef};
 use homing_core::fleets::Fleets;
 use homing_core::io::{FleetCommand, FleetView, TokenRelays};
 use homing_core::{Answer, Command};
+use tokio::sync::Notify;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::keyring::{FIRST_TOKEN, Keyring};
 use super::monitor::Monitor;
+use super::oidc::application::Application;
+use super::oidc::code::JoinCode;
+use super::oidc::workload::Workload;
 use super::routes::{self, Route};
 use super::token_files::{self, Watcher};
 use crate::handles::agent::{AgentHandle, Reply};
@@ -37,6 +41,65 @@ const SUBJECT: &str = "the invitation";
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// What an agent is given to join a fleet with.
+#[derive(Clone, Debug)]
+pub enum Credential {
+    /// An invitation with its secret.
+    Token(Box<Token>),
+    /// A join code, which needs an OIDC token.
+    Code(Box<Application>),
+}
+
+impl Credential {
+    /// Parses a token, or a join code that an OIDC token may follow.
+    pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
+        match text.contains(JoinCode::PREFIX) {
+            true => Application::parse(text).map(|code| Self::Code(code.into())),
+            false => parse_token(text).map(|token| Self::Token(token.into())),
+        }
+    }
+
+    /// Gives a join code the OIDC token that this process's variables name.
+    fn with_environment(self) -> Self {
+        match self {
+            Self::Code(code) => Self::Code(code.with_environment().into()),
+            token => token,
+        }
+    }
+
+    /// Returns the part of the fleet's ledger that it carries.
+    #[must_use]
+    pub fn ledger(&self) -> &Ledger {
+        match self {
+            Self::Token(token) => token.ledger(),
+            Self::Code(application) => application.code.ledger(),
+        }
+    }
+
+    /// Returns whether the agent has left the fleet; see [`has_left`].
+    #[must_use]
+    pub fn has_left(&self, home: &Home) -> bool {
+        left_marker(home, self.ledger().id()).exists()
+    }
+
+    /// Works like [`stage`].
+    pub fn stage(&self, home: &Home) -> Result<(), ApiError> {
+        match self {
+            Self::Token(token) => stage(home, token),
+            Self::Code(code) => write_for_daemon(home, STAGED_FILE, &code.to_secret_text()),
+        }
+    }
+
+    fn into_token(self) -> Result<Token, ApiError> {
+        match self {
+            Self::Token(token) => Ok(*token),
+            Self::Code(_) => {
+                Err(ApiError::new(Code::Usage, "a join code is not an invitation token"))
+            }
+        }
+    }
+}
+
 /// Parses a token. Errors never repeat it.
 ///
 /// # Errors
@@ -55,7 +118,14 @@ pub fn parse_token(text: &str) -> Result<Token, ApiError> {
 /// # Errors
 /// `usage` if there is no such file or the token is invalid.
 pub fn read_token(source: &str) -> Result<Token, ApiError> {
-    let Some(path) = token_file(source) else { return parse_token(source) };
+    read_credential(source)?.into_token()
+}
+
+/// Works like [`read_token`], and also accepts a join code.
+pub fn read_credential(source: &str) -> Result<Credential, ApiError> {
+    let Some(path) = token_file(source) else {
+        return Credential::parse(source).map(Credential::with_environment);
+    };
     if !path.exists() {
         // A long value may be a token that lost its beginning.
         let shown =
@@ -64,7 +134,11 @@ pub fn read_token(source: &str) -> Result<Token, ApiError> {
             Code::Usage,
             format!("{shown} is neither an invitation token nor a readable file"),
         )
-        .why(format!("a token begins with {}", Token::PREFIX))
+        .why(format!(
+            "a token begins with {}, and a join code with {}",
+            Token::PREFIX,
+            JoinCode::PREFIX
+        ))
         .hint("on the machine with the fleet key: homing fleet invite"));
     }
     let text = read_secret(path)?;
@@ -75,7 +149,7 @@ pub fn read_token(source: &str) -> Result<Token, ApiError> {
         )
         .hint("create a token on the machine with the fleet key: homing fleet invite"));
     }
-    parse_token(&text)
+    Credential::parse(&text).map(Credential::with_environment)
 }
 
 /// Returns the file that a `source` of [`read_token`] names, unless it is the token itself.
@@ -85,7 +159,7 @@ pub fn token_file(source: &str) -> Option<&Path> {
         "-" => "/dev/stdin",
         path => path.strip_prefix('@').or(path.strip_prefix("file:")).unwrap_or(path),
     };
-    (!source.contains(Token::PREFIX)).then(|| Path::new(path))
+    (!source.contains(Token::PREFIX) && !source.contains(JoinCode::PREFIX)).then(|| Path::new(path))
 }
 
 /// Returns the name and value of the first variable that gives a token.
@@ -109,13 +183,19 @@ pub fn environment_file() -> Option<PathBuf> {
 /// # Errors
 /// As [`read_token`], with the source in the message.
 pub fn environment_token() -> Result<Option<Token>, ApiError> {
+    environment_credential()?.map(Credential::into_token).transpose()
+}
+
+/// Works like [`environment_token`], and also accepts a join code.
+pub fn environment_credential() -> Result<Option<Credential>, ApiError> {
     let from = |source: &str, e: ApiError| ApiError { message: format!("{source}: {e}"), ..e };
     if let Some((name, value)) = variable() {
-        return read_token(&value).map(Some).map_err(|e| from(name, e));
+        return read_credential(&value).map(Some).map_err(|e| from(name, e));
     }
     match environment_file().map(|path| read_secret(&path)).transpose()? {
         Some(text) if !text.trim().is_empty() => {
-            parse_token(&text).map(Some).map_err(|e| from("the `join` credential", e))
+            let credential = Credential::parse(&text).map(Credential::with_environment);
+            credential.map(Some).map_err(|e| from("the `join` credential", e))
         }
         _ => Ok(None),
     }
@@ -193,6 +273,8 @@ fn left_marker(home: &Home, fleet: FleetId) -> PathBuf {
 /// The fleet tasks to perform at startup.
 pub(crate) struct Startup {
     token: Option<Token>,
+    /// The join code, until [`Startup::apply`] has made a token of it.
+    pub(crate) application: Option<Box<Application>>,
     ephemeral: bool,
     /// Whether the agent was in the token's fleet before this start.
     is_member: bool,
@@ -217,21 +299,26 @@ impl Startup {
     ) -> Result<Self, ApiError> {
         let staged = home.dir().join(STAGED_FILE);
         let environment_file = environment.then(environment_file).flatten();
-        let token = if staged.exists() {
-            read_secret(&staged).and_then(|text| parse_token(&text)).map(Some)
+        let credential = if staged.exists() {
+            let credential = read_secret(&staged).and_then(|text| Credential::parse(&text));
+            credential.map(|it| Some(if environment { it.with_environment() } else { it }))
         } else if environment {
-            match environment_token() {
+            match environment_credential() {
                 Err(error) if environment_file.iter().any(|f| token_files::has_served(home, f)) => {
                     warn!(%error, "starting without the token file");
                     Ok(None)
                 }
-                token => token.map(|token| token.filter(|t| !has_left(home, t))),
+                given => given.map(|given| given.filter(|it| !it.has_left(home))),
             }
         } else {
             Ok(None)
         };
         unstage(home);
-        let token = token?;
+        let (token, application) = match credential? {
+            Some(Credential::Token(token)) => (Some(*token), None),
+            Some(Credential::Code(application)) => (None, Some(application)),
+            None => (None, None),
+        };
         Ok(Self {
             token_relays: apply_routes(home, token.as_ref(), config),
             ephemeral: layers.ephemeral(),
@@ -240,7 +327,52 @@ impl Startup {
             has_identity: home.identity().exists(),
             environment_file,
             token,
+            application,
         })
+    }
+
+    /// Exchanges the join code for a token, unless the agent's stored `rows` have a membership that
+    /// needs none. It waits up to `wait` for a signer, or until the `interrupt`.
+    pub(crate) async fn apply(
+        &mut self,
+        now: Now,
+        key: &IdentityKey,
+        config: &mut Config,
+        rows: &BTreeMap<Vec<u8>, Vec<u8>>,
+        wait: Duration,
+        interrupt: &Notify,
+    ) -> Result<(), ApiError> {
+        let Some(application) = self.application.take() else { return Ok(()) };
+        let held = {
+            let mut fleets = Fleets::new(now, key.clone(), false, String::new());
+            fleets.restore(now, rows);
+            let id = application.code.ledger().id();
+            fleets.views(now).into_iter().find(|fleet| fleet.ledger.id() == id)
+        };
+        let (name, ephemeral) = (config.name.as_ref(), self.ephemeral);
+        let workload = Workload { application: &application, key, name, ephemeral };
+        let is_usable = |fleet: &FleetView| {
+            fleet.membership.as_ref().is_some_and(|own| fleet.ledger.can_return(now.wall, own))
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = workload.token(held.as_ref(), wait) => outcome,
+            () = interrupt.notified() => Err(ApiError::new(Code::Timeout, "the start was stopped")),
+        };
+        match outcome {
+            Ok(token) => self.token = token,
+            Err(error) if held.as_ref().is_some_and(is_usable) => {
+                let why = error.why.as_deref().unwrap_or_default();
+                warn!(%error, why, "ignoring the join code");
+            }
+            Err(error) => return Err(error),
+        }
+        if let Some(token) = &self.token {
+            let route = Route::of(token);
+            route.apply(config);
+            self.token_relays.insert(token.ledger().id(), route.token_relays());
+        }
+        Ok(())
     }
 
     /// Returns a proof of membership for each of the token's relays. Waiting for a relay to request

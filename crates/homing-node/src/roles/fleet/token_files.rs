@@ -160,7 +160,9 @@ impl Watcher {
     }
 
     async fn apply(&self, path: &Path, text: &str) -> Result<(), ApiError> {
-        let token = startup::parse_token(text)?;
+        let startup::Credential::Token(token) = startup::Credential::parse(text)? else {
+            return Ok(());
+        };
         let fleet = token.ledger().id();
         if startup::has_left(&self.home, &token) || !routes::is_news(&self.home, &token) {
             return Ok(());

@@ -9,12 +9,12 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryFutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use homing_http::server;
-use hyper::Request;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::service::service_fn;
+use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use iroh_relay::KeyCache;
 use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion};
@@ -31,11 +31,13 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::access::Gate;
+use super::join_desk::JoinDesk;
 use super::load::Load;
 use super::routes;
 use super::socket::ClientSocket;
 use super::throttle::Throttle;
 use crate::primitives::task::SpawnBoxed;
+use crate::roles::fleet::oidc::wire;
 
 /// The maximum size of a request's headers.
 const HEADER_BYTES_MAX: usize = 16 * 1_024;
@@ -87,6 +89,7 @@ pub(super) struct Acceptor {
     pub(super) clients: Clients,
     pub(super) keys: KeyCache,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) join_desk: Arc<JoinDesk>,
 }
 
 impl Acceptor {
@@ -140,13 +143,17 @@ impl Acceptor {
         let (upgrades, mut upgraded) = mpsc::channel(1);
         let service = service_fn(|mut request: Request<Incoming>| {
             let upgrade = hyper::upgrade::on(&mut request);
-            let (request, _) = request.into_parts();
+            let (request, body) = request.into_parts();
+            if request.method == Method::POST && request.uri.path() == wire::PATH {
+                let desk = self.join_desk.clone();
+                return async move { Ok(desk.respond(body).await) }.boxed();
+            }
             let (response, protocol) = routes::respond(&request, &self.well_known);
             if let Some(protocol) = protocol {
                 // An upgrade is the last request of a connection, so there is room for it.
                 upgrades.try_send((upgrade, request, protocol)).ok();
             }
-            std::future::ready(Ok::<_, Infallible>(response))
+            std::future::ready(Ok::<_, Infallible>(response)).boxed()
         });
         let http = server::http1(head_timeout)
             .max_buf_size(HEADER_BYTES_MAX)

@@ -1,7 +1,7 @@
 //! The relay role: forwards encrypted packets for endpoints that cannot connect directly.
 //!
 //! ```text
-//! TCP listen       HTTPS: /relay (WebSocket, iroh's protocol) · /ping · /generate_204 · /.well-known/homing
+//! TCP listen       HTTPS: /relay (WebSocket, iroh's protocol) · /ping · /generate_204 · /.well-known/homing[/join]
 //! UDP quic_port    QUIC address discovery: "I see you as …"
 //! UDP quic_port+1  the same again, so that a client can tell whether its NAT varies by destination
 //! TCP loopback     plain HTTP on a free port, for the node that runs the relay
@@ -18,6 +18,7 @@ mod discovery;
 pub(crate) mod fleet_access;
 pub(crate) mod fleet_pass;
 mod former_members;
+mod join_desk;
 pub(crate) mod load;
 pub(crate) mod role;
 mod routes;
@@ -172,6 +173,7 @@ impl RelayServer {
             clients: Clients::default(),
             keys: KeyCache::new(KEY_CACHE),
             metrics: Arc::default(),
+            join_desk: Arc::default(),
         };
         let mut tasks = JoinSet::new();
         tasks.spawn_boxed(acceptor.clone().run(listener));
@@ -219,6 +221,11 @@ impl RelayServer {
         let (gate, clients) = (self.acceptor.gate.clone(), self.acceptor.clients.clone());
         gate.set_fleets(access.clone());
         access.agent.spawn(former_members::disconnect(gate, clients, access.clone()));
+    }
+
+    /// Starts to pass on applications to the fleets that `agent` carries.
+    fn open_join_desk(&self, agent: &crate::handles::agent::AgentHandle) {
+        self.acceptor.join_desk.agent.get_or_init(|| agent.clone());
     }
 
     /// Returns the current counters.

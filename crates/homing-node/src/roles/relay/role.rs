@@ -79,8 +79,10 @@ impl RelayRole {
         Ok(Self { server, listen, discovery_port, reference, local, allowed, well_known })
     }
 
-    /// Admits the members of these fleets in addition to the allow-list.
+    /// Admits the members of these fleets in addition to the allow-list, and lets workloads apply
+    /// to any fleet that `agent` carries.
     pub(crate) fn admit_fleets(&self, fleets: &[FleetId], agent: &AgentHandle) {
+        self.server().iter().for_each(|server| server.open_join_desk(agent));
         if let Some(server) = self.server().as_ref().filter(|_| !fleets.is_empty()) {
             server.admit_fleets(FleetAccess::start(fleets, agent));
         }

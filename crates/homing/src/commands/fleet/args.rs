@@ -30,6 +30,12 @@ pub(super) enum FleetCommand {
     /// Print a token that lets agents join without approval
     #[command(after_help = help_text!("fleet-invite"))]
     Invite(Box<InviteArgs>),
+    /// Let workloads join with the OIDC tokens of Kubernetes, GitHub Actions, GCP or another issuer
+    #[command(after_help = help_text!("fleet-trust-issuer"))]
+    TrustIssuer(Box<IssuerArgs>),
+    /// List the rules for OIDC tokens, with their join codes
+    #[command(after_help = help_text!("fleet-issuers"))]
+    Issuers(Selection),
     /// Make an invitation last longer, without touching its members
     #[command(after_help = help_text!("fleet-extend"))]
     #[command(group(ArgGroup::new("period").args(["window", "expires"]).required(true)))]
@@ -48,7 +54,7 @@ pub(super) enum FleetCommand {
     /// Join a fleet, starting this agent if necessary
     #[command(after_help = help_text!("fleet-join"))]
     Join {
-        /// The token, a file that contains it, or - for standard input
+        /// The token or join code, a file that contains it, or - for standard input
         token: String,
         /// Drop this agent from member lists soon after it stops
         #[arg(long)]
@@ -331,6 +337,37 @@ pub(super) struct InviteArgs {
     pub(super) peer: Vec<String>,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct IssuerArgs {
+    /// The issuer's URL, exactly as in the claim iss of its tokens
+    #[arg(value_name = "URL")]
+    pub(super) issuer: String,
+    /// Require this claim; NAME may be a path such as a.b, and VALUE may end in *; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = claim, required = true)]
+    pub(super) claim: Vec<(String, String)>,
+    /// Give new members this tag; may be repeated
+    #[arg(long, value_name = "TAG", value_delimiter = ',')]
+    pub(super) tag: Vec<String>,
+    /// Reserve this name, or a pattern such as 'db-*', and allow no other
+    #[arg(long, value_name = "NAME")]
+    pub(super) name: Option<String>,
+    /// Drop new members from member lists soon after they stop
+    #[arg(long)]
+    pub(super) ephemeral: bool,
+    /// The issuer's keys: a file, - for standard input, or a URL [default: found by discovery]
+    #[arg(long, value_name = "FILE|URL")]
+    pub(super) jwks: Option<String>,
+    /// Also trust the certificate authority in this PEM file when fetching the keys
+    #[arg(long, value_name = "FILE")]
+    pub(super) ca: Option<PathBuf>,
+}
+
+fn claim(text: &str) -> Result<(String, String), String> {
+    let pair = text.split_once('=').filter(|(name, value)| !name.is_empty() && !value.is_empty());
+    pair.map(|(name, value)| (name.into(), value.into()))
+        .ok_or_else(|| "expected NAME=VALUE".into())
+}
+
 impl FleetCommand {
     /// Returns the fleet that was given as a positional argument.
     pub(super) fn fleet(&self) -> Option<String> {
@@ -338,6 +375,7 @@ impl FleetCommand {
             Self::Invite(args) => args.selection.selected.clone(),
             Self::Leave(selection)
             | Self::Show(selection)
+            | Self::Issuers(selection)
             | Self::Members { selection, .. }
             | Self::Rotate { selection, .. }
             | Self::Compact { selection, .. }

@@ -12,7 +12,7 @@ use crate::commands::{OK, Outcome};
 pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -> Outcome {
     let session = context.session;
     let start = StartArgs { join: JoinFlags::new(token, ephemeral), ..StartArgs::default() };
-    if let Some(token) = start.join.token()? {
+    if let Some(token) = start.join.credential()? {
         expect_fleet(token.ledger(), context.fleet.as_deref())?;
     }
     let is_new = context.daemon.is_none();

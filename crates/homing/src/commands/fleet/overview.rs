@@ -7,6 +7,7 @@ use homing_api::fleet_admin::{FullFleetDelegate, FullFleetDetails, FullInvitatio
 use homing_api::fleets::{Fleet, InvitationStatus};
 use homing_api::{HOMING, Stamp};
 use homing_base::fleet::limits::NEVER;
+use homing_node::fleet::oidc::IssuerRule;
 
 use super::{Context, members};
 use crate::commands::{Outcome, join_flags};
@@ -61,10 +62,11 @@ async fn own_duration(context: &Context<'_>, fleet: &Fleet) -> Option<String> {
 
 pub(super) async fn show(context: &Context<'_>) -> Outcome {
     let details = context.admin.full_details(context.fleet.as_deref()).await?;
-    context.session.finish(&details, || vec![details.id.clone()], || text(&details))
+    let issuers = context.admin.issuers(Some(&details.id)).await?;
+    context.session.finish(&details, || vec![details.id.clone()], || text(&details, &issuers))
 }
 
-fn text(details: &FullFleetDetails) -> String {
+fn text(details: &FullFleetDetails, issuers: &[IssuerRule]) -> String {
     let mut pairs = vec![("fleet", details.name.to_string()), ("ID", details.id.clone())];
     if details.key.to_string() != details.id {
         pairs.push(("current key", details.key.to_string()));
@@ -78,6 +80,11 @@ fn text(details: &FullFleetDetails) -> String {
     }));
     pairs.extend(details.relays.iter().map(|relay| ("relay", relay.authority().to_owned())));
     pairs.extend(details.delegates.iter().map(|full| ("delegate", delegate(full))));
+    pairs.extend(
+        issuers
+            .iter()
+            .map(|rule| ("issuer", format!("{} for invitation {:.10}", rule.issuer, rule.id))),
+    );
     let mut removals: Vec<_> = details.removals.iter().collect();
     removals.sort_by_key(|removal| Reverse(removal.at));
     pairs.extend(removals.iter().take(REMOVALS_SHOWN).map(|removal| {

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use homing_api::ApiError;
 use homing_http::Variables;
 use homing_node::config::outbound;
-use homing_node::fleet::startup;
 
 use super::target::Target;
 use super::{lifecycle, systemctl};
@@ -33,7 +32,7 @@ pub(super) async fn activate(
     let Target { unit, account, .. } = target;
     start::expect_key(session)?;
     // The token file may be readable only before switching to the service's user.
-    let token = flags.join.token()?;
+    let token = flags.join.credential()?;
     account.impersonate(|| session.home.ensure().map_err(api_error))?;
     let snapshot = Snapshot::take(session, target, files).await?;
     let mut changed = token.is_some() || !unit.is_enabled();
@@ -47,7 +46,7 @@ pub(super) async fn activate(
     };
     let previous = account.impersonate(|| {
         // A token from the environment would not reach the service otherwise.
-        token.map_or(Ok(()), |token| startup::stage(&session.home, token))?;
+        token.map_or(Ok(()), |token| token.stage(&session.home))?;
         flags.save_ahead(session)
     })?;
     changed |= save(variables)?;

@@ -14,6 +14,7 @@ mod losses;
 mod members;
 mod messages;
 mod names;
+mod oidc;
 mod policy;
 mod relays;
 mod removals;
