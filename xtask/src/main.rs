@@ -5,6 +5,7 @@
 
 mod bench;
 mod ci;
+mod cluster;
 mod compat;
 mod console;
 mod failures;
@@ -39,6 +40,9 @@ usage: cargo xtask <command>
   ci                 Check formatting, lints, documentation, tidy and licences
   compat COMMIT...   Run daemons and relays of a release together with today's
   years              Run twenty daemons of a fleet through 400 days on a moved clock
+  cluster            Test the image with Podman, and the Helm chart on a real cluster
+    --binary PATH    Package this binary instead of building the static one
+    --packages DIR   Use the image that `package image` has left in DIR
   static             Build only the static binary and print its path
   mac                Lint for both Mac targets and link one, on Linux; runs nothing
   sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
@@ -74,6 +78,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
         ("test", [flag]) if flag == "--checks" => test::all(&root, test::Extent::WithChecks),
         ("compat", [_, ..]) => compat::all(&root, rest),
         ("years", []) => years::all(&root),
+        ("cluster", rest) => cluster::all(&root, rest),
         ("ci", []) => ci::all(&root),
         ("static", []) => {
             println!("{}", static_binary::build(&root, platform::Arch::NATIVE)?.display());
