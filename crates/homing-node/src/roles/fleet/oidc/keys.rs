@@ -92,8 +92,14 @@ async fn discover(issuer: &Issuer) -> Result<String, String> {
     let url = format!("{}{DISCOVERY_PATH}", issuer.url.trim_end_matches('/'));
     let json = download(issuer, &url, "the discovery document").await?;
     let document: Value = serde_json::from_slice(&json).unwrap_or_default();
-    if document["issuer"].as_str() != Some(&issuer.url) {
-        return Err("the discovery document does not name exactly the rule's issuer".to_owned());
+    let named = document["issuer"].as_str().unwrap_or_default();
+    if named != issuer.url {
+        let is_close = named.trim_end_matches('/') == issuer.url.trim_end_matches('/');
+        let remedy =
+            if is_close { ": they differ in a final slash, so correct the URL" } else { "" };
+        return Err(format!(
+            "the discovery document does not name exactly the rule's issuer{remedy}"
+        ));
     }
     // A remote issuer must not send its verifier to a port without TLS on the verifier's own host.
     let keys = document["jwks_uri"].as_str();

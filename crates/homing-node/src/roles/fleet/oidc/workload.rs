@@ -83,7 +83,7 @@ impl Workload<'_> {
                 .why(cause)
                 .hint(
                     "a daemon with the fleet key or a delegate key must be running, and reach the \
-                     fleet's relays and the issuer; to wait longer at a start, set join.wait",
+                     fleet's relays and the issuer; to wait longer at a start, set HOMING_JOIN_WAIT",
                 ))
         })
     }
@@ -210,7 +210,7 @@ impl Workload<'_> {
         ApiError::new(Code::InvitationInvalid, format!("fleet {fleet} refuses this agent"))
             .why(why)
             .hint(format!(
-                "to see the fleet's rules, run on a member: homing fleet issuers {fleet}"
+                "get a new token that meets the rule; on a member, see: homing fleet issuers {fleet}"
             ))
     }
 
