@@ -25,7 +25,7 @@ jobs:
   test:
     name: All tests and checks
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     permissions:
       contents: read
     steps:

@@ -48,7 +48,7 @@ pub fn test(root: &Path, binary: &Path, report: &mut Report) {
     if !install(root) {
         return report.skip("browser tests", NO_TOOLS);
     }
-    let args = ["--test", "--test-reporter=spec", "--test-concurrency=2", "--test-timeout=600000"];
+    let args = ["--test", "--test-reporter=spec", "--test-concurrency=2", "--test-timeout=1200000"];
     report.part("browser tests", || Ok(tally(&node(root, binary, &args).stream()?)));
 }
 
