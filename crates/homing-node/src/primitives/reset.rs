@@ -85,7 +85,7 @@ impl ResetCause {
                     .why("its rule names tools, methods or paths, so it accepts only HTTP or MCP")
                     .hint(
                         "use an HTTP or MCP client, or ask the peer's owner to widen the rule or \
-                         to serve HTTP with `homing expose`, Python's serve_asgi or Go's AsHTTP",
+                         to serve HTTP with an exposed URL, Python's serve_asgi or Go's AsHTTP",
                     )
             }
             Self::RateLimited => {
