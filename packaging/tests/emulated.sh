@@ -36,7 +36,7 @@ foreign=$work/foreign/usr/bin/homing native=$work/native/usr/bin/homing
 the_deb_installs_and_runs_the_demo() {
   mkdir -p foreign/var/lib/dpkg/{info,updates}
   touch foreign/var/lib/dpkg/status
-  dpkg --root foreign --log /dev/null --force-architecture --force-script-chrootless --install "$deb"
+  dpkg --root "$work/foreign" --log /dev/null --force-architecture --force-script-chrootless --install "$deb"
   # QEMU refuses a program for another architecture.
   "qemu-$arch" "$foreign" --version
   env -i HOME="$work" "$foreign" demo
