@@ -2,7 +2,8 @@
 {{- if $registry.enabled }}
 {{- $role := dict "top" . "role" "registry" }}
 {{- $name := include "homing.name" $role }}
-{{- $inCluster := printf "http://%s.%s.svc.%s:%d" $name .Release.Namespace .Values.clusterDomain (int $registry.service.port) }}
+{{- $inCluster := printf "http://%s.%s.svc.%s:%d"
+      $name .Release.Namespace .Values.clusterDomain (int $registry.service.port) }}
 {{- if gt (int $registry.replicas) 1 }}
 {{- $_ := required "several registries must share PostgreSQL: set registry.databaseSecret" $registry.databaseSecret }}
 {{- end }}

@@ -2,14 +2,17 @@
 {{- if $relay.replicas }}
 {{- $role := dict "top" . "role" "relay" }}
 {{- $name := include "homing.name" $role }}
-{{- $inCluster := printf "https://$(POD_NAME).%s.svc.%s:%d" .Release.Namespace .Values.clusterDomain (int $relay.service.port) }}
+{{- $inCluster := printf "https://$(POD_NAME).%s.svc.%s:%d"
+      .Release.Namespace .Values.clusterDomain (int $relay.service.port) }}
 {{- $url := $relay.publicUrl | default $inCluster }}
 {{- if and (gt (int $relay.replicas) 1) (not (regexMatch "\\$\\(POD_(NAME|INDEX)\\)" $url)) }}
-{{- fail "each relay needs its own URL: put $(POD_NAME) or $(POD_INDEX) in relay.publicUrl, or set relay.replicas to 1" }}
+{{- fail
+      "each relay needs its own URL: put $(POD_NAME) or $(POD_INDEX) in relay.publicUrl, or set relay.replicas to 1" }}
 {{- end }}
 {{- if eq $relay.service.type "LoadBalancer" }}
 {{- $_ := required "a LoadBalancer needs relay.publicUrl" $relay.publicUrl }}
-{{- $_ := required "anyone could use these relays: set fleet.id, or HOMING_RELAY_ACCESS in relay.env" (or .Values.fleet.id (contains "HOMING_RELAY_ACCESS" (toJson $relay.env) | ternary "set" "")) }}
+{{- $_ := required "anyone could use these relays: set fleet.id, or HOMING_RELAY_ACCESS in relay.env"
+      (or .Values.fleet.id (contains "HOMING_RELAY_ACCESS" (toJson $relay.env) | ternary "set" "")) }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -87,7 +90,8 @@ apiVersion: v1
 kind: Service
 metadata:
   {{- include "homing.metadata" (dict "top" $ "role" "relay" "name" $pod) | nindent 2 }}
-  annotations: {{ toJson $relay.service.annotations | replace "$(POD_NAME)" $pod | replace "$(POD_INDEX)" (toString $index) }}
+  annotations: {{ toJson $relay.service.annotations
+    | replace "$(POD_NAME)" $pod | replace "$(POD_INDEX)" (toString $index) }}
 spec:
   type: {{ $relay.service.type }}
   {{- if eq $relay.service.type "LoadBalancer" }}
