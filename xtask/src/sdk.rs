@@ -74,9 +74,10 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
     let ruff = |from: &Path, args: &[&str], folders: &[&str]| {
         run::program(from, &program.to_string_lossy(), &[args, &["--no-cache"], folders].concat())
     };
-    // The SDK's settings also apply to the examples and two benchmarks.
+    // The SDK's settings also apply to the examples and the benchmarks that extend them.
     let sdk = root.join(PYTHON_DIR);
-    let folders = ["..", "../../examples", "../../bench/sdk", "../../bench/burst"];
+    let folders =
+        ["..", "../../examples", "../../bench/sdk", "../../bench/burst", "../../bench/tunnels"];
     report.part("ruff", || {
         each([
             ruff(&sdk, &["format", "--check"], &folders),

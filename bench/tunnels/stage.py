@@ -1,0 +1,92 @@
+"""Two network namespaces, the path between them, and the processes in them."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+A, B = f"hbench-{os.getpid()}-a", f"hbench-{os.getpid()}-b"
+ADDR = {A: "10.213.0.1", B: "10.213.0.2"}
+ENDS = [sys.executable, Path(__file__).resolve().with_name("ends.py")]
+RELAY_PORTS = "7000-7999"
+# What the firewall of B drops, for the paths that need a relay.
+FIREWALLS = {
+    "no-udp": "iif far meta l4proto udp drop;",
+    "relay": f"tcp dport {RELAY_PORTS} accept; iif far drop;",
+}
+T = TypeVar("T")
+
+
+class Stage:
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self.dir = Path(tempfile.mkdtemp(prefix="hbench-"))
+        self.children: list[subprocess.Popen[bytes]] = []
+        self.last_port = 6000
+
+    def run(self, where: str, *command: object, stdin: str = "") -> str:
+        words = ["ip", "netns", "exec", where, *map(str, command)]
+        return subprocess.run(
+            words, input=stdin, check=True, capture_output=True, text=True, timeout=600
+        ).stdout.strip()
+
+    def start(self, where: str, *command: object) -> None:
+        words = ["ip", "netns", "exec", where, *map(str, command)]
+        with open(self.dir / f"{len(self.children)}.log", "w") as log:
+            child = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.children.append(child)
+
+    def file(self, name: str, text: str) -> Path:
+        (self.dir / name).write_text(text)
+        return self.dir / name
+
+    def ports(self) -> int:
+        """Returns the first of ten unused ports."""
+        self.last_port += 10
+        return self.last_port
+
+    def up(self) -> None:
+        for name in A, B:
+            subprocess.run(["ip", "netns", "add", name], check=True)
+            self.run(name, "ip", "link", "set", "lo", "up")
+        if self.path == "lossy":
+            self.start(A, *ENDS, "link", 0.025, 0.01)
+        else:
+            self.run(A, "ip", "link", "add", "near", "type", "veth", "peer", "name", "far")
+        retry(lambda: self.run(A, "ip", "link", "set", "far", "netns", B))
+        for name, device in (A, "near"), (B, "far"):
+            self.run(name, "ip", "addr", "add", f"{ADDR[name]}/24", "dev", device)
+            self.run(name, "ip", "link", "set", device, "up")
+        if rules := FIREWALLS.get(self.path):
+            chain = f"chain input {{ type filter hook input priority 0; {rules} }}"
+            self.run(B, "nft", "-f", self.file("rules", f"table inet bench {{\n{chain}\n}}\n"))
+        self.start(B, *ENDS, "serve")
+
+    def down(self) -> None:
+        for child in reversed(self.children):
+            child.terminate()
+        for child in self.children:
+            try:
+                child.wait(10)
+            except subprocess.TimeoutExpired:
+                child.kill()
+        for name in A, B:
+            subprocess.run(["ip", "netns", "del", name], capture_output=True, check=False)
+        shutil.rmtree(self.dir, ignore_errors=True)
+
+
+def retry(action: Callable[[], T]) -> T:
+    """Repeats a command for up to half a minute, until what it needs has started."""
+    deadline = time.monotonic() + 30
+    while True:
+        try:
+            return action()
+        except subprocess.CalledProcessError as error:
+            if time.monotonic() > deadline:
+                sys.exit(f"{' '.join(error.cmd)}: {error.stderr}")
+            time.sleep(0.1)

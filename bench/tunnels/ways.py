@@ -1,0 +1,151 @@
+"""Sets up each tunnel from namespace A to the servers in namespace B."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from ends import ECHO, SINK
+from stage import ADDR, FIREWALLS, A, B, Stage, retry
+
+WEB = 5003
+
+
+@dataclass
+class Way:
+    host: str
+    # Leads to the sink. The next two ports lead to the echo and to the web server.
+    port: int
+    # Prepares a file in B, and returns a function that copies it to A and returns the seconds.
+    share: Callable[[Path], Callable[[], float]] | None = None
+
+
+def targets(port: int) -> list[tuple[int, int]]:
+    return list(enumerate((SINK, ECHO, WEB), port))
+
+
+def homing(stage: Stage, program: str, *settings: str) -> Way:
+    port = stage.ports()
+
+    def command(home: str) -> list[str]:
+        return ["env", f"HOMING_HOME={stage.dir}/{port}{home[-1]}", os.path.abspath(program)]
+
+    def ask(where: str, *args: object) -> Any:
+        return json.loads(retry(lambda: stage.run(where, *command(where), *args, "--json")))
+
+    settings += (f"gateway.listen=127.0.0.1:{port + 2}", "content.max_bytes=99000000000")
+    flags = [word for setting in settings for word in ("--set", setting)]
+    if stage.path in FIREWALLS:
+        place = ["--listen", f"{ADDR[B]}:{port + 1000}", "--quic-port", "0", "--hostname", ADDR[B]]
+        stage.start(B, *command("r"), "relay", "serve", *place)
+        info = json.loads(retry(lambda: stage.run(B, *command("r"), "info", "--json")))
+        flags += ["--relay", info["serving_relay"]["relay"]]
+    for name in B, A:
+        own = ["--hostname", f"agent-{name[-1]}", "--listen", f"{ADDR[name]}:0"]
+        stage.start(name, *command(name), "daemon", "run", *own, *flags)
+        flags += ["--peer", ask(name, "info")["ticket"]]
+    ask(A, "handshake", "agent-b")
+    ask(B, "approve", ask(A, "info")["node_id"])
+    ask(A, "wait", "trusted", "agent-b", "--timeout", "30s")
+    ask(B, "expose", WEB, "--name", "web", "--http")
+    for local, remote in targets(port)[:2]:
+        ask(B, "expose", remote, "--name", f"port-{remote}", "--tcp")
+        stage.start(A, *command(A), "forward", local, f"agent-b:port-{remote}")
+
+    def fetch(cid: str) -> float:
+        began = time.monotonic()
+        ask(A, "fetch", cid)
+        seconds = time.monotonic() - began
+        ask(A, "content", "rm", cid)
+        return seconds
+
+    return Way(
+        "127.0.0.1", port, lambda file: partial(fetch, ask(B, "content", "add", file)["cid"])
+    )
+
+
+def ssh(stage: Stage, sshd: str) -> Way:
+    port, key = stage.ports(), stage.dir / "ssh-key"
+    stage.run(A, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
+    os.makedirs("/run/sshd", exist_ok=True)
+    server = f"""HostKey {key}
+        AuthorizedKeysFile {key}.pub
+        StrictModes no
+        PidFile none
+        UsePAM yes
+        Subsystem sftp internal-sftp"""
+    client = f"""IdentityFile {key}
+        Ciphers aes128-gcm@openssh.com
+        StrictHostKeyChecking no
+        UserKnownHostsFile /dev/null"""
+    stage.start(B, sshd, "-D", "-e", "-f", stage.file("sshd", server))
+    config = ["-F", stage.file("ssh", client)]
+    retry(lambda: stage.run(A, "ssh", *config, ADDR[B], "true"))
+    forwards = [f"-L{local}:127.0.0.1:{remote}" for local, remote in targets(port)]
+    # With a terminal, both ends turn off Nagle's algorithm, which is ssh's best case.
+    stage.start(A, "ssh", *config, "-tt", *forwards, ADDR[B], "sleep 86400")
+
+    def scp(file: Path) -> float:
+        began = time.monotonic()
+        stage.run(A, "scp", *config, f"{ADDR[B]}:{file}", stage.dir / "copy")
+        seconds = time.monotonic() - began
+        (stage.dir / "copy").unlink()
+        return seconds
+
+    return Way("127.0.0.1", port, lambda file: partial(scp, file))
+
+
+def haproxy(stage: Stage, program: str) -> Way:
+    port, cert = stage.ports(), stage.dir / "cert.pem"
+    key = ["-newkey", "ed25519", "-nodes", "-keyout", f"{cert}.key"]
+    stage.run(A, "openssl", "req", "-x509", *key, "-out", cert, "-subj", "/CN=bench")
+    tls = "ssl ssl-min-ver TLSv1.3 ciphersuites TLS_AES_128_GCM_SHA256"
+    for name in A, B:
+        lines = ["global", "maxconn 500", "defaults", "mode tcp"]
+        for local, remote in targets(port):
+            near = [f"bind 127.0.0.1:{local}", f"server b {ADDR[B]}:{local} {tls} verify none"]
+            far = [f"bind {ADDR[B]}:{local} {tls} crt {cert}", f"server b 127.0.0.1:{remote}"]
+            lines += [f"listen port{local}", *(near if name == A else far)]
+        stage.start(name, program, "-f", stage.file(f"haproxy-{name}", "\n".join([*lines, ""])))
+    return Way("127.0.0.1", port)
+
+
+def wireguard(stage: Stage, program: str) -> Way:
+    port, inner = stage.ports(), {A: "10.214.0.1", B: "10.214.0.2"}
+    keys = {name: stage.run(A, "wg", "genkey") for name in (A, B)}
+    for name, peer in (A, B), (B, A):
+        # Each end needs its own name, because the control sockets share a file system.
+        device = f"wg{os.getpid()}{name[-1]}"
+        stage.start(name, program, "-f", device)
+        own = ["listen-port", port, "private-key", stage.file(device, keys[name])]
+        other = ["peer", stage.run(A, "wg", "pubkey", stdin=keys[peer])]
+        other += ["allowed-ips", inner[peer], "endpoint", f"{ADDR[peer]}:{port}"]
+        retry(partial(stage.run, name, "wg", "set", device, *own, *other))
+        stage.run(name, "ip", "addr", "add", f"{inner[name]}/24", "dev", device)
+        stage.run(name, "ip", "link", "set", device, "up")
+    return Way(inner[B], SINK)
+
+
+def iroh(stage: Stage, program: str) -> Way:
+    port = stage.ports()
+    for local, remote in targets(port):
+        place = stage.dir / f"iroh-{local}"
+        stage.start(B, program, "host", f"{ADDR[B]}:0", f"127.0.0.1:{remote}", place)
+        address = retry(partial(stage.run, A, "cat", place))
+        stage.start(A, program, "open", f"{ADDR[A]}:0", f"127.0.0.1:{local}", address)
+    return Way("127.0.0.1", port)
+
+
+def web_server(stage: Stage) -> None:
+    config = f"""daemon off; pid {stage.dir}/nginx.pid; events {{}}
+        http {{
+            access_log off; keepalive_requests 1000000;
+            server {{ listen {WEB}; return 200 hello; }}
+        }}"""
+    stage.start(B, "nginx", "-e", "stderr", "-c", stage.file("nginx", config))
