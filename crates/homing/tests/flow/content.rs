@@ -252,3 +252,18 @@ fn concurrent_fetches_download_each_file_once() {
     }
     assert_eq!(came, (0..6).map(|n| 2_000_000 + n).sum::<u64>(), "nothing comes twice");
 }
+
+#[test]
+fn a_large_file_comes_from_several_holders_at_once() {
+    let (_relay, url) = relay();
+    let (a, b) = publisher_and_fetcher(&url);
+    let c = agent("mirror", &url);
+    establish_trust(&b, &c, "mirror");
+    let content = bytes(1_000_003).repeat(60);
+    let cid = add(&a, &content);
+    add(&c, &content);
+    let fetched = b.json(&["fetch", &cid, "--from", "publisher", "--from", "mirror"]);
+    assert_eq!(fetched["from"].as_array().unwrap().len(), 2, "{fetched}");
+    assert_eq!(fetched["fetched_bytes"], content.len(), "{fetched}");
+    assert!(std::fs::read(b.path("content").join(&cid)).unwrap() == content);
+}

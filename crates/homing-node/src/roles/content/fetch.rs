@@ -1,4 +1,4 @@
-//! Downloads content, trying one holder after another until it is complete.
+//! Downloads content, from several holders at once if it is large (see `plan`).
 //!
 //! The last group comes first because it proves the size. Only verified data is written, so any
 //! holder can continue where another stopped. Holders that refuse or send invalid data are dropped.
@@ -7,32 +7,33 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bao_tree::io::sync::{DecodeResponseIter, OutboardMut};
-use bao_tree::io::{BaoContentItem, DecodeError};
-use bytes::BytesMut;
+use bao_tree::io::BaoContentItem;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{ContentId, NodeId, Service};
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
-use tracing::{debug, warn};
+use tokio::io::AsyncWriteExt;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
 
 use super::limits::{
-    CONNECT_TIMEOUT, HOLDERS_MAX, PACE_BYTES, PACE_TIME, PIECE_BYTES, RANGES_MAX, RETRY_MAX,
-    RETRY_WINDOW, STALL_MAX,
+    CONNECT_TIMEOUT, HOLDERS_MAX, PARALLEL_BYTES_MIN, RETRY_MAX, RETRY_WINDOW, SHARE_GROUPS_MIN,
+    SHARE_PATIENCE, SOURCES_MAX, STALL_MAX, SYNC_PAUSE,
 };
-use super::pipe::{PipeReader, pipe};
+use super::plan::{Plan, take_below};
+use super::receive::{FetchError, Items, receive};
+use super::sink::Sink;
 use super::store::{Partial, failed};
-use super::tree::{GROUP_BYTES, bytes_in, geometry, groups, last_group, ranges};
+use super::tree::{Tree, bytes_in, groups, last_group};
 use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
 use super::{Content, read_error};
 use crate::handles::streams::Stream;
-use crate::primitives::clock::Clock;
 use crate::primitives::task::blocking;
 
 #[derive(Clone, Debug)]
@@ -69,24 +70,6 @@ pub(super) struct Download {
     progress: Mutex<Progress>,
 }
 
-/// The reason a request to one holder failed.
-enum FetchError {
-    /// This holder lacks the content or denies access.
-    Unavailable(Code, String),
-    /// The holder sent invalid data.
-    Invalid(String),
-    /// A retry may succeed.
-    Interrupted(String),
-    /// A local error ends the download.
-    Fatal(ApiError),
-}
-
-impl From<io::Error> for FetchError {
-    fn from(error: io::Error) -> Self {
-        FetchError::Interrupted(error.to_string())
-    }
-}
-
 impl Download {
     fn set(&self, change: impl FnOnce(&mut Progress)) {
         change(&mut self.progress.lock());
@@ -96,10 +79,32 @@ impl Download {
 /// A download in progress.
 struct Fetch<'a> {
     role: &'a Arc<Content>,
-    download: Arc<Download>,
     wanted: FetchSpec,
-    partial: Option<Partial>,
+    /// The partial download, once a holder has proven the size.
+    tree: OnceLock<Arc<Tree>>,
+    /// Signals that enough is missing to ask several holders.
+    is_large: Notify,
+    /// Signals that nothing is missing.
+    is_over: Notify,
+    tally: Arc<Mutex<Tally>>,
+}
+
+/// What has arrived so far, which the verifying threads update.
+struct Tally {
+    download: Arc<Download>,
+    plan: Plan,
     done: FetchSummary,
+}
+
+impl Tally {
+    fn credit(&mut self, peer: NodeId, groups: &[(u64, u64)]) {
+        let bytes = bytes_in(groups, self.done.size);
+        self.done.fetched += bytes;
+        self.download.set(|progress| progress.received += bytes);
+        if !groups.is_empty() && !self.done.from.contains(&peer) {
+            self.done.from.push(peer);
+        }
+    }
 }
 
 impl Content {
@@ -125,23 +130,19 @@ impl Content {
         let _gate = download.gate.lock().await;
         let _permit = self.fetching.acquire().await.expect("never closed");
         download.set(|progress| *progress = Progress::default());
-        let mut fetch = Fetch {
-            role: self,
-            download: download.clone(),
-            wanted,
-            partial: None,
-            done: FetchSummary::default(),
-        };
+        let (plan, done, tree, is_large, is_over) = Default::default();
+        let tally = Arc::new(Mutex::new(Tally { download: download.clone(), plan, done }));
+        let fetch = Fetch { role: self, wanted, tree, is_large, is_over, tally };
         if let Some(size) = fetch.here().await? {
             fetch.check_size(size)?;
-            return Ok(FetchSummary { size, ..fetch.done });
+            return Ok(FetchSummary { size, ..FetchSummary::default() });
         }
-        let asked = fetch.ask_holders().await;
-        let counts = &self.counts;
-        counts.fetched_bytes.add(fetch.done.fetched);
-        counts.blamed.add(fetch.done.blamed.len() as u64);
+        let asked = fetch.run().await;
+        let (counts, done) = (&self.counts, fetch.tally.lock().done.clone());
+        counts.fetched_bytes.add(done.fetched);
+        counts.blamed.add(done.blamed.len() as u64);
         if asked.is_ok() { &counts.fetched } else { &counts.failed }.add(1);
-        asked.map(|()| fetch.done)
+        asked.map(|()| done)
     }
 
     /// Lists the candidates in order: named peers, connected trusted peers, other trusted peers.
@@ -185,18 +186,60 @@ impl Fetch<'_> {
         }
     }
 
-    async fn ask_holders(&mut self) -> Result<(), ApiError> {
+    async fn run(&self) -> Result<(), ApiError> {
+        let asking = async { self.ask_holders().await.map(|()| self.is_over.notify_one()) };
+        tokio::try_join!(asking, self.keep_syncing())?;
+        let (content, cid, tree) = (self.role.clone(), self.wanted.cid, self.tree());
+        let settled = tokio::task::spawn_blocking(move || content.store.commit(cid, &tree));
+        settled.await.map_err(|e| read_error(&e))??;
+        self.role.note_damage(cid, false);
+        Ok(())
+    }
+
+    /// Has the disk write while the rest arrives. The kernel reports a failed write only once, so
+    /// the last of these syncs must not be abandoned.
+    async fn keep_syncing(&self) -> Result<(), ApiError> {
+        while timeout(SYNC_PAUSE, self.is_over.notified()).await.is_err() {
+            if let Some(tree) = self.tree.get().cloned() {
+                blocking(move || tree.data.sync_data()).await.map_err(|e| unstored(&e))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn tree(&self) -> Arc<Tree> {
+        self.tree.get().expect("a holder has proven the size").clone()
+    }
+
+    fn fetched(&self) -> u64 {
+        self.tally.lock().done.fetched
+    }
+
+    async fn ask_holders(&self) -> Result<(), ApiError> {
         let mut holders = self.role.holders(&self.wanted.from).await?;
         let mut notes: BTreeMap<String, FetchError> = BTreeMap::new();
         let clock = self.role.dialer.agent.clock;
         let (mut last_byte, mut wait) = (clock.mono(), Duration::from_millis(250));
+        let (mut width, mut is_large) = (1, pin!(self.is_large.notified()));
         loop {
-            let before = self.done.fetched;
-            for holder in std::mem::take(&mut holders) {
-                match self.ask(&holder).await {
-                    Ok(()) => return Ok(()),
-                    Err(FetchError::Fatal(error)) => return Err(error),
-                    Err(miss) => {
+            let (before, mut running) = (self.fetched(), FuturesUnordered::new());
+            let mut round = std::mem::take(&mut holders).into_iter();
+            loop {
+                for holder in round.by_ref().take(width - running.len()) {
+                    running.push(async move { (self.ask(&holder).await, holder) });
+                }
+                let ended = tokio::select! {
+                    ended = running.next() => ended,
+                    () = &mut is_large, if width == 1 => {
+                        width = SOURCES_MAX;
+                        continue;
+                    }
+                };
+                match ended {
+                    None => break,
+                    Some((Ok(()), _)) => return Ok(()),
+                    Some((Err(FetchError::Fatal(error)), _)) => return Err(error),
+                    Some((Err(miss), holder)) => {
                         if matches!(miss, FetchError::Interrupted(_)) {
                             holders.push(holder.clone());
                         }
@@ -204,142 +247,121 @@ impl Fetch<'_> {
                     }
                 }
             }
-            if self.done.fetched > before {
+            if self.fetched() > before {
                 (last_byte, wait) = (clock.mono(), Duration::from_millis(250));
             }
-            let may_retry = self.done.fetched > 0 && clock.mono().since(last_byte) < RETRY_WINDOW;
+            let may_retry = self.fetched() > 0 && clock.mono().since(last_byte) < RETRY_WINDOW;
             if holders.is_empty() || !may_retry {
                 return Err(self.final_error(&notes).await);
             }
-            tokio::time::sleep(wait).await;
+            sleep(wait).await;
             wait = (2 * wait).min(RETRY_MAX);
         }
     }
 
-    /// Gets everything that is missing from one holder.
-    async fn ask(&mut self, holder: &str) -> Result<(), FetchError> {
+    /// Gets groups from one holder until nothing is missing.
+    async fn ask(&self, holder: &str) -> Result<(), FetchError> {
         self.role.counts.asked.add(1);
-        let (mut stream, size) =
+        let (stream, size) =
             self.open(holder, &Request { cid: self.wanted.cid, groups: None }).await?;
         let peer = stream.peer();
-        self.download.set(|progress| progress.from = Some(peer));
-        let asked = self.take(holder, &mut stream, size).await;
+        self.tally.lock().download.set(|progress| progress.from = Some(peer));
+        let asked = self.take(holder, stream, size).await;
         if let Err(FetchError::Invalid(why)) = &asked {
             warn!(peer = %peer.fmt_short(), cid = %self.wanted.cid, why, "a peer sent invalid content");
-            self.done.blamed.push(peer);
+            self.tally.lock().done.blamed.push(peer);
         }
         asked
     }
 
-    async fn take(
-        &mut self,
-        holder: &str,
-        stream: &mut Stream,
-        size: u64,
-    ) -> Result<(), FetchError> {
-        let cid = self.wanted.cid;
-        let last = last_group(size);
-        let items = Arc::new(Mutex::new(Vec::new()));
-        let kept = items.clone();
-        let keep = move |item| {
-            kept.lock().push(item);
-            Ok(())
-        };
-        receive(self.role.dialer.agent.clock, stream, (cid, size), &last, keep).await?;
-        // From here on the size is proven.
-        let items = std::mem::take(&mut *items.lock());
-        let peer = stream.peer();
-        self.begin(peer, size, items).await.map_err(FetchError::Fatal)?;
-        while let Some(wanted) = self.next_ranges() {
-            let (mut stream, again) = self.open(holder, &Request::new(cid, &wanted)).await?;
-            if again != size {
-                return Err(FetchError::Invalid("reported inconsistent sizes".into()));
-            }
-            self.groups(&mut stream, peer, &wanted).await?;
+    async fn take(&self, holder: &str, mut stream: Stream, size: u64) -> Result<(), FetchError> {
+        let (clock, content) = (self.role.dialer.agent.clock, (self.wanted.cid, size));
+        let keep = |items: Items<'_>| items.collect();
+        let items = receive(clock, &mut stream, content, &last_group(size), keep).await?;
+        // From here on the size is proven. Until that has first happened, one holder is asked.
+        if self.tree.get().is_none() {
+            self.begin(stream.peer(), size, items).await.map_err(FetchError::Fatal)?;
         }
-        let Some(partial) = self.partial.take() else { return Ok(()) };
-        let content = self.role.clone();
-        let settled = tokio::task::spawn_blocking(move || content.store.commit(cid, &partial.tree));
-        let settled = settled.await.unwrap_or_else(|e| Err(read_error(&e)));
-        settled.map_err(FetchError::Fatal)?;
-        self.role.note_damage(cid, false);
+        let mut groups_min = SHARE_GROUPS_MIN;
+        while !self.tally.lock().plan.is_complete() {
+            let assigned = self.tally.lock().plan.assign(groups_min);
+            if let Some((share, wanted)) = assigned {
+                let came = self.take_share(holder, size, share, &wanted).await;
+                self.tally.lock().plan.release(share);
+                came?;
+            } else {
+                sleep(SHARE_PATIENCE).await;
+                groups_min = 1;
+            }
+        }
         Ok(())
     }
 
     /// Allocates the partial download and stores its last group.
     async fn begin(
-        &mut self,
+        &self,
         peer: NodeId,
         size: u64,
         items: Vec<BaoContentItem>,
     ) -> Result<(), ApiError> {
-        if self.partial.is_some() {
-            return Ok(());
-        }
         self.check_size(size)?;
-        self.done.size = size;
         let (content, cid) = (self.role.clone(), self.wanted.cid);
         let opened = tokio::task::spawn_blocking(move || content.store.partial(cid, size)).await;
-        let mut partial = opened.map_err(|e| read_error(&e))??;
-        let mut sink = partial.sink().map_err(|e| failed("cannot store the content", &e))?;
-        for item in items {
-            sink(item).map_err(|e| failed("cannot store the content", &e))?;
+        let Partial { tree, mut missing } = opened.map_err(|e| read_error(&e))??;
+        let mut sink = Sink::new(self.tree.get_or_init(|| Arc::new(tree)).clone());
+        for item in &items {
+            sink.add(item).map_err(|e| unstored(&e))?;
         }
-        let last = groups(size) - 1;
-        if partial.missing.last().is_some_and(|(_, to)| *to > last) {
-            self.done.fetched += bytes_in(&last_group(size), size);
-            self.done.from.push(peer);
-            let range = partial.missing.last_mut().expect("just seen");
-            range.1 = last;
-            partial.missing.retain(|(from, to)| from < to);
+        sink.flush().map_err(|e| unstored(&e))?;
+        let (mut tally, lacking) = (self.tally.lock(), bytes_in(&missing, size));
+        tally.download.set(|progress| (progress.size, progress.received) = (size, size - lacking));
+        tally.done.size = size;
+        tally.plan = Plan::new(take_below(&mut missing, groups(size) - 1));
+        tally.credit(peer, &missing);
+        if lacking >= PARALLEL_BYTES_MIN {
+            self.is_large.notify_one();
         }
-        let received = size - bytes_in(&partial.missing, size);
-        self.download.set(|progress| (progress.size, progress.received) = (size, received));
-        self.partial = Some(partial);
         Ok(())
     }
 
-    fn next_ranges(&self) -> Option<Vec<(u64, u64)>> {
-        let missing = &self.partial.as_ref()?.missing;
-        (!missing.is_empty()).then(|| missing.iter().take(RANGES_MAX).copied().collect())
-    }
-
-    /// Downloads the given groups, recording progress even on failure.
-    async fn groups(
-        &mut self,
-        stream: &mut Stream,
-        peer: NodeId,
+    /// Downloads a share, or what other holders leave of it. Its progress counts even on failure.
+    async fn take_share(
+        &self,
+        holder: &str,
+        size: u64,
+        share: u64,
         wanted: &[(u64, u64)],
     ) -> Result<(), FetchError> {
-        let partial = self.partial.as_mut().expect("begun");
-        let size = self.done.size;
-        let mut write = partial.sink()?;
-        let reached = Arc::new(AtomicU64::new(0));
-        let (noted, download) = (reached.clone(), self.download.clone());
-        let keep = move |item: BaoContentItem| {
-            let leaf = match &item {
-                BaoContentItem::Leaf(leaf) => Some((leaf.offset, leaf.data.len() as u64)),
-                BaoContentItem::Parent(_) => None,
-            };
-            write(item)?;
-            if let Some((offset, bytes)) = leaf {
-                noted.store(offset / GROUP_BYTES + 1, Ordering::Release);
-                download.set(|progress| progress.received += bytes);
-            }
-            Ok(())
-        };
-        let (clock, content) = (self.role.dialer.agent.clock, (self.wanted.cid, size));
-        let came = receive(clock, stream, content, wanted, keep).await;
-        let before = bytes_in(&partial.missing, size);
-        let reached = reached.load(Ordering::Acquire);
-        partial.missing.iter_mut().for_each(|range| range.0 = range.0.max(reached));
-        partial.missing.retain(|(from, to)| from < to);
-        let fetched = before - bytes_in(&partial.missing, size);
-        self.done.fetched += fetched;
-        if fetched > 0 && self.done.from.last() != Some(&peer) {
-            self.done.from.push(peer);
+        let (mut stream, again) = self.open(holder, &Request::new(self.wanted.cid, wanted)).await?;
+        if again != size {
+            return Err(FetchError::Invalid("reported inconsistent sizes".into()));
         }
-        came
+        let (peer, tally, mut sink) = (stream.peer(), self.tally.clone(), Sink::new(self.tree()));
+        let (last, fatal) =
+            (wanted.last().map(|range| range.1), |e| FetchError::Fatal(unstored(&e)));
+        let (clock, content) = (self.role.dialer.agent.clock, (self.wanted.cid, size));
+        let keep = move |items: Items<'_>| {
+            let mut flushed = clock.mono();
+            loop {
+                let item = items.next();
+                if let Some(Ok(item)) = &item
+                    && !sink.add(item).map_err(fatal)?
+                    // The others may be waiting for a slow holder's last group.
+                    && clock.mono().since(flushed) < SHARE_PATIENCE
+                {
+                    continue;
+                }
+                flushed = clock.mono();
+                let (end, mut tally) = (sink.flush().map_err(fatal)?, tally.lock());
+                let stored = tally.plan.advance(share, end);
+                tally.credit(peer, &stored);
+                let is_taken_over = !tally.plan.is_open(share) && Some(end) != last;
+                if item.transpose()?.is_none() || is_taken_over {
+                    return Ok(());
+                }
+            }
+        };
+        receive(clock, &mut stream, content, wanted, keep).await
     }
 
     /// Sends a request and returns the stream with the size that the holder claims.
@@ -350,6 +372,7 @@ impl Fetch<'_> {
             true => FetchError::Interrupted(error.message),
             false => FetchError::Unavailable(error.code, error.message),
         })?;
+        stream.allow_lanes();
         let response = async {
             write_frame(&mut stream, request).await?;
             stream.shutdown().await
@@ -403,7 +426,7 @@ impl Fetch<'_> {
             response.push(format!("{}: {text}", self.label(holder).await));
         }
         let cid = self.wanted.cid;
-        let message = match (code, self.done.fetched) {
+        let message = match (code, self.fetched()) {
             (_, 1..) => format!("the download of {cid} is incomplete"),
             (Code::NotFound, _) => format!("none of the peers asked has {cid}"),
             _ => format!("{cid} could not be fetched"),
@@ -413,7 +436,7 @@ impl Fetch<'_> {
         } else {
             response.join("; ")
         };
-        let hint = match (&self.partial, code) {
+        let hint = match (self.tree.get(), code) {
             (Some(_), _) => {
                 "run the same command again to resume, or try another peer with --from".into()
             }
@@ -437,108 +460,6 @@ impl Fetch<'_> {
     }
 }
 
-impl Partial {
-    /// Returns a writer for verified items that can move to another thread.
-    fn sink(&self) -> io::Result<impl FnMut(BaoContentItem) -> io::Result<()> + Send + use<>> {
-        let data = self.tree.data.try_clone()?;
-        let mut pairs = self.tree.pairs_to_write()?;
-        Ok(move |item| match item {
-            BaoContentItem::Parent(parent) => pairs.save(parent.node, &parent.pair),
-            BaoContentItem::Leaf(leaf) => data.write_all_at(&leaf.data, leaf.offset),
-        })
-    }
-}
-
-/// Reads encoded groups, verifies them on a blocking thread and passes them to `keep`.
-async fn receive(
-    clock: Clock,
-    stream: &mut Stream,
-    (cid, size): (ContentId, u64),
-    groups: &[(u64, u64)],
-    mut keep: impl FnMut(BaoContentItem) -> io::Result<()> + Send + 'static,
-) -> Result<(), FetchError> {
-    let (pieces, arriving) = pipe();
-    let ranges = ranges(groups);
-    let decoding = tokio::task::spawn_blocking(move || {
-        let mut from = PipeReader::new(arriving);
-        let items = DecodeResponseIter::new(cid.0.into(), geometry(size), &mut from, &ranges);
-        for item in items {
-            let kept = keep(item.map_err(|e| classify(&e))?);
-            kept.map_err(|e| FetchError::Fatal(failed("cannot store the content", &e)))?;
-        }
-        match from.has_more() {
-            true => Err(FetchError::Invalid("sent more data than requested".into())),
-            false => Ok(()),
-        }
-    });
-    let read = async {
-        let (mut pace, mut buffer) = (TransferRate::default(), BytesMut::new());
-        loop {
-            // Read in large pieces, because waking the verifier for each packet is expensive.
-            if buffer.capacity() < PIECE_BYTES / 4 {
-                buffer.reserve(PIECE_BYTES);
-            }
-            let asked = clock.mono();
-            let read = timeout(STALL_MAX, stream.read_buf(&mut buffer)).await;
-            let read = read.map_err(io::Error::from)??;
-            if read == 0 {
-                return Ok(());
-            }
-            pace.note(clock.mono().since(asked), read)?;
-            if pieces.send(buffer.split().freeze()).await.is_err() {
-                // The verifier has finished or failed.
-                return Ok::<_, io::Error>(());
-            }
-        }
-    }
-    .await;
-    drop(pieces);
-    let decoded = decoding.await.map_err(|e| FetchError::Fatal(read_error(&e)))?;
-    match (decoded, read) {
-        (Err(FetchError::Interrupted(_)), Err(error)) => Err(error.into()),
-        (decoded, _) => decoded,
-    }
-}
-
-/// A holder's transfer rate, excluding time spent on local hashing and disk I/O.
-#[derive(Default)]
-struct TransferRate {
-    waited: Duration,
-    bytes: usize,
-}
-
-impl TransferRate {
-    fn note(&mut self, waited: Duration, bytes: usize) -> io::Result<()> {
-        self.waited += waited;
-        self.bytes += bytes;
-        if self.waited < PACE_TIME {
-            return Ok(());
-        }
-        if self.bytes < PACE_BYTES {
-            let why = format!("it sent {} bytes in {} s", self.bytes, self.waited.as_secs());
-            return Err(io::Error::new(io::ErrorKind::TimedOut, why));
-        }
-        *self = Self::default();
-        Ok(())
-    }
-}
-
-fn classify(error: &DecodeError) -> FetchError {
-    match error {
-        DecodeError::ParentHashMismatch(node) => {
-            let from = node.chunk_range().start.to_bytes();
-            FetchError::Invalid(format!("sent an invalid proof at offset {from}"))
-        }
-        DecodeError::LeafHashMismatch(chunk) => {
-            let (from, to) = (chunk.to_bytes(), chunk.to_bytes() + GROUP_BYTES);
-            FetchError::Invalid(format!("it sent wrong bytes between {from} and {to}"))
-        }
-        DecodeError::LeafNotFound(chunk) => {
-            FetchError::Interrupted(format!("the stream ended before byte {}", chunk.to_bytes()))
-        }
-        other => {
-            debug!(%other, "the encoded content ended early");
-            FetchError::Interrupted("the stream ended early".into())
-        }
-    }
+fn unstored(error: &io::Error) -> ApiError {
+    failed("cannot store the content", error)
 }

@@ -35,3 +35,14 @@ pub(super) const RETRY_WINDOW: Duration = Duration::from_secs(60);
 pub(super) const RETRY_MAX: Duration = Duration::from_secs(4);
 /// The maximum number of entries in a listing.
 pub(super) const LISTED_MAX: usize = 10_000;
+/// The holders that one download uses at once.
+pub(super) const SOURCES_MAX: usize = 4;
+/// A download with fewer missing bytes asks one holder after another.
+pub(super) const PARALLEL_BYTES_MIN: u64 = 16 << 20;
+/// The smallest share, 8 MiB in groups, that is taken from another holder at once. What that holder
+/// has already sent of it is wasted.
+pub(super) const SHARE_GROUPS_MIN: u64 = 512;
+/// How long an idle holder waits before it takes a smaller one, which helps a slow holder out.
+pub(super) const SHARE_PATIENCE: Duration = Duration::from_millis(500);
+/// The pause between syncs of a running download, which keep the disk busy meanwhile.
+pub(super) const SYNC_PAUSE: Duration = Duration::from_millis(200);

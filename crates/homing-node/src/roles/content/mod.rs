@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! publish ──copy, hash──► content/CID + CID.tree ──service "content"──► groups with proofs
-//! fetch   ◄──rename── .partial/CID ◄──verify each 16 KiB, write──┘   from one holder after another
+//! fetch   ◄──rename── .partial/CID ◄──verify each 16 KiB, write──┘   from up to four holders at once
 //! ```
 //! A CID is the file's BLAKE3 hash. Every 16 KiB group is verified before it is written or sent, so
 //! a failing holder can be replaced without losing progress. See `spec/16-content.md` and decision
@@ -12,7 +12,10 @@ mod counts;
 mod fetch;
 mod limits;
 mod pipe;
+mod plan;
+mod receive;
 mod serve;
+mod sink;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -3,24 +3,24 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use tokio::sync::mpsc;
 
 use super::limits::{PIECE_BYTES, PIECES_MAX};
 
-pub(super) fn pipe() -> (mpsc::Sender<Bytes>, mpsc::Receiver<Bytes>) {
+pub(super) fn pipe() -> (mpsc::Sender<BytesMut>, mpsc::Receiver<BytesMut>) {
     mpsc::channel(PIECES_MAX)
 }
 
 /// The blocking read end.
 pub(super) struct PipeReader {
-    pieces: mpsc::Receiver<Bytes>,
-    current: Bytes,
+    pieces: mpsc::Receiver<BytesMut>,
+    current: BytesMut,
 }
 
 impl PipeReader {
-    pub(super) fn new(pieces: mpsc::Receiver<Bytes>) -> Self {
-        Self { pieces, current: Bytes::new() }
+    pub(super) fn new(pieces: mpsc::Receiver<BytesMut>) -> Self {
+        Self { pieces, current: BytesMut::new() }
     }
 
     /// Waits for the end of the stream and returns whether there was extra data.
@@ -45,28 +45,28 @@ impl Read for PipeReader {
 
 /// The blocking write end.
 pub(super) struct PipeWriter {
-    pieces: mpsc::Sender<Bytes>,
+    pieces: mpsc::Sender<BytesMut>,
     current: BytesMut,
 }
 
 impl PipeWriter {
-    pub(super) fn new(pieces: mpsc::Sender<Bytes>) -> Self {
+    pub(super) fn new(pieces: mpsc::Sender<BytesMut>) -> Self {
         Self { pieces, current: BytesMut::with_capacity(PIECE_BYTES) }
     }
 }
 
 impl Write for PipeWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.current.extend_from_slice(bytes);
-        if self.current.len() >= PIECE_BYTES {
+        if self.current.len() + bytes.len() > PIECE_BYTES {
             self.flush()?;
         }
+        self.current.extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         let full = std::mem::replace(&mut self.current, BytesMut::with_capacity(PIECE_BYTES));
-        let sent = self.pieces.blocking_send(full.freeze());
+        let sent = self.pieces.blocking_send(full);
         sent.map_err(|_| ErrorKind::BrokenPipe.into())
     }
 }

@@ -46,6 +46,7 @@ impl Content {
 }
 
 async fn serve(role: &Arc<Content>, stream: &mut Stream, has_permit: bool) -> io::Result<()> {
+    stream.allow_lanes();
     let frame = timeout(IDLE_TIMEOUT, read_frame(stream)).await??;
     let request = Request::decode(&frame.unwrap_or_default()).map_err(io::Error::other)?;
     if !has_permit {

@@ -4,17 +4,22 @@
 //! be verified with the pairs on its path from the root. The last group may be shorter. The
 //! `bao-tree` crate does the arithmetic.
 
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 
 use bao_tree::io::EncodeError;
 use bao_tree::io::outboard::PreOrderOutboard;
-use bao_tree::io::sync::encode_ranges_validated;
+use bao_tree::io::sync::{self, encode_ranges_validated};
 use bao_tree::{BaoTree, BlockSize, ChunkNum, ChunkRanges};
 use homing_base::ContentId;
 
 /// The unit of verification.
 pub(super) const GROUP_BYTES: u64 = 16 * 1_024;
+/// The size of a hash pair.
+pub(super) const PAIR_BYTES: u64 = 64;
+/// How many bytes of pairs are read at a time.
+const READ_AHEAD_BYTES: usize = 4_096;
 /// The number of 1,024-byte BLAKE3 chunks per group.
 const GROUP_CHUNKS: u64 = GROUP_BYTES / 1_024;
 
@@ -28,12 +33,6 @@ impl Tree {
     pub(super) fn new(cid: ContentId, size: u64, data: File, pairs: File) -> Self {
         let (root, tree) = (cid.0.into(), geometry(size));
         Self { data, pairs: PreOrderOutboard { root, tree, data: pairs } }
-    }
-
-    /// Returns a writable handle to the hash tree.
-    pub(super) fn pairs_to_write(&self) -> io::Result<PreOrderOutboard<File>> {
-        let PreOrderOutboard { root, tree, data } = &self.pairs;
-        Ok(PreOrderOutboard { root: *root, tree: *tree, data: data.try_clone()? })
     }
 
     /// Reads the whole file and returns the ranges of missing or corrupt groups.
@@ -68,7 +67,25 @@ impl Tree {
         groups: &[(u64, u64)],
         to: impl io::Write,
     ) -> Result<(), EncodeError> {
-        encode_ranges_validated(&self.data, &self.pairs, &ranges(groups), to)
+        let PreOrderOutboard { root, tree, ref data } = self.pairs;
+        let pairs = PreOrderOutboard { root, tree, data: ReadAhead(data, RefCell::default()) };
+        encode_ranges_validated(&self.data, &pairs, &ranges(groups), to)
+    }
+}
+
+/// A file, and the offset and bytes of its last read. This saves a system call for each pair.
+struct ReadAhead<'a>(&'a File, RefCell<(u64, Vec<u8>)>);
+
+impl sync::ReadAt for ReadAhead<'_> {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        let (start, bytes) = &mut *self.1.borrow_mut();
+        if !(*start..*start + bytes.len() as u64).contains(&offset) {
+            let mut more = vec![0; READ_AHEAD_BYTES];
+            let count = self.0.read_at(offset, &mut more)?;
+            more.truncate(count);
+            (*start, *bytes) = (offset, more);
+        }
+        bytes.read_at(offset - *start, buffer)
     }
 }
 
