@@ -24,6 +24,7 @@ pub const TARGETS: &[Target] = &[
     ("fleet_policy_file", fleet_policy_file),
     ("json_scan", json_scan),
     ("key_file", key_file),
+    ("lane_frames", lane_frames),
     ("no_proxy", no_proxy),
     ("peer_spelling", peer_spelling),
     ("sse_events", sse_events),
@@ -145,6 +146,11 @@ pub fn fleet_policy_file(data: &[u8]) {
     if let Ok(policy) = policy_file::parse(&String::from_utf8_lossy(data)) {
         assert_eq!(policy_file::parse(&policy_file::print(&policy)), Ok(policy));
     }
+}
+
+/// Fuzzes the offers, frames and records of TCP lanes.
+pub fn lane_frames(data: &[u8]) {
+    homing_node::fuzzing::read_lane(data);
 }
 
 /// Fuzzes stream headers and their replies.

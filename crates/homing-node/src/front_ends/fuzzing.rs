@@ -6,6 +6,7 @@ use homing_base::Wall;
 
 use crate::handles::calls::continue_trace;
 use crate::primitives::http1::{Head, Next, Parts, Reader};
+pub use crate::resources::transport::lanes::fuzzing::read_lane;
 pub use crate::roles::exposure::tools::fuzzing::{has_method_field, is_other_data, judge, sift};
 use crate::roles::relay::validity::not_after;
 

@@ -205,7 +205,9 @@ impl Dialer {
     ) -> Result<Stream, ApiError> {
         let first = match self.connect_once(peer, service, timeout).await? {
             Err(StreamError::Refused(refusal)) => {
-                let refused = Err(problem::of_refusal(peer, refusal));
+                let of_key =
+                    self.agent.view(peer).await.and_then(|it| problem::keys::of_peer(peer, &it));
+                let refused = Err(of_key.unwrap_or_else(|| problem::of_refusal(peer, refusal)));
                 return self.with_evidence_reason(peer, service, refused).await;
             }
             Err(StreamError::Reset(cause)) => return Err(cause.error()),
@@ -296,6 +298,9 @@ impl Dialer {
             Ok(answer) => return Ok(answer),
             Err(failure) => failure,
         };
+        if let Some(error) = self.agent.detailed_error(what, &failure).await {
+            return Err(error);
+        }
         let mut error = problem::of_failure(what, &failure, self.agent.now().wall);
         error = self.with_missing_relay(error);
         if let Some(skew) = self.health.text_of("clock_skew") {

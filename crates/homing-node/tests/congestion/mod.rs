@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use homing_node::transport::Congestion;
-use noq::congestion::{Bbr3, Cubic};
 use noq::{Connection, Endpoint, PathId, RecvStream, SendStream};
 use tokio::net::UdpSocket;
 
@@ -64,8 +63,8 @@ impl Talk {
     }
 
     fn sends(&self) -> Sends {
-        let controller = self.near.congestion_state(PathId::ZERO).unwrap().into_any();
-        match (controller.is::<Bbr3>(), controller.is::<Cubic>()) {
+        let controller = format!("{:?}", self.near.congestion_state(PathId::ZERO).unwrap());
+        match (controller.contains("Bbr3 {"), controller.contains("Cubic {")) {
             (true, false) => Sends::Bbr3,
             (false, true) => Sends::Cubic,
             other => panic!("neither: {other:?}"),

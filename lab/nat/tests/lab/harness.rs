@@ -116,7 +116,8 @@ pub(crate) fn run(groups: &[&[Scenario]]) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     // A user who cannot open the lock also fails the capability check below.
-    let lock = File::create(env::temp_dir().join("homing-lab.lock"));
+    // Runs with different temporary folders must share the lock.
+    let lock = File::create("/tmp/homing-lab.lock");
     let _ = lock.as_ref().map(File::lock);
     namespace::remove_stale();
     let machine = capability::check();

@@ -9,6 +9,7 @@ mod faults;
 mod flavours;
 mod fleets;
 mod harness;
+mod lanes;
 mod matrix;
 mod members;
 mod moves;
@@ -45,6 +46,7 @@ fn main() -> ExitCode {
         names::SCENARIOS,
         strangers::SCENARIOS,
         tun::SCENARIOS,
+        lanes::SCENARIOS,
         sessions::SCENARIOS,
         programs::SCENARIOS,
         references::SCENARIOS,

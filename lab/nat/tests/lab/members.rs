@@ -57,6 +57,6 @@ pub(crate) fn wait<O: Outcome>(what: &str, attempt: impl FnMut() -> O) -> Result
     within(WAIT_LIMIT, what, attempt).map_err(anyhow::Error::msg)
 }
 
-fn sockets(machine: &Machine) -> Result<Sockets> {
+pub(crate) fn sockets(machine: &Machine) -> Result<Sockets> {
     Ok(Sockets::open(machine.host.namespace(), env!("CARGO_BIN_EXE_lab-probe"))?)
 }

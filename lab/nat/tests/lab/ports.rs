@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Lines};
+use homing_lab::agent::Lines;
 use homing_lab::exec;
 use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Host;
@@ -14,7 +14,7 @@ use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{both_say, explained, goes_direct};
-use crate::world::{Machine, Pings, World, introduce, ms, path_kind, status};
+use crate::world::{Machine, Pings, World, introduce, metric, ms, path_kind, status};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -133,18 +133,11 @@ fn switched_off(notes: &mut Notes) -> Result<()> {
     thread::sleep(OFF_WATCH);
     both_say(&a, &b, "relay", codes)?;
     for agent in [&a.agent, &b.agent] {
-        let tried = attempts(agent)?;
-        ensure!(tried == "0", "{} tried {tried} times", agent.name());
+        let tried = metric(agent, "port_predictions_total")?;
+        ensure!(tried == 0, "{} tried {tried} times", agent.name());
     }
     notes.add(text);
     Ok(())
-}
-
-/// Reads the daemon's attempt counter.
-fn attempts(agent: &Agent) -> Result<String> {
-    let metrics = agent.run(&["metrics"])?.stdout;
-    let line = metrics.lines().find_map(|l| l.strip_prefix("homing_port_predictions_total "));
-    line.map(str::to_owned).with_context(|| format!("no counter in {metrics}"))
 }
 
 fn falls_back(notes: &mut Notes) -> Result<()> {

@@ -155,6 +155,13 @@ pub(crate) fn status(agent: &Agent, peer: &str) -> Result<Value> {
     Ok(status["peers"].get(0).with_context(|| format!("no {peer} in {status}"))?.clone())
 }
 
+/// Returns a metric that has no labels, by its name without the prefix.
+pub(crate) fn metric(agent: &Agent, name: &str) -> Result<u64> {
+    let (metrics, prefix) = (agent.run(&["metrics"])?.stdout, format!("homing_{name} "));
+    let value = metrics.lines().find_map(|line| line.strip_prefix(&prefix));
+    Ok(value.with_context(|| format!("no {name} in {metrics}"))?.parse()?)
+}
+
 /// Returns the kind of path that `status PEER` shows.
 pub(crate) fn path_kind(agent: &Agent, peer: &str) -> Result<String> {
     let peer = status(agent, peer)?;

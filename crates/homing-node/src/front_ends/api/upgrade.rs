@@ -184,6 +184,7 @@ async fn carry(
 ) -> Result<Response, ErrorResponse> {
     let (id, peer, protocol) = (stream.id(), stream.peer(), stream.protocol());
     let owner = node.clone();
+    stream.allow_lanes();
     task::spawn(async move {
         let ended = match switch.await {
             Ok(upgraded) if to == UPGRADE_SOCKET => over_socket(upgraded, stream, &owner).await,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome};
+use homing_api::streams::Protocol;
 use homing_base::permit::{Ask, McpAsk};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
@@ -67,6 +68,18 @@ impl Tap {
             }
             Self::Lines(exchange) => exchange.on_received(bytes),
             Self::Waiting(_) | Self::Off => {}
+        }
+    }
+
+    /// Returns whether this is an HTTP connection on which no request waits for its response.
+    pub(crate) fn is_answered(&self, protocol: Protocol) -> bool {
+        match self {
+            Self::Waiting(_) => protocol == Protocol::Http,
+            Self::Http(http) => {
+                let mut requests = http.open.iter().filter_map(|open| open.origin.request.as_ref());
+                requests.all(|call| call.status.is_some())
+            }
+            Self::Lines(_) | Self::Off => false,
         }
     }
 

@@ -69,7 +69,7 @@ impl Activity {
         self.caller_is_done.store(true, Relaxed);
     }
 
-    fn touch(&self) {
+    pub(super) fn touch(&self) {
         self.moved_at.store(clock::since_boot().0, Relaxed);
     }
 

@@ -1,16 +1,18 @@
 //! Implements `AsyncRead` and `AsyncWrite` for [`Stream`].
 
+use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::BytesMut;
 use iroh::endpoint::{ReadError, WriteError};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::Stream;
 use crate::primitives::reset::ResetCause;
+use crate::resources::transport::lanes::Received;
 
 impl AsyncRead for Stream {
     fn poll_read(
@@ -19,7 +21,14 @@ impl AsyncRead for Stream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(AsyncRead::poll_read(Pin::new(&mut self.recv), cx, buffer)).map_err(explain)?;
+        let Self { switch, recv, .. } = &mut *self;
+        let received = switch.poll_read(cx, buffer.remaining(), |cx| {
+            AsyncRead::poll_read(Pin::new(recv), cx, buffer)
+                .map_ok(|()| buffer.filled().len() - before)
+        });
+        if let Received::Lane(bytes) = ready!(received).map_err(explain)? {
+            buffer.put_slice(&bytes);
+        }
         let read = buffer.filled().len() - before;
         self.open.entry.on_received(read);
         self.open.entry.watch_received(&buffer.filled()[before..]);
@@ -33,8 +42,8 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written =
-            ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes)).map_err(explain)?;
+        let Self { switch, send, .. } = &mut *self;
+        let written = ready!(switch.poll_write(cx, send, bytes)).map_err(|e| explain(e.into()))?;
         self.open.entry.on_sent(written);
         self.open.entry.watch_sent(&bytes[..written]);
         Poll::Ready(Ok(written))
@@ -46,24 +55,43 @@ impl AsyncWrite for Stream {
 
     /// Half-closes the stream. Data already written is still delivered.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.switch.poll_finish(cx))?;
         AsyncWrite::poll_shutdown(Pin::new(&mut self.send), cx)
     }
 }
 
 impl Stream {
-    /// Sends bytes without a copy.
-    pub(crate) async fn write_piece(&mut self, piece: Bytes) -> io::Result<()> {
+    /// Returns the next bytes, or none at the end. Those from QUIC are cut from `spare`.
+    pub(crate) async fn read_piece(&mut self, spare: &mut BytesMut) -> io::Result<BytesMut> {
+        let Self { switch, recv, .. } = self;
+        let read = poll_fn(|cx| {
+            switch.poll_read(cx, usize::MAX, |cx| pin!(recv.read_buf(spare)).poll(cx))
+        })
+        .await;
+        let piece = match read.map_err(explain)? {
+            Received::Quic(_) => spare.split(),
+            Received::Lane(bytes) => bytes,
+        };
+        self.open.entry.on_received(piece.len());
+        Ok(piece)
+    }
+
+    /// Sends bytes, which a lane does not have to copy.
+    pub(crate) async fn write_piece(&mut self, mut piece: BytesMut) -> io::Result<()> {
         let bytes = piece.len();
-        self.send.write_chunk(piece).await?;
+        self.switch.write_block(&mut self.send, &mut piece).await?;
         self.open.entry.on_sent(bytes);
         Ok(())
     }
 
     /// Closes the sending half and waits up to `limit` until the peer has received everything.
     pub(crate) async fn finish(&mut self, limit: Duration) -> io::Result<()> {
-        self.shutdown().await?;
-        tokio::time::timeout(limit, self.send.stopped()).await.ok();
-        Ok(())
+        let finishing = async {
+            self.shutdown().await?;
+            self.send.stopped().await.ok();
+            Ok(())
+        };
+        tokio::time::timeout(limit, finishing).await.unwrap_or(Ok(()))
     }
 }
 

@@ -4,11 +4,13 @@
 //! with input left over is an error, reported after the other direction has been delivered. Any
 //! other failure resets both directions at once.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use futures_util::FutureExt;
 use homing_api::streams::StreamState;
 use homing_api::{ApiError, Code};
@@ -21,6 +23,8 @@ use tokio::time::sleep;
 use super::{Entry, Stream};
 use crate::primitives::child::UNREAD_BYTES_MAX;
 use crate::primitives::reset::ResetCause;
+use crate::resources::transport::lanes::limits::RECORD_BYTES_MAX;
+use crate::resources::transport::lanes::{Received, Switch};
 
 /// The copy buffer: large enough for UDP segmentation offload, small enough for many idle streams.
 const CHUNK_BYTES_MAX: usize = 64 * 1_024;
@@ -43,7 +47,9 @@ pub(crate) enum LocalKind {
 impl Drop for Stream {
     /// Resets a broken stream. Just dropping its halves would signal a clean end.
     fn drop(&mut self) {
-        if self.open.entry.state().0 == StreamState::Broken {
+        let is_broken = self.open.entry.state().0 == StreamState::Broken;
+        self.switch.close(is_broken);
+        if is_broken {
             let code = self.open.entry.cause.get().copied().unwrap_or_default().code();
             self.send.reset(code).ok();
             self.recv.stop(code).ok();
@@ -78,6 +84,7 @@ impl Stream {
         let mut severed = entry.severed.subscribe();
         let transfer = Transfer {
             entry: &entry,
+            switch: &self.switch,
             kind,
             sent: Notify::new(),
             received: Notify::new(),
@@ -124,6 +131,7 @@ pub(super) fn gone() -> ApiError {
 /// The state that both directions of a stream share.
 struct Transfer<'a> {
     entry: &'a Entry,
+    switch: &'a Arc<Switch>,
     kind: LocalKind,
     /// Signals the end of the outgoing direction.
     sent: Notify,
@@ -139,23 +147,30 @@ impl Transfer<'_> {
         mut local: impl AsyncRead + Unpin,
         send: &mut SendStream,
     ) -> Result<(), ApiError> {
-        let mut buffer = vec![0; CHUNK_BYTES_MAX];
+        let mut buffer = BytesMut::new();
         let mut stopped = pin!(send.stopped());
         let stop = loop {
+            // A lane keeps the memory that it is given, until the peer has read it.
+            if buffer.capacity() < CHUNK_BYTES_MAX {
+                let size = if self.switch.has_lane() { RECORD_BYTES_MAX } else { CHUNK_BYTES_MAX };
+                buffer.reserve(size);
+            }
             let read = tokio::select! {
                 biased;
-                read = local.read(&mut buffer) => read.map_err(|e| self.local_error(&e))?,
+                read = local.read_buf(&mut buffer) => read.map_err(|e| self.local_error(&e))?,
                 stop = &mut stopped => break stop,
             };
             if read == 0 {
                 if !self.entry.incoming {
                     self.entry.activity.on_caller_done();
                 }
+                let finished = poll_fn(|cx| self.switch.poll_finish(cx)).await;
+                finished.map_err(|error| self.connection_error(&error))?;
                 send.finish().ok();
                 break stopped.await;
             }
-            self.entry.watch_sent(&buffer[..read]);
-            match send.write_all(&buffer[..read]).await {
+            self.entry.watch_sent(&buffer);
+            match self.switch.write_block(send, &mut buffer).await {
                 Ok(()) => self.entry.on_sent(read),
                 Err(WriteError::Stopped(CLOSED)) => break Ok(Some(ResetCause::Unread.code())),
                 Err(WriteError::Stopped(code)) => break Ok(Some(code)),
@@ -170,6 +185,7 @@ impl Transfer<'_> {
             Some(code) => return Err(ResetCause::from_code(code).error()),
         }
         // Keep reading: a program that is blocked writing would never read the peer's response.
+        buffer.resize(CHUNK_BYTES_MAX, 0);
         loop {
             tokio::select! {
                 () = self.received.notified() => return Ok(()),
@@ -191,9 +207,13 @@ impl Transfer<'_> {
         let (mut unread, mut half_closed) = (0, false);
         let mut probe = pin!(sleep(PROBE_PERIOD));
         while unread <= UNREAD_BYTES_MAX {
-            let read = tokio::select! {
+            let reading = poll_fn(|cx| {
+                self.switch
+                    .poll_read(cx, usize::MAX, |cx| RecvStream::poll_read(recv, cx, &mut buffer))
+            });
+            let received = tokio::select! {
                 biased;
-                read = recv.read(&mut buffer) => read.map_err(|e| self.read_error(&e))?,
+                read = reading => read.map_err(|e| self.read_error(&e))?,
                 () = self.sent.notified(), if !half_closed => {
                     half_closed = true;
                     probe.set(sleep(PROBE_PERIOD));
@@ -204,7 +224,11 @@ impl Transfer<'_> {
                     if self.is_closed(&mut local)? { break } else { continue }
                 }
             };
-            let Some(read) = read else {
+            let bytes = match &received {
+                Received::Quic(count) => &buffer[..*count],
+                Received::Lane(bytes) => &bytes[..],
+            };
+            if bytes.is_empty() {
                 if self.entry.incoming {
                     self.entry.activity.on_caller_done();
                 }
@@ -213,12 +237,12 @@ impl Transfer<'_> {
                     local.shutdown().await.ok();
                 }
                 return Ok(());
-            };
-            self.entry.on_received(read);
-            self.entry.watch_received(&buffer[..read]);
-            match local.write_all(&buffer[..read]).await {
+            }
+            self.entry.on_received(bytes.len());
+            self.entry.watch_received(bytes);
+            match local.write_all(bytes).await {
                 Ok(()) => {}
-                Err(_) if self.kind == LocalKind::Process => unread += read,
+                Err(_) if self.kind == LocalKind::Process => unread += bytes.len(),
                 Err(error) => return Err(self.local_error(&error)),
             }
         }

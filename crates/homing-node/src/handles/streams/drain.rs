@@ -94,6 +94,12 @@ impl Entry {
         if is_exempt || self.end.lock().is_some() {
             return Load::default();
         }
+        // Unlike QUIC, a lane holds its last bytes until the peer's program reads them. The quiet
+        // period begins only after that.
+        if self.switch.upgrade().is_some_and(|switch| switch.is_delivering()) {
+            self.activity.touch();
+            return Load { running: 1, closing: 0 };
+        }
         let takes_turns = !matches!(self.protocol, Protocol::Datagrams | Protocol::Sessions)
             && self.service.as_str() != Service::TUN;
         self.activity.load(takes_turns)
@@ -122,15 +128,20 @@ impl Stream {
         let is_recent = !entry.activity.until_quiet().is_zero();
         let load = Load { running: usize::from(is_recent), closing: usize::from(!is_recent) };
         streams.tables().undelivered.insert(id, load);
-        let mut delivered = Box::pin(self.send.stopped());
+        let (switch, stopped) = (self.switch.clone(), self.send.stopped());
         task::spawn(async move {
+            let mut delivered = std::pin::pin!(async {
+                std::future::poll_fn(|cx| switch.poll_finish(cx)).await.ok();
+                stopped.await
+            });
             let mut packets = connection.stats().udp_rx.datagrams;
             for _ in 0..DELIVERY_PERIODS_MAX {
                 if timeout(QUIET, &mut delivered).await.is_ok() {
                     break;
                 }
                 let received = connection.stats().udp_rx.datagrams;
-                if std::mem::replace(&mut packets, received) == received {
+                if std::mem::replace(&mut packets, received) == received && !switch.is_delivering()
+                {
                     break;
                 }
             }

@@ -1,7 +1,7 @@
 //! The state and counters of one stream.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use homing_api::ApiError;
@@ -15,6 +15,7 @@ use super::activity::Activity;
 use super::outcomes::{Facts, Outcome};
 use crate::handles::calls::{CallSource, RunningCall, Tap, is_recorded};
 use crate::primitives::reset::ResetCause;
+use crate::resources::transport::lanes::Switch;
 
 /// What the holder of a stream shares with the table of all streams.
 #[derive(Debug)]
@@ -29,6 +30,7 @@ pub(crate) struct Entry {
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
     pub(super) activity: Arc<Activity>,
+    pub(super) switch: Weak<Switch>,
     pub(super) calls: Arc<CallSource>,
     pub(super) end: Mutex<Option<Result<(), ApiError>>>,
     /// The reason sent to the peer if the stream breaks.
@@ -37,6 +39,8 @@ pub(crate) struct Entry {
     /// The stream's own record, until it ends.
     record: Mutex<Option<RunningCall>>,
     tap: Mutex<Tap>,
+    /// Whether the local program has aborted the stream only because it was done with it.
+    is_dismissed: AtomicBool,
 }
 
 impl Entry {
@@ -45,6 +49,7 @@ impl Entry {
         endpoint: InstanceId,
         protocol: Protocol,
         calls: Arc<CallSource>,
+        switch: Weak<Switch>,
     ) -> Self {
         let (incoming, is_recorded) =
             (calls.direction == Direction::In, is_recorded(&calls.service));
@@ -59,11 +64,13 @@ impl Entry {
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             activity: Activity::new(),
+            switch,
             end: Mutex::new(None),
             cause: OnceLock::new(),
             severed: watch::Sender::new(false),
             record: Mutex::new(is_recorded.then(|| calls.begin(CallKind::Stream))),
             tap: Mutex::new(tap),
+            is_dismissed: AtomicBool::new(false),
             calls,
         }
     }
@@ -79,7 +86,8 @@ impl Entry {
 
     /// Writes the records of the stream and of the requests that were open on it.
     pub(super) fn record_end(&self) {
-        let error = self.state().1.map(|error| error.code);
+        let is_dismissed = self.is_dismissed.load(Ordering::Acquire);
+        let error = self.state().1.filter(|_| !is_dismissed).map(|error| error.code);
         self.tap.lock().on_end(error);
         let Some(mut call) = self.record.lock().take() else { return };
         (call.received_bytes, call.sent_bytes) = self.bytes();
@@ -132,6 +140,15 @@ impl Entry {
                 return;
             }
         }
+    }
+
+    /// Resets the stream for its local program. HTTP clients drop their idle connections and event
+    /// feeds that way, which is not a failed call.
+    pub(super) fn abort(&self, cause: ResetCause, why: ApiError) {
+        if self.state().0 == StreamState::Open && self.tap.lock().is_answered(self.protocol) {
+            self.is_dismissed.store(true, Ordering::Release);
+        }
+        self.reset(cause, why);
     }
 
     pub(super) fn reset(&self, cause: ResetCause, why: ApiError) {

@@ -26,7 +26,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use homing_api::calls::{CallKind, Direction};
@@ -57,6 +57,7 @@ use crate::primitives::reset::ResetCause;
 use crate::primitives::shares::Shares;
 use crate::primitives::task;
 use crate::resources::calls::CallLog;
+use crate::resources::transport::lanes::{LaneAccess, Switch};
 use crate::resources::transport::{IncomingStream, OpenedStream};
 
 /// The accept queue per listener, sized for a burst of 1,000 streams. Further ones are refused.
@@ -75,6 +76,7 @@ pub struct Stream {
     pub recv: RecvStream,
     open: OpenStream,
     connection: Connection,
+    switch: Arc<Switch>,
 }
 
 impl Stream {
@@ -110,6 +112,16 @@ impl Stream {
     /// Returns the underlying connection, for sending datagrams.
     pub(crate) fn connection(&self) -> Connection {
         self.connection.clone()
+    }
+
+    /// Lets the stream use a TCP lane while it is busy. No byte may ever pass through `send` or
+    /// `recv` directly, so an embedder's streams stay on QUIC.
+    pub(crate) fn allow_lanes(&self) {
+        if let Some(streams) = self.open.streams.upgrade()
+            && let Some(lanes) = streams.lanes.get()
+        {
+            lanes.allow(&self.switch, &self.connection, &self.send, self.open.entry.incoming);
+        }
     }
 
     /// Adds sent datagrams to the stream's byte count.
@@ -206,6 +218,8 @@ pub(crate) struct Streams {
     admitting: Arc<()>,
     pub(crate) counts: StreamCounts,
     pub(crate) calls: Arc<CallLog>,
+    /// Set unless `transport.tcp` is off.
+    pub(crate) lanes: OnceLock<LaneAccess>,
     rates: Arc<Rates>,
     /// How often the core has said that permits have changed.
     permit_changes: AtomicU64,
@@ -223,6 +237,7 @@ impl Streams {
             admitting: Arc::default(),
             counts: StreamCounts::default(),
             calls: Arc::default(),
+            lanes: OnceLock::new(),
             rates: Arc::default(),
             permit_changes: AtomicU64::new(0),
         })
@@ -325,7 +340,8 @@ impl Streams {
         let calls = self.source(party, service, direction, Some(&connection));
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let endpoint = InstanceId(*connection.remote_id().as_bytes());
-        let entry = Arc::new(Entry::new(id, endpoint, protocol, calls));
+        let switch = Arc::default();
+        let entry = Arc::new(Entry::new(id, endpoint, protocol, calls, Arc::downgrade(&switch)));
         let mut tables = self.tables();
         tables.open.insert(entry.id, entry.clone());
         // The grant may have changed since the stream was authorised.
@@ -338,7 +354,7 @@ impl Streams {
         }
         drop(tables);
         let open = OpenStream { entry, streams: self.me.clone() };
-        Stream { send, recv, open, connection }
+        Stream { send, recv, open, connection, switch }
     }
 
     /// Resets all streams with a peer that is no longer trusted.
@@ -369,7 +385,7 @@ impl Streams {
     /// Resets a stream for its local client. Returns whether it was open.
     pub(crate) fn abort(&self, id: u64, cause: ResetCause) -> bool {
         let Some(entry) = self.tables().open.get(&id).cloned() else { return false };
-        entry.reset(cause, carry::gone());
+        entry.abort(cause, carry::gone());
         true
     }
 

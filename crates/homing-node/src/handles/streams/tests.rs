@@ -22,7 +22,7 @@ fn outgoing() -> (Arc<Entry>, Arc<Streams>) {
     let (streams, permit) = (Streams::new(agent), Arc::new(Permit::whole(true, "grant")));
     let party = Party { peer: NodeId([2; 32]), name: None, tags: Vec::new(), permit };
     let calls = streams.source(party, &"web".parse().unwrap(), Direction::Out, None);
-    (Arc::new(Entry::new(1, InstanceId([3; 32]), Protocol::Bytes, calls)), streams)
+    (Arc::new(Entry::new(1, InstanceId([3; 32]), Protocol::Bytes, calls, Weak::new())), streams)
 }
 
 /// Passes requests and responses over a stream in small pieces. Returns the requests' records.

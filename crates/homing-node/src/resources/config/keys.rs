@@ -39,7 +39,7 @@ macro_rules! keys {
 keys! {
     "name" Text "" "the agent's name, a DNS label such as my-agent";
     "identity" Text "" "path of the key file; unset: identity.json in the home directory";
-    "listen" Text "" "UDP address such as 0.0.0.0:41641; unset: any free port";
+    "listen" Text "" "Address for QUIC (UDP) and lanes (TCP), such as 0.0.0.0:41641; unset: any free port";
     "relays" List "" "relay URLs printed by `homing relay serve`";
     "peers" List "" "peers to join through: tickets or ADDRESS@HOST:PORT";
     "ephemeral" Bool "false" "join fleets as a member that disappears from lists soon after it stops";
@@ -49,6 +49,7 @@ keys! {
     "card" Text "" "file with the agent card to sign and publish from the start";
     "transport.congestion" Text "auto" "congestion control: auto (chosen by latency), bbr3, cubic or newreno";
     "transport.port_prediction" Bool "true" "predict ports to cross symmetric NATs; both trusted peers must enable it";
+    "transport.tcp" Bool "true" "move busy streams to direct TCP connections; both peers must enable it";
     "record_lifetime" Text "24h" "lifetime of the published record, 1m to 24h";
     "drain.grace" Text "25s" "how long running requests may take to finish when the agent stops, 0s to 10m";
     "join.wait" Text "2m" "how long a start with a join code waits for the fleet to admit the agent";

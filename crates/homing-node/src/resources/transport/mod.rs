@@ -23,6 +23,7 @@ mod fleet_passes;
 pub mod health;
 mod https;
 mod keep_alive;
+pub(crate) mod lanes;
 pub mod limits;
 mod links;
 mod mapping;
@@ -119,6 +120,7 @@ impl Transport {
         let shared = Arc::new(Shared {
             book,
             admission: Admission::default(),
+            lanes: lanes::table::Lanes::default(),
             links: Links::default(),
             streams: Streams::default(),
             ports: Ports::default(),
@@ -194,6 +196,16 @@ impl Transport {
     /// Returns the relay that this node serves.
     pub(crate) fn own_relay(&self) -> Option<OwnRelay> {
         self.shared.book.own.clone()
+    }
+
+    /// Returns the TCP lanes, for their counters.
+    pub(crate) fn lanes(&self) -> &lanes::table::Lanes {
+        &self.shared.lanes
+    }
+
+    /// Returns what streams need to use TCP lanes.
+    pub(crate) fn lane_access(&self) -> lanes::LaneAccess {
+        lanes::LaneAccess(Arc::downgrade(&self.shared))
     }
 
     /// Allows an endpoint to use the main door.

@@ -9,12 +9,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::sign1::{self, Domain};
+use homing_base::sign1::{Domain, Envelope};
 use homing_base::{InstanceId, NodeId, PublicKey};
 use homing_core::message::EndpointProof;
 
 /// The maximum length of an encoded pass.
-pub const PASS_CHARS_MAX: usize = 512;
+pub const PASS_CHARS_MAX: usize = 640;
 const PROOF_BYTES_MAX: usize = 256;
 
 /// An identity's statement that an endpoint is its own.
@@ -32,13 +32,10 @@ impl RelayPass {
     /// # Errors
     /// See [`PassError`].
     pub fn holder(&self, endpoint: InstanceId) -> Result<NodeId, PassError> {
-        let (payload, signature) =
-            sign1::parse(&self.proof, PROOF_BYTES_MAX).map_err(|_| PassError::Malformed)?;
-        if !sign1::verify(&self.key, Domain::EndpointProof, payload, &signature) {
-            return Err(PassError::Signature);
-        }
-        let proof: EndpointProof = homing_base::cbor::decode(payload, PROOF_BYTES_MAX)
-            .map_err(|_| PassError::Malformed)?;
+        let envelope =
+            Envelope::open(&self.proof, PROOF_BYTES_MAX).map_err(|_| PassError::Malformed)?;
+        envelope.verify(&self.key, Domain::EndpointProof).map_err(|_| PassError::Signature)?;
+        let proof: EndpointProof = envelope.decode().map_err(|_| PassError::Malformed)?;
         if proof.endpoint != endpoint {
             return Err(PassError::Endpoint);
         }
@@ -82,7 +79,7 @@ pub enum PassError {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::IdentityKey;
+    use homing_base::{IdentityKey, sign1};
 
     use super::*;
 

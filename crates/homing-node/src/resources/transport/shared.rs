@@ -9,6 +9,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::admission::Admission;
 use super::doors::Doors;
+use super::lanes::table::Lanes;
 use super::links::Links;
 use super::pool::Streams;
 use super::ports::Ports;
@@ -21,6 +22,7 @@ pub(super) struct Shared {
     pub(super) doors: Doors,
     pub(super) book: Arc<RelayBook>,
     pub(super) admission: Admission,
+    pub(super) lanes: Lanes,
     pub(super) links: Links,
     pub(super) streams: Streams,
     pub(super) ports: Ports,

@@ -19,7 +19,7 @@ use super::stream::{
     read_frame, read_reply, write_frame,
 };
 use super::types::{ALPN_STREAM, TransportEvent};
-use super::{dial, limits, path};
+use super::{dial, lanes, limits, path};
 use crate::primitives::task;
 
 impl Default for Streams {
@@ -190,15 +190,15 @@ async fn read_header(
     (mut send, mut recv): (SendStream, RecvStream),
 ) {
     let header = timeout(limits::HANDSHAKE_TIMEOUT, read_frame(&mut recv)).await;
-    match header.ok().and_then(Result::ok).map(|bytes| StreamHeader::decode(&bytes)) {
-        Some(Ok(header)) => {
-            let stream = IncomingStream::new(endpoint, header, connection, (send, recv));
-            shared.emit(TransportEvent::Stream(stream)).await;
-        }
-        _ => {
-            send.reset(RESET_REFUSED).ok();
-            recv.stop(RESET_REFUSED).ok();
-        }
+    let bytes = header.ok().and_then(Result::ok).unwrap_or_default();
+    if let Ok(header) = StreamHeader::decode(&bytes) {
+        let stream = IncomingStream::new(endpoint, header, connection, (send, recv));
+        shared.emit(TransportEvent::Stream(stream)).await;
+    } else if let Some(offer) = lanes::Offer::decode(&bytes) {
+        Box::pin(lanes::answer(shared, &connection, offer, (send, recv))).await;
+    } else {
+        send.reset(RESET_REFUSED).ok();
+        recv.stop(RESET_REFUSED).ok();
     }
 }
 

@@ -120,6 +120,11 @@ struct PathController {
     rtt: Option<RoundTrips>,
 }
 
+/// Returns the shortest round trip of a path, unless its controller is not one of these.
+pub(crate) fn shortest_round_trip(controller: Box<dyn Controller>) -> Option<Duration> {
+    Some(controller.into_any().downcast::<PathController>().ok()?.rtt?.shortest)
+}
+
 impl PathController {
     /// Starts a fresh controller, which converges within a few round trips.
     fn switch_to(&mut self, stage: Stage, now: Instant) {
@@ -240,7 +245,7 @@ impl Controller for PathController {
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
-        self.inner.into_any()
+        self
     }
 }
 

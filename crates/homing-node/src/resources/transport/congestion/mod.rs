@@ -12,6 +12,7 @@ use std::sync::Arc;
 use noq::congestion::{ControllerFactory, CubicConfig, NewRenoConfig};
 
 use controller::SteeredConfig;
+pub(super) use controller::shortest_round_trip;
 
 /// A congestion controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
