@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApproveRequest, HandshakeRequest, ServiceLimits, TrustEntry};
 use crate::attestation::ConditionalApproval;
+use crate::keys::KeyCertificate;
 
 /// The request body of `POST /v1/handshake`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,12 +81,29 @@ pub struct WithFleet<T> {
     /// The limits that the peer's request or grant places on our calls; absent without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits_by_peer: Vec<ServiceLimits>,
+    /// The peer's latest key certificate; absent if its identity is unprotected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<KeyCertificate>,
+    /// Whether our statement is from an earlier key and waits for a confirmation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
+    /// Whether the peer's statement waits for its owner's confirmation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed_by_peer: bool,
 }
 
 impl<T> WithFleet<T> {
     /// Adds a peer's standing to a description.
     pub fn new(rest: T, fleet: Option<FleetStanding>) -> Self {
-        Self { rest, fleet, limits: Vec::new(), limits_by_peer: Vec::new() }
+        Self {
+            rest,
+            fleet,
+            limits: Vec::new(),
+            limits_by_peer: Vec::new(),
+            certificate: None,
+            unconfirmed: false,
+            unconfirmed_by_peer: false,
+        }
     }
 
     /// Gives another description the same standing and limits.
@@ -95,6 +113,9 @@ impl<T> WithFleet<T> {
             fleet: self.fleet.clone(),
             limits: self.limits.clone(),
             limits_by_peer: self.limits_by_peer.clone(),
+            certificate: self.certificate.clone(),
+            unconfirmed: self.unconfirmed,
+            unconfirmed_by_peer: self.unconfirmed_by_peer,
         }
     }
 

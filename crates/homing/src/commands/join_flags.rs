@@ -113,7 +113,10 @@ impl JoinFlags {
         startup::unstage(&session.home);
         let token: &Token = match credential {
             Credential::Token(token) => token,
-            Credential::Code(_) if self.join.is_none() && credential.has_left(&session.home) => {
+            Credential::Code(_)
+                if self.join.is_none()
+                    && startup::has_left_fleet(&session.home, credential.ledger().id()) =>
+            {
                 return Ok(None);
             }
             Credential::Code(application) => {

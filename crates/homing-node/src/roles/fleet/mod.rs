@@ -12,6 +12,7 @@ mod admin;
 mod compaction;
 mod confirmations;
 mod connection;
+mod credential;
 mod details;
 mod imports;
 mod invitations;

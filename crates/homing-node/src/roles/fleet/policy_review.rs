@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::policy_tests::Subject;
 
-/// Ends the software string of this daemon, and says which forms of a policy it reads. The version
+/// Ends the software string of this daemon, and says which policies and keys it reads. The version
 /// number cannot tell, because builds on both sides of each change share one.
-pub(crate) const SOFTWARE_MARK: &str = "+fleets2+limits";
+pub(crate) const SOFTWARE_MARK: &str = "+fleets2+limits+keys";
 /// The part of the mark that stands for the full form.
 const FULL_FORM_MARK: &str = "+fleets2";
 /// The part of the mark that stands for tools, methods, paths and rates.

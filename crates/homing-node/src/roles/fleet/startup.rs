@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{FleetId, Ledger, Notice, Token};
+use homing_base::fleet::{FleetId, Notice, Token};
 use homing_base::{IdentityKey, Now, PublicKey, RelayRef};
 use homing_core::fleets::Fleets;
 use homing_core::io::{FleetCommand, FleetView, TokenRelays};
@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
+pub use super::credential::Credential;
 use super::keyring::{FIRST_TOKEN, Keyring};
 use super::monitor::Monitor;
 use super::oidc::application::Application;
@@ -33,72 +34,13 @@ use crate::roles::relay::fleet_pass;
 pub const JOIN_VARIABLE: &str = "HOMING_JOIN";
 /// The variable that holds the path of a token file; [`JOIN_VARIABLE`] takes precedence.
 pub const JOIN_FILE_VARIABLE: &str = "HOMING_JOIN_FILE";
-const STAGED_FILE: &str = "join-token";
+pub(super) const STAGED_FILE: &str = "join-token";
 const TOKEN_FILE_BYTES_MAX: u64 = 256 * 1_024;
 /// What the error of a join is about.
 const SUBJECT: &str = "the invitation";
 /// How long a host that has only its key waits for the fleet to return its membership.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// What an agent is given to join a fleet with.
-#[derive(Clone, Debug)]
-pub enum Credential {
-    /// An invitation with its secret.
-    Token(Box<Token>),
-    /// A join code, which needs an OIDC token.
-    Code(Box<Application>),
-}
-
-impl Credential {
-    /// Parses a token, or a join code that an OIDC token may follow.
-    pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
-        match text.contains(JoinCode::PREFIX) {
-            true => Application::parse(text).map(|code| Self::Code(code.into())),
-            false => parse_token(text).map(|token| Self::Token(token.into())),
-        }
-    }
-
-    /// Gives a join code the OIDC token that this process's variables name.
-    fn with_environment(self) -> Self {
-        match self {
-            Self::Code(code) => Self::Code(code.with_environment().into()),
-            token => token,
-        }
-    }
-
-    /// Returns the part of the fleet's ledger that it carries.
-    #[must_use]
-    pub fn ledger(&self) -> &Ledger {
-        match self {
-            Self::Token(token) => token.ledger(),
-            Self::Code(application) => application.code.ledger(),
-        }
-    }
-
-    /// Returns whether the agent has left the fleet; see [`has_left`].
-    #[must_use]
-    pub fn has_left(&self, home: &Home) -> bool {
-        left_marker(home, self.ledger().id()).exists()
-    }
-
-    /// Works like [`stage`].
-    pub fn stage(&self, home: &Home) -> Result<(), ApiError> {
-        match self {
-            Self::Token(token) => stage(home, token),
-            Self::Code(code) => write_for_daemon(home, STAGED_FILE, &code.to_secret_text()),
-        }
-    }
-
-    fn into_token(self) -> Result<Token, ApiError> {
-        match self {
-            Self::Token(token) => Ok(*token),
-            Self::Code(_) => {
-                Err(ApiError::new(Code::Usage, "a join code is not an invitation token"))
-            }
-        }
-    }
-}
 
 /// Parses a token. Errors never repeat it.
 ///
@@ -233,7 +175,13 @@ pub fn unstage(home: &Home) {
 /// must not make it join again.
 #[must_use]
 pub fn has_left(home: &Home, token: &Token) -> bool {
-    left_marker(home, token.ledger().id()).exists()
+    has_left_fleet(home, token.ledger().id())
+}
+
+/// Works like [`has_left`] for the fleet of any [`Credential`].
+#[must_use]
+pub fn has_left_fleet(home: &Home, fleet: FleetId) -> bool {
+    left_marker(home, fleet).exists()
 }
 
 /// Returns whether `token` was issued before `held`, the invitation of the agent's membership.
@@ -308,7 +256,9 @@ impl Startup {
                     warn!(%error, "starting without the token file");
                     Ok(None)
                 }
-                given => given.map(|given| given.filter(|it| !it.has_left(home))),
+                given => {
+                    given.map(|given| given.filter(|it| !has_left_fleet(home, it.ledger().id())))
+                }
             }
         } else {
             Ok(None)

@@ -15,7 +15,7 @@ pub(crate) struct FleetArgs {
     /// The fleet's name or ID [default: the only fleet]
     #[arg(long, global = true, value_name = "FLEET")]
     pub(super) fleet: Option<String>,
-    /// The directory with fleet keys [default: fleets in the agent's directory]
+    /// The directory with fleet keys [default: fleets/ in the agent's home]
     #[arg(long, global = true, value_name = "DIR")]
     pub(super) keys: Option<PathBuf>,
     #[command(subcommand)]

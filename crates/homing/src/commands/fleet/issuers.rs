@@ -89,6 +89,7 @@ fn text(rule: &IssuerRule) -> String {
         ("keys", rule.keys.clone()),
         ("audience", rule.audience.clone()),
     ];
+    pairs.extend(rule.authorities.iter().map(|digest| ("CA", format!("SHA-256 {digest}"))));
     pairs.extend(rule.claims.iter().map(|claim| ("claim", claim.clone())));
     pairs.extend(rule.tags.iter().map(|tag| ("tag", tag.to_string())));
     pairs.extend(rule.name.clone().map(|name| ("name", name)));

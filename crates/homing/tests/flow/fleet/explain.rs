@@ -175,6 +175,8 @@ fn the_map_counts_each_call_once_and_is_only_for_those_who_may_read_it() {
 
     // The default allows every service, but not this.
     worker.until_json(&read, |map| map["answered"] == 1 && map["missing"][0]["reason"] == "denied");
+    let table = worker.run(&["calls", "map"]).stdout;
+    assert!(table.contains("no summary (denied): ") && table.contains("db-1"), "{table}");
     let request = write(&worker, "request", "GET /.well-known/homing/calls/60 HTTP/1.0\r\n\r\n");
     until("the host refuses its summary", || {
         let mut command = worker.command(&["connect", "db-1.research", "card"]);

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_testing::until;
+use homing_testing::{ReservedPort, until};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
@@ -130,9 +130,10 @@ fn workloads_join_by_their_tokens_until_the_rule_is_withdrawn() {
     expose_echo(&first, &["echo"]);
     until("the tag answers", || open(admin, "tag:worker", "echo"));
 
-    // A running agent joins too, with a key that the signer has not seen.
+    // A running, protected agent joins too, with an issuer's key that the signer has not seen.
     issuer.rotate();
     let mut second = Home::new();
+    crate::flow::working_keys::issue(&second, 5, false);
     second.start(&[&["--hostname", "worker-2"], &LOOPBACK[..]].concat());
     second.variables = vec![("HOMING_OIDC_TOKEN", issuer.token(&rule, &none).into())];
     assert_eq!(second.until_ok(&["fleet", "join", &text(&rule["join"])])["state"], "member");
@@ -237,4 +238,18 @@ fn a_relay_with_a_confirm_only_key_admits_workloads_with_its_tags() {
     assert_eq!(workload(&rule, "a", &token).json(&["up"])["fleet"]["state"], "member");
     other.spawn(&["daemon", "run"]);
     until_logged(&other, "no member whose key may admit this agent is connected");
+}
+
+#[test]
+fn doctor_names_an_issuer_whose_keys_cannot_be_fetched_and_the_list_shows_its_authority() {
+    let (fleet, closed) = (Fleet::new(), ReservedPort::any());
+    let (admin, url) = (&fleet.admin, format!("https://{}", closed.address()));
+    let ca = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/evidence/nitro.pem");
+    let rule = admin.json(&["fleet", "trust-issuer", &url, "--claim", "sub=worker", "--ca", ca]);
+    let listed = admin.run(&["fleet", "issuers"]).stdout;
+    assert!(listed.contains(&text(&rule["authorities"][0])), "{listed}");
+    let is_reported = || admin.run(&["doctor"]).stdout.contains("issuer_unreachable");
+    until("the issuer is reported", is_reported);
+    admin.until_ok(&["fleet", "close", &text(&rule["id"])]);
+    until("a closed rule is not", || !is_reported());
 }

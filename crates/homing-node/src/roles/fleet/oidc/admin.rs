@@ -1,5 +1,6 @@
 //! Signs and lists issuer rules.
 
+use data_encoding::HEXLOWER;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::limits::NEVER;
@@ -8,6 +9,7 @@ use homing_base::{Name, PublicKey};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::Serialize;
+use sha2::{Digest, Sha256};
 
 use super::code::{JoinCode, audience};
 use super::jwt::KeySet;
@@ -62,6 +64,8 @@ pub struct IssuerRule {
     pub ephemeral: bool,
     /// Where the keys come from: `discovery`, `pinned` or a URL.
     pub keys: String,
+    /// The SHA-256 fingerprints of the further certificate authorities, in hexadecimal.
+    pub authorities: Vec<String>,
     /// `open`, `closed` or `revoked`.
     pub state: &'static str,
     /// The join code, which is not a secret.
@@ -239,6 +243,11 @@ fn describe(ledger: &Ledger, issuer: &Issuer) -> Option<IssuerRule> {
         name: invitation.names.as_ref().map(ToString::to_string),
         ephemeral: invitation.ephemeral == Some(true),
         keys: source.to_owned(),
+        authorities: issuer
+            .authorities
+            .iter()
+            .map(|der| HEXLOWER.encode(&Sha256::digest(der.as_slice())))
+            .collect(),
         state: state(ledger, &key),
         join: code.to_string(),
     })

@@ -54,6 +54,8 @@ pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
 pub(crate) const FETCH_INTERVAL: Duration = Duration::from_secs(3);
 /// The age at which keys are fetched again, so that a withdrawn one stops working.
 pub(crate) const KEYS_REFRESH: Duration = Duration::from_secs(300);
+/// How soon a signer tries again, unasked, to fetch keys that it could not get.
+pub(crate) const PROBE_RETRY: Duration = Duration::from_secs(30);
 /// The age up to which keys are used while their issuer does not answer.
 pub(crate) const KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 

@@ -14,6 +14,7 @@ pub(super) mod code;
 pub mod jwt;
 mod keys;
 pub(crate) mod limits;
+mod probe;
 mod uses;
 pub(super) mod verifier;
 pub mod wire;

@@ -18,6 +18,7 @@ use super::code::audience;
 use super::jwt::{Jwt, UnverifiedJwt};
 use super::keys::Cache;
 use super::limits::{POLL_HOLD, POLL_INTERVAL, RELAY_TIMEOUT, RETRY_MAX, RETRY_MIN};
+use super::probe::Probe;
 use super::wire::{Candidate, Channel, Decision, Parcel, Poll, Reply, Request};
 use crate::handles::agent::{AgentHandle, blocking};
 use crate::handles::dialer::Dialer;
@@ -35,20 +36,26 @@ pub(crate) struct Verifiers {
     /// One set for each task, because dropping a set aborts its tasks.
     running: BTreeMap<(FleetId, RelayRef), JoinSet<()>>,
     caches: Arc<Caches>,
+    probe: Probe,
 }
 
 impl Verifiers {
     /// Polls the relays of those of the `fleets` that have an issuer rule, and no others.
     pub(crate) async fn update(&mut self, dialer: &Dialer, keyring: &Keyring, fleets: Vec<Name>) {
         let mut before = std::mem::take(&mut self.running);
+        let mut issuers = Vec::new();
         for name in fleets {
             let wanted = name.clone();
             let found = dialer.agent.query(move |agent| {
                 let (ledger, _) = agent.named_ledger(&wanted)?;
+                let is_open = |key: &PublicKey| !ledger.is_closed(key) && !ledger.is_revoked(key);
+                let open: Vec<_> =
+                    ledger.issuers().filter(|it| is_open(&it.invitation)).cloned().collect();
                 // The workloads of a closed rule are told so, instead of being left to wait.
-                ledger.issuers().next().map(|_| (ledger.id(), ledger.relays()))
+                ledger.issuers().next().map(|_| (ledger.id(), ledger.relays(), open))
             });
-            let Ok(Some((id, relays))) = found.await else { continue };
+            let Ok(Some((id, relays, open))) = found.await else { continue };
+            issuers.extend(open);
             for relay in relays {
                 let task = before.remove(&(id, relay.clone())).unwrap_or_else(|| {
                     let verifier = Verifier {
@@ -65,6 +72,7 @@ impl Verifiers {
                 self.running.insert((id, relay), task);
             }
         }
+        self.probe.follow(issuers, &dialer.health).await;
     }
 }
 

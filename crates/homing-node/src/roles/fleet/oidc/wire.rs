@@ -198,10 +198,10 @@ impl Channel {
         let once = PublicKey(*once);
         let channel = Self::agree(signer, &once, [&once, &signer.public()])?;
         let signed = open(&channel.application, sealed)?;
-        let (payload, signature) = sign1::parse(&signed, APPLICATION_BYTES_MAX).ok()?;
-        let candidate: Candidate = cbor::decode(payload, APPLICATION_BYTES_MAX).ok()?;
-        sign1::verify_with_aad(&candidate.member, CANDIDATE_AAD, payload, &signature)
-            .then_some((channel, candidate))
+        let envelope = sign1::Envelope::open(&signed, APPLICATION_BYTES_MAX).ok()?;
+        let candidate: Candidate = envelope.decode().ok()?;
+        envelope.verify_with_aad(&candidate.member, CANDIDATE_AAD).ok()?;
+        Some((channel, candidate))
     }
 
     pub(super) fn seal_decision(&self, decision: &Decision) -> ByteVec {
@@ -214,7 +214,7 @@ impl Channel {
         cbor::decode(&open(&self.decision, bytes)?, DECISION_BYTES_MAX).ok()
     }
 
-    /// Runs X25519 on the Montgomery forms of two Ed25519 keys.
+    /// Runs X25519 on the Montgomery forms of two Ed25519 keys, neither of which is an agent's.
     fn agree(own: &IdentityKey, other: &PublicKey, ends: [&PublicKey; 2]) -> Option<Self> {
         let other = VerifyingKey::from_bytes(&other.0).ok().filter(|key| !key.is_weak())?;
         let scalar = SigningKey::from_bytes(&own.to_secret_seed()).to_scalar_bytes();
@@ -277,6 +277,22 @@ mod tests {
             Request::parse(&bytes("poll").unwrap()),
             Some(Request::Poll(poll, vec![parcel]))
         );
+    }
+
+    #[test]
+    fn a_working_key_applies_for_its_root_with_the_largest_token() {
+        let root = homing_base::RootKey::from_seed([4; 32]);
+        let theft = homing_base::root::Predecessor { stolen: true, ..Default::default() };
+        let working = root.issue(Wall(1 << 41), [6; 32], theft).unwrap();
+        for (member, is_accepted) in [(root.public(), true), (working.signing_key(), false)] {
+            let token = "a".repeat(super::super::limits::TOKEN_BYTES_MAX);
+            let candidate =
+                Candidate { invitation: key(3).public(), member, token, ephemeral: true };
+            let (_, sealed) =
+                Channel::apply(&key(5), &key(1).public(), &working, &candidate).unwrap();
+            assert!(sealed.len() <= APPLICATION_BYTES_MAX);
+            assert_eq!(Channel::accept(&key(1), &sealed).is_some(), is_accepted);
+        }
     }
 
     #[test]

@@ -38,6 +38,16 @@ enum Setback {
     Final(ApiError),
 }
 
+impl Setback {
+    fn cause(&self) -> String {
+        match self {
+            Self::Passing(cause) => cause.clone(),
+            Self::Used => format!("{USED}; its file must get a new one"),
+            Self::Final(error) => error.to_string(),
+        }
+    }
+}
+
 impl Workload<'_> {
     /// Returns the token to join with, or `None` if the membership in `held` is to stay as it is.
     /// It applies only if that membership has ended or is from an older invitation.
@@ -73,12 +83,10 @@ impl Workload<'_> {
             );
         }
         info!(%fleet, "applying to a fleet with an OIDC token");
-        let mut cause = "no relay has answered".to_owned();
-        let outcome = tokio::time::timeout(wait, self.keep_trying(&mut cause)).await;
+        let mut last = Setback::Passing("no relay has answered".to_owned());
+        let outcome = tokio::time::timeout(wait, self.keep_trying(&mut last)).await;
         outcome.unwrap_or_else(|_| {
-            if cause.starts_with(USED) {
-                return Err(self.used());
-            }
+            let Setback::Passing(cause) = last else { return Err(self.used()) };
             Err(ApiError::new(Code::Timeout, format!("fleet {fleet} has not admitted this agent"))
                 .why(cause)
                 .hint(
@@ -88,7 +96,7 @@ impl Workload<'_> {
         })
     }
 
-    async fn keep_trying(&self, cause: &mut String) -> Result<Token, ApiError> {
+    async fn keep_trying(&self, last: &mut Setback) -> Result<Token, ApiError> {
         let (mut delay, mut used) = (RETRY_MIN, None::<Zeroizing<String>>);
         loop {
             let token = self.application.token()?;
@@ -101,14 +109,14 @@ impl Workload<'_> {
                     }
                     Err(Setback::Used) => {
                         used = Some(token);
-                        format!("{USED}; its file must get a new one")
+                        Setback::Used
                     }
-                    Err(Setback::Passing(latest)) => latest,
+                    Err(passing) => passing,
                 };
-                if *cause != latest {
-                    warn!(fleet = %self.fleet(), cause = latest, "waiting to be admitted");
-                    *cause = latest;
+                if last.cause() != latest.cause() {
+                    warn!(fleet = %self.fleet(), cause = latest.cause(), "waiting to be admitted");
                 }
+                *last = latest;
             }
             tokio::time::sleep(delay).await;
             delay = RETRY_MAX.min(delay * 2);
