@@ -11,7 +11,7 @@ use homing_base::{
     Address, IdentityKey, IpnsName, IpnsRecord, Name, NodeId, Reference, RelayRef, Service, Ticket,
     UnverifiedRecord, UnverifiedStatement, Wall, identity,
 };
-use homing_base::{Mono, Now, RecordError, StatementError};
+use homing_base::{Certificate, Generation, Mono, Now, RecordError, RootKey, StatementError};
 
 use super::replay::Target;
 
@@ -19,6 +19,7 @@ use super::replay::Target;
 pub const TARGETS: &[Target] = &[
     ("record_parse", record_parse),
     ("statement_parse", statement_parse),
+    ("key_certificate", key_certificate),
     ("fleet_parse", fleet_parse),
     ("address_parse", address_parse),
     ("name_parse", name_parse),
@@ -49,6 +50,17 @@ pub fn fleet_parse(data: &[u8]) {
     }
 }
 
+/// Parses the input both as a key certificate and as a payload signed by a root.
+pub fn key_certificate(data: &[u8]) {
+    let root = IdentityKey::from_seed([1; 32]);
+    for bytes in [data.to_vec(), sign1::sign_with_aad(&root, b"homing key certificate v1", data)] {
+        let Ok(certificate) = Certificate::verify(&bytes) else { continue };
+        let generation = certificate.generation();
+        assert!(Generation::ROOT < generation && certificate.epoch() <= generation);
+        assert_eq!(certificate.is_retirement(), generation == Generation::RETIRED);
+    }
+}
+
 /// Parses the input both as a signed record and as a payload signed by an attacker.
 pub fn record_parse(data: &[u8]) {
     let attacker = IdentityKey::from_seed([1; 32]);
@@ -61,7 +73,9 @@ pub fn record_parse(data: &[u8]) {
                 assert_eq!(record.node_id(), record.public_key.node_id());
                 assert!(record.precedence(&record).is_eq() && !record.equivocates(&record));
                 let now = Now { mono: Mono(0), wall: record.issued };
-                record.check_lifetime(now).expect("a record is valid when it is issued");
+                if record.certificate().is_none_or(|key| key.issued() <= now.wall) {
+                    record.check_lifetime(now).expect("a record is valid when it is issued");
+                }
             }
             Err(RecordError::Signature { .. }) => {}
             Err(error) => panic!("only the signature is left to check: {error}"),
@@ -117,6 +131,11 @@ pub fn statement_parse(data: &[u8]) {
             Ok(statement) => {
                 assert_eq!(statement.bytes(), bytes);
                 let _ = (statement.consents(late), statement.scope().to_string());
+                // Whatever a thief has signed, a later key must not put it into force.
+                let now = Now { mono: Mono(0), wall: Wall(2) };
+                let key = RootKey::from_seed([1; 32]).issue(now.wall, [2; 32], Default::default());
+                let suspended = statement.suspended(now.wall, &key.expect("a first key"));
+                assert!(!suspended.is_ok_and(|suspended| suspended.consents(now)));
             }
             Err(StatementError::Signature { .. }) => {}
             Err(error) => panic!("only the signature is left to check: {error}"),

@@ -5,6 +5,7 @@ use homing_core::availability::AvailabilityMessage;
 use homing_core::dht::wire;
 use homing_core::fleets::wire::FleetMessage;
 use homing_core::gossip;
+use homing_core::key_checks::KeyMessage;
 use homing_core::message::EndpointProof;
 use homing_core::messages::wire as mail;
 use homing_core::ports::wire::{MESSAGE_BYTES_MAX, PortMessage};
@@ -27,6 +28,7 @@ pub const TARGETS: &[Target] = &[
     ("availability", availability),
     ("consistency_proof", consistency_proof),
     ("keeper_message", keeper_message),
+    ("key_message", key_message),
     ("audit_mark", audit_mark),
     ("session_frames", session_frames),
 ];
@@ -35,6 +37,13 @@ pub const TARGETS: &[Target] = &[
 pub fn fleet_message(data: &[u8]) {
     if let Ok(message) = FleetMessage::decode(data) {
         assert_eq!(FleetMessage::decode(&message.encode()), Ok(message));
+    }
+}
+
+/// Checks that a query about keys, or its reply, survives a round trip.
+pub fn key_message(data: &[u8]) {
+    if let Ok(message) = KeyMessage::decode(data) {
+        assert_eq!(KeyMessage::decode(&message.encode()), Ok(message));
     }
 }
 

@@ -11,13 +11,12 @@
 use std::fmt;
 
 use ed25519_dalek::{Signer, SigningKey};
-use hkdf::Hkdf;
 use minicbor::{Decode, Encode};
-use sha2::Sha256;
 
 use crate::cbor::{self, CborError};
+use crate::certificate::Certificate;
 use crate::key::{IdentityKey, PublicKey, Signature};
-use crate::sign1::{self, Domain};
+use crate::sign1::{self, Domain, Envelope};
 use crate::time::Wall;
 use crate::verification;
 
@@ -90,12 +89,13 @@ impl IdentityKey {
 
     /// Derives 32 secret bytes for `purpose`.
     pub(crate) fn derive_secret(&self, purpose: &str) -> zeroize::Zeroizing<[u8; 32]> {
-        let ikm = zeroize::Zeroizing::new(self.to_secret_seed());
-        let hkdf = Hkdf::<Sha256>::new(Some(b"homing derived key v1"), ikm.as_slice());
-        let mut seed = zeroize::Zeroizing::new([0; 32]);
-        hkdf.expand(purpose.as_bytes(), seed.as_mut_slice())
-            .expect("32 bytes are within HKDF's limit");
-        seed
+        self.secrets().derived.expand(purpose.as_bytes())
+    }
+
+    /// Lists what [`IdentityKey::derive_secret`] gave before a theft, as far as that is known.
+    pub(crate) fn former_secrets(&self, purpose: &str) -> Vec<zeroize::Zeroizing<[u8; 32]>> {
+        let former = self.credentials().into_iter().flat_map(|credentials| &credentials.former);
+        former.map(|secret| secret.expand(purpose.as_bytes())).collect()
     }
 
     /// Signs a delegation that lets `key` act as `name` for `purpose`.
@@ -115,7 +115,7 @@ impl IdentityKey {
             issued,
         };
         let bytes = sign1::sign(self, Domain::KeyDelegation, &cbor::encode(&content));
-        Delegation { content, bytes }
+        Delegation { content, bytes, certificate: self.certificate().cloned() }
     }
 }
 
@@ -145,6 +145,7 @@ pub struct DelegationContent {
 pub struct Delegation {
     content: DelegationContent,
     bytes: Vec<u8>,
+    certificate: Option<Certificate>,
 }
 
 impl Delegation {
@@ -153,15 +154,21 @@ impl Delegation {
     /// # Errors
     /// [`DelegationError`].
     pub fn verify(bytes: &[u8]) -> Result<Self, DelegationError> {
-        let (payload, signature) = sign1::parse(bytes, DELEGATION_BYTES_MAX)?;
-        let content: DelegationContent = cbor::decode(payload, DELEGATION_BYTES_MAX)?;
+        let envelope = Envelope::open(bytes, DELEGATION_BYTES_MAX)?;
+        let content: DelegationContent = envelope.decode()?;
         if content.purpose.len() > PURPOSE_BYTES_MAX || content.name.len() > PURPOSE_BYTES_MAX {
             return Err(DelegationError::TooLong);
         }
-        if !sign1::verify(&content.identity, Domain::KeyDelegation, payload, &signature) {
-            return Err(DelegationError::Signature { key: content.identity });
-        }
-        Ok(Self { content, bytes: bytes.to_vec() })
+        let certificate = envelope
+            .verify(&content.identity, Domain::KeyDelegation)
+            .map_err(|_| DelegationError::Signature { key: content.identity })?;
+        Ok(Self { content, bytes: bytes.to_vec(), certificate })
+    }
+
+    /// Returns the certificate of the working key that signed it.
+    #[must_use]
+    pub fn certificate(&self) -> Option<&Certificate> {
+        self.certificate.as_ref()
     }
 
     /// Returns the signed encoding.

@@ -6,18 +6,26 @@
 //! ```
 //! `node_id` and `address` are included for readability. A file is rejected if any field does not
 //! match the secret key.
+//!
+//! A working key has the schema `homing.identity/v2`, which adds the member `working`. `secret_key`
+//! is then the working key's, and the other fields describe the root.
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use zeroize::Zeroize;
+use zeroize::{Zeroize, Zeroizing};
 
 use crate::address::Address;
-use crate::key::{IdentityKey, PublicKey, parse_hex_32};
+use crate::certificate::Certificate;
+use crate::key::{Credentials, IdentityKey, PublicKey, parse_hex_32};
 use crate::node_id::NodeId;
+use crate::secrets::{Secret, Secrets};
 
-/// The schema this version writes.
+/// The schema of an unprotected identity.
 pub const IDENTITY_SCHEMA: &str = "homing.identity/v1";
+/// The schema of a working key.
+pub const WORKING_SCHEMA: &str = "homing.identity/v2";
 /// Maximum size of an identity file; a typical one is about 400 bytes.
 pub const IDENTITY_FILE_BYTES_MAX: u64 = 4_096;
 
@@ -31,6 +39,56 @@ struct IdentityFile {
     address: Address,
     public_key: PublicKey,
     secret_key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    working: Option<Working>,
+}
+
+/// [`Credentials`] in hexadecimal digits.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Working {
+    certificate: String,
+    derived_secret: String,
+    reference_secret: String,
+    former_secrets: Vec<String>,
+}
+
+impl Working {
+    fn of(credentials: &Credentials) -> Self {
+        let hex = |secret: &Secret| HEXLOWER.encode(secret.0.as_slice());
+        Self {
+            certificate: HEXLOWER.encode(credentials.certificate.bytes()),
+            derived_secret: hex(&credentials.secrets.derived),
+            reference_secret: hex(&credentials.secrets.references),
+            former_secrets: credentials.former.iter().map(hex).collect(),
+        }
+    }
+
+    /// Makes `key` a working key, if the certificate is for it.
+    fn certify(&self, key: IdentityKey) -> Result<IdentityKey, IdentityError> {
+        let secret = |hex: &String| {
+            Ok(Secret(Zeroizing::new(parse_hex_32(hex).ok_or(IdentityError::Fields)?)))
+        };
+        let bytes = HEXLOWER_PERMISSIVE.decode(self.certificate.as_bytes()).unwrap_or_default();
+        let certificate = Certificate::verify(&bytes).map_err(|_| IdentityError::Certificate)?;
+        if certificate.working_key_of(&certificate.root()) != Some(key.signing_key()) {
+            return Err(IdentityError::Swapped { what: "certificate" });
+        }
+        let secrets = Secrets {
+            derived: secret(&self.derived_secret)?,
+            references: secret(&self.reference_secret)?,
+        };
+        let former = self.former_secrets.iter().map(secret).collect::<Result<_, _>>()?;
+        Ok(key.with_credentials(Credentials { certificate, secrets, former }))
+    }
+}
+
+impl Drop for Working {
+    fn drop(&mut self) {
+        self.derived_secret.zeroize();
+        self.reference_secret.zeroize();
+        self.former_secrets.zeroize();
+    }
 }
 
 impl Drop for IdentityFile {
@@ -43,12 +101,13 @@ impl Drop for IdentityFile {
 #[must_use]
 pub fn to_json(key: &IdentityKey) -> String {
     let file = IdentityFile {
-        schema: IDENTITY_SCHEMA.into(),
+        schema: key.certificate().map_or(IDENTITY_SCHEMA, |_| WORKING_SCHEMA).into(),
         kind: "ed25519".into(),
         node_id: key.node_id(),
         address: Address::of(&key.node_id()),
         public_key: key.public(),
-        secret_key: data_encoding::HEXLOWER.encode(&key.to_secret_seed()),
+        secret_key: HEXLOWER.encode(&key.to_secret_seed()),
+        working: key.credentials().map(Working::of),
     };
     serde_json::to_string_pretty(&file).expect("plain strings serialise") + "\n"
 }
@@ -66,7 +125,7 @@ pub fn from_json(text: &str) -> Result<IdentityKey, IdentityError> {
         let text = value.as_ref().and_then(Value::as_str).unwrap_or("none");
         text.chars().take(64).collect::<String>()
     };
-    if word(&head.schema) != IDENTITY_SCHEMA {
+    if ![IDENTITY_SCHEMA, WORKING_SCHEMA].contains(&word(&head.schema).as_str()) {
         return Err(IdentityError::Schema { got: word(&head.schema) });
     }
     if word(&head.kind) != "ed25519" {
@@ -74,7 +133,11 @@ pub fn from_json(text: &str) -> Result<IdentityKey, IdentityError> {
     }
     let file: IdentityFile = serde_json::from_str(text).map_err(|_| IdentityError::Fields)?;
     let seed = parse_hex_32(&file.secret_key).ok_or(IdentityError::Secret)?;
-    let key = IdentityKey::from_seed(seed);
+    let key = match (&file.working, file.schema.as_str()) {
+        (None, IDENTITY_SCHEMA) => IdentityKey::from_seed(seed),
+        (Some(working), WORKING_SCHEMA) => working.certify(IdentityKey::from_seed(seed))?,
+        _ => return Err(IdentityError::Fields),
+    };
     if key.public() != file.public_key {
         return Err(IdentityError::Swapped { what: "public_key" });
     }
@@ -121,7 +184,7 @@ pub enum IdentityError {
         column: usize,
     },
     /// The JSON has a different schema.
-    #[error("its schema is {got:?}, expected {IDENTITY_SCHEMA:?}")]
+    #[error("its schema is {got:?}, expected {IDENTITY_SCHEMA:?} or {WORKING_SCHEMA:?}")]
     Schema {
         /// The value found in the file.
         got: String,
@@ -138,6 +201,9 @@ pub enum IdentityError {
     /// The secret is not 64 hexadecimal digits.
     #[error("secret_key is not 64 hexadecimal digits")]
     Secret,
+    /// The certificate of a working key is malformed or forged.
+    #[error("the working key's certificate is damaged")]
+    Certificate,
     /// A field does not match the secret key.
     #[error("{what} does not match secret_key")]
     Swapped {

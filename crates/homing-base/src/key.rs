@@ -6,35 +6,89 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
 use ed25519_dalek::{Signer, SigningKey};
 use minicbor::{Decode, Encode};
 
+use crate::certificate::{Certificate, Generation};
 use crate::node_id::NodeId;
+use crate::secrets::{Secret, Secrets};
 use crate::verification;
 
-/// The secret half of an identity: an Ed25519 key. Zeroed on drop, never printed.
+/// The Ed25519 key that signs for an identity: its root, or a working key with a [`Certificate`].
+/// Zeroed on drop, never printed.
 #[derive(Clone)]
-pub struct IdentityKey(SigningKey);
+pub struct IdentityKey {
+    signing: SigningKey,
+    credentials: Option<Arc<Credentials>>,
+}
+
+/// What a root gives to a working key.
+pub(crate) struct Credentials {
+    pub certificate: Certificate,
+    pub secrets: Secrets,
+    /// [`Secrets::derived`] of earlier epochs, which open what was sealed before a theft.
+    pub former: Vec<Secret>,
+}
 
 impl IdentityKey {
     /// Creates a key from a 32-byte secret seed (RFC 8032 §5.1.5).
     #[must_use]
     pub fn from_seed(seed: [u8; 32]) -> Self {
-        Self(SigningKey::from_bytes(&seed))
+        Self { signing: SigningKey::from_bytes(&seed), credentials: None }
     }
 
-    /// Returns the secret seed, for writing `identity.json`.
+    pub(crate) fn with_credentials(self, credentials: Credentials) -> Self {
+        Self { credentials: Some(Arc::new(credentials)), ..self }
+    }
+
+    /// Returns the secret seed of [`IdentityKey::signing_key`], for writing `identity.json`.
     #[must_use]
     pub fn to_secret_seed(&self) -> [u8; 32] {
-        self.0.to_bytes()
+        self.signing.to_bytes()
     }
 
-    /// Returns the public key.
+    /// Returns the identity's public key, which for a working key is that of its root.
     #[must_use]
     pub fn public(&self) -> PublicKey {
-        PublicKey(self.0.verifying_key().to_bytes())
+        self.certificate().map_or_else(|| self.signing_key(), Certificate::root)
+    }
+
+    /// Returns the public key that verifies this key's signatures.
+    #[must_use]
+    pub fn signing_key(&self) -> PublicKey {
+        PublicKey(self.signing.verifying_key().to_bytes())
+    }
+
+    /// Returns the certificate of a working key.
+    #[must_use]
+    pub fn certificate(&self) -> Option<&Certificate> {
+        self.credentials().map(|credentials| &credentials.certificate)
+    }
+
+    /// Returns the key's generation.
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        Generation::of(self.certificate())
+    }
+
+    /// Returns the first generation that does not count as stolen.
+    #[must_use]
+    pub fn epoch(&self) -> Generation {
+        self.certificate().map_or(Generation::ROOT, Certificate::epoch)
+    }
+
+    pub(crate) fn credentials(&self) -> Option<&Credentials> {
+        self.credentials.as_deref()
+    }
+
+    pub(crate) fn secrets(&self) -> Secrets {
+        match self.credentials() {
+            Some(credentials) => credentials.secrets.clone(),
+            None => Secrets::of_seed(self.signing.as_bytes()),
+        }
     }
 
     /// Returns the node ID derived from this key.
@@ -45,7 +99,7 @@ impl IdentityKey {
 
     /// Signs `message`. Callers pass domain-separated bytes only, see [`crate::sign1`].
     pub(crate) fn sign(&self, message: &[u8]) -> Signature {
-        Signature(self.0.sign(message).to_bytes())
+        Signature(self.signing.sign(message).to_bytes())
     }
 }
 

@@ -6,6 +6,13 @@ use std::time::Duration;
 pub const RECORD_BYTES_MAX: usize = 1_000;
 /// Maximum size of a signed trust statement.
 pub const STATEMENT_BYTES_MAX: usize = 1_000;
+/// Maximum size of a key certificate; one with all of today's fields has 166 bytes.
+pub const CERTIFICATE_BYTES_MAX: usize = 192;
+/// How far an object that a working key has signed may exceed the limit of its format. That is room
+/// for three certificates, because a record has a membership, which has two signatures.
+pub const CERTIFIED_EXTRA_BYTES: usize = 3 * (CERTIFICATE_BYTES_MAX + 8);
+/// Maximum size of a record that a working key has signed, and so of any record.
+pub const CERTIFIED_RECORD_BYTES_MAX: usize = RECORD_BYTES_MAX + CERTIFIED_EXTRA_BYTES;
 /// Maximum size of a mesh message, with room for 32 records.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1_024;
 /// Maximum number of records per message.
@@ -58,7 +65,8 @@ pub const RECORD_LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How far in the future an `issued` time may be, to allow for clock skew.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(10 * 60);
 
-const _: () = assert!(RECORD_BYTES_MAX * RECORDS_PER_MESSAGE_MAX + 1_024 < MESSAGE_BYTES_MAX);
+const _: () =
+    assert!(CERTIFIED_RECORD_BYTES_MAX * RECORDS_PER_MESSAGE_MAX + 1_024 < MESSAGE_BYTES_MAX);
 const _: () = assert!(STATEMENT_BYTES_MAX * 2 + 1_024 < MESSAGE_BYTES_MAX);
 const _: () =
     assert!(SERVICES_MAX * (SERVICE_BYTES_MAX + 2) + REASON_BYTES_MAX < STATEMENT_BYTES_MAX);

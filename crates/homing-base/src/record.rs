@@ -8,7 +8,7 @@
 //!   14 trust floor ms? | 15 fleet memberships [bstr]? | 16 number of lasting services? }
 //! ```
 //! A signed record is at most 1,000 bytes and authorises one instance until `expires`. The highest
-//! sequence wins. Two different records with the same sequence are an equivocation, and the one
+//! [`Rank`] wins. Two different records with the same rank are an equivocation, and the one
 //! with the smaller hash is served. See `spec/02-agent-record.md`.
 
 use std::cmp::Ordering;
@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::cbor::{self, CborError};
+use crate::certificate::{Certificate, Generation, Rank};
 use crate::key::{IdentityKey, InstanceId, PublicKey};
 use crate::limits::{
     CARD_URL_BYTES_MAX, CLOCK_SKEW_MAX, DIRECT_ADDRESSES_MAX, RECORD_BYTES_MAX,
@@ -29,7 +30,7 @@ use crate::limits::{
 use crate::name::{Name, Service};
 use crate::node_id::NodeId;
 use crate::relay::RelayRef;
-use crate::sign1::{self, Domain};
+use crate::sign1::{self, Domain, Envelope};
 use crate::time::{Now, Wall};
 
 /// A sequence number. Using `max(previous + 1, unix ms)` keeps it increasing even after state is
@@ -179,11 +180,16 @@ impl AgentRecord {
         }
         self.check_limits()?;
         let bytes = sign1::sign(key, Domain::AgentRecord, payload);
-        if bytes.len() > RECORD_BYTES_MAX {
-            let max = RECORD_BYTES_MAX;
+        let max = sign1::limit_for(key, RECORD_BYTES_MAX);
+        if bytes.len() > max {
             return Err(RecordError::Encoding(CborError::TooLong { len: bytes.len(), max }));
         }
-        Ok(Record { node_id: self.public_key.node_id(), content: self, bytes })
+        Ok(Record {
+            node_id: self.public_key.node_id(),
+            content: self,
+            bytes,
+            certificate: key.certificate().cloned(),
+        })
     }
 
     fn check_limits(&self) -> Result<(), RecordError> {
@@ -237,7 +243,7 @@ pub(crate) fn append_fields(payload: &mut Vec<u8>, fields: &impl Encode<()>) {
 pub struct UnverifiedRecord {
     content: AgentRecord,
     bytes: Vec<u8>,
-    signature: crate::key::Signature,
+    generation: Generation,
 }
 
 impl UnverifiedRecord {
@@ -246,10 +252,10 @@ impl UnverifiedRecord {
     /// # Errors
     /// Returns [`RecordError`] if it is malformed or exceeds a limit.
     pub fn parse(bytes: &[u8]) -> Result<Self, RecordError> {
-        let (payload, signature) = sign1::parse(bytes, RECORD_BYTES_MAX)?;
-        let content: AgentRecord = cbor::decode(payload, RECORD_BYTES_MAX)?;
+        let envelope = Envelope::open(bytes, RECORD_BYTES_MAX)?;
+        let content: AgentRecord = envelope.decode()?;
         content.check_limits()?;
-        Ok(Self { content, bytes: bytes.to_vec(), signature })
+        Ok(Self { content, bytes: bytes.to_vec(), generation: envelope.claimed_generation() })
     }
 
     /// Returns the unverified node ID.
@@ -262,6 +268,12 @@ impl UnverifiedRecord {
     #[must_use]
     pub fn claimed_sequence(&self) -> Seq {
         self.content.sequence
+    }
+
+    /// Returns the unverified rank.
+    #[must_use]
+    pub fn claimed_rank(&self) -> Rank {
+        Rank { generation: self.generation, sequence: self.content.sequence }
     }
 
     /// Returns the SHA-256 of the encoding, used to recognise records that are already verified.
@@ -286,11 +298,13 @@ impl UnverifiedRecord {
     /// [`RecordError::Signature`].
     pub fn verify_signature(self) -> Result<Record, RecordError> {
         let key = self.content.public_key;
-        let (payload, _) = sign1::parse(&self.bytes, RECORD_BYTES_MAX)?;
-        if !sign1::verify(&key, Domain::AgentRecord, payload, &self.signature) {
+        let certificate = Envelope::open(&self.bytes, RECORD_BYTES_MAX)?
+            .verify(&key, Domain::AgentRecord)
+            .map_err(|_| RecordError::Signature { key })?;
+        if self.generation == Generation::RETIRED && self.content.withdrawn != Some(true) {
             return Err(RecordError::Signature { key });
         }
-        Ok(Record { node_id: key.node_id(), content: self.content, bytes: self.bytes })
+        Ok(Record { node_id: key.node_id(), content: self.content, bytes: self.bytes, certificate })
     }
 }
 
@@ -298,6 +312,7 @@ impl UnverifiedRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     node_id: NodeId,
+    certificate: Option<Certificate>,
     content: AgentRecord,
     bytes: Vec<u8>,
 }
@@ -307,6 +322,36 @@ impl Record {
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.node_id
+    }
+
+    /// Returns the certificate of the working key that signed it, or of a retirement.
+    #[must_use]
+    pub fn certificate(&self) -> Option<&Certificate> {
+        self.certificate.as_ref()
+    }
+
+    /// Returns the generation of the key that signed it.
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        Generation::of(self.certificate())
+    }
+
+    /// Returns the first generation of this identity that does not count as stolen.
+    #[must_use]
+    pub fn epoch(&self) -> Generation {
+        self.certificate().map_or(Generation::ROOT, Certificate::epoch)
+    }
+
+    /// Returns its place among the records of its identity.
+    #[must_use]
+    pub fn rank(&self) -> Rank {
+        Rank { generation: self.generation(), sequence: self.content.sequence }
+    }
+
+    /// Returns whether the record ends its identity for good.
+    #[must_use]
+    pub fn is_retirement(&self) -> bool {
+        self.generation() == Generation::RETIRED
     }
 
     /// Returns the signed encoding.
@@ -329,8 +374,8 @@ impl Record {
     }
 
     pub(crate) fn lasting_field(&self) -> LastingField {
-        sign1::parse(&self.bytes, RECORD_BYTES_MAX)
-            .and_then(|(payload, _)| cbor::decode(payload, RECORD_BYTES_MAX))
+        Envelope::open(&self.bytes, RECORD_BYTES_MAX)
+            .and_then(|envelope| envelope.decode())
             .unwrap_or_default()
     }
 
@@ -352,28 +397,27 @@ impl Record {
     /// [`RecordError::Expired`] or [`RecordError::FromTheFuture`].
     pub fn check_lifetime(&self, now: Now) -> Result<(), RecordError> {
         let AgentRecord { issued, expires, .. } = self.content;
-        if expires <= now.wall {
-            return Err(RecordError::Expired { expires, now: now.wall });
-        }
+        // This comes first, because an expired record still proves its generation.
+        let issued = issued.max(self.certificate().map_or(issued, Certificate::issued));
         if issued > now.wall.after(CLOCK_SKEW_MAX) {
             return Err(RecordError::FromTheFuture { issued, now: now.wall });
+        }
+        if expires <= now.wall {
+            return Err(RecordError::Expired { expires, now: now.wall });
         }
         Ok(())
     }
 
-    /// Orders two records from one identity: the higher sequence wins, then the smaller digest.
+    /// Orders two records from one identity: the higher rank wins, then the smaller digest.
     #[must_use]
     pub fn precedence(&self, other: &Record) -> Ordering {
-        let by_sequence = self.content.sequence.cmp(&other.content.sequence);
-        by_sequence.then_with(|| other.digest().cmp(&self.digest()))
+        self.rank().cmp(&other.rank()).then_with(|| other.digest().cmp(&self.digest()))
     }
 
-    /// Returns whether the records differ but have the same identity and sequence.
+    /// Returns whether the records differ but have the same identity and rank.
     #[must_use]
     pub fn equivocates(&self, other: &Record) -> bool {
-        self.node_id == other.node_id
-            && self.content.sequence == other.content.sequence
-            && self.bytes != other.bytes
+        self.node_id == other.node_id && self.rank() == other.rank() && self.bytes != other.bytes
     }
 }
 

@@ -14,14 +14,13 @@
 use std::cmp::Ordering;
 use std::str::FromStr;
 
-use hkdf::Hkdf;
 use minicbor::{Decode, Encode, Encoder};
-use sha2::Sha256;
 
 use crate::cbor::{self, CborError};
+use crate::certificate::Generation;
 use crate::cid::Cid;
 use crate::ipns::{IpnsError, IpnsName, IpnsRecord};
-use crate::key::{IdentityKey, PublicKey, Signature};
+use crate::key::{IdentityKey, PublicKey};
 use crate::limits::{
     BINDING_BYTES_MAX, CLOCK_SKEW_MAX, IPNS_BYTES_MAX, IPNS_VALUE_BYTES_MAX, REFERENCE_BYTES_MAX,
     REFERENCE_LIFETIME_MAX, REFERENCE_NAME_BYTES_MAX,
@@ -29,7 +28,7 @@ use crate::limits::{
 use crate::name::text_form;
 use crate::node_id::NodeId;
 use crate::record::Seq;
-use crate::sign1::{self, Domain};
+use crate::sign1::{self, Domain, Envelope};
 use crate::time::{Now, Wall};
 
 /// The path of the empty file, which withdrawn references point to.
@@ -46,12 +45,8 @@ impl ReferenceName {
     /// changes when the reference is withdrawn.
     #[must_use]
     pub fn derive_key(&self, identity: &IdentityKey, generation: u32) -> IdentityKey {
-        let ikm = zeroize::Zeroizing::new(identity.to_secret_seed());
-        let hkdf = Hkdf::<Sha256>::new(Some(b"homing reference key v1"), ikm.as_slice());
         let info = [self.0.as_bytes(), &[0], &generation.to_be_bytes()].concat();
-        let mut seed = zeroize::Zeroizing::new([0; 32]);
-        hkdf.expand(&info, seed.as_mut_slice()).expect("32 bytes are within HKDF's limit");
-        IdentityKey::from_seed(*seed)
+        IdentityKey::from_seed(*identity.secrets().references.expand(&info))
     }
 
     /// Returns the DHT key of `owner`'s reference with this name.
@@ -175,7 +170,7 @@ impl Binding {
     pub fn sign(self, key: &IdentityKey) -> SignedBinding {
         assert_eq!(key.public(), self.owner, "a binding is signed by its owner");
         let bytes = sign1::sign(key, Domain::ReferenceBinding, &cbor::encode(&self));
-        SignedBinding { content: self, bytes }
+        SignedBinding { content: self, bytes, generation: key.generation() }
     }
 }
 
@@ -183,6 +178,7 @@ impl Binding {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedBinding {
     content: Binding,
+    generation: Generation,
     bytes: Vec<u8>,
 }
 
@@ -192,15 +188,25 @@ impl SignedBinding {
     /// # Errors
     /// Returns [`ReferenceError`] if it is invalid.
     pub fn verify(bytes: &[u8], now: Now) -> Result<Self, ReferenceError> {
-        let (payload, signature): (_, Signature) = sign1::parse(bytes, BINDING_BYTES_MAX)?;
-        let content: Binding = cbor::decode(payload, BINDING_BYTES_MAX)?;
-        if !sign1::verify(&content.owner, Domain::ReferenceBinding, payload, &signature) {
-            return Err(ReferenceError::Binding);
-        }
+        let envelope = Envelope::open(bytes, BINDING_BYTES_MAX)?;
+        let content: Binding = envelope.decode()?;
+        let certificate = envelope
+            .verify(&content.owner, Domain::ReferenceBinding)
+            .map_err(|_| ReferenceError::Binding)?;
         if content.issued > now.wall.after(CLOCK_SKEW_MAX) {
             return Err(ReferenceError::FromTheFuture { issued: content.issued, now: now.wall });
         }
-        Ok(Self { content, bytes: bytes.to_vec() })
+        Ok(Self {
+            content,
+            bytes: bytes.to_vec(),
+            generation: Generation::of(certificate.as_ref()),
+        })
+    }
+
+    /// Returns the generation of the owner's key that signed it.
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        self.generation
     }
 
     /// Returns the signed encoding.
@@ -312,10 +318,16 @@ impl Reference {
         self.binding.as_ref().is_some_and(|b| b.withdrawn == Some(true))
     }
 
+    /// Returns the generation of the owner's key that bound it; the root's if it is unbound.
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        self.binding.as_ref().map_or(Generation::ROOT, SignedBinding::generation)
+    }
+
     /// Orders two versions by binding, then by record.
     #[must_use]
     pub fn precedence(&self, other: &Self) -> Ordering {
-        let bound = |r: &Self| r.binding.as_ref().map(|b| b.sequence);
+        let bound = |r: &Self| r.binding.as_ref().map(|b| (b.generation, b.sequence));
         (bound(self).cmp(&bound(other))).then_with(|| self.record.precedence(&other.record))
     }
 }

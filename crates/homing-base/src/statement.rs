@@ -5,12 +5,13 @@
 //!   1 kind (1 request, 2 grant, 3 reject, 4 revoke) | 2 from: public key | 3 to: node ID
 //!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
 //!   10 requested [tstr]? (empty: all) | 19 (requirement / [deference, requirement?])?
-//!   20 services with limits? (bytes) }
+//!   20 services with limits? (bytes) | 21 unconfirmed {1 issued, 2 expires?}? }
 //! ```
-//! For each ordered pair, the statement with the highest sequence applies. A request implies the
+//! For each ordered pair, the statement with the highest [`Rank`] applies. A request implies the
 //! requester's consent, so granting it makes trust mutual. See `spec/03-trust.md`.
 
 mod limits;
+mod succession;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,14 +20,16 @@ use minicbor::{Decode, Encode};
 
 use crate::attestation::Requirement;
 use crate::cbor::{self, CborError};
-use crate::key::{IdentityKey, PublicKey, Signature};
+use crate::certificate::{Generation, Rank};
+use crate::key::{IdentityKey, PublicKey};
 use crate::limits::{CLOCK_SKEW_MAX, REASON_BYTES_MAX, SERVICES_MAX, STATEMENT_BYTES_MAX};
 use crate::name::{Name, Service};
 use crate::node_id::NodeId;
 use crate::permit::GrantLimits;
 use crate::record::Seq;
-use crate::sign1::{self, Domain};
+use crate::sign1::{self, Domain, Envelope};
 use crate::time::{Now, Wall};
+pub use succession::Unconfirmed;
 
 /// The type of trust statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -220,16 +223,25 @@ impl Statement {
         deference: Option<Deference>,
         limits: GrantLimits,
     ) -> Result<SignedStatement, StatementError> {
-        if key.public() != self.from {
-            return Err(StatementError::Key);
-        }
         self.check_limits()?;
         if let Some(services) = self.services.as_mut().filter(|_| !limits.is_empty()) {
             // This is the order in which a reader restores them.
             services.sort();
             services.dedup();
         }
-        let mut payload = cbor::encode(&limits::hide(&self, &limits)?);
+        let payload = self.payload(requested, requirement, deference, &limits)?;
+        self.seal(key, &payload, limits)
+    }
+
+    /// Encodes the statement with the fields that the struct lacks.
+    fn payload(
+        &self,
+        requested: Option<&Scope>,
+        requirement: Option<Requirement>,
+        deference: Option<Deference>,
+        limits: &GrantLimits,
+    ) -> Result<Vec<u8>, StatementError> {
+        let mut payload = cbor::encode(&limits::hide(self, limits)?);
         if let Some(requested) = requested {
             AccessRequest::append(&mut payload, requested)?;
         }
@@ -239,13 +251,33 @@ impl Statement {
         } else if requirement.is_some() {
             append_field(&mut payload, &Condition { requirement });
         }
-        limits::append(&mut payload, &limits)?;
-        let bytes = sign1::sign(key, Domain::TrustStatement, &payload);
-        if bytes.len() > STATEMENT_BYTES_MAX {
-            let max = STATEMENT_BYTES_MAX;
+        limits::append(&mut payload, limits)?;
+        Ok(payload)
+    }
+
+    /// Signs `payload`, which is the encoding of this statement.
+    fn seal(
+        self,
+        key: &IdentityKey,
+        payload: &[u8],
+        limits: GrantLimits,
+    ) -> Result<SignedStatement, StatementError> {
+        if key.public() != self.from {
+            return Err(StatementError::Key);
+        }
+        let bytes = sign1::sign(key, Domain::TrustStatement, payload);
+        let max = sign1::limit_for(key, STATEMENT_BYTES_MAX);
+        if bytes.len() > max {
             return Err(StatementError::Encoding(CborError::TooLong { len: bytes.len(), max }));
         }
-        Ok(SignedStatement { content: self, bytes, deference, limits })
+        let deference = DeferringTerms::read(payload).map(|terms| terms.deference);
+        Ok(SignedStatement {
+            content: self,
+            bytes,
+            deference,
+            limits,
+            generation: key.generation(),
+        })
     }
 
     fn check_limits(&self) -> Result<(), StatementError> {
@@ -321,7 +353,7 @@ struct DeferringTerms {
 
 impl DeferringTerms {
     fn read(payload: &[u8]) -> Option<Self> {
-        Some(cbor::decode::<DeferringCondition>(payload, STATEMENT_BYTES_MAX).ok()?.terms)
+        Some(cbor::decode::<DeferringCondition>(payload, payload.len()).ok()?.terms)
     }
 }
 
@@ -337,7 +369,6 @@ fn append_field(payload: &mut Vec<u8>, field: &impl Encode<()>) {
 pub struct UnverifiedStatement {
     content: Statement,
     bytes: Vec<u8>,
-    signature: Signature,
 }
 
 impl UnverifiedStatement {
@@ -346,10 +377,9 @@ impl UnverifiedStatement {
     /// # Errors
     /// [`StatementError::Encoding`], [`StatementError::Limit`], [`StatementError::ControlCharacter`].
     pub fn parse(bytes: &[u8]) -> Result<Self, StatementError> {
-        let (payload, signature) = sign1::parse(bytes, STATEMENT_BYTES_MAX)?;
-        let content: Statement = cbor::decode(payload, STATEMENT_BYTES_MAX)?;
+        let content: Statement = Envelope::open(bytes, STATEMENT_BYTES_MAX)?.decode()?;
         content.check_limits()?;
-        Ok(Self { content, bytes: bytes.to_vec(), signature })
+        Ok(Self { content, bytes: bytes.to_vec() })
     }
 
     /// Verifies the statement. Expiry is checked on use, because an expired statement still
@@ -358,18 +388,19 @@ impl UnverifiedStatement {
     /// # Errors
     /// [`StatementError::Signature`] or [`StatementError::FromTheFuture`].
     pub fn verify(self, now: Now) -> Result<SignedStatement, StatementError> {
-        let (payload, _) = sign1::parse(&self.bytes, STATEMENT_BYTES_MAX)?;
+        let envelope = Envelope::open(&self.bytes, STATEMENT_BYTES_MAX)?;
         let Statement { from, issued, .. } = self.content;
-        if !sign1::verify(&from, Domain::TrustStatement, payload, &self.signature) {
-            return Err(StatementError::Signature { key: from });
-        }
+        let certificate = envelope
+            .verify(&from, Domain::TrustStatement)
+            .map_err(|_| StatementError::Signature { key: from })?;
+        let (payload, generation) = (envelope.payload, Generation::of(certificate.as_ref()));
         if issued > now.wall.after(CLOCK_SKEW_MAX) {
             return Err(StatementError::FromTheFuture { issued, now: now.wall });
         }
         let deference = DeferringTerms::read(payload).map(|terms| terms.deference);
         let mut content = self.content;
         let limits = limits::restore(&mut content, payload).unwrap_or_default();
-        Ok(SignedStatement { content, bytes: self.bytes, deference, limits })
+        Ok(SignedStatement { content, bytes: self.bytes, deference, limits, generation })
     }
 }
 
@@ -380,9 +411,30 @@ pub struct SignedStatement {
     bytes: Vec<u8>,
     deference: Option<Deference>,
     limits: GrantLimits,
+    generation: Generation,
 }
 
 impl SignedStatement {
+    /// Returns the generation of the key that signed it.
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    /// Returns its place among the statements of its issuer about its subject.
+    #[must_use]
+    pub fn rank(&self) -> Rank {
+        Rank { generation: self.generation, sequence: self.sequence }
+    }
+
+    fn envelope(&self) -> Result<Envelope<'_>, CborError> {
+        Envelope::open(&self.bytes, STATEMENT_BYTES_MAX)
+    }
+
+    fn field<T: for<'b> Decode<'b, ()>>(&self) -> Result<T, CborError> {
+        self.envelope()?.decode()
+    }
+
     /// Returns the limits on calls to the covered services.
     #[must_use]
     pub fn limits(&self) -> &GrantLimits {
@@ -400,18 +452,16 @@ impl SignedStatement {
     /// # Errors
     /// Fails if this version does not understand the requirement, which then cannot be met.
     pub fn requirement(&self) -> Result<Option<Requirement>, CborError> {
-        let (payload, _) = sign1::parse(&self.bytes, STATEMENT_BYTES_MAX)?;
-        if let Some(terms) = DeferringTerms::read(payload) {
+        if let Ok(DeferringCondition { terms }) = self.field() {
             return Ok(terms.requirement);
         }
-        Ok(cbor::decode::<Condition>(payload, STATEMENT_BYTES_MAX)?.requirement)
+        Ok(self.field::<Condition>()?.requirement)
     }
 
     /// Returns the services that the signer asks to use. A malformed request counts as none.
     #[must_use]
     pub fn requested(&self) -> Option<Scope> {
-        let (payload, _) = sign1::parse(&self.bytes, STATEMENT_BYTES_MAX).ok()?;
-        let AccessRequest { services } = cbor::decode(payload, STATEMENT_BYTES_MAX).ok()?;
+        let AccessRequest { services } = self.field().ok()?;
         match services.len() {
             0 => Some(Scope::All),
             1..=SERVICES_MAX => Some(Scope::Only(services.into_iter().collect())),

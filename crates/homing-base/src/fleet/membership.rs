@@ -19,8 +19,9 @@ use super::signed::Payload;
 use super::{FleetError, FleetId, Invitation, Notice, Party};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::record::append_fields;
+use crate::sign1::Envelope;
 use crate::{
-    AgentRecord, IdentityKey, Name, NodeId, PublicKey, Record, Service, Wall, cbor, sign1,
+    AgentRecord, Generation, IdentityKey, Name, NodeId, PublicKey, Record, Service, Wall, cbor,
 };
 
 /// What a membership states about its member.
@@ -181,6 +182,7 @@ struct Parsed {
     notice: Notice,
     terms: Terms,
     counted: bool,
+    generation: Generation,
     sealed: [u8; 32],
     bytes: Vec<u8>,
 }
@@ -218,7 +220,7 @@ impl Membership {
     ) -> Vec<u8> {
         let invitation = invitation.bytes().to_vec();
         let certificate = Certificate { invitation, terms, counted: None }.signed_by(secret);
-        let sealed = mask(identity, secret.public(), secret.to_secret_seed());
+        let sealed = seal(identity, secret);
         Acceptance { certificate, sealed }.signed_by(identity)
     }
 
@@ -238,14 +240,18 @@ impl Membership {
         {
             return Err(FleetError::Widened { what: "identity" });
         }
-        by_issuer.verify(&counter.unwrap_or(invitation.key))?;
-        by_member.verify(&terms.member)?;
+        match counter {
+            Some(counter) => by_issuer.verify_agent(&counter).map(drop)?,
+            None => by_issuer.verify(&invitation.key)?,
+        }
+        let generation = by_member.verify_agent(&terms.member)?;
         let (node_id, counted) = (terms.member.node_id(), counter.is_some());
         Ok(Self(Arc::new(Parsed {
             node_id,
             notice,
             terms,
             counted,
+            generation,
             sealed,
             bytes: bytes.to_vec(),
         })))
@@ -270,8 +276,41 @@ impl Membership {
         notice: &Notice,
         terms: Terms,
     ) -> Result<Self, FleetError> {
-        let secret = mask(identity, self.invitation().key, self.0.sealed);
-        Self::issue(now, identity, notice, &IdentityKey::from_seed(secret), terms)
+        Self::issue(now, identity, notice, &self.unseal(identity), terms)
+    }
+
+    /// Countersigns the same period with a new working key, which needs neither counter nor token.
+    ///
+    /// # Errors
+    /// Fails if `identity` is not the member's.
+    pub fn signed_again(&self, identity: &IdentityKey) -> Result<Self, FleetError> {
+        let (mut acceptance, _) = Acceptance::open(self.bytes())?;
+        if self.can_unseal(identity) {
+            acceptance.sealed = seal(identity, &self.unseal(identity));
+        }
+        Self::parse(&acceptance.signed_by(identity))
+    }
+
+    /// Returns whether `identity` can read the invitation's secret from this membership.
+    #[must_use]
+    pub fn can_unseal(&self, identity: &IdentityKey) -> bool {
+        self.unseal(identity).public() == self.invitation().key
+    }
+
+    /// Opens the invitation's secret, which may have been sealed before a theft. The wrong identity
+    /// gets a key whose signatures are refused.
+    fn unseal(&self, identity: &IdentityKey) -> IdentityKey {
+        let (key, purpose) = (self.invitation().key, seal_purpose(self.invitation().key));
+        let open = |pad: &[u8; 32]| IdentityKey::from_seed(mask(pad, &self.0.sealed));
+        let mut former = identity.former_secrets(&purpose).into_iter().map(|pad| open(&pad));
+        let found = former.find(|secret| secret.public() == key);
+        found.unwrap_or_else(|| open(&identity.derive_secret(&purpose)))
+    }
+
+    /// Returns the generation of the member's key that countersigned it.
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        self.0.generation
     }
 
     /// Returns whether a signer has confirmed the member, which then no longer needs its invitation.
@@ -325,8 +364,8 @@ impl Membership {
     /// Returns the memberships in a record without parsing them.
     #[must_use]
     pub fn encoded_in(record: &Record) -> Vec<ByteVec> {
-        sign1::parse(record.bytes(), RECORD_BYTES_MAX)
-            .and_then(|(payload, _)| cbor::decode::<RecordField>(payload, RECORD_BYTES_MAX))
+        Envelope::open(record.bytes(), RECORD_BYTES_MAX)
+            .and_then(|envelope| envelope.decode::<RecordField>())
             .map_or_else(|_| Vec::new(), |field| field.memberships)
     }
 
@@ -395,8 +434,15 @@ impl std::ops::Deref for Membership {
     }
 }
 
-/// Seals or opens an invitation's secret. Each pad is only ever used for that one secret.
-fn mask(identity: &IdentityKey, invitation: PublicKey, bytes: [u8; 32]) -> [u8; 32] {
-    let pad = identity.derive_secret(&format!("fleet invitation {invitation}"));
+/// Seals an invitation's secret. Each pad is only ever used for that one secret.
+fn seal(identity: &IdentityKey, secret: &IdentityKey) -> [u8; 32] {
+    mask(&identity.derive_secret(&seal_purpose(secret.public())), &secret.to_secret_seed())
+}
+
+fn seal_purpose(invitation: PublicKey) -> String {
+    format!("fleet invitation {invitation}")
+}
+
+fn mask(pad: &[u8; 32], bytes: &[u8; 32]) -> [u8; 32] {
     std::array::from_fn(|index| bytes[index] ^ pad[index])
 }

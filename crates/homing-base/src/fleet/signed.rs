@@ -3,7 +3,8 @@
 use minicbor::{Decode, Encode};
 
 use super::FleetError;
-use crate::{IdentityKey, PublicKey, Signature, cbor, sign1};
+use crate::sign1::{self, Envelope};
+use crate::{Generation, IdentityKey, PublicKey, cbor};
 
 /// A payload with its own signature domain.
 pub(super) trait Payload: Encode<()> + for<'b> Decode<'b, ()> {
@@ -15,22 +16,28 @@ pub(super) trait Payload: Encode<()> + for<'b> Decode<'b, ()> {
     }
 
     /// Decodes an envelope without verifying it.
-    fn open(bytes: &[u8]) -> Result<(Self, Proof), FleetError> {
-        let (payload, signature) = sign1::parse(bytes, Self::BYTES_MAX)?;
-        let proof = Proof { message: sign1::to_be_signed(Self::AAD, payload), signature };
-        Ok((cbor::decode(payload, Self::BYTES_MAX)?, proof))
+    fn open(bytes: &[u8]) -> Result<(Self, Proof<'_>), FleetError> {
+        let envelope = Envelope::open(bytes, Self::BYTES_MAX)?;
+        Ok((envelope.decode()?, Proof { envelope, aad: Self::AAD }))
     }
 }
 
 /// A signature and the bytes that it covers.
 #[must_use]
-pub(super) struct Proof {
-    message: Vec<u8>,
-    signature: Signature,
+pub(super) struct Proof<'a> {
+    envelope: Envelope<'a>,
+    aad: &'static [u8],
 }
 
-impl Proof {
+impl Proof<'_> {
+    /// Verifies the signature of a fleet's or an invitation's key, which has no working keys.
     pub(super) fn verify(&self, key: &PublicKey) -> Result<(), FleetError> {
-        key.verifies(&self.message, &self.signature).then_some(()).ok_or(FleetError::Signature)
+        (self.verify_agent(key)? == Generation::ROOT).then_some(()).ok_or(FleetError::Signature)
+    }
+
+    /// Verifies the signature of an agent, and returns the generation of its key.
+    pub(super) fn verify_agent(&self, root: &PublicKey) -> Result<Generation, FleetError> {
+        let verified = self.envelope.verify_with_aad(root, self.aad);
+        Ok(Generation::of(verified.map_err(|_| FleetError::Signature)?.as_ref()))
     }
 }

@@ -6,7 +6,7 @@
 use minicbor::{Decode, Encode};
 
 use super::{Statement, StatementError, append_field};
-use crate::limits::{SERVICES_MAX, STATEMENT_BYTES_MAX};
+use crate::limits::SERVICES_MAX;
 use crate::permit::{CallLimits, GrantLimits};
 use crate::{Service, cbor};
 
@@ -71,7 +71,7 @@ fn encode(limits: &GrantLimits) -> Vec<u8> {
 
 /// Reads the field and adds its services to the statement, unless any part of it is unknown.
 pub(super) fn restore(content: &mut Statement, payload: &[u8]) -> Option<GrantLimits> {
-    let Field { entries } = cbor::decode(payload, STATEMENT_BYTES_MAX).ok()?;
+    let Field { entries } = cbor::decode(payload, payload.len()).ok()?;
     let list: Vec<(Service, CallLimits)> = cbor::decode(&entries, BYTES_MAX).ok()?;
     let limits = GrantLimits::from_iter(list);
     let mut services = content.services.clone()?;

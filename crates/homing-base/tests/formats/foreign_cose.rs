@@ -15,7 +15,7 @@ use crate::formats::arbitrary::{key, now, plain, records, statement_of, statemen
 const RECORD_AAD: &[u8] = b"homing agent record v1";
 const STATEMENT_AAD: &[u8] = b"homing trust statement v1";
 
-fn verifies(bytes: &[u8], public: &[u8; 32], aad: &[u8]) -> bool {
+pub(super) fn verifies(bytes: &[u8], public: &[u8; 32], aad: &[u8]) -> bool {
     let object = CoseSign1::from_tagged_slice(bytes).expect("a COSE_Sign1");
     let public = VerifyingKey::from_bytes(public).expect("a public key");
     let check = |signature: &[u8], data: &[u8]| {

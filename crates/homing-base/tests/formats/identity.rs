@@ -36,8 +36,8 @@ fn another_schema_or_key_type_is_named() {
     assert_eq!(refusal("{}"), IdentityError::Schema { got: "none".into() });
     assert_eq!(refusal("[1]"), IdentityError::Schema { got: "none".into() });
     assert_eq!(
-        refusal(&edited("schema", "homing.identity/v2".into())),
-        IdentityError::Schema { got: "homing.identity/v2".into() }
+        refusal(&edited("schema", "homing.identity/v3".into())),
+        IdentityError::Schema { got: "homing.identity/v3".into() }
     );
     assert_eq!(refusal(&edited("type", "rsa".into())), IdentityError::Type { got: "rsa".into() });
     assert_eq!(refusal(&edited("type", 5.into())), IdentityError::Type { got: "none".into() });

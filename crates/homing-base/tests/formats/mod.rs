@@ -6,6 +6,7 @@
 mod arbitrary;
 mod attestation;
 mod cbor;
+mod certificate;
 mod fleet;
 mod fleet_issuers;
 mod fleet_ledger;

@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 use crate::formats::arbitrary::{ISSUED, key, now, plain, statement_of};
 use crate::formats::vectors_file::{compare, kind};
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
 
-fn page(about: &str, valid: Vec<Value>, invalid: Vec<Value>) -> Value {
+pub(super) fn page(about: &str, valid: Vec<Value>, invalid: Vec<Value>) -> Value {
     json!({ "schema": "homing.vectors/v1", "about": about, "valid": valid, "invalid": invalid })
 }
 
