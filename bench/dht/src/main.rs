@@ -4,8 +4,9 @@
 //! homing-bench-dht [--nodes 100] [--rounds 5] [--jobs 60] [--only NAME,…]   the tables of docs/figures.md
 //! homing-bench-dht --memory NAME [--nodes 100]                             memory of one contender, alone
 //! ```
-//! Memory is measured in a separate process per implementation. See `docs/figures.md` for results
-//! and caveats.
+//! Memory is measured in a separate process per implementation. `ours-udp` does not encrypt, so
+//! compare it with mainline, whose threads sleep for up to 50 ms. libp2p encrypts even in memory, so
+//! compare it with `ours-quic`, which runs complete agents.
 
 mod bittorrent;
 mod daemons;

@@ -22,7 +22,9 @@ use std::time::Duration;
 
 use homing_base::fleet::FleetId;
 use homing_base::statement::SignedStatement;
-use homing_base::{InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Service, Wall};
+use homing_base::{
+    Certificate, InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Service, Wall,
+};
 
 use crate::audit::Fact;
 use crate::audit::message::Fork;
@@ -367,7 +369,7 @@ pub enum Write {
 pub struct Stored {
     /// This identity's latest record from an earlier run.
     pub own_record: Option<Record>,
-    /// Newest known records (expired ones may be left out).
+    /// Newest known records (expired ones without a certificate may be left out).
     pub records: Vec<Record>,
     /// Newest statements of every ordered pair.
     pub statements: Vec<SignedStatement>,
@@ -477,6 +479,15 @@ pub enum Event {
         peer: NodeId,
         /// The new record's sequence.
         sequence: Seq,
+    },
+    /// A peer's key has been replaced, or its address retired.
+    KeyChanged {
+        /// The peer's node ID.
+        peer: NodeId,
+        /// The certificate that is now in force.
+        certificate: Certificate,
+        /// Whether the key that was known so far counts as stolen.
+        was_stolen: bool,
     },
     /// Trust with a peer changed.
     TrustChanged {

@@ -26,6 +26,7 @@ pub mod gossip;
 mod ids;
 pub mod io;
 pub mod ip;
+pub mod key_checks;
 pub mod limits;
 pub(crate) mod links;
 pub mod message;

@@ -227,6 +227,24 @@ pub const ECHO_AFTER_REFUSAL: Duration = Duration::from_millis(150);
 /// Number of such retries.
 pub const ECHO_REFUSALS_MAX: u32 = 6;
 
+// ---- replaced keys
+
+/// How long a protected peer waits for a relay's word on its key.
+pub const KEY_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same while the first dial of a relay is under way, as after a start.
+pub const KEY_CHECK_JOINING: Duration = Duration::from_secs(3);
+/// How long that word lasts without a link to the peer.
+pub const KEY_CHECK_FRESH: Duration = Duration::from_secs(2);
+/// The minimum interval between queries, so that a flood of peers cannot exhaust a relay's budget.
+pub const KEY_QUERY_INTERVAL: Duration = Duration::from_millis(20);
+/// Messages that wait on one link for a check; one more closes the link.
+pub const HELD_MESSAGES_MAX: usize = 32;
+/// How long the open streams of a replaced key may run on, unless it was reported as stolen.
+pub const REPLACED_KEY_DRAIN: Duration = Duration::from_secs(3);
+/// Unconfirmed statements, beyond which those that peers return are ignored.
+pub const UNCONFIRMED_MAX: usize = 1_024;
+
+const _: () = assert!(KEY_CHECK_JOINING.as_millis() < HELLO_TIMEOUT.as_millis());
 const _: () = assert!(LINKS_UNPROVEN_MAX < LINKS_MAX && LINKS_STRANGERS_MAX < LINKS_MAX);
 const _: () = assert!(SILENCE_SUSPECT.as_millis() < TRIAL.as_millis());
 const _: () = assert!(RECORDS_CACHED_MAX < RECORDS_PRIVATE_MAX);

@@ -7,7 +7,7 @@
 //!   Trust {mine, yours}        ◄──────────►            both sides, on every new link and change
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
 //!   Records · Ask/Answer · Watch · Ping/Pong · Echo/EchoReply · Dht · Gossip · Mail
-//!   Reference · Audit · Port · Fleet · Availability · Bye
+//!   Reference · Audit · Port · Fleet · Availability · Keeper · Keys · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
 //! and a message with an unknown index is ignored. See `spec/04-mesh.md`.
@@ -131,6 +131,9 @@ pub struct Hello {
     /// Whether the sender reads [`Message::Availability`] and [`Message::Keeper`].
     #[n(9)]
     pub availability: Option<bool>,
+    /// Whether the sender reads key certificates and [`Message::Keys`].
+    #[n(10)]
+    pub certificates: Option<bool>,
 }
 
 /// The payload of [`Hello::proof`].

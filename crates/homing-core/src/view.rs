@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use homing_base::fleet::Membership;
 use homing_base::statement::SignedStatement;
-use homing_base::{InstanceId, Mono, Name, NodeId, Record, Wall};
+use homing_base::{Certificate, Generation, InstanceId, Mono, Name, NodeId, Record, Wall};
 
 use crate::agent::access::Relation;
 pub use crate::io::{Convergence, DhtContactView, DhtView, GossipView, PortCounts};
@@ -154,4 +155,23 @@ pub struct Counters {
     pub references_shed: u64,
     /// Port prediction.
     pub ports: PortCounts,
+}
+
+/// The state of this agent's key.
+#[derive(Clone, Debug)]
+pub struct KeyView {
+    /// The certificate of the running key; `None` if the identity is unprotected.
+    pub certificate: Option<Certificate>,
+    /// The later certificate or the retirement that has ended this run.
+    pub replaced_by: Option<Certificate>,
+    /// The epoch of a theft that the running key does not know of, so the thief has its secrets.
+    pub missed_epoch: Option<Generation>,
+    /// The statements that wait for the owner's confirmation.
+    pub statements: Vec<SignedStatement>,
+    /// The memberships that wait for it.
+    pub memberships: Vec<Membership>,
+    /// Whether each node that has been linked in this run can read certificates.
+    pub readers: BTreeMap<NodeId, bool>,
+    /// The relays and other nodes that this agent joins through, whether or not they are linked.
+    pub seeds: Vec<NodeId>,
 }

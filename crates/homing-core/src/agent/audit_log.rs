@@ -1,7 +1,7 @@
 //! Creates audit log entries; each [`Output::Audit`] precedes the outputs that announce the change.
 
 use homing_base::permit::describe_limits;
-use homing_base::{InstanceId, IpnsRecord, NodeId, Record};
+use homing_base::{Certificate, InstanceId, IpnsRecord, NodeId, Record};
 
 use super::context::Context;
 use crate::audit::Hash;
@@ -56,6 +56,21 @@ impl<P> Context<'_, P> {
             verdict: format!("two records of sequence {}", first.sequence.0),
         };
         self.audit(Fact::Evidence(verdict));
+    }
+
+    /// Logs that this agent or a peer has a new key.
+    pub(super) fn audit_certificate(&mut self, certificate: &Certificate, was_stolen: bool) {
+        let verdict = match (certificate.generation(), was_stolen) {
+            _ if certificate.is_retirement() => "retired".to_owned(),
+            (generation, true) => format!("generation {generation}, after a theft"),
+            (generation, false) => format!("generation {generation}"),
+        };
+        self.audit_evidence(EvidenceVerdict {
+            subject: certificate.root().node_id(),
+            evidence: "key_certificate".into(),
+            digest: Hash::digest(certificate.bytes()),
+            verdict,
+        });
     }
 
     pub(super) fn audit_instance(&mut self, event: String, instance: InstanceId) {

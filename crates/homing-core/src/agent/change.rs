@@ -1,7 +1,7 @@
 //! The only way in which one part of the agent affects another.
 
 use homing_base::fleet::{FleetId, Membership};
-use homing_base::{Mono, Name, NodeId, Record, RelayRef, Service, Wall};
+use homing_base::{Generation, Mono, Name, NodeId, Record, RelayRef, Service, Wall};
 
 use super::authorization::Call;
 use super::context::Outcome;
@@ -28,6 +28,8 @@ pub(crate) enum Change {
     Stopped,
     /// The host's network changed, so any link may be dead.
     NetworkChanged,
+    /// The host may have been suspended.
+    Resumed,
     /// This agent's addresses or relays changed. It has `moved` if one address replaced another.
     EndpointChanged { came_online: bool, moved: bool },
     /// A new record of this agent was persisted.
@@ -78,6 +80,18 @@ pub(crate) enum Change {
     ResendCandidates(NodeId),
     /// Give a message to its protocol again, because what it was waiting for has happened.
     Redeliver { link: LinkId, peer: NodeId, message: Box<Message> },
+
+    // Working keys.
+    /// A working key's `Hello` was valid. `HelloVerified` follows unless that key has been replaced.
+    WorkingKeyGreeted { link: LinkId, identity: PeerIdentity, generation: Generation },
+    /// A peer's newest record is of a later generation. `RecordAccepted` follows.
+    KeyReplaced { record: Box<Record>, was_stolen: bool },
+    /// The relays have answered about a peer's key, or have had their time.
+    KeyChecked(NodeId),
+    /// Ask the relays about a peer's key. `KeyChecked` follows.
+    CheckKey(NodeId),
+    /// Handle a message that arrived while its link waited for such a check.
+    Release { link: LinkId, message: Box<Message> },
 
     // Dials.
     /// A dial led to an authenticated link.

@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-use homing_base::Mono;
+use homing_base::{Mono, sign1};
 
 use super::change::Change;
 use super::state::{Field, State};
 use crate::io::{Answer, Batch, Event, Failure, LinkId, Output, RequestId};
-use crate::message::Message;
+use crate::message::{LookupResponse, Message};
 use crate::rng::SeededRng;
 use crate::view::Counters;
 
@@ -86,7 +86,14 @@ impl<'a, P> Context<'a, P> {
         self.effects.outputs.push_back(output);
     }
 
-    pub(crate) fn send(&mut self, link: LinkId, message: Message) {
+    pub(crate) fn send(&mut self, link: LinkId, mut message: Message) {
+        // An older version would take a certified record for misbehaviour.
+        if let Message::Records(records) | Message::Answer(LookupResponse { records, .. }) =
+            &mut message
+            && self.connections.predates_certificates(link)
+        {
+            records.retain(|record| !sign1::is_certified(record));
+        }
         *self.counters().messages_out.entry(message.kind()).or_default() += 1;
         self.output(Output::Send { link, message });
     }

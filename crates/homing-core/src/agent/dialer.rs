@@ -138,6 +138,11 @@ impl Dialer {
         matches!(self.dials.get(&dial), Some(Goal::Dht(_)))
     }
 
+    pub(crate) fn is_for_relay(&self, dial: DialId) -> bool {
+        let Some(Goal::Seed(id)) = self.dials.get(&dial) else { return false };
+        self.seed(*id).is_some_and(|seed| matches!(seed.target, SeedTarget::Relay(_)))
+    }
+
     pub(crate) fn dht_dials(&self) -> usize {
         self.dials.values().filter(|goal| matches!(goal, Goal::Dht(_))).count()
     }
@@ -334,8 +339,8 @@ impl Context<'_, Dialer> {
             .chain(trust.undelivered(self.now))
             .chain(self.requests.needed_links())
             .chain(fleets::wanted_members(self));
-        let mut goals: BTreeSet<Goal> =
-            peers.filter(|peer| *peer != self.me).map(Goal::Peer).collect();
+        let exists = |peer: &NodeId| *peer != self.me && !self.directory.known.is_retired(*peer);
+        let mut goals: BTreeSet<Goal> = peers.filter(exists).map(Goal::Peer).collect();
         goals.extend(self.dialer.seeds.iter().map(|seed| Goal::Seed(seed.id)));
         let contacts = self.fleets.contacts().filter(|peer| links.has_persistent(*peer));
         let has_door = |p: &NodeId| self.connections.doors.contains_key(p) && links.carries(*p);

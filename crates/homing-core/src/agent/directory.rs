@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use homing_base::{Mono, Name, NodeId, Record, RecordError, UnverifiedRecord};
+use homing_base::{Generation, Mono, Name, NodeId, Record, RecordError, UnverifiedRecord};
 use tracing::{debug, info};
 
 use super::change::Change;
@@ -12,6 +12,7 @@ use crate::io::{Answer, Command, Event, Failure, LinkId, Write};
 use crate::limits::{
     ALIASES_MAX, RECORDS_CACHED_MAX, RECORDS_PRIVATE_MAX, RECORDS_PUBLIC_MAX, RECORDS_SWEEP,
 };
+use crate::message::Message;
 use crate::names::Names;
 use crate::records::cache::{Freshness, RecordCache};
 
@@ -99,26 +100,70 @@ impl Context<'_, Directory> {
             Freshness::First => None,
             Freshness::Newer { old } => Some(*old),
         };
-        let durable = self.settings.public || self.is_related(peer);
+        let durable =
+            self.settings.public || self.is_related(peer) || record.certificate().is_some();
         if durable {
             self.persist(vec![Write::Record(record.clone())]);
         }
         self.watch_for_moved_name(record, old.as_ref());
         self.own().known.keep(record.clone(), durable);
-        self.make_room();
+        self.make_room(peer);
         debug!(peer = %peer.fmt_short(), seq = record.sequence.0, "record kept");
-        if old.is_some_and(|old| old.instance != record.instance) {
+        if old.as_ref().is_some_and(|old| old.instance != record.instance) {
             info!(peer = %peer.fmt_short(), seq = record.sequence.0, "peer moved");
-            if self.is_related(peer) {
+            if self.is_related(peer) && !record.is_retirement() {
                 self.notify(Event::PeerMoved { peer, sequence: record.sequence });
             }
             self.emit(Change::PeerMoved(Box::new(record.clone())));
         }
+        if let Some(old) = old.filter(|old| old.generation() < record.generation()) {
+            self.on_new_key(record, old.generation() < record.epoch());
+        }
         self.emit(Change::RecordAccepted { record: Box::new(record.clone()), from });
     }
 
-    fn make_room(&mut self) {
-        let related = self.related();
+    fn on_new_key(&mut self, record: &Record, was_stolen: bool) {
+        let (peer, Some(certificate)) = (record.node_id(), record.certificate()) else { return };
+        info!(peer = %peer.fmt_short(), "peer's key replaced");
+        if self.is_related(peer) {
+            self.audit_certificate(certificate, was_stolen);
+            self.notify(Event::KeyChanged { peer, certificate: certificate.clone(), was_stolen });
+        }
+        self.emit(Change::KeyReplaced { record: Box::new(record.clone()), was_stolen });
+    }
+
+    /// Sends a retirement to every linked node that can read it, and applies it here.
+    pub(crate) fn retire(&mut self, tombstone: Record) -> Outcome {
+        if !tombstone.is_retirement() {
+            return Err(Failure::Invalid("the record does not retire its identity".into()));
+        }
+        if let Err(error @ RecordError::FromTheFuture { .. }) = tombstone.check_lifetime(self.now) {
+            return Err(Failure::Invalid(error.to_string()));
+        }
+        let best = self.connections.links.peers().filter_map(|p| self.connections.usable_link(p));
+        let links: Vec<_> = best.filter(|link| link.reads_certificates).map(|l| l.id).collect();
+        for link in &links {
+            self.send(*link, Message::Records(vec![tombstone.bytes().to_vec().into()]));
+        }
+        // A run that has retired itself has no further chance to tell anyone.
+        if tombstone.node_id() != self.me || !links.is_empty() {
+            self.emit(Change::record_found(tombstone));
+        }
+        Ok(Answer::Published { peers: links.len() })
+    }
+
+    fn make_room(&mut self, newest: NodeId) {
+        let mut related = self.related();
+        if self.directory.known.is_overfull() {
+            // A flood must not make this node forget the key of a peer that it or a neighbour uses.
+            let links = &self.connections.links;
+            // Without its record, a peer that has just said `Hello` would pass as unprotected.
+            let linked = [newest].into_iter().chain(self.keys.held_peers()).chain(links.peers());
+            let watched = links.iter().flat_map(|link| link.watches.iter().copied());
+            let is_protected =
+                |peer: &NodeId| self.directory.known.generation(*peer) > Generation::ROOT;
+            related.extend(linked.chain(watched).filter(is_protected).take(self.links_max()));
+        }
         let gone = self.own().known.make_room(|peer| related.contains(&peer));
         if !self.settings.public {
             self.own().known.trim_cache(RECORDS_CACHED_MAX);
@@ -147,7 +192,7 @@ impl<P> Context<'_, P> {
 
     /// Verifies a record from a link, and counts and reports a bad one. Returns `None` if it is
     /// already known. Our own record is accepted even if it has expired, because its sequence and
-    /// floor still apply.
+    /// floor still apply, and so is one that shows a later key.
     pub(crate) fn read_record(
         &mut self,
         link: LinkId,
@@ -160,7 +205,12 @@ impl<P> Context<'_, P> {
             } else if self.directory.known.record(peer).is_some_and(|r| r.bytes() == bytes) {
                 Ok(None)
             } else {
-                unverified.verify(self.now).map(Some)
+                let record = unverified.verify_signature()?;
+                let has_later_key = record.generation() > self.directory.known.generation(peer);
+                match record.check_lifetime(self.now) {
+                    Err(RecordError::Expired { .. }) if has_later_key => Ok(Some(record)),
+                    checked => checked.map(|()| Some(record)),
+                }
             }
         });
         read.inspect_err(|error| {

@@ -14,6 +14,7 @@ use super::protocols::dht::DhtState;
 use super::protocols::fleets::FleetState;
 use super::protocols::gossip::GossipState;
 use super::protocols::keeper::KeeperState;
+use super::protocols::keys::KeyState;
 use super::protocols::mail::MailState;
 use super::protocols::ports::PortState;
 use super::protocols::references::ReferenceState;
@@ -56,21 +57,28 @@ impl Agent {
         self.wake_now();
     }
 
-    /// Before `Hello`, a link may carry only `Bye`, probes and records, which verify themselves.
     fn on_message(&mut self, id: LinkId, message: Message) {
         if !self.part::<Connections>().admit_message(id, &message) {
             return;
         }
         self.apply_changes();
+        self.dispatch(id, message);
+    }
+
+    /// Before `Hello`, a link may carry only `Bye`, probes and records, which verify themselves.
+    pub(super) fn dispatch(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.state.connections.links.link(id) else { return };
         match (message, link.peer()) {
             (Message::Ping(token), _) => {
                 return self.part::<Connections>().send(id, Message::Pong(token));
             }
             (Message::Pong(token), _) => return self.part::<Connections>().on_pong(id, token),
-            (Message::Hello(hello), _) => self.part::<Connections>().on_hello(id, &hello),
             (Message::Bye(reason), _) => self.part::<Connections>().on_bye(id, reason),
             (Message::Records(list), _) => self.part::<Connections>().on_records(id, &list),
+            (message, None) if self.state.keys.is_held(id) => {
+                self.part::<KeyState>().hold(id, message)
+            }
+            (Message::Hello(hello), _) => self.part::<Connections>().on_hello(id, &hello),
             (_, None) => {}
             (Message::Trust(sync), Some(peer)) => {
                 if self.part::<Connections>().admit_statements(id, peer) {
@@ -152,6 +160,8 @@ impl Agent {
             Command::Revoke { peer } => self.part::<Statements>().revoke(&peer),
             Command::ResetTrust { peer } => self.part::<Statements>().reset(&peer),
             Command::Alias { name, peer: None } => self.part::<Directory>().set_alias(name, None),
+            Command::ConfirmStatements(peers) => self.part::<Statements>().confirm(&peers),
+            Command::Retire(tombstone) => self.part::<Directory>().retire(*tombstone),
             Command::AddPeer(hint) => self.part::<Dialer>().add_peer(hint),
             Command::SetServices(services) => {
                 self.part::<Instance>().set_services(services, vec![])

@@ -237,8 +237,9 @@ pub(super) fn is_possible(state: &State, key: &LookupKey) -> bool {
 /// Returns whether a record satisfies a lookup: it must be newer than any previously known one.
 pub(super) fn is_answer(state: &State, key: &LookupKey, record: &Record) -> bool {
     let known = state.directory.known.record(record.node_id());
-    !state.lookups.resolver.requires_newer(key)
-        || known.is_none_or(|known| record.precedence(known).is_gt())
+    !state.directory.known.is_outdated(record)
+        && (!state.lookups.resolver.requires_newer(key)
+            || known.is_none_or(|known| record.precedence(known).is_gt()))
 }
 
 fn may_ask_dht(state: &State, key: &LookupKey) -> bool {

@@ -118,6 +118,8 @@ impl Agent {
         if late || jumped {
             tracing::debug!(late, jumped, "woke up late, probing every link");
             self.part::<Connections>().probe_after_suspend();
+            self.effects.changes.push(Change::Resumed);
+            self.apply_changes();
             self.wake_now();
         }
     }
@@ -132,8 +134,13 @@ impl Agent {
             if change.needs_tick(self.state.me) {
                 self.wake_now();
             }
-            if let Change::Redeliver { link, peer, message } = &change {
-                self.deliver(*link, *peer, message);
+            match &change {
+                Change::Redeliver { link, peer, message } => self.deliver(*link, *peer, message),
+                Change::Release { link, message } => {
+                    self.part::<Connections>().confirm(*link, message);
+                    self.dispatch(*link, *message.clone());
+                }
+                _ => {}
             }
             for visit in PARTS {
                 visit(&mut self.state, &mut self.effects, &mut |part| part.on_change(&change));

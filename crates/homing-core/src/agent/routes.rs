@@ -94,6 +94,7 @@ pub(super) fn missing(state: &State, peer: NodeId) -> String {
         if state.has_relay() { "no configured relay answers" } else { "no relay is configured" };
     let asked = match neighbours {
         0 => "no other peer is connected to ask".to_owned(),
+        1 => "the only connected peer has no newer record".to_owned(),
         n => format!("{n} connected peers have no newer record"),
     };
     format!("{record}, no last address works, {relay}, {asked}")

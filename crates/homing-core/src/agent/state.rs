@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::{IdentityKey, NodeId, Now};
+use homing_base::{IdentityKey, NodeId, Now, Record};
 
 use super::access::{Access, Relation};
 use super::authorization::{self, Authorization};
@@ -114,6 +114,15 @@ impl State {
     /// Returns the number of links beyond which new ones are refused.
     pub(crate) fn links_max(&self) -> usize {
         if self.settings.public { LINKS_PUBLIC_MAX } else { LINKS_MAX }
+    }
+
+    /// Returns an identity's best record from the directory or gossip, or this run's own.
+    pub(crate) fn newest_record(&self, node: NodeId) -> Option<&Record> {
+        if node == self.me {
+            return self.instance.own.record();
+        }
+        let gossiped = protocols::gossip::record_of(self, &node);
+        self.directory.known.record(node).into_iter().chain(gossiped).max_by(|a, b| a.precedence(b))
     }
 
     /// Collects what decides a peer's access.

@@ -25,7 +25,7 @@ use crate::limits::RECORDS_PUBLIC_MAX;
 use crate::links::Link;
 use crate::trust::access::{open_request, services_of};
 use crate::trust::is_undelivered;
-use crate::view::{Counters, LinkView, Namesake, PeerView, TrustView, Usage};
+use crate::view::{Counters, KeyView, LinkView, Namesake, PeerView, TrustView, Usage};
 
 impl Agent {
     /// Returns this agent's node ID.
@@ -57,6 +57,23 @@ impl Agent {
     #[must_use]
     pub fn superseded_by(&self) -> Option<InstanceId> {
         self.state.instance.own.superseded().map(|record| record.instance)
+    }
+
+    /// Describes this agent's key, and what is left to do after its replacement.
+    #[must_use]
+    pub fn key(&self) -> KeyView {
+        let (state, key) = (&self.state, &self.state.key);
+        let newer = state.instance.own.superseded().filter(|r| r.generation() > key.generation());
+        let epoch = state.instance.latest_epoch;
+        KeyView {
+            certificate: key.certificate().cloned(),
+            replaced_by: newer.and_then(Record::certificate).cloned(),
+            missed_epoch: (key.epoch() < epoch && epoch < key.generation()).then_some(epoch),
+            statements: state.statements.unconfirmed().cloned().collect(),
+            memberships: state.fleets.machine.withheld().cloned().collect(),
+            readers: state.keys.readers.clone(),
+            seeds: state.dialer.seeds.iter().filter_map(|seed| seed.peer).collect(),
+        }
     }
 
     /// Counts since the start of this run.

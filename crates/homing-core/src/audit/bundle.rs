@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64;
 use homing_base::derived::{Delegation, DelegationError};
 use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{NodeId, Wall};
+use homing_base::{Generation, NodeId, Wall};
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{Checkpoint, CheckpointError, Cosignature};
@@ -105,6 +105,7 @@ impl ProofBundle {
         if entry.log != Hash::digest(log.name.as_bytes()) {
             return Err(BundleError::OtherLog { origin: log.name });
         }
+        check_keys(&entry, &delegations)?;
         let checkpoint = proof.verify(&bytes, &log)?;
         let cosignatures = read_cosignatures(&self.witnesses, &proof.checkpoint, &delegations)?;
         check_times(entry.time, &cosignatures)?;
@@ -192,6 +193,19 @@ fn delegated(delegations: &[Delegation], key: &NoteKey, purpose: &str) -> Option
     delegations.iter().find(fits).map(|d| d.identity.node_id())
 }
 
+/// Rejects a signature by a key that another certificate in the bundle declares stolen.
+fn check_keys(entry: &SignedEntry, delegations: &[Delegation]) -> Result<(), BundleError> {
+    let signers = delegations.iter().map(|it| (it.identity, it.certificate()));
+    let signers = signers.chain([(entry.author, entry.certificate())]);
+    for (root, certificate) in signers.clone() {
+        let mut known = signers.clone().filter_map(|(_, other)| other);
+        if known.any(|other| other.root() == root && Generation::of(certificate) < other.epoch()) {
+            return Err(BundleError::Stolen { owner: root.node_id() });
+        }
+    }
+    Ok(())
+}
+
 /// Rejects an entry that is dated after a cosignature covering it.
 fn check_times(entry: Wall, cosignatures: &[(NodeId, Cosignature)]) -> Result<(), BundleError> {
     let Some((who, first)) = cosignatures.iter().min_by_key(|(_, c)| c.time) else {
@@ -231,6 +245,12 @@ pub enum BundleError {
     Witness {
         /// The witness's name.
         name: String,
+    },
+    /// The bundle itself shows that one of its signing keys was stolen.
+    #[error("a part of it was signed by a key that {owner} has reported stolen")]
+    Stolen {
+        /// The identity that the key signed for.
+        owner: NodeId,
     },
     /// The entry is invalid.
     #[error("invalid entry: {0}")]

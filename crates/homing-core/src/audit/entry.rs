@@ -12,8 +12,8 @@
 use data_encoding::HEXLOWER;
 use homing_base::cbor::{self, CborError};
 use homing_base::derived::DerivedPublic;
-use homing_base::sign1::{self, Domain};
-use homing_base::{AgentRecord, IdentityKey, NodeId, PublicKey, Signature, Wall};
+use homing_base::sign1::{self, Domain, Envelope};
+use homing_base::{AgentRecord, Certificate, IdentityKey, NodeId, PublicKey, Wall};
 use minicbor::{Decode, Encode, Encoder};
 use serde::{Serialize, Serializer};
 
@@ -327,24 +327,29 @@ impl Entry {
         }
         self.fact.check()?;
         let bytes = sign1::sign(key, Domain::AuditEntry, &cbor::encode(&self));
-        if bytes.len() > ENTRY_BYTES_MAX {
-            let (len, max) = (bytes.len(), ENTRY_BYTES_MAX);
-            return Err(EntryError::Encoding(CborError::TooLong { len, max }));
-        }
-        Ok(SignedEntry { content: self, bytes })
+        check_size(&bytes)?;
+        Ok(SignedEntry { content: self, bytes, certificate: key.certificate().cloned() })
     }
 }
 
+/// Checks the limit, which for an entry includes the certificate.
+fn check_size(bytes: &[u8]) -> Result<(), CborError> {
+    if bytes.len() > ENTRY_BYTES_MAX {
+        return Err(CborError::TooLong { len: bytes.len(), max: ENTRY_BYTES_MAX });
+    }
+    Ok(())
+}
+
 /// Returns the kind of a correctly signed entry that only a newer version can read.
-fn unknown_kind(payload: &[u8], signature: &Signature) -> Option<usize> {
+fn unknown_kind(envelope: &Envelope<'_>) -> Option<usize> {
     #[derive(Decode)]
     struct Kind(#[n(0)] usize);
     #[derive(Decode)]
     #[cbor(map)]
     struct Header(#[n(2)] PublicKey, #[n(6)] Kind);
 
-    let Header(author, Kind(kind)) = cbor::decode(payload, ENTRY_BYTES_MAX).ok()?;
-    (kind > Fact::KINDS.len() && sign1::verify(&author, Domain::AuditEntry, payload, signature))
+    let Header(author, Kind(kind)) = envelope.decode().ok()?;
+    (kind > Fact::KINDS.len() && envelope.verify(&author, Domain::AuditEntry).is_ok())
         .then_some(kind)
 }
 
@@ -353,7 +358,6 @@ fn unknown_kind(payload: &[u8], signature: &Signature) -> Option<usize> {
 pub struct UnverifiedEntry {
     content: Entry,
     bytes: Vec<u8>,
-    signature: Signature,
 }
 
 impl UnverifiedEntry {
@@ -362,12 +366,13 @@ impl UnverifiedEntry {
     /// # Errors
     /// [`EntryError::Encoding`], [`EntryError::Text`] or [`EntryError::UnknownKind`].
     pub fn parse(bytes: &[u8]) -> Result<Self, EntryError> {
-        let (payload, signature) = sign1::parse(bytes, ENTRY_BYTES_MAX)?;
-        let content: Entry = cbor::decode(payload, ENTRY_BYTES_MAX).map_err(|error| {
-            unknown_kind(payload, &signature).map_or(error.into(), EntryError::UnknownKind)
+        check_size(bytes)?;
+        let envelope = Envelope::open(bytes, ENTRY_BYTES_MAX)?;
+        let content: Entry = envelope.decode().map_err(|error| {
+            unknown_kind(&envelope).map_or(error.into(), EntryError::UnknownKind)
         })?;
         content.fact.check()?;
-        Ok(Self { content, bytes: bytes.to_vec(), signature })
+        Ok(Self { content, bytes: bytes.to_vec() })
     }
 
     /// Verifies the signature, which is the only way to get a [`SignedEntry`] from bytes.
@@ -375,12 +380,11 @@ impl UnverifiedEntry {
     /// # Errors
     /// [`EntryError::Signature`].
     pub fn verify(self) -> Result<SignedEntry, EntryError> {
-        let (payload, _) = sign1::parse(&self.bytes, ENTRY_BYTES_MAX)?;
         let author = self.content.author;
-        if !sign1::verify(&author, Domain::AuditEntry, payload, &self.signature) {
-            return Err(EntryError::Signature { author });
-        }
-        Ok(SignedEntry { content: self.content, bytes: self.bytes })
+        let certificate = Envelope::open(&self.bytes, ENTRY_BYTES_MAX)?
+            .verify(&author, Domain::AuditEntry)
+            .map_err(|_| EntryError::Signature { author })?;
+        Ok(SignedEntry { content: self.content, bytes: self.bytes, certificate })
     }
 
     /// Returns the unverified contents.
@@ -401,9 +405,16 @@ impl UnverifiedEntry {
 pub struct SignedEntry {
     content: Entry,
     bytes: Vec<u8>,
+    certificate: Option<Certificate>,
 }
 
 impl SignedEntry {
+    /// Returns the certificate of the working key that signed it.
+    #[must_use]
+    pub fn certificate(&self) -> Option<&Certificate> {
+        self.certificate.as_ref()
+    }
+
     /// Returns the signed bytes, from which the leaf hash is computed.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {

@@ -45,5 +45,7 @@ pub const LINK_ENTRIES_MAX: u64 = 16_384;
 
 const _: () = assert!(ENTRY_BYTES_MAX < u16::MAX as usize);
 // No fact has more than three texts.
-const _: () = assert!(FIELD_BYTES_MAX * 3 + 512 < ENTRY_BYTES_MAX);
+const _: () = assert!(
+    FIELD_BYTES_MAX * 3 + 512 + homing_base::limits::CERTIFICATE_BYTES_MAX < ENTRY_BYTES_MAX
+);
 const _: () = assert!(PROOF_HASHES_MAX * 45 < NOTE_BYTES_MAX);

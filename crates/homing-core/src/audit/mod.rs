@@ -24,6 +24,9 @@ pub mod tree;
 mod watch;
 pub mod witness;
 
+use homing_base::derived::Delegation;
+use homing_base::{Certificate, Generation, sign1};
+
 pub use bundle::{Anchor, ProofBundle};
 pub use checkpoint::{Checkpoint, Cosignature};
 pub use entry::{Entry, EntryError, Fact, SignedEntry, UnverifiedEntry};
@@ -59,14 +62,19 @@ pub fn is_log_of(name: &str, identity: &homing_base::NodeId) -> bool {
 /// Verifies a delegation and returns the log's owner and key.
 #[must_use]
 pub fn read_log(delegation: &[u8]) -> Option<(homing_base::NodeId, NoteKey)> {
-    let verified = homing_base::derived::Delegation::verify(delegation)
-        .ok()
-        .filter(|d| d.purpose == PURPOSE_LOG)?;
+    let verified = Delegation::verify(delegation).ok().filter(|d| d.purpose == PURPOSE_LOG)?;
     if !is_log_of(&verified.name, &verified.identity.node_id()) {
         return None;
     }
     let key = NoteKey::new(&verified.name, note::KeyType::Ed25519, verified.key)?;
     Some((verified.identity.node_id(), key))
+}
+
+/// Returns the epoch of the key behind a delegation. The logs of earlier epochs have stolen keys.
+#[must_use]
+pub fn epoch_of(delegation: &[u8]) -> Generation {
+    let verified = sign1::is_certified(delegation).then(|| Delegation::verify(delegation).ok());
+    verified.flatten().and_then(|it| it.certificate().map(Certificate::epoch)).unwrap_or_default()
 }
 
 /// Returns the name under which `identity` cosigns.

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use homing_base::NodeId;
+use homing_base::{Generation, NodeId};
 
 use super::checkpoint::Checkpoint;
+use super::epoch_of;
 use super::limits::{HEADS_SEEN_MAX, LOGS_PER_OWNER_MAX, LOGS_WITNESSED_MAX};
 use super::message::Fork;
 
@@ -16,6 +17,7 @@ use super::message::Fork;
 #[derive(Debug)]
 struct WatchedLog {
     owner: NodeId,
+    epoch: Generation,
     delegation: Vec<u8>,
     heads: VecDeque<(Checkpoint, String)>,
 }
@@ -34,11 +36,19 @@ impl Watch {
         head: &Checkpoint,
         note: &str,
     ) -> Option<Fork> {
+        // Only an owner's latest epoch is watched, so that a thief's logs take no room.
+        let epoch = epoch_of(delegation);
+        if self.logs.get(&head.origin).is_none_or(|log| log.epoch != epoch) {
+            if self.logs.values().any(|log| log.owner == owner && log.epoch > epoch) {
+                return None;
+            }
+            self.logs.retain(|_, log| log.owner != owner || log.epoch == epoch);
+        }
         if !self.logs.contains_key(&head.origin) && !self.has_room(owner) {
             return None;
         }
         let fresh =
-            || WatchedLog { owner, delegation: delegation.to_vec(), heads: VecDeque::new() };
+            || WatchedLog { owner, epoch, delegation: delegation.to_vec(), heads: VecDeque::new() };
         let log = self.logs.entry(head.origin.clone()).or_insert_with(fresh);
         if let Some((known, first)) = log.heads.iter().find(|(known, _)| known.size == head.size) {
             let (first, second) = (first.clone(), note.to_owned());

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use homing_base::derived::Delegation;
-use homing_base::{IdentityKey, Mono, NodeId, Now, Wall};
+use homing_base::{Generation, IdentityKey, Mono, NodeId, Now, Wall};
 
 pub use self::comparison::COMPARE_DELAY;
 use self::comparison::Exchange;
@@ -28,7 +28,7 @@ pub use super::message::{Cosigned, Fork, Observation, Submission, WitnessMessage
 use super::note::{KeyType, NoteKey, NoteSignature, NoteSigner, SignedNote};
 use super::proof::Consistency;
 use super::watch::Watch;
-use super::{PURPOSE_COSIGNER, cosigner_name, read_log};
+use super::{PURPOSE_COSIGNER, cosigner_name, epoch_of, read_log};
 use crate::ids::LinkId;
 pub use crate::io::{CosignError, StoredCheckpoint, WitnessWrite};
 
@@ -119,6 +119,7 @@ impl Peer {
 struct Log {
     key: NoteKey,
     owner: NodeId,
+    epoch: Generation,
     held: StoredCheckpoint,
     head: Checkpoint,
 }
@@ -155,7 +156,10 @@ impl Witness {
         let read = |held: StoredCheckpoint| {
             let (owner, key) = read_log(&held.delegation)?;
             let head = read_head(&held.note, &key)?.1;
-            Some((head.origin.clone(), Log { key, owner, held, head }))
+            Some((
+                head.origin.clone(),
+                Log { key, owner, epoch: epoch_of(&held.delegation), held, head },
+            ))
         };
         let logs: BTreeMap<String, Log> = held.into_iter().filter_map(read).collect();
         let mut watch = Watch::default();
@@ -389,7 +393,10 @@ impl Witness {
         let Some(peer) = own.witnesses.get_mut(&from) else { return };
         peer.since = None;
         let submitted_from = peer.holds.filter(|_| peer.submitted.is_some());
-        if note.is_empty() {
+        // After a theft, a witness may hold a log that the thief has given the same origin.
+        let is_imitation =
+            || epoch_of(&own.delegation) > Generation::ROOT && read_head(note, &own.key).is_none();
+        if note.is_empty() || is_imitation() {
             (peer.holds, peer.head) = (Some(0), None);
         } else {
             // Ignore checkpoints that this log did not sign.

@@ -274,11 +274,11 @@ impl<V: Value> Values<V> {
     }
 }
 
-/// Hashes a value's slot, signer and sequence. A collision only delays replication.
+/// Hashes a value's slot, signer and version. A collision only delays replication.
 #[must_use]
 pub fn digest<V: Value>(slot: &Slot, value: &V) -> u64 {
     let parts =
-        [slot.kind as u64, id_prefix(&slot.key), id_prefix(&value.signer()), value.sequence().0];
+        [slot.kind as u64, id_prefix(&slot.key), id_prefix(&value.signer()), value.version()];
     parts.into_iter().fold(0xcbf2_9ce4_8422_2325, |hash, part| {
         let mixed = (hash ^ part).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         mixed ^ (mixed >> 29)

@@ -14,11 +14,12 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
-use homing_base::limits::{RECORD_BYTES_MAX, REFERENCE_BYTES_MAX};
+use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, REFERENCE_BYTES_MAX};
 use homing_base::{
-    IpnsError, NodeId, Now, Record, RecordError, Reference, ReferenceError, Seq, UnverifiedRecord,
-    Wall,
+    Generation, IpnsError, NodeId, Now, Record, RecordError, Reference, ReferenceError, Seq,
+    UnverifiedRecord, Wall,
 };
+use sha2::{Digest, Sha256};
 
 pub use crate::io::{InvalidValue, Kind, Slot};
 
@@ -50,6 +51,10 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     fn fits(&self, slot: &Slot) -> bool;
     /// Returns the sequence number.
     fn sequence(&self) -> Seq;
+    /// Returns the number that tells the versions of a value apart in an offer.
+    fn version(&self) -> u64 {
+        self.sequence().0
+    }
     /// Returns the signed expiry.
     fn expires(&self) -> Wall;
     /// Returns whether the value is valid at `now`.
@@ -102,7 +107,7 @@ impl Value for Record {
     type Wire = Arc<[u8]>;
 
     fn verify(wire: &Arc<[u8]>, now: Now) -> Result<Self, InvalidValue> {
-        if wire.len() > RECORD_BYTES_MAX {
+        if wire.len() > CERTIFIED_RECORD_BYTES_MAX {
             return Err(InvalidValue::Malformed);
         }
         let parsed = UnverifiedRecord::parse(wire).map_err(|_| InvalidValue::Malformed)?;
@@ -205,6 +210,19 @@ impl Value for Item {
             Item::Agent(record) => record.sequence,
             Item::Reference(reference) => Seq(reference.record.sequence),
         }
+    }
+
+    /// A thief could otherwise copy the sequence of a later key, and so stop its replication.
+    fn version(&self) -> u64 {
+        let generation = match self {
+            Item::Agent(record) => record.generation(),
+            Item::Reference(reference) => reference.generation(),
+        };
+        if generation == Generation::ROOT {
+            return self.sequence().0;
+        }
+        let hash = Sha256::digest([generation.0, self.sequence().0].map(u64::to_be_bytes).concat());
+        u64::from_be_bytes(hash[..8].try_into().expect("a hash has 32 bytes"))
     }
 
     fn expires(&self) -> Wall {

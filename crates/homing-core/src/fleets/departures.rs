@@ -58,9 +58,10 @@ impl Fleets {
 
 /// Returns whether the member has signed the end of exactly this membership.
 pub(super) fn proves(membership: &Membership, proof: &[u8]) -> bool {
-    sign1::parse(proof, DEPARTURE_BYTES_MAX).is_ok_and(|(signed, signature)| {
-        signed == payload(membership)
-            && sign1::verify_with_aad(&membership.member, DOMAIN, signed, &signature)
+    sign1::Envelope::open(proof, DEPARTURE_BYTES_MAX).is_ok_and(|envelope| {
+        envelope.payload == payload(membership)
+            && envelope.claimed_generation() >= membership.generation()
+            && envelope.verify_with_aad(&membership.member, DOMAIN).is_ok()
     })
 }
 

@@ -94,6 +94,8 @@ pub const RING_LINKS: usize = 3;
 pub const RING_CANDIDATES_MAX: usize = 12;
 /// Members to stay connected to for topics; the same number applies to undelivered messages.
 pub const MAIL_LINKS_MAX: usize = 64;
+/// Memberships of earlier keys that wait for the owner; further ones are ignored.
+pub const WITHHELD_MAX: usize = 64;
 
 const _: () =
     assert!(PAGE_MEMBERS_MAX * (MEMBERSHIP_BYTES_MAX + RECORD_BYTES_MAX + 540) < MESSAGE_BYTES_MAX);

@@ -146,8 +146,9 @@ impl Fleets {
         }
         let is_better = match directory.member(node).map(|known| &known.membership) {
             Some(known) => {
-                (validity.is_ok(), membership.from)
-                    > (directory.ledger.check(now.wall, known).is_ok(), known.from)
+                let is_valid = directory.ledger.check(now.wall, known).is_ok();
+                (membership.generation(), validity.is_ok(), membership.from)
+                    > (known.generation(), is_valid, known.from)
             }
             None => {
                 let contested = directory.holder_for(now.wall, membership).is_some();

@@ -29,6 +29,7 @@ mod queries;
 mod relays;
 mod rows;
 mod status;
+mod succession;
 mod sync;
 mod tag_watchers;
 mod tags;
@@ -64,6 +65,10 @@ pub struct Fleets {
     fleets: BTreeMap<FleetId, Box<Fleet>>,
     /// Fleets whose memberships must not be recovered from peers.
     left: BTreeSet<FleetId>,
+    /// The fleets that a working key took back from a peer's copy.
+    recovered: BTreeSet<FleetId>,
+    /// The memberships of earlier keys that wait for the owner's confirmation.
+    withheld: BTreeMap<FleetId, Membership>,
     /// The identities admitted by each invitation that this node counts.
     uses: BTreeSet<(FleetId, PublicKey, NodeId)>,
     peers: BTreeMap<NodeId, Peer>,
@@ -215,6 +220,8 @@ impl Fleets {
             exposed_ports: BTreeMap::new(),
             fleets: BTreeMap::new(),
             left: BTreeSet::new(),
+            recovered: BTreeSet::new(),
+            withheld: BTreeMap::new(),
             uses: BTreeSet::new(),
             peers: BTreeMap::new(),
             token_relays: BTreeMap::new(),

@@ -57,8 +57,11 @@ impl Fleets {
         let same_claim =
             old.as_ref().filter(|old| old.name == terms.name && old.has_tags(&terms.tags));
         terms.since = same_claim.map_or(terms.since, |old| old.since);
-        let unchanged = same_claim
-            .is_some_and(|old| old.notice() == notice && old.ephemeral == terms.ephemeral);
+        let unchanged = same_claim.is_some_and(|old| {
+            old.notice() == notice
+                && old.ephemeral == terms.ephemeral
+                && (old.is_confirmed() || old.can_unseal(&self.key))
+        });
         let start = old.as_ref().map_or(now.wall, |old| start_after(now.wall, old));
         let membership = match confirmed {
             Some(old) => old.reissue(start, &self.key, notice, terms),
@@ -76,6 +79,7 @@ impl Fleets {
         if self.left.remove(&id) {
             self.write(id, Row::Left, None);
         }
+        self.note_decision(id);
         self.adopt_relays(token, !unchanged);
         if !unchanged {
             self.adopt(now, membership);
@@ -116,7 +120,7 @@ impl Fleets {
         Ok(ledger)
     }
 
-    fn check_room(&self, id: FleetId, name: &Name) -> Result<(), Failure> {
+    pub(super) fn check_room(&self, id: FleetId, name: &Name) -> Result<(), Failure> {
         let others = || self.involved().filter(|(other, _)| *other != id);
         if others().any(|(_, fleet)| fleet.directory.ledger.name() == name) {
             return Err(failure(name, FleetCause::NameInUse));
@@ -129,10 +133,12 @@ impl Fleets {
 
     /// Leaves a fleet and returns whether this agent was involved in it.
     pub fn leave(&mut self, id: FleetId) -> bool {
-        if self.involved().all(|(other, _)| other != id) {
+        let was_withheld = self.note_decision(id);
+        if self.involved().any(|(other, _)| other == id) {
+            self.notify(id, FleetChange::Left { member: self.me });
+        } else if !was_withheld {
             return false;
         }
-        self.notify(id, FleetChange::Left { member: self.me });
         let proof = self.sign_departure(id);
         self.forget(id);
         self.token_relays.remove(&id);
@@ -145,19 +151,26 @@ impl Fleets {
     /// Takes back a membership that this identity signed before it lost its store.
     pub(super) fn recover(&mut self, now: Now, membership: &Membership) {
         let (id, name) = (membership.fleet(), membership.fleet_name());
+        let held = self.fleets.get(&id).and_then(|fleet| self.latest(fleet));
         // The first recovered copy may be from an invitation that has since been replaced.
-        let is_lost =
-            self.fleets.get(&id).and_then(|fleet| self.latest(fleet)).is_none_or(|held| {
-                held.notice() != membership.notice() && held.from < membership.from
-            });
-        if is_lost && !self.left.contains(&id) && self.check_room(id, name).is_ok() {
+        let is_lost = held
+            .is_none_or(|held| held.notice() != membership.notice() && held.from < membership.from);
+        if !is_lost || self.left.contains(&id) || self.check_room(id, name).is_err() {
+            return;
+        }
+        if membership.generation() == self.key.generation() {
+            if held.is_none() {
+                self.note_recovery(id);
+            }
             self.open(id, name);
             self.adopt(now, membership.clone());
+        } else if held.is_none() && membership.generation() < self.key.generation() {
+            self.take_over_returned(now, membership);
         }
     }
 
     /// Makes a membership this agent's own, or applies for it if the counter has to sign it.
-    fn adopt(&mut self, now: Now, membership: Membership) {
+    pub(super) fn adopt(&mut self, now: Now, membership: Membership) {
         let id = membership.fleet();
         if membership.awaits_counter() {
             self.write(id, Row::Application, Some(membership.bytes()));

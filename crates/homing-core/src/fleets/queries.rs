@@ -434,7 +434,8 @@ impl Page {
             if old.membership.from > new.membership.from || new.confirmation.is_none() {
                 new.confirmation = old.confirmation.or(new.confirmation);
             }
-            new.membership = std::cmp::max_by_key(old.membership, new.membership, |m| m.from);
+            new.membership =
+                std::cmp::max_by_key(old.membership, new.membership, |m| (m.generation(), m.from));
             new.holds_name &= from_seed || old.holds_name;
             new.record = new.record.into_iter().chain(old.record).max_by(Record::precedence);
             if old.presence.online {

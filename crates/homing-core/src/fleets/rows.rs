@@ -21,6 +21,8 @@ pub(super) enum Row {
     Use(PublicKey, NodeId),
     Administered,
     Left,
+    Recovered,
+    Withheld,
 }
 
 /// The membership, seniority, `left` flag and presence of a [`Member`].
@@ -36,6 +38,8 @@ impl Row {
             Row::Confirmation(id) => (b'p', id.0.to_vec()),
             Row::Use(invitation, id) => (b'u', [invitation.0, id.0].concat()),
             Row::Administered => (b'd', Vec::new()),
+            Row::Recovered => (b'r', Vec::new()),
+            Row::Withheld => (b'w', Vec::new()),
             Row::Left => (b'x', Vec::new()),
         };
         [&fleet.0.0[..], &[letter], &subject].concat()
@@ -51,6 +55,8 @@ impl Row {
             (b'p', id) => Row::Confirmation(NodeId(id.try_into().ok()?)),
             (b'u', both) => Row::Use(PublicKey(*both.first_chunk()?), NodeId(*both.last_chunk()?)),
             (b'd', _) => Row::Administered,
+            (b'r', _) => Row::Recovered,
+            (b'w', _) => Row::Withheld,
             (b'x', _) => Row::Left,
             _ => return None,
         };
@@ -116,6 +122,12 @@ impl Fleets {
             match (row, self.fleets.get_mut(&id)) {
                 (Row::Left, _) => {
                     self.left.insert(id);
+                }
+                (Row::Recovered, _) => {
+                    self.recovered.insert(id);
+                }
+                (Row::Withheld, _) => {
+                    self.withheld.extend(Membership::parse(value).map(|m| (id, m)))
                 }
                 (Row::Use(invitation, member), _) => {
                     self.uses.insert((id, invitation, member));

@@ -5,7 +5,7 @@ use homing_base::{NodeId, Now, Seq};
 use super::limits::{FORGED_MAX, MUTE, OFFENDERS_MAX, PASSING_MAX};
 use super::message::RecordInTransit;
 use super::table::{Freshness, Put};
-use super::value::{Claim, InvalidValue, Value, prefix};
+use super::value::{Claim, InvalidValue, Value, announced, prefix};
 use super::{ForwardedRecord, Gossip, GossipInput, GossipOutput};
 
 /// The result of receiving a record.
@@ -31,7 +31,7 @@ impl<V: Value> Gossip<V> {
             self.changed = Some(now.wall);
             self.report(contradicts, &value);
             self.shed(now);
-            self.finish_pull(prefix(&id), value.sequence());
+            self.finish_pull(prefix(&id), value.rank());
             self.spread(now, &value, 0, None, false);
         }
     }
@@ -42,7 +42,7 @@ impl<V: Value> Gossip<V> {
         let freshness = self.freshness(&claim, now);
         if matches!(freshness, Freshness::Fresh { .. } | Freshness::Disputed) {
             let newcomer = freshness == Freshness::Fresh { newcomer: true };
-            self.finish_pull(prefix(&claim.id), claim.sequence);
+            self.finish_pull(prefix(&claim.id), claim.rank);
             self.take(now, value, claim.id, 1, false, newcomer);
             self.handle(now, GossipInput::Wakeup);
         }
@@ -69,12 +69,12 @@ impl<V: Value> Gossip<V> {
                     peer.shown(now.mono, place);
                     peer.acknowledge(now.mono, place);
                 }
-                self.finish_pull(place, claim.sequence);
+                self.finish_pull(place, claim.rank);
                 return Reception::Again;
             }
             Freshness::Stale => {
                 self.stats.stale += 1;
-                self.finish_pull(place, claim.sequence);
+                self.finish_pull(place, claim.rank);
                 return Reception::Refused;
             }
             Freshness::Fresh { .. } | Freshness::Disputed => {}
@@ -89,12 +89,12 @@ impl<V: Value> Gossip<V> {
                 if let Some(peer) = self.peers.get_mut(&from) {
                     peer.shown(now.mono, place);
                 }
-                self.finish_pull(place, claim.sequence);
+                self.finish_pull(place, claim.rank);
                 self.take(now, value, from, carried.hops, sync, newcomer)
             }
             Err(InvalidValue::Untimely) => {
                 self.stats.untimely += 1;
-                self.finish_pull(place, claim.sequence);
+                self.finish_pull(place, claim.rank);
                 Reception::Refused
             }
             Err(InvalidValue::Forged | InvalidValue::Malformed) => {
@@ -108,7 +108,7 @@ impl<V: Value> Gossip<V> {
     fn freshness(&self, claim: &Claim, now: Now) -> Freshness {
         match self.passing.get(&claim.id) {
             Some(p) if p.mark == claim.mark => Freshness::Same,
-            Some(p) if p.value.sequence() >= claim.sequence => Freshness::Stale,
+            Some(p) if p.value.rank() >= claim.rank => Freshness::Stale,
             _ => self.table.freshness(claim, now),
         }
     }
@@ -223,9 +223,9 @@ impl<V: Value> Gossip<V> {
     /// Returns the sequence and short mark of the newest record at `prefix`.
     pub(super) fn version(&self, now: Now, prefix: u64) -> Option<(Seq, u32)> {
         let kept = self.table.at(prefix).next().filter(|(_, e)| e.value.expires() > now.wall);
-        kept.map(|(_, e)| (e.value.sequence(), (e.mark >> 32) as u32)).or_else(|| {
+        kept.map(|(_, e)| (announced(e.value.rank()), (e.mark >> 32) as u32)).or_else(|| {
             let passing = self.held(now, prefix)?.0;
-            Some((passing.sequence(), (passing.mark() >> 32) as u32))
+            Some((announced(passing.rank()), (passing.mark() >> 32) as u32))
         })
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use homing_base::rate::Rate;
 
-use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
+use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
 
 /// Entries in a private node's table.
 pub const ENTRIES_PRIVATE_MAX: usize = 2_048;
@@ -125,7 +125,8 @@ pub const MUTE: Duration = Duration::from_secs(600);
 pub const OFFENDERS_MAX: usize = 256;
 
 const _: () = assert!(PUSHES_OUT.burst < PUSHES_IN.burst && BYTES_OUT.burst < BYTES_IN.burst);
-const _: () = assert!(RECORDS_PER_MESSAGE_MAX * (RECORD_BYTES_MAX + 8) < MESSAGE_BYTES_MAX - 64);
+const _: () =
+    assert!(RECORDS_PER_MESSAGE_MAX * (CERTIFIED_RECORD_BYTES_MAX + 8) < MESSAGE_BYTES_MAX - 64);
 const _: () = assert!(ITEMS_MAX * super::message::ITEM_BYTES < MESSAGE_BYTES_MAX / 2);
 const _: () = assert!(HAVE_DELAY.as_millis() < RETURN_MIN.as_millis());
 const _: () = assert!(RANGES_MAX >= BRANCHES && ITEMS_MAX >= LEAF * BRANCHES);

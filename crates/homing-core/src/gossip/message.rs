@@ -9,9 +9,9 @@
 //! Ranges  {salt, cut, depth, range…}   one step of a reconciliation          → Ranges, Have, Pull
 //! ```
 
-use homing_base::{NodeId, Seq, Wall};
+use homing_base::{NodeId, Seq, Wall, sign1};
 
-use super::value::{Value, prefix};
+use super::value::{Value, is_generation, prefix};
 
 /// Bytes of an [`Item`]: prefix 8, sequence 8, mark 4.
 pub const ITEM_BYTES: usize = 20;
@@ -44,6 +44,26 @@ pub enum Message<W> {
     Ranges(Ranges),
 }
 
+impl<W: AsRef<[u8]>> Message<W> {
+    /// Leaves out what working keys have signed, which an older version would take for forgeries.
+    /// Returns `None` if nothing is left.
+    #[must_use]
+    pub fn without_certified(mut self) -> Option<Self> {
+        let left = match &mut self {
+            Self::Push(records) | Self::Records(records) => {
+                records.retain(|record| !sign1::is_certified(record.wire.as_ref()));
+                records.len()
+            }
+            Self::Have { items, .. } => {
+                items.retain(|item| !is_generation(item.sequence));
+                items.len()
+            }
+            _ => return Some(self),
+        };
+        (left > 0).then_some(self)
+    }
+}
+
 /// A record in transit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecordInTransit<W> {
@@ -58,7 +78,7 @@ pub struct RecordInTransit<W> {
 pub struct Item {
     /// First 8 bytes of the node ID.
     pub prefix: u64,
-    /// The record's sequence number.
+    /// The record's sequence number, or 2^63 plus the generation of its working key.
     pub sequence: Seq,
     /// First 4 bytes of the record's hash.
     pub mark: u32,

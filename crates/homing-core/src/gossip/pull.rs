@@ -2,7 +2,7 @@
 //! budget. After a timeout, the next source is tried.
 
 use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
-use homing_base::{Mono, NodeId, Now, Seq};
+use homing_base::{Mono, NodeId, Now, Rank, Seq};
 
 use super::Gossip;
 use super::accept::Reception;
@@ -11,7 +11,7 @@ use super::limits::{
     SOURCES_MAX, TRIES_MAX, WINDOW,
 };
 use super::message::{Item, Message, RecordInTransit};
-use super::value::Value;
+use super::value::{Value, announced, covers};
 use super::wire::carried_len;
 
 /// A missing record that a peer has announced.
@@ -32,7 +32,9 @@ impl<V: Value> Gossip<V> {
     pub(super) fn on_have(&mut self, now: Now, from: NodeId, sync: bool, items: &[Item]) {
         for item in items {
             let mine = self.version(now, item.prefix);
-            let known = mine.is_some_and(|(sequence, _)| sequence <= item.sequence);
+            let known = mine.is_some_and(|(sequence, mark)| {
+                covers(item.sequence, sequence) || (sequence, mark) == (item.sequence, item.mark)
+            });
             if known && let Some(peer) = self.peers.get_mut(&from) {
                 peer.heard_of(now.mono, item.prefix);
             }
@@ -126,10 +128,10 @@ impl<V: Value> Gossip<V> {
     }
 
     /// Stops fetching a record once the wanted version or a newer one arrives.
-    pub(super) fn finish_pull(&mut self, prefix: u64, sequence: Seq) {
+    pub(super) fn finish_pull(&mut self, prefix: u64, rank: Rank) {
         let Some(wanted) = self.wanted.get(&prefix) else { return };
         let asked = wanted.asked;
-        if sequence >= wanted.sequence {
+        if announced(rank) >= wanted.sequence {
             self.wanted.remove(&prefix);
         } else if let Some(wanted) = self.wanted.get_mut(&prefix) {
             wanted.asked = None;

@@ -17,7 +17,7 @@ use super::limits::{
 };
 use super::message::{Item, Message, RecordInTransit};
 use super::peer::Peer;
-use super::value::{Value, prefix};
+use super::value::{Value, announced, prefix};
 use super::wire::carried_len;
 
 impl<W> Peer<W> {
@@ -175,7 +175,7 @@ impl<V: Value> Gossip<V> {
 
     fn item(&self, now: Now, place: u64) -> Option<Item> {
         let (value, _) = self.held(now, place)?;
-        Some(Item::of(&value.signer(), value.sequence(), value.mark()))
+        Some(Item::of(&value.signer(), announced(value.rank()), value.mark()))
     }
 
     /// Sends a `Have` of up to [`ITEMS_MAX`] items, budget permitting; reconciliation fills gaps.

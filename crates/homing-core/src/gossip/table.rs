@@ -13,12 +13,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{Address, Mono, Name, NodeId, Now, Seq, Wall};
+use homing_base::{Address, Mono, Name, NodeId, Now, Rank, Seq, Wall};
 
 use super::config::Capacity;
 use super::limits::{AGED_LIFE_MIN, DEPTH_MAX, FLOORS_MAX, LIFE_MIN, WIDEN_DIVISOR};
 use super::message::Item;
-use super::value::{Claim, Value, prefix};
+use super::value::{Claim, Value, announced, covers, prefix};
 
 /// A stored value and its metadata.
 #[derive(Clone, Debug)]
@@ -110,7 +110,7 @@ pub struct Table<V> {
     capacity: Capacity,
     entries: BTreeMap<NodeId, Entry<V>>,
     names: BTreeMap<Name, BTreeSet<NodeId>>,
-    floors: BTreeMap<NodeId, (Seq, Wall)>,
+    floors: BTreeMap<NodeId, (Rank, Wall)>,
     bytes: usize,
     depth: u8,
     aged: bool,
@@ -217,20 +217,20 @@ impl<V: Value> Table<V> {
     /// Returns whether this version or a later one has been seen for a signer with this prefix.
     pub(super) fn knows(&self, prefix: u64, sequence: Seq, mark: u32) -> bool {
         let kept = self.at(prefix).any(|(_, e)| {
-            let own = e.value.sequence();
+            let own = announced(e.value.rank());
             own > sequence || (own == sequence && (e.mark >> 32) as u32 == mark)
         });
         let mut floors = self.floors.range(first_id(prefix)..=last_id(prefix));
-        kept || floors.any(|(_, (floor, _))| *floor >= sequence)
+        kept || floors.any(|(_, (floor, _))| covers(announced(*floor), sequence))
     }
 
     pub(super) fn freshness(&self, claim: &Claim, now: Now) -> Freshness {
-        let known = self.entries.get(&claim.id).map(|e| (e.value.sequence(), Some(e.mark)));
+        let known = self.entries.get(&claim.id).map(|e| (e.value.rank(), Some(e.mark)));
         let floor = self.floors.get(&claim.id).filter(|(_, until)| *until > now.wall);
-        let Some((sequence, mark)) = known.or(floor.map(|(sequence, _)| (*sequence, None))) else {
+        let Some((rank, mark)) = known.or(floor.map(|(rank, _)| (*rank, None))) else {
             return Freshness::Fresh { newcomer: true };
         };
-        match claim.sequence.cmp(&sequence) {
+        match claim.rank.cmp(&rank) {
             std::cmp::Ordering::Greater => Freshness::Fresh { newcomer: false },
             std::cmp::Ordering::Less => Freshness::Stale,
             std::cmp::Ordering::Equal => match mark {
@@ -258,7 +258,7 @@ impl<V: Value> Table<V> {
 
     /// Returns at most `max` items, ascending.
     pub(super) fn items(&self, scope: Scope, max: usize) -> Vec<Item> {
-        let item = |(id, e): (&NodeId, &Entry<V>)| Item::of(id, e.value.sequence(), e.mark);
+        let item = |(id, e): (&NodeId, &Entry<V>)| Item::of(id, announced(e.value.rank()), e.mark);
         self.scoped(scope).take(max).map(item).collect()
     }
 
@@ -295,7 +295,7 @@ impl<V: Value> Table<V> {
         {
             return Put::Outside;
         }
-        let claim = Claim { id, sequence: value.sequence(), mark };
+        let claim = Claim { id, rank: value.rank(), mark };
         match self.freshness(&claim, now) {
             Freshness::Fresh { .. } => {
                 self.insert(now, value, (hops, local), None);
@@ -366,7 +366,7 @@ impl<V: Value> Table<V> {
             if let Some(entry) = self.take(id)
                 && entry.until > now.wall
             {
-                self.floors.insert(*id, (entry.value.sequence(), entry.until));
+                self.floors.insert(*id, (entry.value.rank(), entry.until));
             }
         }
         self.floors.retain(|_, (_, until)| *until > now.wall);

@@ -5,8 +5,10 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
-use homing_base::limits::RECORD_BYTES_MAX;
-use homing_base::{Name, NodeId, Now, Record, RecordError, Seq, UnverifiedRecord, Wall};
+use homing_base::limits::CERTIFIED_RECORD_BYTES_MAX;
+use homing_base::{
+    Generation, Name, NodeId, Now, Rank, Record, RecordError, Seq, UnverifiedRecord, Wall,
+};
 
 pub use crate::io::InvalidValue;
 
@@ -15,8 +17,8 @@ pub use crate::io::InvalidValue;
 pub struct Claim {
     /// The claimed signer.
     pub id: NodeId,
-    /// The claimed sequence number.
-    pub sequence: Seq,
+    /// The claimed rank.
+    pub rank: Rank,
     /// See [`Value::mark`].
     pub mark: u64,
 }
@@ -46,13 +48,17 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     fn signer(&self) -> NodeId;
     /// Returns the sequence number.
     fn sequence(&self) -> Seq;
+    /// Returns the rank, which for a value without a certificate is its sequence.
+    fn rank(&self) -> Rank {
+        self.sequence().into()
+    }
     /// Returns the signed expiry.
     fn expires(&self) -> Wall;
     /// Returns the first 8 bytes of a cryptographic hash of the wire form.
     fn mark(&self) -> u64;
     /// Returns the name it claims, unless it is a tombstone.
     fn name(&self) -> Option<&Name>;
-    /// Orders two values from one signer by sequence; the smaller hash wins a tie.
+    /// Orders two values from one signer by rank; the smaller hash wins a tie.
     fn precedence(&self, other: &Self) -> Ordering;
 }
 
@@ -60,6 +66,28 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
 #[must_use]
 pub fn prefix(id: &NodeId) -> u64 {
     u64::from_be_bytes(id.0[..8].try_into().expect("an ID has 32 bytes"))
+}
+
+/// Marks an announced number as a generation.
+const GENERATION_BIT: u64 = 1 << 63;
+
+/// Returns the one number that announces a rank: a root's sequence, or above all of those a working
+/// key's generation. Records of one generation therefore differ only in their marks.
+pub(super) fn announced(rank: Rank) -> Seq {
+    match rank.generation {
+        Generation::ROOT => Seq(rank.sequence.0.min(GENERATION_BIT - 1)),
+        generation => Seq(GENERATION_BIT | generation.0),
+    }
+}
+
+/// Returns whether an announced number is a generation.
+pub(super) fn is_generation(announced: Seq) -> bool {
+    announced.0 & GENERATION_BIT != 0
+}
+
+/// Returns whether a record announced as `ours` is certain to be as new as one announced as `theirs`.
+pub(super) fn covers(ours: Seq, theirs: Seq) -> bool {
+    ours > theirs || (ours == theirs && !is_generation(ours))
 }
 
 fn first_8(digest: &[u8; 32]) -> u64 {
@@ -71,13 +99,13 @@ impl Value for Record {
     type Unverified = UnverifiedRecord;
 
     fn parse(wire: &Arc<[u8]>) -> Result<(UnverifiedRecord, Claim), InvalidValue> {
-        if wire.len() > RECORD_BYTES_MAX {
+        if wire.len() > CERTIFIED_RECORD_BYTES_MAX {
             return Err(InvalidValue::Malformed);
         }
         let record = UnverifiedRecord::parse(wire).map_err(|_| InvalidValue::Malformed)?;
         let claim = Claim {
             id: record.claimed_node_id(),
-            sequence: record.claimed_sequence(),
+            rank: record.claimed_rank(),
             mark: first_8(&record.digest()),
         };
         Ok((record, claim))
@@ -104,6 +132,10 @@ impl Value for Record {
 
     fn sequence(&self) -> Seq {
         self.sequence
+    }
+
+    fn rank(&self) -> Rank {
+        Record::rank(self)
     }
 
     fn expires(&self) -> Wall {

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use homing_base::cbor::{self, CborError};
-use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
+use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
 use homing_base::{Seq, Wall};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
@@ -127,8 +127,8 @@ fn decode_carried(d: &mut Decoder<'_>) -> Result<Vec<RecordInTransit<Arc<[u8]>>>
             }
             let (hops, bytes) = (d.u8()?, d.bytes()?);
             match bytes.len() {
-                1..=RECORD_BYTES_MAX => Ok(RecordInTransit { hops, wire: bytes.into() }),
-                _ => Err(DecodeError::message("a record must have 1 to 1000 bytes")),
+                1..=CERTIFIED_RECORD_BYTES_MAX => Ok(RecordInTransit { hops, wire: bytes.into() }),
+                _ => Err(DecodeError::message("a record must have 1 to 1600 bytes")),
             }
         })
         .collect()

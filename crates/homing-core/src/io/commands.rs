@@ -227,6 +227,10 @@ pub enum Command {
     },
     /// Probes every link after a network change.
     NetworkChanged,
+    /// Puts the unconfirmed statements about these peers back into force.
+    ConfirmStatements(Vec<NodeId>),
+    /// Spreads the tombstone that retires this identity or another one.
+    Retire(Box<Record>),
     /// Closes every link; the shell stops after the reply.
     Stop,
 }
@@ -458,6 +462,11 @@ pub enum Failure {
     },
     /// The command cannot target this agent itself.
     Myself,
+    /// The peer's owner has ended its address for good.
+    Retired {
+        /// The peer's node ID.
+        peer: NodeId,
+    },
     /// A membership is invalid, or a fleet's policy denies access.
     Fleet(Box<FleetFailure>),
     /// The peer lacks the attestation evidence that this agent requires.

@@ -21,6 +21,8 @@ pub enum FleetCommand {
     },
     /// Gives up the membership and forgets the fleet.
     Leave(FleetId),
+    /// Takes back a membership that an earlier key of this agent has signed.
+    Reclaim(FleetId),
     /// Spreads one fleet's notices, and from then on keeps track of all its members.
     Publish(Vec<Notice>),
     /// Passes confirmations on to their members.

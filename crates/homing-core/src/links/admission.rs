@@ -14,6 +14,8 @@ use crate::limits::{DRAIN, LINKS_PUBLIC_MAX};
 struct ProvenEndpoint {
     peer: NodeId,
     admitted: bool,
+    /// Whether its key has been replaced, so that it no longer speaks for the peer.
+    replaced: bool,
     leaves: Option<Mono>,
     /// When its latest drain ends. Two young instances outbid each other, so it may come back
     /// and be replaced again before its link is up.
@@ -28,7 +30,7 @@ pub(crate) struct Admission {
 
 impl Admission {
     pub(crate) fn owner(&self, endpoint: InstanceId) -> Option<NodeId> {
-        self.endpoints.get(&endpoint).map(|g| g.peer)
+        self.endpoints.get(&endpoint).filter(|g| !g.replaced).map(|g| g.peer)
     }
 
     /// Records a proven endpoint and returns whether it should be admitted now.
@@ -40,9 +42,14 @@ impl Admission {
         let entry = self.endpoints.entry(endpoint).or_insert(ProvenEndpoint {
             peer,
             admitted: false,
+            replaced: false,
             leaves: None,
             drain_ends: Mono::default(),
         });
+        // Its holder could otherwise keep its streams by proving it for another identity.
+        if entry.replaced {
+            return false;
+        }
         entry.leaves = None;
         let fresh = trusted && !entry.admitted;
         entry.admitted |= trusted;
@@ -87,6 +94,14 @@ impl Admission {
                 }
                 entry.leaves = Some(entry.drain_ends.max(now));
             }
+        }
+    }
+
+    /// Ends the authority of all of a peer's endpoints, and removes them at `until` at the latest.
+    pub(crate) fn replace(&mut self, peer: NodeId, until: Mono) {
+        for entry in self.endpoints.values_mut().filter(|entry| entry.peer == peer) {
+            entry.replaced = true;
+            entry.leaves = Some(entry.leaves.map_or(until, |at| at.min(until)));
         }
     }
 

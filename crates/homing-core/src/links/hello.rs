@@ -4,10 +4,8 @@
 //! endpoint key. Either they are equal, or an [`EndpointProof`] signed by the identity connects
 //! them.
 
-use homing_base::sign1::{self, Domain};
-use homing_base::{
-    IdentityKey, InstanceId, Now, PublicKey, Record, RecordError, UnverifiedRecord, cbor,
-};
+use homing_base::sign1::{self, Domain, Envelope};
+use homing_base::{IdentityKey, InstanceId, Now, Record, RecordError, UnverifiedRecord, cbor};
 
 use crate::limits::SOFTWARE_CHARS_MAX;
 use crate::message::{ByeReason, EndpointProof, Hello, MESH_VERSION};
@@ -21,18 +19,14 @@ pub(crate) fn sign_proof(key: &IdentityKey, instance: InstanceId, endpoint: Inst
     sign1::sign(key, Domain::EndpointProof, &payload)
 }
 
-/// Returns whether `endpoint` is `instance` itself or is bound to it by a proof from `key`.
-pub(crate) fn binds(
-    key: &PublicKey,
-    instance: InstanceId,
-    endpoint: InstanceId,
-    proof: Option<&[u8]>,
-) -> bool {
-    let Some(bytes) = proof else { return endpoint == instance };
-    let Ok((payload, signature)) = sign1::parse(bytes, PROOF_BYTES_MAX) else { return false };
-    let Ok(claim) = cbor::decode::<EndpointProof>(payload, PROOF_BYTES_MAX) else { return false };
-    claim == EndpointProof { instance, endpoint }
-        && sign1::verify(key, Domain::EndpointProof, payload, &signature)
+/// Returns whether `endpoint` is the record's instance, or is bound to it by the record's key.
+pub(crate) fn binds(record: &Record, endpoint: InstanceId, proof: Option<&[u8]>) -> bool {
+    let Some(bytes) = proof else { return endpoint == record.instance };
+    let Ok(envelope) = Envelope::open(bytes, PROOF_BYTES_MAX) else { return false };
+    // A stolen key must not add an endpoint to the instance of its successor.
+    envelope.decode() == Ok(EndpointProof { instance: record.instance, endpoint })
+        && (envelope.verify(&record.public_key, Domain::EndpointProof))
+            .is_ok_and(|certificate| certificate.as_ref() == record.certificate())
 }
 
 /// The reason a `Hello` is rejected.
@@ -76,7 +70,7 @@ pub(crate) fn verify(now: Now, hello: &Hello, remote: InstanceId) -> Result<Reco
     }
     let record = UnverifiedRecord::parse(&hello.record)?.verify(now)?;
     let proof = hello.proof.as_deref();
-    if !binds(&record.public_key, record.instance, remote, proof) {
+    if record.is_retirement() || !binds(&record, remote, proof) {
         return Err(HelloError::Endpoint);
     }
     Ok(record)

@@ -58,6 +58,8 @@ pub(crate) struct Link {
     pub leaf: Option<bool>,
     /// Whether the peer's version reads messages about availability.
     pub reads_availability: bool,
+    /// Whether the peer's version reads what working keys have signed.
+    pub reads_certificates: bool,
     /// The location from the peer's record.
     pub place: Option<Reach>,
     /// The peer's sanitised software version.
@@ -115,6 +117,7 @@ impl Link {
             dht: None,
             leaf: None,
             reads_availability: false,
+            reads_certificates: false,
             place: None,
             software: None,
             budgets: BTreeMap::new(),

@@ -242,13 +242,17 @@ fn only_the_identity_can_bind_an_endpoint_to_its_run() {
     let (run, main) = (endpoint(1), endpoint(2));
     let proof = hello::sign_proof(&key, run, main);
     assert!(proof.len() < 200);
-    assert!(hello::binds(&key.public(), run, main, Some(&proof)));
-    assert!(hello::binds(&key.public(), run, run, None));
-    assert!(!hello::binds(&key.public(), run, main, None));
-    assert!(!hello::binds(&other.public(), run, main, Some(&proof)));
-    assert!(!hello::binds(&key.public(), endpoint(3), main, Some(&proof)));
-    assert!(!hello::binds(&key.public(), run, endpoint(3), Some(&proof)));
-    assert!(!hello::binds(&key.public(), run, main, Some(&proof[1..])));
+    let record = |key: &homing_base::IdentityKey, run| {
+        let (sequence, wall) = Default::default();
+        homing_base::AgentRecord::new(key.public(), run, sequence, wall).sign(key).unwrap()
+    };
+    assert!(hello::binds(&record(&key, run), main, Some(&proof)));
+    assert!(hello::binds(&record(&key, run), run, None));
+    assert!(!hello::binds(&record(&key, run), main, None));
+    assert!(!hello::binds(&record(&other, run), main, Some(&proof)));
+    assert!(!hello::binds(&record(&key, endpoint(3)), main, Some(&proof)));
+    assert!(!hello::binds(&record(&key, run), endpoint(3), Some(&proof)));
+    assert!(!hello::binds(&record(&key, run), main, Some(&proof[1..])));
 }
 
 #[test]

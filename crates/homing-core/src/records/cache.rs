@@ -1,10 +1,12 @@
-//! Keeps the record with the highest sequence number for each identity.
+//! Keeps the record with the highest rank for each identity.
 //!
-//! When the table is full, records of unrelated peers are evicted, oldest first.
+//! When the table is full, records of unrelated peers are evicted, oldest first. A record with a
+//! certificate outlives its expiry, because it proves that earlier keys have been replaced. Such
+//! records keep up to half of the table in order of arrival, so a flood cannot push one out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{Name, NodeId, Now, Record, Seq};
+use homing_base::{Generation, Name, NodeId, Now, Record, Seq};
 
 /// The newest known record of each identity.
 #[derive(Debug)]
@@ -12,6 +14,7 @@ pub(crate) struct RecordCache {
     entries: BTreeMap<NodeId, Entry>,
     by_name: BTreeMap<Name, BTreeSet<NodeId>>,
     records_max: usize,
+    arrivals: u64,
 }
 
 #[derive(Debug)]
@@ -19,6 +22,8 @@ struct Entry {
     record: Record,
     /// Whether the record is also saved on disk.
     durable: bool,
+    /// The place of this identity in the order of arrival.
+    arrival: u64,
     /// The sequence that was last kept as evidence of equivocation.
     evidence: Option<Seq>,
 }
@@ -38,7 +43,8 @@ pub(crate) enum Freshness {
 
 impl RecordCache {
     pub(crate) fn new(records: Vec<Record>, records_max: usize) -> Self {
-        let mut known = Self { entries: BTreeMap::new(), by_name: BTreeMap::new(), records_max };
+        let mut known =
+            Self { entries: BTreeMap::new(), by_name: BTreeMap::new(), records_max, arrivals: 0 };
         for record in records {
             if matches!(known.freshness(&record), Freshness::First | Freshness::Newer { .. }) {
                 known.keep(record, true);
@@ -58,6 +64,25 @@ impl RecordCache {
     /// Returns the peer's record unless it has expired.
     pub(crate) fn valid(&self, now: Now, peer: NodeId) -> Option<&Record> {
         self.record(peer).filter(|r| r.check_lifetime(now).is_ok() && !r.is_withdrawn())
+    }
+
+    /// Returns the generation of the peer's latest known key.
+    pub(crate) fn generation(&self, peer: NodeId) -> Generation {
+        self.record(peer).map_or(Generation::ROOT, Record::generation)
+    }
+
+    pub(crate) fn is_retired(&self, peer: NodeId) -> bool {
+        self.generation(peer) == Generation::RETIRED
+    }
+
+    /// Returns whether the key that signed a record is known to have been replaced.
+    pub(crate) fn is_outdated(&self, record: &Record) -> bool {
+        record.generation() < self.generation(record.node_id())
+    }
+
+    /// Returns whether a record has a later key than the one that is stored for its identity.
+    pub(crate) fn is_replaced_by(&self, record: &Record) -> bool {
+        self.record(record.node_id()).is_some_and(|old| old.generation() < record.generation())
     }
 
     /// Returns the identity whose node ID begins with `prefix`.
@@ -114,13 +139,15 @@ impl RecordCache {
         let id = record.node_id();
         let old = self.entries.remove(&id);
         let evidence = old.as_ref().and_then(|e| e.evidence);
+        self.arrivals += 1;
+        let arrival = old.as_ref().map_or(self.arrivals, |e| e.arrival);
         if let Some(name) = old.and_then(|e| e.record.name.clone()) {
             self.unindex_name(&name, id);
         }
         if let Some(name) = &record.name {
             self.by_name.entry(name.clone()).or_default().insert(id);
         }
-        self.entries.insert(id, Entry { record, durable, evidence });
+        self.entries.insert(id, Entry { record, durable, arrival, evidence });
     }
 
     pub(crate) fn forget(&mut self, peer: NodeId) {
@@ -140,13 +167,20 @@ impl RecordCache {
         }
     }
 
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.entries.len() > self.records_max
+    }
+
     /// Evicts records of unrelated peers, a sixteenth of the table at a time to amortise the scan.
     /// Returns those to delete from disk.
     pub(crate) fn make_room(&mut self, is_related: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
-        if self.entries.len() <= self.records_max {
+        if !self.is_overfull() {
             return Vec::new();
         }
         let mut others: Vec<_> = self.entries.iter().filter(|(id, _)| !is_related(**id)).collect();
+        others.sort_by_key(|(_, e)| (e.record.certificate().is_none(), e.arrival));
+        let certified = others.partition_point(|(_, e)| e.record.certificate().is_some());
+        others.drain(..certified.min(self.records_max / 2));
         others.sort_by_key(|(id, e)| (e.record.issued, **id));
         let surplus = self.entries.len() - self.records_max + self.records_max / 16;
         let gone: Vec<_> = others.iter().take(surplus).map(|(id, e)| (**id, e.durable)).collect();
@@ -166,9 +200,14 @@ impl RecordCache {
         gone.into_iter().for_each(|id| self.forget(id));
     }
 
-    /// Drops expired records of unrelated peers, except tombstones. Returns those to delete on disk.
+    /// Drops expired records of unrelated peers, except tombstones and those with a certificate.
+    /// Returns those to delete on disk.
     pub(crate) fn sweep(&mut self, now: Now, is_related: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
-        let is_over = |e: &Entry| e.record.expires <= now.wall && !e.record.is_withdrawn();
+        let is_over = |e: &Entry| {
+            e.record.expires <= now.wall
+                && !e.record.is_withdrawn()
+                && e.record.certificate().is_none()
+        };
         let over = self.entries.iter().filter(|(id, e)| is_over(e) && !is_related(**id));
         let gone: Vec<_> = over.map(|(id, e)| (*id, e.durable)).collect();
         gone.iter().for_each(|(id, _)| self.forget(*id));

@@ -6,6 +6,7 @@
 //!    signed during this run by a new instance ──► superseded
 //!    first 15 s of the run, at most twice     ──► outbid it   (clock set back, store lost)
 //!    otherwise                                ──► superseded, until that instance stops
+//! a later generation of this identity's key   ──► superseded for good
 //! ```
 //! `sequence = max(previous + 1, unix ms)`. The trust floor only rises.
 
@@ -16,7 +17,8 @@ use homing_base::fleet::Membership;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORD_LIFETIME_MAX, RELAYS_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
 use homing_base::{
-    AgentRecord, IdentityKey, InstanceId, Mono, Now, Record, RecordError, Seq, Service, Wall,
+    AgentRecord, Generation, IdentityKey, InstanceId, Mono, Now, Record, RecordError, Seq, Service,
+    Wall,
 };
 
 use crate::io::{EndpointFacts, Settings};
@@ -32,7 +34,8 @@ pub(crate) struct OwnRecord {
     record: Option<Record>,
     /// The record's content before it was trimmed to fit.
     wanted: Option<AgentRecord>,
-    /// The highest sequence ever seen, of any run.
+    generation: Generation,
+    /// The highest sequence ever seen, of any run with this key.
     previous: Seq,
     /// Grants issued before this time are void unless they are still stored.
     pub floor: Option<Wall>,
@@ -77,25 +80,34 @@ pub(crate) enum OwnRecordOutcome {
 }
 
 impl OwnRecord {
-    pub(crate) fn new(now: Now, settings: &Settings, stored: Option<&Record>) -> Self {
+    pub(crate) fn new(
+        now: Now,
+        settings: &Settings,
+        key: &IdentityKey,
+        stored: Option<&Record>,
+    ) -> Self {
+        let generation = key.generation();
         Self {
             record: None,
             wanted: None,
             memberships: Vec::new(),
             attached: Vec::new(),
             is_short_lived: false,
-            previous: stored.map_or(Seq(0), |r| r.sequence),
-            floor: stored.and_then(|r| r.trust_floor),
+            generation,
+            previous: stored
+                .filter(|r| r.generation() == generation)
+                .map_or(Seq(0), |r| r.sequence),
+            floor: stored.and_then(|r| inherited_floor(key, r)),
             services: settings.services.clone(),
             held: 0,
             published_held: 0,
-            card: stored.and_then(|r| r.card.clone()),
+            card: stored.filter(|r| r.generation() >= key.epoch()).and_then(|r| r.card.clone()),
             attestation: None,
             started: now.mono,
             published: None,
             adoptions: 0,
             replaced: stored.map(|record| record.instance),
-            superseded: None,
+            superseded: stored.filter(|r| r.generation() > generation).cloned(),
             superseded_at: now.mono,
             resumed_step: None,
             outbid: false,
@@ -115,10 +127,13 @@ impl OwnRecord {
         self.superseded_at
     }
 
-    /// Returns whether a successor exists that neither withdrew the identity nor revoked a peer.
+    /// Returns whether a successor with the same key neither withdrew the identity nor
+    /// revoked a peer.
     pub(crate) fn may_resume(&self) -> bool {
         let floor = self.record.as_ref().and_then(|own| own.trust_floor);
-        self.superseded.as_ref().is_some_and(|r| !r.is_withdrawn() && r.trust_floor <= floor)
+        self.superseded.as_ref().is_some_and(|r| {
+            r.generation() == self.generation && !r.is_withdrawn() && r.trust_floor <= floor
+        })
     }
 
     /// Takes the identity back with a sequence just above the successor's last one.
@@ -149,6 +164,13 @@ impl OwnRecord {
         if seen.instance == settings.instance {
             return OwnRecordOutcome::Known;
         }
+        if seen.generation() < self.generation {
+            return OwnRecordOutcome::Old;
+        }
+        if seen.generation() > self.generation {
+            let is_new = self.superseded.as_ref().is_none_or(|r| r.precedence(seen).is_lt());
+            return if is_new { self.yield_to(now, seen) } else { OwnRecordOutcome::Old };
+        }
         let Some(own) = &self.record else {
             self.previous = self.previous.max(seen.sequence);
             return OwnRecordOutcome::Known;
@@ -167,6 +189,10 @@ impl OwnRecord {
             self.outbid = true;
             return OwnRecordOutcome::Outbid;
         }
+        self.yield_to(now, seen)
+    }
+
+    fn yield_to(&mut self, now: Now, seen: &Record) -> OwnRecordOutcome {
         if self.superseded.is_none() {
             self.superseded_at = now.mono;
         }
@@ -298,6 +324,14 @@ impl OwnRecord {
 pub(crate) struct PendingRecord {
     pub record: Record,
     content: AgentRecord,
+}
+
+/// Returns the trust floor that `key` takes over from another run's record. An earlier key must not
+/// be able to void what this one signs, and a stolen one voids nothing.
+pub(crate) fn inherited_floor(key: &IdentityKey, record: &Record) -> Option<Wall> {
+    let floor = record.trust_floor.filter(|_| record.generation() >= key.epoch())?;
+    let is_earlier = record.generation() < key.generation();
+    Some(if is_earlier { floor.min(Wall(key.generation().0)) } else { floor })
 }
 
 fn shrink(record: &mut AgentRecord) -> bool {

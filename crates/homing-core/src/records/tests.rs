@@ -96,7 +96,7 @@ fn an_address_finds_the_node_it_abbreviates() {
 #[test]
 fn a_record_is_signed_again_only_when_necessary() {
     let (settings, facts, key) = (settings(), EndpointFacts::default(), key(1));
-    let mut own = OwnRecord::new(at(0), &settings, None);
+    let mut own = OwnRecord::new(at(0), &settings, &key, None);
     assert!(own.due(at(0), &key, &settings, &facts));
     let signed = own.sign(at(0), &key, &settings, &facts, None).unwrap();
     own.keep(at(0), signed);
@@ -121,7 +121,7 @@ fn oversized_content_is_omitted_and_not_retried() {
         publish_direct: true,
         ..EndpointFacts::default()
     };
-    let mut own = OwnRecord::new(at(0), &settings, None);
+    let mut own = OwnRecord::new(at(0), &settings, &key(1), None);
     let signed = own.sign(at(0), &key(1), &settings, &facts, None).unwrap();
     assert!(signed.record.bytes().len() <= 1_000 && !signed.record.relays.is_empty());
     own.keep(at(0), signed);
@@ -132,7 +132,7 @@ fn oversized_content_is_omitted_and_not_retried() {
 fn the_sequence_follows_every_run_before() {
     let stored = record(1, WALL * 2, Wall(WALL), None);
     let settings = settings();
-    let own = OwnRecord::new(at(0), &settings, Some(&stored));
+    let own = OwnRecord::new(at(0), &settings, &key(1), Some(&stored));
     let signed = own.sign(at(0), &key(1), &settings, &EndpointFacts::default(), None).unwrap();
     assert_eq!(signed.record.sequence, Seq(WALL * 2 + 1));
 }
@@ -141,7 +141,7 @@ fn the_sequence_follows_every_run_before() {
 fn a_higher_sequence_is_outbid_early_and_obeyed_late() {
     let (settings, facts) = (settings(), EndpointFacts::default());
     let fresh = || {
-        let mut own = OwnRecord::new(at(0), &settings, None);
+        let mut own = OwnRecord::new(at(0), &settings, &key(1), None);
         let signed = own.sign(at(0), &key(1), &settings, &facts, None).unwrap();
         own.keep(at(0), signed);
         own

@@ -104,6 +104,11 @@ impl References {
             return;
         };
         let slot = Slot::reference(&reference);
+        // An inventory has no generations, so the peer may take its version for the later one.
+        let held = self.known.get(&slot).and_then(RemoteEntry::for_gossip);
+        if held.is_some_and(|held| held.generation() > reference.generation()) {
+            return self.send_updates(now, from, &[prefix(&slot)]);
+        }
         if self.is_own(&slot) {
             return self.follow_delegate(now, &reference.record);
         }

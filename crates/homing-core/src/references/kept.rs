@@ -191,6 +191,7 @@ impl References {
         announcement: &Announce,
     ) {
         let reference = match Reference::verify(&announcement.reference, now) {
+            Ok(reference) if self.is_stolen(&reference) => return,
             Ok(reference) if role.trusted || self.public => reference,
             // A registry forwards the records that a delegate published to it.
             Ok(reference) if self.is_own(&Slot::reference(&reference)) => reference,
@@ -246,7 +247,7 @@ impl References {
         reference: &Reference,
         from: Option<NodeId>,
     ) -> bool {
-        if !self.known.contains_key(&slot) && !self.make_room(from) {
+        if self.is_stolen(reference) || (!self.known.contains_key(&slot) && !self.make_room(from)) {
             return false;
         }
         let empty = KnownReference { slot, reference: None, since: now.wall, kept: None };
@@ -294,6 +295,9 @@ impl References {
 
     /// Updates an existing entry and returns whether the reference was newer.
     pub(super) fn adopt(&mut self, now: Now, slot: Slot, reference: &Reference) -> bool {
+        if self.is_stolen(reference) {
+            return false;
+        }
         let Some(entry) = self.known.get_mut(&slot) else { return false };
         let newer = |known: &Reference| reference.precedence(known).is_gt();
         if entry.known.reference.as_ref().is_some_and(|known| !newer(known)) {

@@ -16,6 +16,7 @@ pub mod limits;
 mod merge;
 mod own;
 mod resolve;
+mod succession;
 #[cfg(test)]
 mod tests;
 pub mod wire;
@@ -23,7 +24,7 @@ pub mod wire;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use homing_base::{IdentityKey, Mono, NodeId, Now, Reference, Wall};
+use homing_base::{Generation, IdentityKey, Mono, NodeId, Now, Reference, Wall};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -127,6 +128,8 @@ pub struct References {
     public: bool,
     own: BTreeMap<homing_base::ReferenceName, OwnEntry>,
     known: BTreeMap<Slot, RemoteEntry>,
+    /// The epochs of the owners that are known to have had a key stolen.
+    epochs: BTreeMap<NodeId, Generation>,
     peers: BTreeMap<NodeId, PeerRole>,
     resolutions: BTreeMap<RequestId, Resolution>,
     proxy_lookups: Vec<ProxyLookup>,
@@ -157,6 +160,7 @@ impl References {
             public,
             own: BTreeMap::new(),
             known: BTreeMap::new(),
+            epochs: BTreeMap::new(),
             peers: BTreeMap::new(),
             resolutions: BTreeMap::new(),
             proxy_lookups: Vec::new(),

@@ -143,8 +143,12 @@ impl References {
         let record = content.sign(&key).map_err(|e| Failure::Invalid(e.to_string()))?;
         let reference = Reference { record, binding: Some(binding) };
         let history = before.map_or(Vec::new(), |b| b.history);
-        let stored = OwnReference { generation, lifetime, ttl, keepers, reference, history };
+        let mut stored = OwnReference { generation, lifetime, ttl, keepers, reference, history };
         let version = (!unchanged).then(|| self.version(now, &stored, &value, fresh));
+        if self.key.certificate().is_some() {
+            let published = version.as_ref().or(stored.history.last()).map_or(now.wall, |v| v.at);
+            self.date_binding(&mut stored.reference, published.min(now.wall));
+        }
         self.commit_own(now, &name, stored, version);
         self.own_answer(now, &name)
     }
@@ -174,7 +178,7 @@ impl References {
     }
 
     /// Signs a binding for `name` that is newer than `old`.
-    fn bind(
+    pub(super) fn bind(
         &self,
         now: Now,
         name: &ReferenceName,
@@ -194,7 +198,13 @@ impl References {
         binding.sign(&self.key)
     }
 
-    fn version(&self, now: Now, stored: &OwnReference, value: &str, first: bool) -> Version {
+    pub(super) fn version(
+        &self,
+        now: Now,
+        stored: &OwnReference,
+        value: &str,
+        first: bool,
+    ) -> Version {
         let last = stored.history.last().filter(|v| !first || !v.withdrawn);
         Version {
             sequence: stored.reference.record.sequence,
@@ -207,7 +217,7 @@ impl References {
     }
 
     /// Persists a signed record, then announces it.
-    fn commit_own(
+    pub(super) fn commit_own(
         &mut self,
         now: Now,
         name: &ReferenceName,
@@ -267,6 +277,7 @@ impl References {
                 continue;
             }
             let name = name.clone();
+            let reference = self.take_over(now, &name, reference);
             let renew_at =
                 self.renew_after(now, &reference).map(|at| at.max(now.mono.after(START_WAIT)));
             let over = reference.reference.record.ends() <= now.wall;
@@ -428,7 +439,7 @@ fn next_sequence(now: Now, reference: &Reference) -> u64 {
     reference.record.sequence.saturating_add(1).max(now.wall.0)
 }
 
-fn content(value: &str, sequence: u64, ends: Wall, ttl: Duration) -> IpnsContent {
+pub(super) fn content(value: &str, sequence: u64, ends: Wall, ttl: Duration) -> IpnsContent {
     IpnsContent { value: value.into(), sequence, validity: validity_text(ends), ttl }
 }
 

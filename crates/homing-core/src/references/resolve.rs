@@ -219,7 +219,8 @@ impl References {
     fn conclude(&mut self, now: Now, resolution: Resolution) -> Result<Answer, Failure> {
         let what = resolution.key.to_string();
         let (replicas, agreed) = resolution.replicas.unwrap_or_default();
-        let Some((reference, layer)) = resolution.best else {
+        let Some((reference, layer)) = resolution.best.filter(|(best, _)| !self.is_stolen(best))
+        else {
             return Err(Failure::NotFound { what, asked: resolution.asked_peers });
         };
         let slot = resolution.key.slot();

@@ -322,9 +322,9 @@ pub(crate) fn is_misdated(now: Now, statement: &Statement) -> bool {
     statement.issued.since(now.wall) > CLOCK_BACK_MAX
 }
 
-/// Orders statements by sequence, then by the more restrictive kind, then by bytes.
+/// Orders statements by rank, then by the more restrictive kind, then by bytes.
 pub(crate) fn outranks(new: &SignedStatement, old: &SignedStatement) -> bool {
-    (new.sequence, new.kind, new.bytes()) > (old.sequence, old.kind, old.bytes())
+    (new.rank(), new.kind, new.bytes()) > (old.rank(), old.kind, old.bytes())
 }
 
 /// Verifies a received statement and returns it if it supersedes the stored one.
@@ -352,7 +352,8 @@ fn newer(
             "the statement concerns another pair of identities".into(),
         ));
     }
-    if statement.sequence.0 >= SEQUENCE_MAX {
+    // Each side must exceed the other's sequence. The bound grows, so a thief cannot use it up.
+    if statement.sequence.0 >= SEQUENCE_MAX.min(SEQUENCE_MAX / 2 + now.wall.0) {
         return Err(StatementRejection::Invalid("the sequence number is out of range".into()));
     }
     Ok(held.is_none_or(|held| outranks(&statement, held)).then_some(statement))

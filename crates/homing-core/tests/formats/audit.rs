@@ -2,8 +2,9 @@
 
 use data_encoding::{BASE64, HEXLOWER};
 use homing_base::derived::Delegation;
+use homing_base::root::Predecessor;
 use homing_base::sign1::{self, Domain};
-use homing_base::{IdentityKey, NodeId, Wall, cbor};
+use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, RootKey, Seq, Wall, cbor};
 use homing_core::audit::bundle::BUNDLE_SCHEMA;
 use homing_core::audit::checkpoint::Cosignature;
 use homing_core::audit::entry::{
@@ -243,4 +244,67 @@ fn an_entry_from_a_newer_version_is_told_apart_from_tampering() {
     );
     assert!(fault(owner(), Some(log)).starts_with("entry 0 is not the one in the tree"));
     assert!(fault(witness(), None).starts_with("entry 0 was changed"));
+}
+
+/// Issues the key that follows `previous`.
+fn successor(previous: &IdentityKey, stolen: bool) -> IdentityKey {
+    let seed = previous.signing_key().0;
+    RootKey::from_seed([7; 32])
+        .issue(BEGUN, seed, Predecessor { stolen, ..Predecessor::of(previous) })
+        .expect("in range")
+}
+
+/// Proves the only entry of a log that `delegator` has begun and `author` has written to.
+fn bundle_by(delegator: &IdentityKey, author: &IdentityKey) -> ProofBundle {
+    let entry = sign1::sign(author, Domain::AuditEntry, &cbor::encode(&*entries()[0]));
+    let log = signer(delegator, &log_name(), KeyType::Ed25519, PURPOSE_LOG);
+    let checkpoint = Checkpoint::new(&log_name(), 1, Hash::leaf(&entry)).sign(&log);
+    let inclusion = Inclusion { index: 0, path: Vec::new() };
+    ProofBundle {
+        schema: BUNDLE_SCHEMA.into(),
+        entry: BASE64.encode(&entry),
+        proof: TlogProof { extra: None, inclusion, checkpoint }.to_string(),
+        log_key: log.key().to_string(),
+        delegations: vec![
+            BASE64.encode(delegation(delegator, &log_name(), PURPOSE_LOG, BEGUN).bytes()),
+        ],
+        witnesses: Vec::new(),
+        anchors: Vec::new(),
+    }
+}
+
+#[test]
+fn proofs_by_working_keys_are_pinned() {
+    let first = successor(&owner(), false);
+    let second = successor(&first, true);
+    let stranger = RootKey::from_seed([9; 32])
+        .issue(BEGUN, [1; 32], Predecessor::default())
+        .expect("in range");
+    let valid =
+        [("a planned rotation", &owner(), &first), ("a new log after a theft", &second, &second)]
+            .map(|(name, delegator, author)| {
+                let bundle = bundle_by(delegator, author);
+                assert_eq!(bundle.verify().expect(name).owner, owner().node_id());
+                json!({ "name": name, "bundle": bundle })
+            });
+    let invalid = [
+        ("an entry by a stolen key", &second, &first, "Stolen"),
+        ("a log with a stolen key", &owner(), &second, "Stolen"),
+        ("another root's working key", &first, &stranger, "Entry.Signature"),
+    ];
+    let invalid = invalid.map(|(name, delegator, author, error)| {
+        let bundle = bundle_by(delegator, author);
+        assert_eq!(kind(&bundle.verify().expect_err(name)), error);
+        json!({ "name": name, "bundle": bundle, "error": error })
+    });
+    let current = AgentRecord::new(second.public(), InstanceId([3; 32]), Seq(1), BEGUN)
+        .sign(&second)
+        .expect("signs");
+    let retirement = RootKey::from_seed([7; 32]).retire(BEGUN).expect("in range");
+    let [current, retirement] = [current, retirement].map(|record| BASE64.encode(record.bytes()));
+    let file = json!({
+        "schema": "homing.vectors/v1", "about": "spec/14-audit.md", "valid": valid, "invalid": invalid,
+        "records": { "now": BEGUN.0, "current": current, "retirement": retirement },
+    });
+    compare("audit-keys.json", &file);
 }

@@ -7,6 +7,7 @@ use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSA
 use homing_base::sign1::{self, Domain};
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
 use homing_core::Message;
+use homing_core::key_checks::KeyMessage;
 use homing_core::message::{
     ByeReason, Candidates, EchoReply, EndpointProof, Hello, LookupKey, LookupRequest,
     LookupResponse, MESH_VERSION, Network, Refusal, TrustSync,
@@ -50,6 +51,7 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
         brief: Some(true),
         leaf: None,
         availability: None,
+        certificates: None,
     })
 }
 
@@ -78,6 +80,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         brief: None,
         leaf: None,
         availability: None,
+        certificates: None,
     };
     let refused = Some(Refusal::ScopeDenied);
     let down = vec!["web".parse().expect("a service")];
@@ -123,6 +126,22 @@ fn messages() -> Vec<(&'static str, Message)> {
         ),
         ("port: ready", port(PortMessage::Ready(Ready { attempt: 7, ip: place.ip }))),
         ("availability", Message::Availability(draining.encode())),
+        (
+            "keys: query",
+            Message::Keys(
+                KeyMessage::Query(vec![(NodeId([0x33; 32]), homing_base::Generation(7))]).encode(),
+            ),
+        ),
+        (
+            "keys: reply",
+            Message::Keys(
+                KeyMessage::Reply {
+                    peers: vec![NodeId([0x33; 32])],
+                    records: vec![vec![0xaa].into()],
+                }
+                .encode(),
+            ),
+        ),
         ("port: no", port(PortMessage::No(7))),
         ("port: through", port(PortMessage::Through(ForwarderReady { attempt: 7, entry: place }))),
     ]

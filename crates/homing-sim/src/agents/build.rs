@@ -14,7 +14,7 @@ use homing_core::io::{Door, PeerHint, PeerRef, ReferenceSettings, Settings};
 use super::clock::HostClock;
 use super::hostile::Hostile;
 use super::link::RelayIx;
-use super::mesh::{Event, Identity, Mesh, Relay};
+use super::mesh::{Canary, Event, Identity, Mesh, Relay};
 use super::nat::NatKind;
 use super::network::{HostIx, Socket};
 use super::run::{AgentIx, Process, Run, RunIx};
@@ -34,6 +34,15 @@ impl Mesh {
     /// Adds an agent without starting it.
     pub fn add_agent(&mut self, host: HostIx, relays: &[RelayIx]) -> AgentIx {
         let key = IdentityKey::from_seed(self.world.random.bytes());
+        self.add_identity(key, host, relays)
+    }
+
+    pub(super) fn add_identity(
+        &mut self,
+        key: IdentityKey,
+        host: HostIx,
+        relays: &[RelayIx],
+    ) -> AgentIx {
         let ix = AgentIx(self.identities.len());
         let node_id = key.node_id();
         self.by_node.insert(node_id, ix);
@@ -157,7 +166,10 @@ impl Mesh {
         let seed = self.world.random.bytes();
         let identity = &self.identities[agent.0];
         let (host, port, key) = (identity.host, identity.port, identity.key.clone());
-        let stored = self.homes.entry((agent, host)).or_default().stored();
+        let mut stored = self.homes.entry((agent, host)).or_default().stored();
+        if self.options.canary == Some(Canary::ForgetCertificates) {
+            stored.records.retain(|record| record.certificate().is_none());
+        }
         let now = self.network.host(host).clock.now(self.now());
         let process = if identity.hostile {
             Process::Hostile(Box::new(Hostile::new(key, front)))

@@ -4,12 +4,13 @@
 //! * A private agent's addresses reach only trusted peers.
 //! * Streams stay open only while trusted, and every command gets one timely reply.
 //! * Outputs per input and links per run are bounded.
+//! * Nobody follows a key that it knows to be stolen; see [`super::theft`].
 
 use std::collections::BTreeMap;
 
-use homing_base::cbor;
 use homing_base::limits::RECORD_BYTES_MAX;
-use homing_base::{AgentRecord, Mono, NodeId, StatementKind, UnverifiedRecord, sign1};
+use homing_base::sign1::Envelope;
+use homing_base::{AgentRecord, Mono, NodeId, Rank, StatementKind, UnverifiedRecord};
 use homing_core::Message;
 use homing_core::io::{Answer, DialTarget, Door, Event as Notice, Failure, Write};
 
@@ -248,7 +249,7 @@ impl Mesh {
         if !self.runs_agent(run) {
             return;
         }
-        let Some(record) = content(bytes) else {
+        let Some((record, rank)) = content(bytes) else {
             self.found(run, "an invalid record was sent".into());
             return;
         };
@@ -257,16 +258,16 @@ impl Mesh {
             self.found(run, format!("a record leaks the addresses of {owner:?}"));
         }
         if owner == self.runs[run.0].node_id {
-            self.check_own_record(run, &record, bytes);
+            self.check_own_record(run, &record, rank, bytes);
         }
     }
 
     /// Checks that a run stores its record before sending it. A superseded run may forward its
     /// successor's.
-    fn check_own_record(&mut self, run: RunIx, record: &AgentRecord, bytes: &[u8]) {
+    fn check_own_record(&mut self, run: RunIx, record: &AgentRecord, rank: Rank, bytes: &[u8]) {
         let durable = self.disk(run).own.as_ref();
         let mine = [self.runs[run.0].front, self.runs[run.0].main].contains(&record.instance);
-        if mine && durable.is_none_or(|own| own.sequence < record.sequence) {
+        if mine && durable.is_none_or(|own| own.rank() < rank) {
             self.found(run, format!("own record {:?} sent before it was durable", record.sequence));
         }
         keep(&mut self.archive.records, bytes);
@@ -333,7 +334,9 @@ impl Mesh {
 }
 
 /// Decodes a record without verifying it.
-fn content(bytes: &[u8]) -> Option<AgentRecord> {
-    let (payload, _) = sign1::parse(bytes, RECORD_BYTES_MAX).ok()?;
-    cbor::decode(payload, RECORD_BYTES_MAX).ok()
+fn content(bytes: &[u8]) -> Option<(AgentRecord, Rank)> {
+    let envelope = Envelope::open(bytes, RECORD_BYTES_MAX).ok()?;
+    let record: AgentRecord = envelope.decode().ok()?;
+    let rank = Rank { generation: envelope.claimed_generation(), sequence: record.sequence };
+    Some((record, rank))
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use homing_base::statement::SignedStatement;
-use homing_base::{Name, NodeId, Now, Record, Seq, Wall};
+use homing_base::{Name, NodeId, Now, Rank, Record, Wall};
 use homing_core::audit::witness::{Fork, StoredCheckpoint, WitnessWrite};
 use homing_core::dht::{Contact, Reach};
 use homing_core::io::{Batch, Stored, StoredReferences, Write};
@@ -28,7 +28,7 @@ pub struct Disk {
     last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     last_seen: BTreeMap<NodeId, Wall>,
     dht_contacts: Vec<Contact<Reach>>,
-    gossip: BTreeMap<NodeId, (Record, bool)>,
+    pub(super) gossip: BTreeMap<NodeId, (Record, bool)>,
     /// Messages between agents.
     pub mailbox: Mailbox,
     /// Published and kept references.
@@ -43,11 +43,11 @@ pub struct Disk {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Regression {
     #[error("own record {got:?} written over {have:?}")]
-    OwnRecord { have: Seq, got: Seq },
+    OwnRecord { have: Rank, got: Rank },
     #[error("record {got:?} of {peer:?} written over {have:?}")]
-    Record { peer: NodeId, have: Seq, got: Seq },
+    Record { peer: NodeId, have: Rank, got: Rank },
     #[error("statement {got:?} of {from:?} about {to:?} written over {have:?}")]
-    Statement { from: NodeId, to: NodeId, have: Seq, got: Seq },
+    Statement { from: NodeId, to: NodeId, have: Rank, got: Rank },
 }
 
 impl Disk {
@@ -100,28 +100,28 @@ impl Disk {
     /// Stores the agent's record. A superseded run stores its successor's, which may have the same
     /// sequence.
     fn write_own(&mut self, record: Record) -> Result<(), Regression> {
-        let got = record.sequence;
+        let got = record.rank();
         let Some(old) = self.own.replace(record.clone()) else { return Ok(()) };
         let reused = old.equivocates(&record) && old.instance == record.instance;
         if reused || record.precedence(&old).is_lt() {
-            return Err(Regression::OwnRecord { have: old.sequence, got });
+            return Err(Regression::OwnRecord { have: old.rank(), got });
         }
         Ok(())
     }
 
     fn write_record(&mut self, record: Record) -> Result<(), Regression> {
-        let (peer, got) = (record.node_id(), record.sequence);
+        let (peer, got) = (record.node_id(), record.rank());
         let older = self.records.get(&peer).filter(|old| record.precedence(old).is_lt());
-        let have = older.map(|old| old.sequence);
+        let have = older.map(|old| old.rank());
         self.records.insert(peer, record);
         have.map_or(Ok(()), |have| Err(Regression::Record { peer, have, got }))
     }
 
     fn write_statement(&mut self, statement: SignedStatement) -> Result<(), Regression> {
-        let (from, to, got) = (statement.from.node_id(), statement.to, statement.sequence);
+        let (from, to, got) = (statement.from.node_id(), statement.to, statement.rank());
         match self.statements.insert((from, to), statement) {
-            Some(old) if old.sequence > got => {
-                Err(Regression::Statement { from, to, have: old.sequence, got })
+            Some(old) if old.rank() > got => {
+                Err(Regression::Statement { from, to, have: old.rank(), got })
             }
             _ => Ok(()),
         }

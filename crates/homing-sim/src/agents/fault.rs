@@ -164,7 +164,7 @@ impl Mesh {
         self.start_on(agent, host, takeover)
     }
 
-    fn new_home(&mut self, agent: AgentIx, kind: NatKind, carry: MovedState) -> HostIx {
+    pub(super) fn new_home(&mut self, agent: AgentIx, kind: NatKind, carry: MovedState) -> HostIx {
         let old = self.identities[agent.0].host;
         let host = self.add_host(kind);
         let skew = self.network.host(old).clock.skew_ms;

@@ -89,6 +89,7 @@ impl Hostile {
             brief: None,
             leaf: None,
             availability: None,
+            certificates: None,
         };
         Message::Hello(hello).encode()
     }
@@ -208,7 +209,7 @@ impl Mesh {
         self.send_raw(run, link, bytes);
     }
 
-    fn send_raw(&mut self, run: RunIx, link: LinkId, bytes: Vec<u8>) {
+    pub(super) fn send_raw(&mut self, run: RunIx, link: LinkId, bytes: Vec<u8>) {
         if let Some(ix) = self.runs[run.0].links.get(&link).copied() {
             self.push_frame(run, ix, Frame::Message(bytes));
         }

@@ -24,6 +24,7 @@ use super::link::{End, Frame, Link, LinkIx, Loss, RelayIx};
 use super::network::{HostIx, Network, Socket};
 use super::run::{AgentIx, Process, Run, RunIx};
 use super::stream::Stream;
+use super::theft::Theft;
 use crate::defaults::with_defaults;
 use crate::world::{Model, Random, World};
 
@@ -36,6 +37,8 @@ pub enum Canary {
     ForgetPersist,
     /// The shell leaves streams open when trust ends.
     KeepStreamsAfterRevoke,
+    /// The store does not load the records that have a certificate.
+    ForgetCertificates,
 }
 
 with_defaults! {
@@ -161,6 +164,7 @@ pub struct Mesh {
     pub(crate) by_node: BTreeMap<NodeId, AgentIx>,
     /// Signed objects captured for replay attacks.
     pub(crate) archive: Archive,
+    pub(super) theft: Option<Theft>,
     /// Agents that have lost their store once.
     pub(crate) wiped: BTreeSet<AgentIx>,
     /// Pairs that asked for trust.

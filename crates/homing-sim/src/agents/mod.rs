@@ -21,6 +21,7 @@ mod shell;
 mod stream;
 pub mod swarm;
 pub mod sweep;
+mod theft;
 
 pub use fault::MovedState;
 pub use mesh::{Canary, Mesh};

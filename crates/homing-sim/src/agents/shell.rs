@@ -54,10 +54,12 @@ impl Mesh {
             self.perform(run, output);
         }
         self.check_burst(run, performed);
+        self.check_thief_is_out(run);
     }
 
     pub(crate) fn perform(&mut self, run: RunIx, output: Output) {
         self.trace_output(run, &output);
+        self.check_thief_is_refused(run, &output);
         match output {
             Output::Persist(batch) => self.persist(run, batch),
             Output::Dial { dial, target } => self.start_dial(run, dial, target),
@@ -170,6 +172,9 @@ impl Mesh {
     }
 
     pub(crate) fn receive(&mut self, run: RunIx, link: LinkId, bytes: &[u8]) {
+        if self.thief_ignores(run, bytes) {
+            return;
+        }
         let input = match Message::decode(bytes) {
             Ok(message) => {
                 self.play_canary(run, &message);

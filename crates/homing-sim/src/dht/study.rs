@@ -1,4 +1,4 @@
-//! Parameter studies that produce the tables and plots for `docs/figures.md`.
+//! Parameter studies that produce the tables and plots for `docs/design/simulations.md`.
 //!
 //! ```text
 //! convergence  converge-leave.toml, N = 100 … 10,000 at k = 20, k = 5 … 40 at N = 1,000

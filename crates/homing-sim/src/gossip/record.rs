@@ -18,7 +18,7 @@ impl Value for SimRecord {
     type Unverified = SimRecord;
 
     fn parse(wire: &SimRecord) -> Result<(SimRecord, Claim), InvalidValue> {
-        let claim = Claim { id: wire.signer(), sequence: wire.sequence(), mark: wire.mark() };
+        let claim = Claim { id: wire.signer(), rank: wire.sequence().into(), mark: wire.mark() };
         Ok((wire.clone(), claim))
     }
 

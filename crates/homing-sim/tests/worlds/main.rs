@@ -22,6 +22,7 @@ mod privacy;
 mod references;
 mod relays;
 mod replay;
+mod theft;
 mod trust;
 mod twins;
 

@@ -19,6 +19,7 @@ use homing_base::{InstanceId, Mono, NodeId, Service};
 use super::access::{Evidence, built_in};
 use super::change::Change;
 use super::context::{Context, Part};
+use super::protocols::keys;
 use super::state::{Setup, State};
 use crate::io::{
     Answer, Challenge, EvidenceStatus, Failure, LinkId, Report, RequestId, ServiceRequirements,
@@ -40,6 +41,8 @@ pub(crate) struct Authorization {
     pub services: ServiceRequirements,
     /// The trusted peers that have a requirement or a report.
     peers: BTreeMap<NodeId, Attester>,
+    /// The calls that wait until their peer's key has been checked.
+    unchecked: BTreeMap<NodeId, Vec<Call>>,
     wakeup: Option<Mono>,
 }
 
@@ -64,7 +67,7 @@ struct Attester {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Gate {
     Open,
-    /// A report is on its way.
+    /// A report, or the relays' word on the peer's key, is on its way.
     Wait,
     Closed(String),
 }
@@ -79,7 +82,12 @@ pub(crate) enum Call {
 
 impl Authorization {
     pub(super) fn new(_: &mut Setup<'_>) -> Self {
-        Self { services: Ok(BTreeMap::new()), peers: BTreeMap::new(), wakeup: None }
+        Self {
+            services: Ok(BTreeMap::new()),
+            peers: BTreeMap::new(),
+            unchecked: BTreeMap::new(),
+            wakeup: None,
+        }
     }
 
     /// Returns whether the service has a requirement whose expiry is not watched for this peer.
@@ -113,6 +121,10 @@ impl Part for Context<'_, Authorization> {
         match change {
             Change::TrackService { peer, service } => self.track(*peer, service),
             Change::Challenge(peer) => self.challenge(*peer),
+            Change::KeyChecked(peer) => {
+                let calls = self.own().unchecked.remove(peer);
+                self.resume(*peer, calls.unwrap_or_default());
+            }
             Change::HoldCall(peer, call) => self.hold(*peer, call.clone()),
             _ => {}
         }
@@ -145,6 +157,10 @@ impl<P> Context<'_, P> {
         service: Option<&Service>,
         evidence: &Evidence,
     ) -> Gate {
+        if keys::needs_check(self, peer) {
+            self.emit(Change::CheckKey(peer));
+            return Gate::Wait;
+        }
         if let Some(service) = service
             && self.authorization.is_untracked(peer, service, evidence)
         {
@@ -230,8 +246,15 @@ impl Context<'_, Authorization> {
         }
     }
 
-    /// Keeps a call until the next report arrives.
+    /// Keeps a call until the peer's key has been checked, or else until the next report arrives.
     fn hold(&mut self, peer: NodeId, call: Call) {
+        if keys::needs_check(self, peer) {
+            let waiting = self.own().unchecked.entry(peer).or_default();
+            if waiting.len() < WAITING_MAX {
+                return waiting.push(call);
+            }
+            return self.abandon(peer, &call);
+        }
         let deadline = self.now.mono.after(WAIT_MAX);
         let waiting = &mut self.own().attester(peer).waiting;
         // A sender has only one batch in flight, so a later batch is a retransmission.
@@ -246,7 +269,12 @@ impl Context<'_, Authorization> {
     }
 
     fn resume_calls(&mut self, peer: NodeId) {
-        for call in self.own().take_calls(peer, Mono::MAX) {
+        let calls = self.own().take_calls(peer, Mono::MAX);
+        self.resume(peer, calls);
+    }
+
+    fn resume(&mut self, peer: NodeId, calls: Vec<Call>) {
+        for call in calls {
             match call {
                 Call::Stream { request, endpoint, service } => {
                     self.authorize_stream(request, endpoint, service)

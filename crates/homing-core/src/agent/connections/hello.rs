@@ -1,6 +1,6 @@
 //! Authenticates links: both sides send `Hello`, whose record must name the link's endpoint.
 
-use homing_base::{NodeId, Record, RecordError, UnverifiedRecord};
+use homing_base::{Generation, NodeId, Record, RecordError, UnverifiedRecord};
 use tracing::debug;
 
 use super::Connections;
@@ -57,6 +57,7 @@ impl Context<'_, Connections> {
             brief: (brief && link.dial.is_some()).then_some(true),
             leaf: Some(gossip::is_leaf(self)),
             availability: Some(true),
+            certificates: Some(true),
         };
         let (sequence, peer) = (record.sequence, link.peer());
         if let Some(link) = self.link_mut(id) {
@@ -96,7 +97,8 @@ impl Context<'_, Connections> {
             return self.emit(Change::OwnInstanceGreeted { link: id, record });
         }
         if let Some(known) = self.directory.known.record(peer) {
-            let is_replaced = known.instance != instance
+            let is_replaced = (known.instance != instance
+                || known.generation() > record.generation())
                 && self.directory.known.freshness(&record) == Freshness::Older;
             // An identity that lost its store needs to learn its trust floor and what it offered.
             let has_moved = known.instance != instance
@@ -114,6 +116,7 @@ impl Context<'_, Connections> {
             link.brief |= link.dial.is_none() && hello.brief == Some(true);
             (link.dht, link.leaf) = (hello.dht, hello.leaf);
             link.reads_availability = hello.availability == Some(true);
+            link.reads_certificates = hello.certificates == Some(true);
             if hello.public == Some(true) {
                 link.liveness.tolerate_delays(now.mono.since(link.up_at));
             }
@@ -122,7 +125,10 @@ impl Context<'_, Connections> {
         }
         let public = hello.public == Some(true);
         let identity = PeerIdentity { peer, instance, public, at: now.mono, confirmed: false };
-        self.emit(Change::HelloVerified { link: id, identity });
+        self.emit(match record.generation() {
+            Generation::ROOT => Change::HelloVerified { link: id, identity },
+            generation => Change::WorkingKeyGreeted { link: id, identity, generation },
+        });
     }
 
     fn refuse_hello(&mut self, id: LinkId, hello: &Hello, error: &HelloError) {

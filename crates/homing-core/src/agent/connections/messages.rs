@@ -1,5 +1,7 @@
 //! Limits the rate of incoming messages, and handles those that concern the link itself.
 
+use std::collections::BTreeSet;
+
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORDS_PER_MESSAGE_MAX, RELAYS_MAX};
 use homing_base::{NodeId, Record, RelayRef};
 use minicbor::bytes::ByteVec;
@@ -44,7 +46,7 @@ impl Context<'_, Connections> {
     }
 
     /// Marks a link as confirmed by a message that the peer sends only once it has authenticated us.
-    fn confirm(&mut self, id: LinkId, message: &Message) {
+    pub(crate) fn confirm(&mut self, id: LinkId, message: &Message) {
         use Message::{Bye, Hello, Ping, Records};
         if let Some(proven) = self.link_mut(id).and_then(|link| link.proven.as_mut())
             && !proven.confirmed
@@ -93,14 +95,14 @@ impl Context<'_, Connections> {
         for bytes in list {
             let Ok(Some(record)) = self.read_record(id, bytes) else { continue };
             let peer = record.node_id();
-            let outranks = |own: &Record| {
-                own.sequence > record.sequence && own.trust_floor >= record.trust_floor
-            };
+            let outranks =
+                |own: &Record| own.rank() > record.rank() && own.trust_floor >= record.trust_floor;
             if peer == self.me && self.instance.own.record().is_some_and(outranks) {
                 self.emit(Change::EarlierRecordFound(Box::new(record)));
             } else if [sender, Some(self.me)].contains(&Some(peer))
                 || self.settings.public
                 || self.is_related(peer)
+                || self.directory.known.is_replaced_by(&record)
             {
                 self.emit(Change::RecordFound { record: Box::new(record), from: Some(id) });
             }
@@ -110,7 +112,7 @@ impl Context<'_, Connections> {
     pub(crate) fn on_candidates(&mut self, id: LinkId, peer: NodeId, candidates: Candidates) {
         // The peer resends its candidates once it is admitted here too.
         let record = self.directory.known.record(peer).filter(|_| self.is_admitted(peer));
-        let Some((key, instance)) = record.map(|r| (r.public_key, r.instance)) else { return };
+        let Some(record) = record else { return };
         let port_prediction = candidates.port_prediction == Some(true);
         let Candidates { endpoint, proof, direct, relays, network, .. } = candidates;
         if direct.len() > DIRECT_ADDRESSES_MAX
@@ -120,10 +122,10 @@ impl Context<'_, Connections> {
             return self.close_for_violation(id, "invalid or too many candidates");
         }
         let proven = self.connections.links.link(id).and_then(|link| link.proven);
-        if proven.is_none_or(|proven| proven.instance != instance) {
+        if proven.is_none_or(|proven| proven.instance != record.instance) {
             return;
         }
-        if !hello::binds(&key, instance, endpoint, proof.as_deref()) {
+        if !hello::binds(record, endpoint, proof.as_deref()) {
             return self.close_for_violation(id, "candidates lack a valid endpoint proof");
         }
         if !direct.is_empty() && self.connections.last_addresses.get(&peer) != Some(&direct) {
@@ -139,11 +141,24 @@ impl Context<'_, Connections> {
         self.emit(Change::PeerChanged(peer));
     }
 
+    /// Replaces a link's watches, and sends the retirements among the new ones. A watcher that was
+    /// away asks only about working keys, and would go on trusting the thief of a root.
     pub(crate) fn on_watch(&mut self, id: LinkId, peer: NodeId, keys: Vec<NodeId>) {
-        if (self.settings.public || self.is_admitted(peer))
-            && let Some(link) = self.link_mut(id)
-        {
-            link.watches = keys.into_iter().take(WATCHES_MAX).collect();
+        if !self.settings.public && !self.is_admitted(peer) {
+            return;
+        }
+        let Some(link) = self.link_mut(id) else { return };
+        let watches: BTreeSet<NodeId> = keys.into_iter().take(WATCHES_MAX).collect();
+        let added: Vec<NodeId> = watches.difference(&link.watches).copied().collect();
+        link.watches = watches;
+        let retirements: Vec<ByteVec> = added
+            .into_iter()
+            .filter_map(|watched| self.directory.known.record(watched))
+            .filter(|record| record.is_retirement())
+            .map(|record| record.bytes().to_vec().into())
+            .collect();
+        for page in retirements.chunks(RECORDS_PER_MESSAGE_MAX) {
+            self.send(id, Message::Records(page.to_vec()));
         }
     }
 }

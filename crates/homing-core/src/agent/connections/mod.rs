@@ -20,7 +20,7 @@ use super::change::Change;
 use super::context::{Context, Part};
 use super::state::Setup;
 use crate::io::{DialTarget, Door, Event, LinkId, Output, Reach, TrustState, Write};
-use crate::limits::LINK_STABLE;
+use crate::limits::{LINK_STABLE, REPLACED_KEY_DRAIN};
 use crate::links::admission::Admission;
 use crate::links::{Link, Links, duplicates};
 use crate::message::{ByeReason, Message, Network};
@@ -87,6 +87,11 @@ impl Connections {
         Some((link.peer()?, link.remote))
     }
 
+    /// Returns whether a link's peer is known to be unable to read what working keys have signed.
+    pub(crate) fn predates_certificates(&self, link: LinkId) -> bool {
+        self.links.link(link).is_some_and(|link| link.proven.is_some() && !link.reads_certificates)
+    }
+
     /// Returns whether the peer is connected and answers anyone's lookups.
     pub(crate) fn is_public(&self, peer: NodeId) -> bool {
         self.links.of(peer).any(|link| link.proven.is_some_and(|proven| proven.public))
@@ -129,6 +134,7 @@ impl Part for Context<'_, Connections> {
             Change::StatementsChanged(peer) => self.send_trust(*peer),
             Change::ResendCandidates(peer) => self.resend_candidates(*peer),
             Change::PeerMoved(record) => self.on_moved(record),
+            Change::KeyReplaced { record, was_stolen } => self.on_key_replaced(record, *was_stolen),
             Change::RecordAccepted { record, from } => self.on_record(record, *from),
             Change::TrustChanged { peer, from, to } => self.on_trust_changed(*peer, *from, *to),
             Change::ContactAdded(peer) => self.admit(*peer),
@@ -288,6 +294,25 @@ impl Context<'_, Connections> {
         }
     }
 
+    /// Disconnects every instance of a peer so far. None has the new key, or it would be known.
+    fn on_key_replaced(&mut self, new: &Record, was_stolen: bool) {
+        let (now, peer) = (self.now.mono, new.node_id());
+        self.own().doors.remove(&peer);
+        let until = if was_stolen { now } else { now.after(REPLACED_KEY_DRAIN) };
+        self.own().admission.replace(peer, until);
+        if was_stolen {
+            self.output(Output::Sever { peer });
+            // A dial of the thief's addresses would show him ours.
+            if self.own().last_addresses.remove(&peer).is_some() {
+                self.persist(vec![Write::LastAddresses { peer, direct: Vec::new() }]);
+            }
+        }
+        for id in self.connections.links.ids_of(peer) {
+            self.send_record(id, new.bytes());
+            self.close(id, ByeReason::Superseded);
+        }
+    }
+
     /// Updates a peer's location on its links, and forwards its new record to those who watch it.
     fn on_record(&mut self, record: &Record, from: Option<LinkId>) {
         let peer = record.node_id();
@@ -299,7 +324,10 @@ impl Context<'_, Connections> {
             }
         }
         let watchers = self.connections.links.proven().filter(|(link, proven)| {
-            Some(link.id) != from && link.watches.contains(&peer) && proven.peer != peer
+            // A retired identity has no instance that could tell each of its relays.
+            let is_wanted =
+                link.watches.contains(&peer) || (record.is_retirement() && proven.public);
+            Some(link.id) != from && is_wanted && proven.peer != peer
         });
         for id in watchers.map(|(link, _)| link.id).collect::<Vec<_>>() {
             self.send_record(id, record.bytes());

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
-use homing_base::{Mono, Record, Seq, Service, StatementKind, Wall};
+use homing_base::{Generation, Mono, Rank, Record, Service, StatementKind, Wall};
 use tracing::{info, warn};
 
 use super::change::Change;
@@ -16,7 +16,7 @@ use crate::audit::Hash;
 use crate::audit::entry::{Fact, RecordChange, endpoints_digest};
 use crate::io::{Answer, EndpointFacts, Event, Failure, Write};
 use crate::links::hello;
-use crate::records::own::{OwnRecord, OwnRecordOutcome, PendingRecord};
+use crate::records::own::{OwnRecord, OwnRecordOutcome, PendingRecord, inherited_floor};
 use standby::Standby;
 
 /// This run's record and reachability.
@@ -34,15 +34,18 @@ pub(crate) struct Instance {
     audited_endpoints: Option<Hash>,
     /// The last record of the run before this one, if that ran with another store.
     pub predecessor: Option<Record>,
-    /// The sequence of the newest record of an earlier run, stored or received.
-    earlier_sequence: Seq,
+    /// The rank of the newest record of an earlier run, stored or received.
+    earlier_rank: Rank,
+    /// The latest epoch of any key of this identity. This run's key may not know of it.
+    pub latest_epoch: Generation,
 }
 
 impl Instance {
     pub(super) fn new(Setup { now, settings, key, stored, .. }: &mut Setup<'_>) -> Self {
-        let mut own = OwnRecord::new(*now, settings, stored.own_record.as_ref());
+        let mut own = OwnRecord::new(*now, settings, key, stored.own_record.as_ref());
         // A revocation raises the floor even if no record was ever published with it.
         let revocations = stored.statements.iter().filter(|s| s.kind == StatementKind::Revoke);
+        let revocations = revocations.filter(|s| s.unconfirmed().is_none());
         own.raise_floor(revocations.filter(|s| s.from == key.public()).map(|s| s.issued).max());
         let (instance, main) = (settings.instance, settings.main);
         Self {
@@ -54,7 +57,8 @@ impl Instance {
             drained: false,
             audited_endpoints: stored.own_record.as_ref().map(|record| endpoints_digest(record)),
             predecessor: None,
-            earlier_sequence: stored.own_record.as_ref().map_or(Seq(0), |record| record.sequence),
+            earlier_rank: stored.own_record.as_ref().map(Record::rank).unwrap_or_default(),
+            latest_epoch: stored.own_record.as_ref().map(Record::epoch).unwrap_or_default(),
         }
     }
 
@@ -77,6 +81,7 @@ impl Instance {
 impl Part for Context<'_, Instance> {
     fn on_change(&mut self, change: &Change) {
         match change {
+            Change::Started => self.audit_new_key(),
             Change::RecordFound { record, .. } if record.node_id() == self.me => {
                 self.on_own_seen(record);
                 self.note_predecessor(record);
@@ -188,13 +193,23 @@ impl Context<'_, Instance> {
         }
     }
 
+    /// Logs the first start with a working key.
+    fn audit_new_key(&mut self) {
+        let earlier = self.instance.earlier_rank.generation;
+        if let Some(new) = self.key.certificate().filter(|c| c.generation() > earlier).cloned() {
+            self.audit_certificate(&new, new.epoch() == new.generation());
+        }
+    }
+
     /// Keeps the newest record of the runs that this one has replaced.
     fn note_predecessor(&mut self, seen: &Record) {
+        self.own().latest_epoch = self.instance.latest_epoch.max(seen.epoch());
         if seen.instance != self.settings.instance
+            && seen.generation() >= self.key.epoch()
             && self.instance.standby.is_none()
-            && seen.sequence > self.instance.earlier_sequence
+            && seen.rank() > self.instance.earlier_rank
         {
-            self.own().earlier_sequence = seen.sequence;
+            self.own().earlier_rank = seen.rank();
             self.own().predecessor = Some(seen.clone());
             self.own().own.replaced = Some(seen.instance);
         }
@@ -203,8 +218,8 @@ impl Context<'_, Instance> {
     /// Handles a record of this identity from another run.
     fn on_own_seen(&mut self, seen: &Record) {
         let (now, settings, seq) = (self.now, self.settings.clone(), seen.sequence.0);
-        let own = &mut self.own().own;
-        own.raise_floor(seen.trust_floor);
+        let (floor, own) = (inherited_floor(&self.key, seen), &mut self.own().own);
+        own.raise_floor(floor);
         let before = own.superseded().map(|newer| newer.instance);
         match own.on_seen(now, seen, &settings) {
             OwnRecordOutcome::Known | OwnRecordOutcome::Old => {}

@@ -75,6 +75,9 @@ impl Part for Context<'_, GossipState> {
             Change::LinkUp { peer, .. }
             | Change::LinkPromoted { peer, .. }
             | Change::HelloRepeated { peer, .. } => self.adopt_record_of(*peer),
+            Change::RecordAccepted { record, .. } if record.is_retirement() => {
+                self.spread_retirement(record)
+            }
             Change::RecordAccepted { record, .. } => self.adopt_record_of(record.node_id()),
             // The peers have been told by now, so they accept what follows.
             Change::GossipRoleChanged => self.tick(),
@@ -173,6 +176,21 @@ impl Context<'_, GossipState> {
         }
     }
 
+    /// Passes on a retirement, whose identity has no instance to do that.
+    fn spread_retirement(&mut self, record: &Record) {
+        let (now, peer) = (self.now, record.node_id());
+        if record.check_lifetime(now).is_err() || record_of(self, &peer) == Some(record) {
+            return;
+        }
+        if let Some(machine) = self.machine() {
+            machine.adopt(now, record.clone());
+        }
+        for put in dht::puts(record, false) {
+            self.emit(Change::run_in_dht(Purpose::Nothing, put));
+        }
+        self.pump();
+    }
+
     /// Returns whether a public node must keep this peer's record current for its neighbours, which
     /// may be leaves.
     fn is_followed(&self, peer: NodeId) -> bool {
@@ -214,10 +232,12 @@ impl Context<'_, GossipState> {
         Ok(Answer::Done { changed })
     }
 
-    fn spread(&mut self, records: Vec<Record>) {
+    fn spread(&mut self, mut records: Vec<Record>) {
+        records.retain(|record| !self.directory.known.is_outdated(record));
         for record in records {
             self.share_memberships(&record);
-            if record.node_id() != self.me && self.is_related(record.node_id()) {
+            let is_kept = record.certificate().is_some() || self.is_related(record.node_id());
+            if record.node_id() != self.me && is_kept {
                 self.emit(Change::record_found(record.clone()));
             }
             for put in dht::puts(&record, false) {
@@ -272,7 +292,10 @@ impl Context<'_, GossipState> {
         // Records are durable before they are forwarded.
         self.persist(batch);
         for (to, message) in messages {
-            if let Some(link) = self.link(to) {
+            let Some(link) = self.link(to) else { continue };
+            let is_old = self.connections.predates_certificates(link);
+            if let Some(message) = if is_old { message.without_certified() } else { Some(message) }
+            {
                 self.send(link, Message::Gossip(wire::encode(&message)));
             }
         }
@@ -284,13 +307,21 @@ impl Context<'_, GossipState> {
         if peer == self.me {
             return self.emit(Change::record_found(record));
         }
+        if self.directory.known.is_outdated(&record) {
+            return;
+        }
         self.share_memberships(&record);
         self.output(Output::Heard { record: Box::new(record.clone()), from, hops });
         let by_name = record.name.clone().filter(|_| !record.is_withdrawn()).map(LookupKey::Name);
         let by_id = [LookupKey::NodeId(peer), LookupKey::Address(Address::of(&peer).prefix())];
         let mut keys: Vec<LookupKey> = by_id.into_iter().chain(by_name).collect();
         keys.retain(|key| self.lookups.resolver.is_in_flight(key) && is_answer(self, key, &record));
-        if self.is_related(peer) || !keys.is_empty() || self.is_followed(peer) {
+        // The directory remembers a generation for longer than gossip does.
+        if record.certificate().is_some()
+            || self.is_related(peer)
+            || !keys.is_empty()
+            || self.is_followed(peer)
+        {
             for key in keys {
                 self.emit(Change::FoundInGossip(key));
             }
@@ -324,13 +355,16 @@ fn is_ordinary_member(state: &State) -> bool {
 
 /// Returns the unexpired record of `peer` in the gossip table.
 pub(crate) fn record_of<'a>(state: &'a State, peer: &NodeId) -> Option<&'a Record> {
-    Some(&state.gossip.machine.as_deref()?.table().current(state.now, peer)?.value)
+    let record = &state.gossip.machine.as_deref()?.table().current(state.now, peer)?.value;
+    (!state.directory.known.is_outdated(record)).then_some(record)
 }
 
 /// Lists the unexpired records by node ID, including tombstones.
 pub(crate) fn records_after(state: &State, after: Option<NodeId>) -> impl Iterator<Item = &Record> {
     let entries = state.gossip.machine.iter().flat_map(move |m| m.table().iter_after(after));
-    entries.map(|(_, entry)| &entry.value).filter(|record| record.expires > state.now.wall)
+    entries.map(|(_, entry)| &entry.value).filter(|record| {
+        record.expires > state.now.wall && !state.directory.known.is_outdated(record)
+    })
 }
 
 /// Lists the records of other identities that match `key`, without tombstones.

@@ -9,6 +9,7 @@ pub(crate) mod dht;
 pub(crate) mod fleets;
 pub(crate) mod gossip;
 pub(crate) mod keeper;
+pub(crate) mod keys;
 pub(crate) mod mail;
 mod outage;
 pub(crate) mod ports;
@@ -29,7 +30,9 @@ use crate::view::Counters;
 macro_rules! with_protocols {
     ($callback:ident) => {
         $callback! {
-            // Fleets come first, because the other protocols depend on who is a member.
+            /// An encoded [`crate::key_checks::KeyMessage`].
+            Keys = 22, "keys", keys::KeyState;
+            // Fleets come next, because the other protocols depend on who is a member.
             /// An encoded [`crate::fleets::wire`] message.
             Fleet = 19, "fleet", fleets::FleetState;
             /// An encoded [`crate::dht::wire`] message.

@@ -8,7 +8,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Reference};
+use homing_base::{Mono, NodeId, Record, Reference};
 
 use super::dht::{self, Purpose};
 use super::{Budget, Protocol};
@@ -58,6 +58,12 @@ impl Part for Context<'_, ReferenceState> {
             | Change::ContactDropped(peer) => {
                 self.own().changed.insert(*peer);
             }
+            Change::Started => {
+                for owner in self.directory.known.ids().collect::<Vec<_>>() {
+                    self.note_epoch(owner);
+                }
+            }
+            Change::RecordAccepted { record, .. } => self.note_epoch(record.node_id()),
             Change::DhtRejoined => {
                 let now = self.now;
                 self.own().machine.replicate_again(now);
@@ -196,6 +202,17 @@ impl Context<'_, ReferenceState> {
                 }
             }
         }
+    }
+
+    /// Tells the protocol which of an identity's keys count as stolen.
+    fn note_epoch(&mut self, owner: NodeId) {
+        let known = &self.directory.known;
+        let Some(epoch) = known.record(owner).map(Record::epoch) else { return };
+        if self.references.machine.thefts() > 2 * known.len() {
+            let owners = known.ids().collect();
+            self.own().machine.retain_thefts(&owners);
+        }
+        self.own().machine.note_epoch(owner, epoch);
     }
 
     /// Stores a reference under its IPNS name and, if it is bound, under its owner and name.

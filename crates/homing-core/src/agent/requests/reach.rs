@@ -106,12 +106,19 @@ impl Context<'_, Requests> {
 
     /// Keeps waiting for a link, or fails if no route or time is left.
     fn advance_unconnected(&mut self, request: RequestId, peer: NodeId, is_over: bool) {
+        if self.directory.known.is_retired(peer) {
+            return self.reply(request, Err(Failure::Retired { peer }));
+        }
         let goal = self.dialer.goals.get(&Goal::Peer(peer));
         let is_hopeless = goal.is_some_and(|g| g.attempted) && dialer::is_unroutable(self, peer);
         if !is_hopeless && !is_over {
             return;
         }
-        let tried: Vec<String> = goal.iter().flat_map(|goal| &goal.tried).cloned().collect();
+        let mut tried: Vec<String> = goal.iter().flat_map(|goal| &goal.tried).cloned().collect();
+        if tried.is_empty() {
+            // A link that came up has cleared the list, and has been closed again.
+            tried.extend(routes::to_peer(self, peer).into_iter().map(|(_, route)| route));
+        }
         let failure = if self.instance.own.record().is_none() {
             Failure::NoRoute { peer, missing: "this node has no endpoint yet".to_owned() }
         } else if is_hopeless || tried.is_empty() {

@@ -7,6 +7,7 @@ mod commands;
 mod namesakes;
 mod options;
 mod recovery;
+mod succession;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -54,6 +55,7 @@ impl Statements {
 impl Part for Context<'_, Statements> {
     fn on_change(&mut self, change: &Change) {
         match change {
+            Change::Started => self.take_over_stored(),
             Change::CommandResolved { request, peer, command } => {
                 let (command, options) = GrantOptions::split(command);
                 if let Command::Handshake { reason, services, lifetime, .. } = command {
@@ -117,12 +119,17 @@ impl Context<'_, Statements> {
         self.own().trust.learn(now, me, peer, sync, floor)
     }
 
-    fn apply(&mut self, peer: NodeId, SyncOutcome { theirs, restored, void, .. }: SyncOutcome) {
+    fn apply(&mut self, peer: NodeId, synced: SyncOutcome) {
+        let SyncOutcome { theirs, restored, mut void, .. } = synced;
+        // The dates of a stolen key mean nothing, so the owner decides and not the floor.
+        let mut restored = restored.or(void.take_if(|s| s.generation() < self.key.epoch()));
         // A grant of ours that predates the trust floor is answered with a revocation.
         let revoked = void.and_then(|void| {
             self.sign(peer, Terms { above: void.sequence, ..Terms::no(StatementKind::Revoke) }).ok()
         });
-        let ours = revoked.or(restored.clone());
+        let inherited = restored.take_if(|s| s.generation() != self.key.generation());
+        let inherited = inherited.and_then(|old| self.take_over_returned(&old));
+        let ours = revoked.or(inherited).or(restored.clone());
         let mut batch: Vec<Write> =
             [&theirs, &ours].into_iter().flatten().cloned().map(Write::Statement).collect();
         let has_changed = !batch.is_empty();

@@ -358,6 +358,7 @@ fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
         brief: None,
         leaf: None,
         availability: None,
+        certificates: None,
     };
     world.inject(1, link, Message::Hello(hello));
     world.log.clear();

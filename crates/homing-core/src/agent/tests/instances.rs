@@ -22,6 +22,7 @@ pub(super) fn hello(record: &Record) -> Message {
         brief: None,
         leaf: None,
         availability: None,
+        certificates: None,
     })
 }
 

@@ -180,6 +180,23 @@ fn an_offline_friend_is_reported_with_what_was_tried() {
 }
 
 #[test]
+fn a_friend_whose_new_link_is_closed_again_is_offline_and_has_a_route() {
+    let mut world = World::friends();
+    world.kill(2);
+    world.start(2, settings(2, 2));
+    world.run_for(secs(1));
+    world.block(1, 2);
+    let ping = Command::Ping { peer: PeerRef::NodeId(id(2)), timeout: millis(60) };
+    let request = world.begin(1, ping);
+    world.run_for(millis(30));
+    world.kill(2);
+    world.run_for(millis(40));
+    let failed = &world.replies[&request];
+    let Err(Failure::Offline { tried, .. }) = failed else { panic!("{failed:?}") };
+    assert!(!tried.is_empty());
+}
+
+#[test]
 fn nobody_pings_a_stranger_or_themselves() {
     let mut world = World::pair();
     assert!(matches!(

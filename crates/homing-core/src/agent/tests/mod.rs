@@ -8,6 +8,7 @@ mod fleets;
 mod gossip;
 mod handshakes;
 mod instances;
+mod keys;
 mod links;
 mod lookups;
 mod ports;

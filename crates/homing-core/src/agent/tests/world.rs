@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use homing_base::root::{Predecessor, RootKey};
 use homing_base::{IdentityKey, InstanceId, Mono, NodeId, Now, RelayRef, Wall};
 
 use crate::Agent;
@@ -33,6 +34,8 @@ pub(super) struct World {
     pub now: Mono,
     pub nodes: BTreeMap<u8, Node>,
     pub disks: BTreeMap<u8, Stored>,
+    /// The keys of the nodes that do not run with [`key`].
+    pub keys: BTreeMap<u8, IdentityKey>,
     /// Our clock minus the true one, in ms.
     pub skew: BTreeMap<u8, i64>,
     /// Outputs of every node, oldest first.
@@ -111,6 +114,7 @@ impl World {
             now: Mono(1_000_000),
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
+            keys: BTreeMap::new(),
             skew: BTreeMap::new(),
             log: Vec::new(),
             replies: BTreeMap::new(),
@@ -135,7 +139,8 @@ impl World {
         let stored = self.disks.entry(n).or_default().clone();
         let mut seed = [n; 32];
         seed[1..9].copy_from_slice(&self.next.to_be_bytes());
-        let agent = Agent::new(settings.clone(), key(n), stored, seed, self.clock(n));
+        let key = self.keys.get(&n).cloned().unwrap_or_else(|| key(n));
+        let agent = Agent::new(settings.clone(), key, stored, seed, self.clock(n));
         let has_relay = !settings.relays.is_empty();
         self.nodes.insert(n, Node { agent, settings: settings.clone(), run: self.next });
         let facts = EndpointFacts {
@@ -146,6 +151,17 @@ impl World {
             network: crate::message::Network::default(),
         };
         self.input(n, Input::Endpoint(Box::new(facts)));
+    }
+
+    /// Issues a working key for the next start of node `n`, and returns the key that it replaces.
+    pub(super) fn issue(&mut self, n: u8, stolen: bool) -> IdentityKey {
+        self.next += 1;
+        let old = self.keys.remove(&n).unwrap_or_else(|| key(n));
+        let (seed, predecessor) =
+            (instance(n, self.next, 3).0, Predecessor { stolen, ..Predecessor::of(&old) });
+        let new = RootKey::from_seed([n; 32]).issue(self.clock(n).wall, seed, predecessor);
+        self.keys.insert(n, new.unwrap());
+        old
     }
 
     /// Builds two nodes that know each other by hints, and nothing else.

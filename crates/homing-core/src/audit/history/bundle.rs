@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use data_encoding::BASE64;
 use homing_base::derived::Delegation;
-use homing_base::{IdentityKey, NodeId, Signature, Wall, cbor};
+use homing_base::{Generation, IdentityKey, NodeId, Signature, Wall, cbor};
 use serde::{Deserialize, Serialize};
 
 use super::evidence::{HistoryError, LogEvidence, VerifiedLog, decode};
+use super::mark::Previous;
 use super::places::History;
+use crate::audit::epoch_of;
 use crate::audit::limits::{HISTORY_LOGS_MAX, HISTORY_PROOFS_MAX};
 
 /// The schema this version writes.
@@ -75,7 +77,15 @@ impl HistoryBundle {
             }
             logs.insert(begun, (evidence.clone(), log));
         }
-        Ok(History::new(self.owner, compiler, Wall(self.compiled_ms), logs))
+        let mut epoch = latest_epoch(&logs);
+        if compiler == self.owner {
+            let sealed = epoch_of(&decode(&self.seal.delegation).unwrap_or_default());
+            if sealed < epoch {
+                return Err(HistoryError::Stolen);
+            }
+            epoch = sealed;
+        }
+        Ok(History::new(self.owner, epoch, compiler, Wall(self.compiled_ms), logs))
     }
 
     fn compiler(&self) -> Option<NodeId> {
@@ -85,6 +95,10 @@ impl HistoryBundle {
         (delegation.purpose == PURPOSE_SEAL && delegation.key.verifies(&bytes, &signature))
             .then(|| delegation.identity.node_id())
     }
+}
+
+fn latest_epoch(logs: &BTreeMap<Wall, (LogEvidence, VerifiedLog)>) -> Generation {
+    logs.values().map(|(_, log)| log.epoch).max().unwrap_or_default()
 }
 
 fn sealed_bytes(owner: NodeId, compiled_ms: u64, logs: &[LogEvidence]) -> Vec<u8> {
@@ -116,8 +130,9 @@ impl Collection {
     pub fn add(&mut self, holder: NodeId, new: LogEvidence) {
         let Ok((begun, verified)) = new.verify(self.owner) else { return };
         let (mut merged, size) = match self.logs.get(&begun) {
-            Some((known, log)) => (known.clone(), log.size),
-            None => (LogEvidence { delegation: new.delegation, ..LogEvidence::default() }, 0),
+            Some((_, log)) if log.epoch > verified.epoch => return,
+            Some((known, log)) if log.epoch == verified.epoch => (known.clone(), log.size),
+            _ => (LogEvidence { delegation: new.delegation, ..LogEvidence::default() }, 0),
         };
         let nodes = if new.copy.is_some() { &mut merged.held_by } else { &mut merged.witnessed_by };
         if !nodes.contains(&holder) && nodes.len() < HISTORY_PROOFS_MAX {
@@ -142,13 +157,22 @@ impl Collection {
     /// Lists the sizes at which a copy of this log should prove its root.
     #[must_use]
     pub fn sizes(&self, begun: Wall) -> Vec<u64> {
-        let linked = self.logs.values().flat_map(|(_, log)| log.previous());
+        let epoch = self.logs.get(&begun).map(|(_, log)| log.epoch).unwrap_or_default();
+        let linked = self.named_since(epoch);
         let mut sizes: BTreeSet<u64> =
             linked.filter(|previous| previous.begun == begun).map(|p| p.size).collect();
         if let Some((_, log)) = self.logs.get(&begun) {
             sizes.extend(log.claims.iter().map(|(size, _)| *size).chain([log.size]));
         }
         sizes.into_iter().filter(|size| *size > 0).take(HISTORY_PROOFS_MAX).collect()
+    }
+
+    /// Lists the checkpoints that the logs of `epoch` and of later ones continue.
+    fn named_since(&self, epoch: Generation) -> impl Iterator<Item = Previous> {
+        self.logs
+            .values()
+            .filter(move |(_, log)| log.epoch >= epoch)
+            .flat_map(|(_, log)| log.previous())
     }
 
     /// Returns whether the copy of this log lacks a proof for one of its [`Collection::sizes`].
@@ -158,11 +182,18 @@ impl Collection {
         self.sizes(begun).iter().any(|size| *size < log.size && !log.roots.contains_key(size))
     }
 
-    /// Seals the latest logs, or returns `None` if there are none.
+    /// Seals the latest logs, or returns `None` if there are none. Those with stolen keys are the
+    /// first to be left out, unless the owner has continued them.
     #[must_use]
     pub fn seal(self, now: Wall, compiler: &IdentityKey) -> Option<HistoryBundle> {
         let excess = self.logs.len().saturating_sub(HISTORY_LOGS_MAX);
-        let logs: Vec<_> = self.logs.into_values().skip(excess).map(|(log, _)| log).collect();
+        let epoch = latest_epoch(&self.logs);
+        let continued: BTreeSet<Wall> = self.named_since(epoch).map(|log| log.begun).collect();
+        let mut logs: Vec<_> = self.logs.into_iter().collect();
+        logs.sort_by_key(|(begun, (_, log))| log.epoch == epoch || continued.contains(begun));
+        logs.drain(..excess);
+        logs.sort_by_key(|(begun, _)| *begun);
+        let logs: Vec<_> = logs.into_iter().map(|(_, (log, _))| log).collect();
         (!logs.is_empty()).then(|| HistoryBundle::seal(now, self.owner, logs, compiler))
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use homing_base::{NodeId, Wall};
+use homing_base::{Generation, NodeId, Wall};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ use super::mark::{Mark, Previous};
 use crate::audit::limits::{HISTORY_PROOFS_MAX, PROOF_HASHES_MAX};
 use crate::audit::tree::is_consistent;
 use crate::audit::{
-    Checkpoint, Hash, Inclusion, NoteKey, SignedNote, UnverifiedEntry, begun, read_log,
+    Checkpoint, Hash, Inclusion, NoteKey, SignedNote, UnverifiedEntry, begun, epoch_of, read_log,
 };
 
 /// The signed statements about one log.
@@ -92,6 +92,8 @@ pub struct PrefixProof {
 /// The verified contents of a [`LogEvidence`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct VerifiedLog {
+    /// The epoch of the log's key.
+    pub epoch: Generation,
     /// The number of entries in the copy; zero without one.
     pub size: u64,
     /// The copy's roots, at its own size and at earlier ones.
@@ -117,6 +119,12 @@ impl LogEvidence {
         Self { delegation, checkpoints: vec![checkpoint], ..Self::default() }
     }
 
+    /// Returns the epoch of the log's key.
+    #[must_use]
+    pub fn epoch(&self) -> Generation {
+        epoch_of(&decode(&self.delegation).unwrap_or_default())
+    }
+
     /// Returns the largest checkpoint, if this is valid evidence about a log of `owner`.
     #[must_use]
     pub fn latest(&self, owner: NodeId) -> Option<Previous> {
@@ -139,7 +147,7 @@ impl LogEvidence {
         if proofs.chain([self.checkpoints.len()]).any(|count| count > HISTORY_PROOFS_MAX) {
             return Err("number of proofs");
         }
-        let mut log = VerifiedLog::default();
+        let mut log = VerifiedLog { epoch: self.epoch(), ..VerifiedLog::default() };
         for note in &self.checkpoints {
             let head = checkpoint(note, key).ok_or("checkpoint")?;
             log.claims.push((head.size, head.root));
@@ -202,6 +210,9 @@ pub enum HistoryError {
     /// The seal does not match the contents.
     #[error("it was changed after it was signed: a log was altered, moved, added or left out")]
     Seal,
+    /// One of the logs shows that the key behind the seal was stolen.
+    #[error("it was sealed with a key that the agent has reported stolen")]
+    Stolen,
     /// The logs are not sorted by age.
     #[error("its logs are repeated or out of order")]
     Order,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{NodeId, Wall};
+use homing_base::{Generation, NodeId, Wall};
 
 use super::evidence::{LogEvidence, VerifiedLog};
 use super::mark::{Link, Mark};
@@ -17,7 +17,7 @@ pub struct History {
     pub compiled_by: NodeId,
     /// When it did so, by its own clock.
     pub compiled: Wall,
-    /// One place for each log, oldest first.
+    /// One place for each log, by epoch and then oldest first.
     pub places: Vec<Place>,
     /// Everything that is missing or contradictory.
     pub gaps: Vec<Gap>,
@@ -81,6 +81,8 @@ pub enum GapKind {
     Unlinked,
     /// The owner signed two versions of the log.
     Fork,
+    /// The log's key was reported stolen, so a thief may have written any of it.
+    StolenKey,
 }
 
 impl Ending {
@@ -105,6 +107,7 @@ impl GapKind {
             GapKind::MissingEntries => "missing_entries",
             GapKind::Unlinked => "unlinked",
             GapKind::Fork => "fork",
+            GapKind::StolenKey => "stolen_key",
         }
     }
 }
@@ -112,20 +115,35 @@ impl GapKind {
 impl History {
     pub(super) fn new(
         owner: NodeId,
+        epoch: Generation,
         compiled_by: NodeId,
         compiled: Wall,
         mut logs: BTreeMap<Wall, (LogEvidence, VerifiedLog)>,
     ) -> Self {
-        let named: Vec<_> = logs.values().flat_map(|(_, log)| log.previous()).collect();
-        for previous in named {
-            logs.entry(previous.begun).or_default().1.claims.push((previous.size, previous.root));
+        let named = logs.values().flat_map(|(_, log)| log.previous().map(|it| (log.epoch, it)));
+        for (epoch, previous) in named.collect::<Vec<_>>() {
+            let absent =
+                || (LogEvidence::default(), VerifiedLog { epoch, ..VerifiedLog::default() });
+            let (_, log) = logs.entry(previous.begun).or_insert_with(absent);
+            // A stolen key cannot contradict the logs that came after it.
+            if log.epoch <= epoch {
+                log.claims.push((previous.size, previous.root));
+            }
         }
-        let latest = logs.keys().next_back().copied();
-        let (mut places, mut gaps) = (Vec::<Place>::new(), Vec::new());
+        let mut logs: Vec<_> = logs.into_iter().collect();
+        logs.sort_by_key(|(_, (_, log))| log.epoch);
+        let latest = logs.last().map(|(begun, _)| *begun);
+        let (mut places, mut gaps, mut last_epoch) = (Vec::<Place>::new(), Vec::new(), None);
         for (begun, (evidence, log)) in logs {
             let name = origin(&owner, begun);
-            let before = places.last().map(|place| place.from);
-            for (kind, text) in [unlinked(&log, before), missing(&log), conflict(&log)].concat() {
+            let mut before = places.last().map(|place| place.from);
+            // The first log after a theft need not name the thief's logs.
+            if last_epoch.replace(log.epoch).is_some_and(|last| last < log.epoch) {
+                before = log.previous().map(|previous| previous.begun).max().or(before);
+            }
+            let findings =
+                [stolen(&log, epoch), unlinked(&log, before), missing(&log), conflict(&log)];
+            for (kind, text) in findings.concat() {
                 gaps.push(Gap { log: name.clone(), kind, text });
             }
             places.push(place(name, begun, evidence, &log, latest == Some(begun)));
@@ -160,6 +178,14 @@ fn place(
 }
 
 type Findings = Vec<(GapKind, String)>;
+
+fn stolen(log: &VerifiedLog, epoch: Generation) -> Findings {
+    if log.epoch >= epoch {
+        return Vec::new();
+    }
+    let text = "its key was reported stolen, so a thief may have written to it";
+    vec![(GapKind::StolenKey, text.into())]
+}
 
 /// Checks that a log names the one `before` it.
 fn unlinked(log: &VerifiedLog, before: Option<Wall>) -> Findings {

@@ -3,14 +3,14 @@
 //! The checks follow C2SP tlog-witness. Over the mesh only the owner may submit; at a registry
 //! anyone may.
 
-use homing_base::{NodeId, Now};
+use homing_base::{Generation, NodeId, Now};
 
-use super::super::begun;
 use super::super::checkpoint::{Checkpoint, Cosignature};
 use super::super::limits::{FORKS_MAX, LOGS_PER_OWNER_MAX, LOGS_WITNESSED_MAX, PROOF_HASHES_MAX};
 use super::super::note::{NoteKey, SignedNote};
 use super::super::proof::Consistency;
 use super::super::tree::Hash;
+use super::super::{begun, epoch_of};
 use super::{
     CosignError, Cosigned, Fork, Log, StoredCheckpoint, Submission, Witness, WitnessMessage,
     WitnessOutput, WitnessWrite, proves_fork, read_head, read_log,
@@ -19,6 +19,7 @@ use super::{
 struct VerifiedSubmission {
     delegation: Vec<u8>,
     owner: NodeId,
+    epoch: Generation,
     key: NoteKey,
     note: SignedNote,
     head: Checkpoint,
@@ -50,7 +51,7 @@ impl Witness {
     pub fn cosign(&mut self, now: Now, submission: &Submission) -> Result<Cosigned, CosignError> {
         let asked = self.read(submission)?;
         let held = self.logs.get(&asked.head.origin).filter(|log| log.key == asked.key);
-        if held.is_none() && !self.has_room(asked.owner, &asked.head.origin) {
+        if held.is_none() && !self.has_room(&asked) {
             return Err(CosignError::Full);
         }
         let empty = Checkpoint::new(&asked.head.origin, 0, Hash::empty());
@@ -80,8 +81,12 @@ impl Witness {
         };
         let (owner, key) = read_log(&delegation).ok_or(CosignError::Signature)?;
         let (note, head) = read_head(&submission.note, &key).ok_or(CosignError::Signature)?;
+        let epoch = epoch_of(&delegation);
+        if self.is_stolen(owner, epoch) {
+            return Err(CosignError::Signature);
+        }
         let fits = submission.old <= head.size && submission.proof.len() <= PROOF_HASHES_MAX;
-        fits.then_some(VerifiedSubmission { delegation, owner, key, note, head })
+        fits.then_some(VerifiedSubmission { delegation, owner, epoch, key, note, head })
             .ok_or(CosignError::Malformed)
     }
 
@@ -98,16 +103,16 @@ impl Witness {
 
     /// Stores and cosigns a verified checkpoint.
     fn take(&mut self, now: Now, asked: VerifiedSubmission) -> Cosigned {
-        let VerifiedSubmission { delegation, owner, key, note, head } = asked;
+        let VerifiedSubmission { delegation, owner, epoch, key, note, head } = asked;
         self.schedule_comparison(now);
         let line = Cosignature::sign(&note.text, &self.cosigner, now.wall.0 / 1_000).line;
         let held = StoredCheckpoint { delegation, note: note.to_string() };
         let origin = head.origin.clone();
         let write = WitnessWrite::Head { origin: origin.clone(), held: held.clone() };
         self.outputs.push_back(WitnessOutput::Persist(write));
-        self.logs.insert(origin, Log { key, owner, held, head });
+        self.logs.insert(origin, Log { key, owner, epoch, held, head });
         while self.held_for(owner).count() > LOGS_PER_OWNER_MAX
-            && let Some(oldest) = self.oldest(owner).cloned()
+            && let Some(oldest) = self.oldest(owner).map(|log| log.head.origin.clone())
         {
             self.logs.remove(&oldest);
             self.watch.forget(&oldest);
@@ -118,16 +123,24 @@ impl Witness {
 
     /// Returns whether a new log fits or may replace the owner's oldest. A log that was replaced
     /// is older than all that remain, so it is never cosigned again with another history.
-    fn has_room(&self, owner: NodeId, origin: &str) -> bool {
-        if self.held_for(owner).count() < LOGS_PER_OWNER_MAX {
+    fn has_room(&self, asked: &VerifiedSubmission) -> bool {
+        if self.held_for(asked.owner).count() < LOGS_PER_OWNER_MAX {
             return self.logs.len() < LOGS_WITNESSED_MAX;
         }
-        self.oldest(owner).is_some_and(|oldest| begun(oldest) < begun(origin))
+        let new = (asked.epoch, begun(&asked.head.origin));
+        self.oldest(asked.owner).is_some_and(|log| (log.epoch, begun(&log.head.origin)) < new)
     }
 
-    fn oldest(&self, owner: NodeId) -> Option<&String> {
-        let owned = self.logs.iter().filter(|(_, log)| log.owner == owner);
-        owned.map(|(origin, _)| origin).min_by_key(|origin| begun(origin))
+    /// The epoch comes first, because a thief chooses the dates of his logs.
+    fn oldest(&self, owner: NodeId) -> Option<&Log> {
+        let owned = self.logs.values().filter(|log| log.owner == owner);
+        owned.min_by_key(|log| (log.epoch, begun(&log.head.origin)))
+    }
+
+    /// Returns whether the owner is known to have begun a later epoch.
+    fn is_stolen(&self, owner: NodeId, epoch: Generation) -> bool {
+        (owner == self.me && epoch < epoch_of(self.delegation.bytes()))
+            || self.logs.values().any(|log| log.owner == owner && epoch < log.epoch)
     }
 
     /// Returns the latest cosigned checkpoint of each of the owner's logs.
@@ -142,10 +155,10 @@ impl Witness {
             || self.logs.values().any(|log| log.owner == owner)
     }
 
-    /// Ignores forks of strangers' logs, which could otherwise fill the list.
+    /// Ignores forks of strangers' logs, which could otherwise fill the list, and by stolen keys.
     pub(super) fn on_fork(&mut self, fork: Fork) {
         let Some((owner, _)) = proves_fork(&fork) else { return };
-        if self.concerns(owner) {
+        if self.concerns(owner) && !self.is_stolen(owner, epoch_of(&fork.delegation)) {
             self.keep_fork(fork);
         }
     }

@@ -1,5 +1,7 @@
 //! Tests with owners and witnesses connected in memory.
 
+mod theft;
+
 use super::*;
 use crate::audit::PURPOSE_LOG;
 use crate::audit::tree::{Frontier, Hash, consistency_proof};

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use homing_base::{Mono, NodeId, Seq};
+use homing_base::{Mono, NodeId, Rank};
 
 use super::{DhtState, Purpose, node, puts};
 use crate::agent::context::Context;
@@ -21,8 +21,8 @@ use crate::limits::{DHT_DELEGATED_LOOKUPS_MAX, DHT_DELEGATED_PUT_INTERVAL, LINKS
 /// The records that a public node stores on behalf of its neighbours.
 #[derive(Debug, Default)]
 pub(super) struct DelegatedRecords {
-    /// The sequence that was stored last.
-    stored: BTreeMap<NodeId, Seq>,
+    /// The rank that was stored last.
+    stored: BTreeMap<NodeId, Rank>,
     queue: VecDeque<NodeId>,
     next_at: Option<Mono>,
 }
@@ -60,12 +60,12 @@ impl Context<'_, DhtState> {
         let public = self.settings.public;
         let takes_part = self.connections.links.of(peer).any(|l| !l.brief && l.dht.is_some());
         let Some(record) = self.directory.known.valid(now, peer) else { return };
-        let (hides, sequence) = (record.direct.is_empty(), record.sequence);
+        let (hides, rank) = (record.direct.is_empty(), record.rank());
         let Some(dht) = self.node_mut().filter(|_| public && takes_part && hides) else {
             return;
         };
         let delegated = &mut dht.delegated;
-        let is_old = delegated.stored.get(&peer).is_some_and(|stored| *stored >= sequence);
+        let is_old = delegated.stored.get(&peer).is_some_and(|stored| *stored >= rank);
         if !is_old && delegated.queue.len() < LINKS_MAX && !delegated.queue.contains(&peer) {
             delegated.queue.push_back(peer);
             delegated.next_at = delegated.next_at.max(Some(now.mono));
@@ -86,7 +86,7 @@ impl Context<'_, DhtState> {
         let mut stored = std::mem::take(&mut dht.delegated.stored);
         stored.retain(|peer, _| self.connections.links.is_connected(*peer));
         let record = self.directory.known.valid(now, peer).cloned();
-        stored.extend(record.iter().map(|record| (peer, record.sequence)));
+        stored.extend(record.iter().map(|record| (peer, record.rank())));
         self.with_node(|dht| {
             dht.delegated.stored = stored;
             for put in record.iter().flat_map(|record| puts(record, false)) {

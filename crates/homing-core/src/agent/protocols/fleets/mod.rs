@@ -65,6 +65,7 @@ impl FleetState {
             Fleets::new(*now, key.clone(), settings.public, settings.software.clone());
         machine.restore(*now, &stored.fleets);
         machine.set_token_relays(settings.token_relays.clone());
+        machine.take_over_stored(*now);
         machine.handle_wakeup(*now);
         Self {
             machine,
@@ -252,6 +253,7 @@ impl Context<'_, FleetState> {
                 active.and_then(|()| machine.join(now, &token, name, ephemeral))
             }
             FleetCommand::Leave(fleet) => active.map(|()| machine.leave(fleet)),
+            FleetCommand::Reclaim(fleet) => active.and_then(|()| machine.reclaim(now, fleet)),
             FleetCommand::Publish(notices) => active.and_then(|()| self.publish(notices)),
             FleetCommand::Confirm(notices) => active.map(|()| machine.confirm(now, notices)),
             FleetCommand::Roster { fleet, after } => match machine.list(now, request, fleet, after)
@@ -403,16 +405,18 @@ impl Context<'_, FleetState> {
     }
 
     fn send_message(&mut self, to: NodeId, mut message: FleetMessage) {
+        let Some(&(link, _)) = self.fleets.up.get(&to) else { return };
+        let is_old = self.connections.predates_certificates(link);
         for listing in message.listings_mut() {
-            listing.record =
-                self.newest_record(listing.member).map(|record| record.bytes().to_vec().into());
+            let record =
+                self.newest_record(listing.member).filter(|r| !is_old || r.certificate().is_none());
+            listing.record = record.map(|record| record.bytes().to_vec().into());
             if !listing.presence.online
                 && self.availability.has_just_drained(self.now.mono, listing.member)
             {
                 listing.presence.draining = Some(true);
             }
         }
-        let Some(&(link, _)) = self.fleets.up.get(&to) else { return };
         let is_request = match &message {
             FleetMessage::About(
                 _,
@@ -432,23 +436,18 @@ impl Context<'_, FleetState> {
             }
             bytes = message.encode();
         }
+        if bytes.len() > MESSAGE_BYTES_MAX - ENVELOPE_BYTES {
+            // Nor has it room for their certificates. The receiver can look the records up.
+            for listing in message.listings_mut() {
+                listing.record = None;
+            }
+            bytes = message.encode();
+        }
         if is_request {
             self.send_request(link, Message::Fleet(bytes));
         } else {
             self.send(link, Message::Fleet(bytes));
         }
-    }
-
-    fn newest_record(&self, node: NodeId) -> Option<&Record> {
-        if node == self.me {
-            return self.instance.own.record();
-        }
-        self.directory
-            .known
-            .record(node)
-            .into_iter()
-            .chain(gossip::record_of(self, &node))
-            .max_by(|a, b| a.precedence(b))
     }
 
     /// Keeps a member's latest admission to each fleet. At the limit, another member's is dropped.

@@ -49,7 +49,7 @@ impl Part for Context<'_, MailState> {
                 }
             }
             // The peer's messages are sent again, as if it had just connected.
-            Change::EvidenceAccepted(peer) => {
+            Change::EvidenceAccepted(peer) | Change::KeyChecked(peer) => {
                 if let Some(&(_, instance)) = self.mail.up.get(peer) {
                     self.feed(MessagesInput::PeerUp { peer: *peer, instance });
                     self.pump();
@@ -184,6 +184,9 @@ impl Context<'_, MailState> {
     fn send_message(&mut self, peer: NodeId, draft: Draft) -> Outcome {
         let now = self.now;
         self.check_active()?;
+        if self.directory.known.is_retired(peer) {
+            return Err(Failure::Retired { peer });
+        }
         self.access(now, peer).outgoing(&built_in(Service::MESSAGE)).check()?;
         let sent = self.own().machine.send(now, peer, draft);
         self.pump();

@@ -176,6 +176,7 @@ fn a_leaf_gossips_with_a_relay_that_knows_no_leaves() {
         brief: None,
         leaf: None,
         availability: None,
+        certificates: None,
     };
     fleet.world.inject(DB, link, Message::Hello(old));
     fleet.world.run_for(secs(5));

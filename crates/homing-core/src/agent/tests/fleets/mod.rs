@@ -4,6 +4,7 @@ mod access;
 mod failover;
 mod handshakes;
 mod idle;
+mod keys;
 mod lifecycle;
 mod link_changes;
 mod messages;
