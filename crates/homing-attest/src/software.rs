@@ -6,7 +6,8 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use homing_base::attestation::{Claims, EvidenceKind};
-use homing_base::{IdentityKey, PublicKey, cbor, sign1};
+use homing_base::sign1::{self, Envelope};
+use homing_base::{Generation, IdentityKey, PublicKey, Record, cbor};
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 
@@ -41,13 +42,28 @@ impl Software {
     /// # Errors
     /// Fails if it is malformed or the signature is invalid.
     pub fn verify(bytes: &[u8]) -> Result<Self, VerifyError> {
-        let malformed = |e| VerifyError::malformed("software statement", e);
-        let (payload, signature) = sign1::parse(bytes, BYTES_MAX).map_err(malformed)?;
-        let software: Self = cbor::decode(payload, BYTES_MAX).map_err(malformed)?;
-        match sign1::verify_with_aad(&software.signer, AAD, payload, &signature) {
-            true => Ok(software),
-            false => Err(VerifyError::Signature { what: "the software statement".into() }),
+        Self::open(bytes).map(|(software, _)| software)
+    }
+
+    /// Works like [`Software::verify`], and refuses a key that `record` shows to be stolen.
+    pub(crate) fn verify_beside(bytes: &[u8], record: &Record) -> Result<Self, VerifyError> {
+        let (software, generation) = Self::open(bytes)?;
+        if software.signer == record.public_key && generation < record.epoch() {
+            return Err(VerifyError::rejected(
+                "it was signed by a stolen key; sign it again with `homing attest sign`",
+            ));
         }
+        Ok(software)
+    }
+
+    fn open(bytes: &[u8]) -> Result<(Self, Generation), VerifyError> {
+        let malformed = |e| VerifyError::malformed("software statement", e);
+        let envelope = Envelope::open(bytes, BYTES_MAX).map_err(malformed)?;
+        let software: Self = envelope.decode().map_err(malformed)?;
+        let certificate = envelope
+            .verify_with_aad(&software.signer, AAD)
+            .map_err(|_| VerifyError::Signature { what: "the software statement".into() })?;
+        Ok((software, Generation::of(certificate.as_ref())))
     }
 
     /// Returns the measurements `build`, `image` and `signer`, which is a node ID.

@@ -1,20 +1,23 @@
 //! The copies that a keeper stores for other agents, in `<dir>/<node ID>/<begun>/`.
 //!
-//! Nothing is deleted to make room, because an owner could then flush out its own past.
+//! Nothing is deleted to make room, because an owner could then flush out its own past. After a
+//! theft, the logs of earlier epochs take no more entries and leave the owner's quota free.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use homing_base::{Mono, NodeId, Wall};
+use homing_base::{Generation, Mono, NodeId, Wall};
 use homing_core::audit::history::LogEvidence;
 use homing_core::audit::history::wire::{Holdings, Refusal, Upload};
 use homing_core::audit::limits::{ENTRY_BYTES_MAX, HISTORY_LOGS_MAX, TILE_WIDTH};
 use homing_core::audit::tree::range_root;
-use homing_core::audit::{Checkpoint, SignedNote, begun, read_log};
+use homing_core::audit::{Checkpoint, SignedNote, begun, epoch_of, read_log};
 
 use crate::copy::LogCopy;
-use crate::limits::{COPY_OVERHEAD_BYTES, ENTRY_OVERHEAD_BYTES, HEADS_LISTED_MAX, RECOUNT_AFTER};
+use crate::limits::{
+    COPY_OVERHEAD_BYTES, ENTRY_OVERHEAD_BYTES, HEADS_LISTED_MAX, RECOUNT_AFTER, STOLEN_QUOTAS_MAX,
+};
 use crate::reader::ReadError;
 use crate::writer::disk_usage;
 
@@ -36,13 +39,22 @@ pub struct Copies {
     used: BTreeMap<NodeId, u64>,
     /// When they were last measured on disk.
     counted: Option<Mono>,
+    /// The latest epoch of each owner that has uploaded since then.
+    epochs: BTreeMap<NodeId, Epoch>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Epoch {
+    latest: Generation,
+    /// The bytes that the logs of earlier epochs use.
+    stolen_bytes: u64,
 }
 
 impl Copies {
     /// Refers to the copies in `dir`.
     #[must_use]
     pub fn new(dir: PathBuf, quota: Quota) -> Self {
-        Self { dir, quota, used: BTreeMap::new(), counted: None }
+        Self { dir, quota, used: BTreeMap::new(), counted: None, epochs: BTreeMap::new() }
     }
 
     /// Lists the agents that have a copy here.
@@ -51,11 +63,27 @@ impl Copies {
         names(&self.dir)
     }
 
-    /// Lists when the owner's latest logs were begun, newest first.
+    /// Lists when the owner's latest logs were begun: the latest epoch first, then the newest.
     #[must_use]
     pub fn logs(&self, owner: NodeId) -> Vec<Wall> {
-        let logs = names::<u64>(&self.dir.join(owner.to_string()));
-        logs.into_iter().rev().take(HISTORY_LOGS_MAX).map(Wall).collect()
+        self.ranked(owner)
+            .into_iter()
+            .rev()
+            .take(HISTORY_LOGS_MAX)
+            .map(|(_, begun)| begun)
+            .collect()
+    }
+
+    fn ranked(&self, owner: NodeId) -> Vec<(Generation, Wall)> {
+        let logs = names::<u64>(&self.dir.join(owner.to_string())).into_iter().map(Wall);
+        let mut logs: Vec<_> =
+            logs.map(|begun| (self.epoch_of(owner, begun).unwrap_or_default(), begun)).collect();
+        logs.sort_unstable();
+        logs
+    }
+
+    fn epoch_of(&self, owner: NodeId, begun: Wall) -> Option<Generation> {
+        Some(epoch_of(&std::fs::read(self.path(owner, begun).join("delegation")).ok()?))
     }
 
     /// Describes the owner's copies.
@@ -100,6 +128,11 @@ impl Copies {
         note.signatures.truncate(1);
         let note = note.to_string();
         let begun = begun(&key.name).ok_or(Refusal::Invalid)?;
+        let epoch = epoch_of(&upload.delegation);
+        if epoch < self.epoch(owner, epoch).latest {
+            return Err(Refusal::Invalid);
+        }
+        self.displace_stolen(owner, begun, epoch).map_err(storage)?;
         let mut copy = self.open(owner, begun).map_err(storage)?;
         if (1..=copy.size).contains(&head.size)
             && range_root(&mut copy, 0, head.size).map_err(storage)? != head.root
@@ -112,7 +145,7 @@ impl Copies {
         }
         let bytes = entries.iter().map(|entry| entry.len() as u64 + ENTRY_OVERHEAD_BYTES);
         let overhead = if copy.size == 0 { COPY_OVERHEAD_BYTES } else { 0 };
-        self.reserve(now, owner, bytes.sum::<u64>() + overhead)?;
+        self.reserve(now, owner, epoch, bytes.sum::<u64>() + overhead)?;
         if copy.size == 0 {
             copy.write("delegation", &upload.delegation).map_err(storage)?;
             copy.write("key", format!("{key}\n").as_bytes()).map_err(storage)?;
@@ -121,22 +154,68 @@ impl Copies {
         if fits { Ok(copy.size) } else { Err(Refusal::Diverged) }
     }
 
+    /// Returns the owner's latest epoch, given that it has signed in `seen`.
+    fn epoch(&mut self, owner: NodeId, seen: Generation) -> Epoch {
+        if let Some(known) = self.epochs.get(&owner).filter(|known| known.latest >= seen) {
+            return *known;
+        }
+        let logs = self.ranked(owner);
+        let latest = logs.last().map_or(seen, |(stored, _)| seen.max(*stored));
+        let mut epoch = Epoch { latest, stolen_bytes: 0 };
+        if latest > Generation::ROOT {
+            let own = logs.iter().filter(|(epoch, _)| *epoch == latest);
+            let own =
+                own.map(|(_, begun)| disk_usage(&self.path(owner, *begun)) + COPY_OVERHEAD_BYTES);
+            epoch.stolen_bytes = self.measure(owner).saturating_sub(own.sum());
+        }
+        if !logs.is_empty() {
+            self.epochs.insert(owner, epoch);
+        }
+        epoch
+    }
+
+    /// Renames a copy to which a thief has given the origin of the owner's new log.
+    fn displace_stolen(
+        &self,
+        owner: NodeId,
+        begun: Wall,
+        epoch: Generation,
+    ) -> Result<(), ReadError> {
+        let Some(stolen) = self.epoch_of(owner, begun).filter(|held| *held < epoch) else {
+            return Ok(());
+        };
+        let path = self.path(owner, begun);
+        let renamed = std::fs::rename(&path, path.with_extension(format!("stolen-{stolen}")));
+        renamed.map_err(|source| ReadError::Io { path, source })
+    }
+
     /// Charges bytes to an owner. Before refusing, it looks for space that the operator has freed.
-    fn reserve(&mut self, now: Mono, owner: NodeId, bytes: u64) -> Result<(), Refusal> {
-        let is_stale = |at: Mono| !self.fits(owner, bytes) && now.since(at) >= RECOUNT_AFTER;
+    fn reserve(
+        &mut self,
+        now: Mono,
+        owner: NodeId,
+        epoch: Generation,
+        bytes: u64,
+    ) -> Result<(), Refusal> {
+        let fits = self.fits(owner, epoch, bytes);
+        let is_stale = |at: Mono| !fits && now.since(at) >= RECOUNT_AFTER;
         if self.counted.is_none_or(is_stale) {
             self.used = self.owners().into_iter().map(|id| (id, self.measure(id))).collect();
             self.counted = Some(now);
+            self.epochs.clear();
         }
-        if !self.fits(owner, bytes) {
+        if !self.fits(owner, epoch, bytes) {
             return Err(Refusal::Full);
         }
         *self.used.entry(owner).or_default() += bytes;
         Ok(())
     }
 
-    fn fits(&self, owner: NodeId, bytes: u64) -> bool {
-        self.used.get(&owner).unwrap_or(&0) + bytes <= self.quota.bytes_per_agent
+    fn fits(&mut self, owner: NodeId, epoch: Generation, bytes: u64) -> bool {
+        let quota = self.quota.bytes_per_agent;
+        let excused =
+            self.epoch(owner, epoch).stolen_bytes.min(quota.saturating_mul(STOLEN_QUOTAS_MAX));
+        self.used.get(&owner).unwrap_or(&0) + bytes <= quota.saturating_add(excused)
             && self.used.values().sum::<u64>() + bytes <= self.quota.bytes_max
     }
 
@@ -146,7 +225,11 @@ impl Copies {
     }
 
     fn open(&self, owner: NodeId, begun: Wall) -> Result<LogCopy, ReadError> {
-        LogCopy::open(self.dir.join(owner.to_string()).join(begun.0.to_string()))
+        LogCopy::open(self.path(owner, begun))
+    }
+
+    fn path(&self, owner: NodeId, begun: Wall) -> PathBuf {
+        self.dir.join(owner.to_string()).join(begun.0.to_string())
     }
 }
 
@@ -156,7 +239,7 @@ fn storage(error: ReadError) -> Refusal {
 }
 
 /// Lists the names in a directory that parse, in ascending order.
-fn names<T: FromStr + Ord>(dir: &Path) -> Vec<T> {
+pub(crate) fn names<T: FromStr + Ord>(dir: &Path) -> Vec<T> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let mut names: Vec<T> = entries.filter_map(|e| e.file_name().to_str()?.parse().ok()).collect();
     names.sort();

@@ -40,6 +40,15 @@ pub enum LogError {
         /// The log's directory.
         dir: PathBuf,
     },
+    /// The log was begun after a theft of which the key knows nothing.
+    #[error(
+        "the audit log in {dir} was begun after a theft, but this key has the stolen secrets; \
+         replace it with `homing key issue --stolen`"
+    )]
+    StolenKey {
+        /// The log's directory.
+        dir: PathBuf,
+    },
     /// An entry is invalid.
     #[error(transparent)]
     Entry(#[from] EntryError),

@@ -19,6 +19,7 @@
 mod admission;
 mod copies;
 mod copy;
+mod earlier;
 mod error;
 mod export;
 mod history;
@@ -35,6 +36,7 @@ mod wal;
 mod writer;
 
 pub use copies::{Copies, Quota};
+pub use earlier::{earlier_logs, set_aside_if_stolen};
 pub use error::LogError;
 pub use export::{ExportSummary, export};
 pub use job::Ack;

@@ -41,6 +41,9 @@ pub const COPY_OVERHEAD_BYTES: u64 = 32 * 1_024;
 pub const HEADS_LISTED_MAX: usize = 4;
 /// How often a full keeper measures its directory again.
 pub const RECOUNT_AFTER: Duration = Duration::from_secs(30);
+/// The quotas that an agent's logs with stolen keys may fill without counting against its own. The
+/// bound keeps an agent from gaining unlimited space by reporting thefts.
+pub const STOLEN_QUOTAS_MAX: u64 = 3;
 
 const _: () = assert!(UPLOAD_BYTES_MAX >= ENTRY_BYTES_MAX);
 const _: () = assert!(FRAME_BYTES_MAX < u32::MAX as usize);

@@ -227,7 +227,7 @@ impl Drop for Log {
     }
 }
 
-fn prepare(dir: &Path) -> Result<Flock<std::fs::File>, LogError> {
+pub(crate) fn prepare(dir: &Path) -> Result<Flock<std::fs::File>, LogError> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(dir.join("wal"));
     made.map_err(io_error(dir))?;
     let mut options = OpenOptions::new();

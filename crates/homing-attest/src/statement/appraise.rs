@@ -56,7 +56,11 @@ impl Part {
                 EvidenceKind::Tpm => {
                     Ok((Quote::parse(&self.evidence)?.verify(&binding.sha256())?, None))
                 }
-                _ => Ok((Software::verify(&self.evidence)?.claims(), None)),
+                _ => {
+                    let software =
+                        Software::verify_beside(&self.evidence, &binding.subject.record)?;
+                    Ok((software.claims(), None))
+                }
             };
         };
         let found = crate::verify(

@@ -1,6 +1,7 @@
 use data_encoding::HEXLOWER;
 use homing_base::attestation::Requirement;
-use homing_base::{AgentRecord, Seq};
+use homing_base::root::Predecessor;
+use homing_base::{AgentRecord, RootKey, Seq};
 use serde_json::json;
 
 use super::*;
@@ -111,4 +112,32 @@ fn the_vectors_are_current() {
     }
     let stored: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     assert_eq!(stored, vectors);
+}
+
+/// Issues the key that follows `previous`.
+fn successor(previous: &IdentityKey, stolen: bool) -> IdentityKey {
+    let seed = previous.signing_key().0;
+    RootKey::from_seed([1; 32])
+        .issue(NOW, seed, Predecessor { stolen, ..Predecessor::of(previous) })
+        .unwrap()
+}
+
+#[test]
+fn a_working_keys_software_statement_survives_a_rotation_but_not_a_theft() {
+    let first = successor(&key(1), false);
+    let software = Software::sign(&first, [5; 32], None);
+    for stolen in [false, true] {
+        let mut subject = subject(1, 2);
+        subject.record = (*subject.record).clone().sign(&successor(&first, stolen)).unwrap();
+        let signed = Statement::produce(subject, &[Source::Software(&software)]).sign(&key(2));
+        let appraisal = Statement::parse(&signed).unwrap().appraise(
+            NOW,
+            &Roots::vendors(),
+            &Collateral::default(),
+        );
+        assert_eq!(
+            appraisal.check(None).err().map(|why| why.contains("stolen key")),
+            stolen.then_some(true)
+        );
+    }
 }

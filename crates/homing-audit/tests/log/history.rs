@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use homing_audit::{Copies, Log, LogKeys, Options, Quota, Reader};
-use homing_base::{IdentityKey, Mono, NodeId, Wall};
+use homing_base::root::Predecessor;
+use homing_base::{IdentityKey, Mono, NodeId, RootKey, Wall};
 use homing_core::audit::history::wire::{KeeperMessage, Refusal, Reply, Request, Upload};
 use homing_core::audit::history::{
     Collection, Ending, GapKind, HistoryBundle, HistoryError, Link, LogEvidence, Mark,
@@ -40,9 +41,13 @@ fn day(n: u64) -> Wall {
 
 /// Writes a log of a first entry, `count` ordinary facts and then `last`.
 fn host(begun: Wall, link: Link, count: u64, last: &[Fact]) -> Host {
+    host_of(&identity(), begun, link, count, last)
+}
+
+fn host_of(key: &IdentityKey, begun: Wall, link: Link, count: u64, last: &[Fact]) -> Host {
     let dir = tempfile::tempdir().unwrap();
     let options = Options { awaits_first: true, ..Options::default() };
-    let log = Log::open(dir.path(), &identity(), begun, options).unwrap();
+    let log = Log::open(dir.path(), key, begun, options).unwrap();
     assert_eq!(record(&log, 0, 1)[0].as_ref().unwrap().first, None, "it waits for the first entry");
     let place = Some("a; on b".to_owned());
     log.begin(begun, Mark::Began { instance: "0123456789".into(), link, place }.to_fact());
@@ -206,4 +211,54 @@ fn a_second_version_of_a_log_is_refused_and_proven_as_a_fork() {
     let other = host(BEGUN, Link::First, 2, &[fact(77)]).upload(4, 4);
     assert_eq!(keeper.copies.store(Mono(0), owner(), &other), Err(Refusal::Diverged));
     assert_eq!(gaps(&keeper.bundle()), [GapKind::Fork]);
+}
+
+fn key_after_theft() -> IdentityKey {
+    let theft = Predecessor { stolen: true, ..Predecessor::default() };
+    RootKey::from_seed([7; 32]).issue(day(2), [9; 32], theft).unwrap()
+}
+
+#[test]
+fn a_thief_who_fills_the_quota_and_takes_the_origin_does_not_keep_the_new_log_out() {
+    let mut keeper = Keeper::new(Quota { bytes_per_agent: 200_000, ..ROOMY });
+    let mut old = host(day(0), Link::First, 3, &[]);
+    keeper.copy(&mut old, 0, 4).unwrap();
+    let mut link = old.link(4);
+    let refusal = (1..20).find_map(|n| {
+        let mut stolen = host(day(n), link, 3, &[]);
+        link = stolen.link(4);
+        keeper.copy(&mut stolen, 0, 4).err()
+    });
+    assert_eq!(refusal, Some(Refusal::Full));
+    assert!(keeper.path(day(3)).exists());
+
+    keeper.copy(&mut host_of(&key_after_theft(), day(2), old.link(4), 3, &[]), 0, 4).unwrap();
+    keeper.copies = Copies::new(keeper.dir.path().to_owned(), ROOMY);
+    assert_eq!(keeper.copy(&mut host(day(99), link, 3, &[]), 0, 4), Err(Refusal::Invalid));
+    assert_eq!(keeper.copies.logs(owner())[0], day(2));
+    let history = keeper.bundle().verify().unwrap();
+    let (new, earlier) = history.places.split_last().unwrap();
+    assert_eq!((new.from, new.ended), (day(2), Ending::Open));
+    assert!(history.gaps.iter().all(|gap| gap.log != new.log), "{history:?}");
+    assert_eq!(
+        history.gaps.iter().filter(|gap| gap.kind == GapKind::StolenKey).count(),
+        earlier.len()
+    );
+    let by_thief = HistoryBundle::seal(day(9), owner(), keeper.bundle().logs, &identity());
+    assert_eq!(by_thief.verify(), Err(HistoryError::Stolen));
+}
+
+#[test]
+fn a_full_history_leaves_out_a_thiefs_logs_first() {
+    let (mut old, mut collection) = (host(day(0), Link::First, 1, &[]), Collection::new(owner()));
+    let mut new = host_of(&key_after_theft(), day(2), old.link(2), 1, &[]);
+    for host in [&mut old, &mut new] {
+        collection.add(owner(), host.reader.evidence(&[]).unwrap().unwrap());
+    }
+    for n in 10..210 {
+        let stolen = old.reader.upload(&LogKeys::new(&identity(), day(n)), 1, 1).unwrap();
+        collection.add(owner(), LogEvidence::of_checkpoint(&stolen.delegation, stolen.checkpoint));
+    }
+    let places = collection.seal(day(9), &keeper_key()).unwrap().verify().unwrap().places;
+    assert_eq!((places.len(), places[0].entries, places[199].from), (200, 2, day(2)));
 }

@@ -23,6 +23,7 @@ const CHECKS = {
   Shape: "Format",
   Undelegated: "Key delegations",
   Witness: "Cosignatures",
+  Stolen: "Entry signature",
   OtherLog: "Entry signature",
   "Entry.Signature": "Entry signature",
   "Proof.NotIncluded": "Inclusion",
@@ -117,6 +118,18 @@ test("agent records need a valid signature and must be current", async () => {
     /^(Signature|Encoding|Expired)/.test(error),
   )) {
     assert.notEqual(await verify({ record: base64(bytes) }, now), "valid", name);
+  }
+});
+
+test("working keys sign for their root, unless the proof shows them to be stolen", async () => {
+  const [audit, record] = [await verifier("audit"), await verifier("record")];
+  const { valid, invalid, records } = vectors("audit-keys");
+  for (const { name, bundle } of valid) assert.equal(await audit(bundle), "valid", name);
+  for (const { name, bundle, error } of invalid) assert.equal(await audit(bundle), CHECKS[error], name);
+  assert.equal(await record({ record: records.current }, records.now), "valid");
+  assert.equal(await record({ record: records.retirement }, records.now), "Validity");
+  for (let position = 0; position < 190; position += 7) {
+    assert.equal(await record({ record: flip(records.current, position) }, records.now), "Record signature");
   }
 });
 

@@ -53,8 +53,12 @@ export const verifyBundle = (json) =>
     list.end(`The log's key belongs to ${log.owner.slice(0, 10)}.`);
 
     list.begin("Entry signature");
+    ensure(bytes.length <= ENTRY.bytesMax, "The audit entry is too large.");
     const entry = await openSigned(bytes, ENTRY);
     ensure(equal(entry[1], await sha256(log.name)), "The entry was signed for a different log.");
+    const signers = [entry, ...delegated].map(({ signer }) => signer);
+    const isStolen = signers.some((a) => signers.some((b) => equal(a.root, b.root) && a.issued < b.epoch));
+    ensure(!isStolen, "A part of the proof was signed by a key that was reported stolen.");
     const facts = describe(entry, await nodeId(entry[2]));
     list.end(`${facts.author.slice(0, 10)} signed this entry for this log.`);
 
