@@ -30,6 +30,9 @@ pub const QUERY_BYTES_MAX: usize = 512;
 pub const HISTORY_MAX: u32 = 64;
 /// Maximum entities. At the limit, new agents are rejected but existing ones can renew.
 pub const ENTITIES_MAX: u64 = 2_000_000;
+/// Protected identities whose latest key is remembered. Beyond that, those that have been silent
+/// for longest are forgotten, so that a flood cannot fill the registry for good.
+pub const GENERATIONS_MAX: u64 = 2 * ENTITIES_MAX;
 /// Changes kept for event streams to resume from.
 pub const CHANGES_MAX: u64 = 100_000;
 /// Maximum size of a signed owner proof.

@@ -10,8 +10,8 @@
 //! card, whose digest is in the agent's record, so both parties have signed.
 
 use homing_base::cbor::{self, CborError};
-use homing_base::sign1::{self, Domain};
-use homing_base::{IdentityKey, Name, NodeId, Now, PublicKey, Wall};
+use homing_base::sign1::{self, Domain, Envelope};
+use homing_base::{Generation, IdentityKey, Name, NodeId, Now, PublicKey, Wall};
 use minicbor::{Decode, Encode};
 
 use crate::limits::{
@@ -57,9 +57,9 @@ impl OwnerProof {
     /// # Errors
     /// [`ProofError`] identifies the failed check.
     pub fn verify(bytes: &[u8], agent: &NodeId, now: Now) -> Result<Self, ProofError> {
-        let (payload, signature) = sign1::parse(bytes, OWNER_PROOF_BYTES_MAX)?;
-        let proof: Self = cbor::decode(payload, OWNER_PROOF_BYTES_MAX)?;
-        if !sign1::verify(&proof.owner, Domain::OwnerProof, payload, &signature) {
+        let envelope = Envelope::open(bytes, OWNER_PROOF_BYTES_MAX)?;
+        let proof: Self = envelope.decode()?;
+        if envelope.verify(&proof.owner, Domain::OwnerProof).is_err() {
             return Err(ProofError::Signature { key: proof.owner });
         }
         if proof.agent != *agent {
@@ -109,9 +109,9 @@ impl Heartbeat {
     /// # Errors
     /// [`ProofError`] identifies the failed check.
     pub fn verify(bytes: &[u8], now: Now) -> Result<Self, ProofError> {
-        let (payload, signature) = sign1::parse(bytes, HEARTBEAT_BYTES_MAX)?;
-        let heartbeat: Self = cbor::decode(payload, HEARTBEAT_BYTES_MAX)?;
-        if !sign1::verify(&heartbeat.agent, Domain::Heartbeat, payload, &signature) {
+        let envelope = Envelope::open(bytes, HEARTBEAT_BYTES_MAX)?;
+        let heartbeat: Self = envelope.decode()?;
+        if envelope.verify(&heartbeat.agent, Domain::Heartbeat).is_err() {
             return Err(ProofError::Signature { key: heartbeat.agent });
         }
         let (issued, skew) = (heartbeat.issued, HEARTBEAT_SKEW);
@@ -120,6 +120,11 @@ impl Heartbeat {
         }
         Ok(heartbeat)
     }
+}
+
+/// Returns the generation of the key that signed a proof or heartbeat, which the caller has verified.
+pub(crate) fn generation_of(verified: &[u8]) -> Generation {
+    Envelope::open(verified, verified.len()).map_or(Generation::ROOT, |it| it.claimed_generation())
 }
 
 /// The reason a proof or heartbeat was rejected.

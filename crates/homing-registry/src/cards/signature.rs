@@ -3,6 +3,7 @@
 //! ```text
 //! signatures[]: { protected: base64url {"alg","typ","kid","jku"?}, signature: base64url, header? }
 //! kid = did:key:z6Mk… or the node ID  ──► that identity's key; with a record: the record's and no other
+//! the same with homing_certificate    ──► a working key, which signs for the certificate's root
 //! kid = anything else                 ──► a JWK set of the card's own origin (`jku`), fetched guarded
 //! ```
 //! `EdDSA`/`Ed25519` (RFC 8037, RFC 9864) and `ES256` (RFC 7518 §3.4) are supported. Embedded keys
@@ -10,7 +11,9 @@
 //! which TLS already requires.
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::{IdentityKey, NodeId, PublicKey, Signature, jws};
+use homing_base::{
+    Certificate, Generation, IdentityKey, NodeId, PublicKey, Record, Signature, jws,
+};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -18,11 +21,16 @@ use super::jwks::{Jwk, VerifyingKey};
 use super::limits::{PROTECTED_CHARS_MAX, SIGNATURES_MAX};
 use super::{Card, CardError, canonical, did_key, text_of};
 
+/// The protected header parameter with a working key's certificate, in base64url.
+const CERTIFICATE: &str = "homing_certificate";
+
 /// The keys that may sign a card.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
     /// The key of the identity whose record refers to the card.
     pub identity: Option<PublicKey>,
+    /// The first generation of that identity's keys that does not count as stolen.
+    pub epoch: Generation,
     /// The keys of the card's own origin, and that origin.
     pub origin: Option<(String, Vec<Jwk>)>,
 }
@@ -31,7 +39,13 @@ impl Keys {
     /// Accepts only the identity's key.
     #[must_use]
     pub fn of_identity(key: PublicKey) -> Self {
-        Self { identity: Some(key), origin: None }
+        Self { identity: Some(key), ..Self::default() }
+    }
+
+    /// Accepts the keys of the record's identity, except those that it shows to be stolen.
+    #[must_use]
+    pub fn of_record(record: &Record) -> Self {
+        Self { epoch: record.epoch(), ..Self::of_identity(record.public_key) }
     }
 }
 
@@ -107,6 +121,20 @@ pub fn check(card: &Card, keys: &Keys) -> Verdict {
     verdicts.max_by_key(Verdict::rank).unwrap_or(Verdict::Unsigned)
 }
 
+/// Returns whether `identity` has signed the card, but only with keys before `generation`.
+#[must_use]
+pub fn predates(card: &Card, identity: PublicKey, generation: Generation) -> bool {
+    let is_signed_since = |epoch| {
+        matches!(
+            check(card, &Keys { epoch, ..Keys::of_identity(identity) }),
+            Verdict::Verified { .. }
+        )
+    };
+    generation > Generation::ROOT
+        && !is_signed_since(generation)
+        && is_signed_since(Generation::ROOT)
+}
+
 /// Returns the signatures' `jku` URLs; only those on the card's own origin may be fetched.
 #[must_use]
 pub fn key_urls(card: &Card) -> Vec<String> {
@@ -137,10 +165,17 @@ fn check_one(signature: &Value, payloads: &[Vec<u8>], keys: &Keys) -> Verdict {
     let Ok(bytes) = <[u8; 64]>::try_from(bytes) else {
         return unknown(&header, "unsupported algorithm: the signature is not 64 bytes long");
     };
-    let (by, key) = match key_of(&header, keys) {
+    let certificate = match certificate_of(&header) {
+        Ok(certificate) => certificate,
+        Err(why) => return invalid(why),
+    };
+    let (by, key) = match key_of(&header, certificate.as_ref(), keys) {
         Ok(found) => found,
         Err(why) => return unknown(&header, &why),
     };
+    if matches!(by, Signer::Identity(_)) && Generation::of(certificate.as_ref()) < keys.epoch {
+        return invalid("its key was reported stolen; the agent must publish the card again");
+    }
     let good = match (text_of(&header, "alg"), &key) {
         ("EdDSA" | "Ed25519", VerifyingKey::Ed25519(key)) => {
             let signature = Signature(bytes);
@@ -160,19 +195,35 @@ fn check_one(signature: &Value, payloads: &[Vec<u8>], keys: &Keys) -> Verdict {
     }
 }
 
+/// Verifies the header's certificate, if it has one, and that it is for the key in `kid`.
+fn certificate_of(header: &Map<String, Value>) -> Result<Option<Certificate>, &'static str> {
+    if !header.contains_key(CERTIFICATE) {
+        return Ok(None);
+    }
+    let bytes = BASE64URL_NOPAD.decode(text_of(header, CERTIFICATE).as_bytes()).unwrap_or_default();
+    let certificate =
+        Certificate::verify(&bytes).map_err(|_| "the key's certificate is invalid")?;
+    let working = certificate.working_key_of(&certificate.root());
+    if working.is_none() || working != did_key::decode(text_of(header, "kid")) {
+        return Err("the certificate is for another key than kid");
+    }
+    Ok(Some(certificate))
+}
+
 /// Finds the signer and key that a header refers to.
-fn key_of(header: &Map<String, Value>, keys: &Keys) -> Result<(Signer, VerifyingKey), String> {
+fn key_of(
+    header: &Map<String, Value>,
+    certificate: Option<&Certificate>,
+    keys: &Keys,
+) -> Result<(Signer, VerifyingKey), String> {
     let kid = text_of(header, "kid");
-    let by_did = did_key::decode(kid);
-    if let Some(key) = keys.identity {
-        if by_did == Some(key) || kid.parse() == Ok(key.node_id()) {
-            return Ok((Signer::Identity(key.node_id()), VerifyingKey::Ed25519(key)));
-        }
-        if by_did.is_some() {
+    let by_node_id = keys.identity.filter(|key| kid.parse() == Ok(key.node_id()));
+    if let Some(key) = did_key::decode(kid).or(by_node_id) {
+        let root = certificate.map_or(key, Certificate::root);
+        if keys.identity.is_some_and(|identity| identity != root) {
             return Err("the key belongs to a different identity than the record".into());
         }
-    } else if let Some(key) = by_did {
-        return Ok((Signer::Identity(key.node_id()), VerifyingKey::Ed25519(key)));
+        return Ok((Signer::Identity(root.node_id()), VerifyingKey::Ed25519(key)));
     }
     let Some((origin, set)) = &keys.origin else {
         return Err("the key belongs to neither this identity nor the card's origin".into());
@@ -195,13 +246,16 @@ fn header_of(protected: &str) -> Result<Map<String, Value>, &'static str> {
     }
 }
 
-/// Signs a card, replacing earlier signatures by the same key and keeping all others.
+/// Signs a card, replacing earlier signatures by the same identity and keeping all others.
 ///
 /// # Errors
 /// [`CardError::TooLong`] if the signed card exceeds the size limit.
 pub fn sign(card: &Card, key: &IdentityKey) -> Result<Card, CardError> {
-    let kid = did_key::encode(&key.public());
-    let header = json!({ "alg": "EdDSA", "typ": "JOSE", "kid": kid });
+    let kid = did_key::encode(&key.signing_key());
+    let mut header = json!({ "alg": "EdDSA", "typ": "JOSE", "kid": kid });
+    if let Some(certificate) = key.certificate() {
+        header[CERTIFICATE] = BASE64URL_NOPAD.encode(certificate.bytes()).into();
+    }
     let protected = BASE64URL_NOPAD.encode(&canonical::jcs(&header));
     let mut payloads = vec![canonical::payload(card)];
     // The official SDKs drop empty values that the specification keeps, so they need their own signature.
@@ -214,7 +268,8 @@ pub fn sign(card: &Card, key: &IdentityKey) -> Result<Card, CardError> {
         let header = header_of(s.get("protected").and_then(Value::as_str).unwrap_or_default());
         header.is_ok_and(|h| {
             let kid = text_of(&h, "kid");
-            did_key::decode(kid) == Some(key.public()) || kid == node_id
+            let root = certificate_of(&h).ok().flatten().map(|it| it.root());
+            root.or_else(|| did_key::decode(kid)) == Some(key.public()) || kid == node_id
         })
     };
     let ours = payloads.iter().map(|payload| {

@@ -7,7 +7,7 @@ use crate::cards::Card;
 use crate::cards::signature::{self, Keys};
 use crate::entity::StoredCard;
 use crate::listing::Listing;
-use crate::proof::OwnerProof;
+use crate::proof::{OwnerProof, generation_of};
 
 /// Wraps a card with its digest.
 pub(super) fn stored(bytes: Vec<u8>, now: Now) -> StoredCard {
@@ -24,12 +24,36 @@ pub(super) fn listing(now: Now, record: &Record, card: Option<&[u8]>) -> Listing
     listing
 }
 
-/// Returns the card's owner proof and its bytes if it is valid for this agent and name.
-pub(super) fn valid_owner_proof(
+/// Works like [`listing`], and leaves out an owner whose proof was signed by a stolen key.
+pub(super) async fn checked_listing(
+    app: &Shared,
+    now: Now,
+    record: &Record,
+    card: Option<&StoredCard>,
+) -> Listing {
+    let mut listing = listing(now, record, card.map(|card| card.bytes.as_slice()));
+    if let Some(card) = card.filter(|_| listing.owner.is_some())
+        && checked_owner_proof(app, now, record, &card.bytes).await.is_none()
+    {
+        listing.owner = None;
+    }
+    listing
+}
+
+/// Returns the card's valid owner proof, unless the owner has reported its key stolen.
+pub(super) async fn checked_owner_proof(
+    app: &Shared,
     now: Now,
     record: &Record,
     card: &[u8],
 ) -> Option<(OwnerProof, Vec<u8>)> {
+    let (proof, bytes) = valid_owner_proof(now, record, card)?;
+    let epoch = app.storage.latest_key(&proof.owner.node_id()).await.ok()?.epoch;
+    (generation_of(&bytes) >= epoch).then_some((proof, bytes))
+}
+
+/// Returns the card's owner proof and its bytes if it is valid for this agent and name.
+fn valid_owner_proof(now: Now, record: &Record, card: &[u8]) -> Option<(OwnerProof, Vec<u8>)> {
     let bytes = owner_proof(card)?;
     let proof = OwnerProof::verify(&bytes, &record.node_id(), now).ok()?;
     let fits = match (&proof.name, &record.name) {
@@ -50,7 +74,7 @@ fn owner_proof(card: &[u8]) -> Option<Vec<u8>> {
 pub(super) async fn signature(app: &Shared, record: &Record, bytes: &[u8]) -> &'static str {
     let Ok(card) = Card::parse(bytes) else { return "invalid" };
     let url = record.card.as_ref().map(|c| c.url.as_str());
-    let identity = Keys::of_identity(record.public_key);
+    let identity = Keys::of_record(record);
     let keys = app.cards.keys_of(&card, url, identity).await;
     signature::check(&card, &keys).word()
 }

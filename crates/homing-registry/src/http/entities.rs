@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use homing_api::Code;
-use homing_base::limits::RECORD_BYTES_MAX;
+use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
 use homing_base::{NodeId, Now, Record, UnverifiedRecord};
 use serde::Deserialize;
 
@@ -18,6 +18,7 @@ use super::problem::{Outcome, Problem};
 use super::request::{self, NoParams, Params, Segments};
 use super::views::{EntityPage, EntityView, FoundView, HistoryPage};
 use super::{App, Shared, card_queue, clock, describe, fleets};
+use crate::cards::signature;
 use crate::entity::{Entity, EntityKey, Source, Status, StoredCard};
 use crate::limits::{CARD_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, PAGE_READS_MAX};
 use crate::listing::EntityKind;
@@ -28,7 +29,7 @@ pub(super) const COSE: &str = "application/cose";
 /// Accepted in place of [`COSE`], because client generators support no other binary media type.
 pub(super) const BINARY: &str = "application/octet-stream";
 /// Large enough for a record and a card in base64url, plus JSON overhead.
-const JSON_BYTES_MAX: usize = (RECORD_BYTES_MAX + CARD_BYTES_MAX) / 3 * 4 + 4_096;
+const JSON_BYTES_MAX: usize = (CERTIFIED_RECORD_BYTES_MAX + CARD_BYTES_MAX) / 3 * 4 + 4_096;
 /// How long clients may cache a response.
 const FRESH_SECONDS: u64 = 5;
 
@@ -38,7 +39,7 @@ const FRESH_SECONDS: u64 = 5;
 #[serde(deny_unknown_fields)]
 pub(super) struct RegistrationBody {
     /// The signed record, base64url of the COSE object.
-    #[cfg_attr(test, schema(min_length = 1, max_length = 1400))]
+    #[cfg_attr(test, schema(min_length = 1, max_length = 2200))]
     record: String,
     /// The agent card, base64url of its bytes. Its SHA-256 must be the one in the record.
     #[serde(default)]
@@ -55,7 +56,7 @@ struct Incoming {
 async fn incoming(app: &Shared, now: Now, headers: &HeaderMap, body: Body) -> Outcome<Incoming> {
     let time = app.settings.body_timeout;
     let (record, card) = match request::media_type(headers).as_str() {
-        COSE | BINARY => (request::whole(body, RECORD_BYTES_MAX, time).await?.to_vec(), None),
+        COSE | BINARY => (request::signed(body, RECORD_BYTES_MAX, time).await?.to_vec(), None),
         "application/json" => {
             let bytes = request::whole(body, JSON_BYTES_MAX, time).await?;
             let read: RegistrationBody = request::from_json(&bytes)?;
@@ -66,7 +67,11 @@ async fn incoming(app: &Shared, now: Now, headers: &HeaderMap, body: Body) -> Ou
             return Err(request::wrong_media_type(other, "application/cose or application/json"));
         }
     };
-    let record = UnverifiedRecord::parse(&record)?.verify(now)?;
+    let record = UnverifiedRecord::parse(&record)?.verify_signature()?;
+    // A retirement counts however late it arrives, so the storage judges its dates.
+    if !record.is_retirement() {
+        record.check_lifetime(now)?;
+    }
     let card = card.map(|bytes| accepted_card(now, &record, bytes)).transpose()?;
     Ok(Incoming { record, card })
 }
@@ -92,6 +97,11 @@ fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcome<StoredCar
             .into());
     }
     match crate::cards::Card::parse(&card.bytes) {
+        Ok(parsed) if signature::predates(&parsed, record.public_key, record.epoch()) => {
+            Err(Problem::new(Code::SignatureInvalid, "the card was signed by a stolen key")
+                .hint("remove its signatures, or run on the agent: homing card publish FILE")
+                .into())
+        }
         Ok(_) => Ok(card),
         Err(why) => Err(Problem::usage("invalid agent card").why(why.to_string()).into()),
     }
@@ -161,10 +171,13 @@ fn matches_path(text: &str, record: &Record) -> Outcome<()> {
 async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
     let Incoming { record, card } = incoming;
     let id = record.node_id();
-    if let Some(limiter) = &app.per_key {
-        limiter.check(id, 1, now.mono).map_err(|ms| too_many("updates for this identity", ms))?;
+    if let Some(limiter) = &app.per_key
+        && let Err(ms) = limiter.check(id, 1, now.mono)
+        && !has_later_key(app, &record).await?
+    {
+        return Err(too_many("updates for this identity", ms));
     }
-    let listing = describe::listing(now, &record, card.as_ref().map(|c| c.bytes.as_slice()));
+    let listing = describe::checked_listing(app, now, &record, card.as_ref()).await;
     let has_card = card.is_some();
     let source = Source::Registered;
     let registration = Registration { record: record.clone(), listing, card, source };
@@ -174,6 +187,7 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
         Put::Created => StatusCode::CREATED,
         Put::Updated | Put::Same => StatusCode::OK,
         Put::Stale { current } => return Err(stale(&record, current.0)),
+        Put::Superseded { current } => return Err(Problem::superseded(&id, current).into()),
         Put::Equivocation => {
             app.changed(&id, record.name.as_ref());
             return Err(Problem::new(Code::StaleSequence, "another record has this sequence")
@@ -194,6 +208,12 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
     // Repeats count too: the first attempt may have been committed without confirmation.
     propagate(app, record, has_card).await;
     answer(app, &id, status).await
+}
+
+/// A later key is exempt from its identity's rate limit, which a thief may have used up.
+async fn has_later_key(app: &App, record: &Record) -> Outcome<bool> {
+    Ok(record.certificate().is_some()
+        && record.generation() > app.storage.latest_key(&record.node_id()).await?.generation)
 }
 
 /// Invalidates caches, queues the card and announces a committed record.

@@ -125,8 +125,13 @@ pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
                 view.dropped += 1;
                 continue;
             };
-            view.hits += 1;
             let id = record.node_id();
+            // The other registry may not have heard that the key was replaced.
+            if record.generation() < app.storage.latest_key(&id).await?.generation {
+                view.dropped += 1;
+                continue;
+            }
+            view.hits += 1;
             if merged.get(&id).is_none_or(|(have, _)| have.precedence(&record).is_lt()) {
                 merged.insert(id, (record, hit));
             }

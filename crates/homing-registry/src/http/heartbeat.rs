@@ -14,7 +14,7 @@ use super::views::time;
 use super::{App, clock};
 use crate::entity::{HEARTBEAT_LIFE_MS, Status};
 use crate::limits::HEARTBEAT_BYTES_MAX;
-use crate::proof::Heartbeat;
+use crate::proof::{Heartbeat, generation_of};
 
 /// Confirmation of an accepted heartbeat.
 #[derive(Serialize)]
@@ -43,7 +43,7 @@ pub(super) async fn beat(
     if media != COSE && media != BINARY {
         return Err(request::wrong_media_type(&media, COSE));
     }
-    let bytes = request::whole(body, HEARTBEAT_BYTES_MAX, app.settings.body_timeout).await?;
+    let bytes = request::signed(body, HEARTBEAT_BYTES_MAX, app.settings.body_timeout).await?;
     let now = clock::now();
     let heartbeat = Heartbeat::verify(&bytes, now)?;
     let signer = heartbeat.agent.node_id();
@@ -52,6 +52,11 @@ pub(super) async fn beat(
         return Err(Problem::usage(detail).hint("use that node ID in the path").into());
     }
     let entity = app.storage.entity(&signer).await?;
+    if let Some(current) = entity.as_ref().map(|entity| entity.record.generation())
+        && generation_of(&bytes) < current
+    {
+        return Err(Problem::superseded(&signer, current).into());
+    }
     match entity.map(|e| e.status(now)) {
         None | Some(Status::Expired) => return Err(Problem::not_found(&id).into()),
         Some(Status::Withdrawn) => return Err(Problem::withdrawn(&signer).into()),

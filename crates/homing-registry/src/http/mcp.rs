@@ -246,7 +246,10 @@ async fn named(app: &App, name: &str) -> Outcome<(Entity, ServerResponse)> {
 async fn all_versions(app: &App, name: &str) -> Outcome<Vec<ServerResponse>> {
     let (entity, newest) = named(app, name).await?;
     let history = app.storage.history(&entity.node_id(), None, HISTORY_MAX).await?;
-    let before = |version: &&Version| version.record.sequence < entity.record.sequence;
+    let before = |version: &&Version| {
+        version.record.rank() < entity.record.rank()
+            && version.record.generation() >= entity.record.epoch()
+    };
     let past = history.items.iter().filter(before).filter_map(|version| older(&entity, version));
     Ok(std::iter::once(newest).chain(past).collect())
 }

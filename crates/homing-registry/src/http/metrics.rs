@@ -60,7 +60,7 @@ impl Metrics {
             Put::Created => 0,
             Put::Updated => 1,
             Put::Same => 2,
-            Put::Stale { .. } => 3,
+            Put::Stale { .. } | Put::Superseded { .. } => 3,
             Put::Equivocation => 4,
             Put::Full => 5,
         };

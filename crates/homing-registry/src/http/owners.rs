@@ -107,5 +107,5 @@ async fn proven(app: &App, entity: &Entity, now: Now) -> Option<(OwnerProof, Vec
         Some(card) => card.clone(),
         None => card::fetch_and_store(app, &entity.record).await.ok()?,
     };
-    describe::valid_owner_proof(now, &entity.record, &card.bytes)
+    describe::checked_owner_proof(app, now, &entity.record, &card.bytes).await
 }

@@ -5,7 +5,7 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use homing_api::Code;
-use homing_base::{NodeId, RecordError};
+use homing_base::{Generation, NodeId, RecordError, Wall};
 use serde::Serialize;
 
 use crate::proof::ProofError;
@@ -158,7 +158,19 @@ impl Problem {
 
     pub(super) fn withdrawn(id: &NodeId) -> Self {
         Self::new(Code::Withdrawn, format!("{id} has withdrawn its record"))
-            .hint("the agent can register again with a newer record")
+            .hint("the agent can register again with a newer record, unless it is retired")
+    }
+
+    /// Refuses what an earlier key than the `current` one has signed.
+    pub(super) fn superseded(id: &NodeId, current: Generation) -> Self {
+        if current == Generation::RETIRED {
+            return Self::new(Code::StaleSequence, format!("{id} is retired"))
+                .why("its owner has ended the address for good")
+                .hint("register a new identity instead");
+        }
+        Self::new(Code::StaleSequence, "the signing key has been replaced")
+            .why(format!("{id} has a later key, which was issued at {}", Wall(current.0)))
+            .hint("sign with that key, or ask the owner to issue another")
     }
 
     /// Reports temporary overload as 503.
@@ -275,7 +287,7 @@ impl From<ProofError> for Box<Problem> {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::{Seq, Wall};
+    use homing_base::Seq;
 
     use super::*;
 

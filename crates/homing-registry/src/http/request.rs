@@ -9,6 +9,8 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use homing_api::Code;
 use homing_base::Wall;
+use homing_base::limits::CERTIFIED_EXTRA_BYTES;
+use homing_base::sign1;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -70,6 +72,12 @@ pub(super) async fn whole(body: Body, bytes_max: usize, time: Duration) -> Outco
             Problem::usage("the request body is incomplete").into()
         }
     })
+}
+
+/// Works like [`whole`] for a signed object, which may be larger if it has a key certificate.
+pub(super) async fn signed(body: Body, bytes_max: usize, time: Duration) -> Outcome<Bytes> {
+    let bytes = whole(body, bytes_max + CERTIFIED_EXTRA_BYTES, time).await?;
+    if sign1::is_certified(&bytes) { Ok(bytes) } else { whole(bytes.into(), bytes_max, time).await }
 }
 
 /// Returns the lower-case media type without parameters. Compressed bodies get a type that no

@@ -23,21 +23,24 @@ impl Registry {
     pub async fn ingest(&self, record: Record, source: Source) {
         let app = &self.shared;
         let (now, id) = (clock::now(), record.node_id());
-        if record.check_lifetime(now).is_err() {
+        // An expired record still proves that a key has been replaced.
+        let is_current = record.check_lifetime(now).is_ok();
+        if !is_current && record.certificate().is_none() {
             return;
         }
         // Keep the stored card if the new record has the same digest.
         let known = app.storage.entity(&id).await.ok().flatten().and_then(|entity| entity.card);
         let named = record.card.as_ref().map(|named| named.sha256);
         let card = known.filter(|card| Some(card.sha256) == named);
-        let listing = describe::listing(now, &record, card.as_ref().map(|c| c.bytes.as_slice()));
-        let wanted = card.is_none();
+        let listing = describe::checked_listing(app, now, &record, card.as_ref()).await;
+        let wanted = card.is_none() && is_current;
         let registration = Registration { record: record.clone(), listing, card, source };
         match app.storage.put(now, registration).await {
             Ok(Put::Created | Put::Updated) => {
                 app.flights.forget_misses(&record);
                 app.changed(&id, record.name.as_ref());
             }
+            Ok(Put::Superseded { .. }) => return,
             Ok(_) => {}
             Err(error) => return tracing::debug!(%error, "cannot store a received record"),
         }

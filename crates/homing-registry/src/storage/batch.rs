@@ -8,10 +8,11 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{NodeId, Now, Record, Seq, Wall};
+use homing_base::{Generation, NodeId, Now, Record, Seq, Wall};
 
 use super::database::{FromRow, Row};
 use super::decide::{self, Decision, Floor, Head, IdentityState};
+use super::generations::LatestKey;
 use super::prepare::{Description, Prepared, SearchText};
 use super::verified::VerifiedCache;
 use super::write::{Answer, Work};
@@ -82,6 +83,9 @@ pub(super) struct RowChanges<'w, T> {
     pub(super) texts: BTreeMap<i64, Option<T>>,
     pub(super) cards: BTreeMap<i64, Option<&'w StoredCard>>,
     pub(super) floors: BTreeMap<NodeId, Option<Floor>>,
+    pub(super) keys: BTreeMap<NodeId, LatestKey>,
+    /// The entities that have a new key, for which the heartbeats of the old one do not count.
+    pub(super) rekeyed: Vec<i64>,
     pub(super) history: Vec<ReplacedVersion>,
     pub(super) evidence: Vec<Record>,
     /// The amounts to add to the counts of tags and categories; never zero.
@@ -95,6 +99,7 @@ pub(super) struct Batch<'w, T> {
     sizes: &'w mut Sizes,
     entities: BTreeMap<NodeId, EntityRow>,
     floors: BTreeMap<NodeId, Floor>,
+    keys: BTreeMap<NodeId, LatestKey>,
     changes: RowChanges<'w, T>,
 }
 
@@ -120,10 +125,11 @@ impl<'w, T: SearchText> Batch<'w, T> {
         sizes: &'w mut Sizes,
         entities: Vec<EntityRow>,
         floors: Vec<(NodeId, Floor)>,
+        keys: Vec<(NodeId, LatestKey)>,
     ) -> Self {
         let entities = entities.into_iter().map(|row| (row.node_id, row)).collect();
         let (floors, changes) = (floors.into_iter().collect(), RowChanges::default());
-        Self { verified, sizes, entities, floors, changes }
+        Self { verified, sizes, entities, floors, keys: keys.into_iter().collect(), changes }
     }
 
     /// Applies the works in order, and returns their answers and the changes to save.
@@ -144,8 +150,13 @@ impl<'w, T: SearchText> Batch<'w, T> {
             Work::Put(now, all) => {
                 let mut puts = Vec::with_capacity(all.len());
                 for prepared in all {
-                    puts.push(match decide::admit(*now, &prepared.registration.record) {
-                        Ok(()) => Ok(self.put(*now, prepared)?),
+                    let record = &prepared.registration.record;
+                    let current = self
+                        .keys
+                        .get(&record.node_id())
+                        .map_or(Generation::ROOT, |key| key.generation);
+                    puts.push(match decide::admit(*now, current, record) {
+                        Ok(()) => Ok(self.put(*now, current, prepared)?),
                         Err(refused) => Err(refused),
                     });
                 }
@@ -156,7 +167,7 @@ impl<'w, T: SearchText> Batch<'w, T> {
         })
     }
 
-    fn put(&mut self, now: Now, prepared: &'w Prepared<T>) -> Outcome<Put> {
+    fn put(&mut self, now: Now, current: Generation, prepared: &'w Prepared<T>) -> Outcome<Put> {
         let record = &prepared.registration.record;
         let node_id = record.node_id();
         let known = match (self.entities.get(&node_id), self.floors.get(&node_id)) {
@@ -165,7 +176,7 @@ impl<'w, T: SearchText> Batch<'w, T> {
             (None, None) if self.sizes.known >= rows::int(ENTITIES_MAX) => return Ok(Put::Full),
             (None, None) => IdentityState::Nothing,
         };
-        Ok(match decide::decide(now, &known, record) {
+        Ok(match decide::decide(now, &known, current, record) {
             Decision::Replace { put, kind, until } => {
                 if put == Put::Equivocation {
                     self.keep_evidence(record)?;
@@ -225,8 +236,17 @@ impl<'w, T: SearchText> Batch<'w, T> {
             let previous = self.verified.read(&old.record)?;
             has_same_words = previous.name == record.name && previous.tags == record.tags;
             self.changes.history.push(row.succeed(old));
+            if previous.generation() < record.generation() {
+                row.heartbeat = None;
+                self.changes.rekeyed.push(row.seq);
+            }
         } else {
             row.seq = self.allocate(row.node_id);
+        }
+        if record.certificate().is_some() {
+            let key = self.keys.entry(row.node_id).or_default();
+            *key = key.after(now.wall, record);
+            self.changes.keys.insert(row.node_id, *key);
         }
         let new_card = card.as_ref().filter(|card| Some(card.sha256) == wanted_card(record));
         if new_card.is_some() || row.card.is_some_and(|kept| Some(kept) != wanted_card(record)) {

@@ -8,10 +8,11 @@
 //! ```
 //! An older record can stay valid for 24 h after a newer one is issued. Replaying it must fail
 //! during that time even if the newer one was withdrawn, expired or swept, so a sweep leaves a
-//! *floor* (sequence, until). See spec/02-agent-record.md, "Sequence and precedence".
+//! *floor* (sequence, until). See spec/02-agent-record.md, "Sequence and precedence". Sequences are
+//! compared only within one generation of the key: a later one replaces, an earlier one is refused.
 
 use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::{Now, Record, Seq, Wall};
+use homing_base::{Generation, Now, Rank, Record, RecordError, Seq, Wall};
 
 use super::{ChangeKind, Put, StorageError};
 use crate::limits::SEQUENCE_MAX;
@@ -54,9 +55,12 @@ pub(crate) enum Decision {
     Replace { put: Put, kind: ChangeKind, until: Wall },
 }
 
-/// Checks a record's lifetime and sequence range.
-pub(crate) fn admit(now: Now, record: &Record) -> Result<(), StorageError> {
-    record.check_lifetime(now).map_err(StorageError::Record)?;
+/// Checks a record's lifetime and sequence range. An expired record still proves a later key.
+pub(crate) fn admit(now: Now, current: Generation, record: &Record) -> Result<(), StorageError> {
+    match record.check_lifetime(now) {
+        Err(RecordError::Expired { .. }) if record.generation() > current => {}
+        checked => checked.map_err(StorageError::Record)?,
+    }
     if record.sequence.0 > SEQUENCE_MAX {
         return Err(StorageError::Ahead { sequence: record.sequence, now: now.wall });
     }
@@ -64,29 +68,45 @@ pub(crate) fn admit(now: Now, record: &Record) -> Result<(), StorageError> {
 }
 
 /// Decides how to store a record that passed [`admit`].
-pub(crate) fn decide(now: Now, known: &IdentityState, record: &Record) -> Decision {
+pub(crate) fn decide(
+    now: Now,
+    known: &IdentityState,
+    current: Generation,
+    record: &Record,
+) -> Decision {
+    if record.generation() < current {
+        return Decision::Nothing(Put::Superseded { current });
+    }
+    let rank = |sequence| Rank { generation: current, sequence };
     let lives = record.issued.after(RECORD_LIFETIME_MAX);
     let born = if record.is_withdrawn() { ChangeKind::Withdrawn } else { ChangeKind::Registered };
     match known {
         IdentityState::Nothing => Decision::Replace { put: Put::Created, kind: born, until: lives },
-        IdentityState::Floor(floor) if record.sequence <= floor.sequence => {
+        IdentityState::Floor(floor) if record.rank() <= rank(floor.sequence) => {
             stale(floor.sequence, lives, floor.until)
         }
         IdentityState::Floor(floor) => {
             Decision::Replace { put: Put::Created, kind: born, until: lives.max(floor.until) }
         }
-        IdentityState::Entity(head) => against(now, head, record, born, lives),
+        IdentityState::Entity(head) => against(now, head, rank(head.sequence), record, born, lives),
     }
 }
 
-fn against(now: Now, head: &Head, record: &Record, born: ChangeKind, lives: Wall) -> Decision {
-    if record.sequence < head.sequence {
+fn against(
+    now: Now,
+    head: &Head,
+    rank: Rank,
+    record: &Record,
+    born: ChangeKind,
+    lives: Wall,
+) -> Decision {
+    if record.rank() < rank {
         return stale(head.sequence, lives, head.until);
     }
     let was_there = !head.withdrawn && head.expires > now.wall;
     let kind = if was_there && born == ChangeKind::Registered { ChangeKind::Updated } else { born };
     let until = lives.max(head.until);
-    if record.sequence > head.sequence {
+    if record.rank() > rank {
         return Decision::Replace { put: Put::Updated, kind, until };
     }
     let digest = record.digest();

@@ -15,6 +15,7 @@ mod browse;
 mod cursor;
 mod database;
 mod decide;
+mod generations;
 mod index;
 pub mod postgres;
 mod prepare;
@@ -28,13 +29,14 @@ mod words;
 mod write;
 
 use async_trait::async_trait;
-use homing_base::{Address, Name, NodeId, Now, Record, RecordError, Seq, Wall};
+use homing_base::{Address, Generation, Name, NodeId, Now, Record, RecordError, Seq, Wall};
 use serde::{Deserialize, Serialize};
 
 use crate::entity::{Entity, Source, Status, StoredCard};
 use crate::listing::{EntityKind, Listing};
 
 pub use browse::{Browse, SortKey};
+pub use generations::LatestKey;
 pub use postgres::PostgresStorage;
 pub use sqlite::SqliteStorage;
 
@@ -67,6 +69,11 @@ pub enum Put {
     Stale {
         /// The stored sequence.
         current: Seq,
+    },
+    /// The key that signed it has been replaced, or the identity is retired.
+    Superseded {
+        /// The generation that is in force.
+        current: Generation,
     },
     /// Another record has this sequence. Both are kept as evidence; the smaller digest wins.
     Equivocation,
@@ -289,6 +296,12 @@ pub trait Storage: Send + Sync + 'static {
     /// # Errors
     /// [`StorageError`] if the database fails.
     async fn entity(&self, id: &NodeId) -> Outcome<Option<Entity>>;
+
+    /// Returns the latest key of an identity, even if its entity has expired or was withdrawn.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the database fails.
+    async fn latest_key(&self, id: &NodeId) -> Outcome<LatestKey>;
 
     /// Returns the entities with an address; more than one means a hash collision.
     ///

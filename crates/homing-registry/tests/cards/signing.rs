@@ -1,11 +1,12 @@
 //! Tests signing and verifying cards.
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::{IdentityKey, jws};
-use homing_registry::cards::Card;
+use homing_base::root::Predecessor;
+use homing_base::{IdentityKey, RootKey, Wall, jws};
 use homing_registry::cards::canonical::{jcs, payload};
 use homing_registry::cards::jwks::{self, Jwk};
 use homing_registry::cards::signature::{Keys, Signer, Verdict, check, key_urls, sign};
+use homing_registry::cards::{Card, did_key};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
@@ -178,7 +179,8 @@ fn an_es256_signature_is_attributed_to_the_origin() {
     });
     assert_eq!(key_urls(&card), ["https://routes.example.com/jwks.json"]);
     let origin = "https://routes.example.com".to_owned();
-    let keys = Keys { identity: Some(identity().public()), origin: Some((origin.clone(), jwks)) };
+    let keys =
+        Keys { origin: Some((origin.clone(), jwks)), ..Keys::of_identity(identity().public()) };
     assert_eq!(
         check(&card, &keys),
         Verdict::Verified { by: Signer::Origin(origin), kid: "key-1".into() }
@@ -186,4 +188,39 @@ fn an_es256_signature_is_attributed_to_the_origin() {
     assert_eq!(word(&card, &Keys::of_identity(identity().public())), "unknown_key");
     let tampered = String::from_utf8(card.bytes().to_vec()).unwrap().replace("1.2.0", "1.2.1");
     assert_eq!(word(&Card::parse(tampered.as_bytes()).unwrap(), &keys), "invalid");
+}
+
+/// Issues the key that follows `previous`.
+fn successor(previous: &IdentityKey, stolen: bool) -> IdentityKey {
+    let seed = previous.signing_key().0;
+    RootKey::from_seed([9; 32])
+        .issue(Wall(1), seed, Predecessor { stolen, ..Predecessor::of(previous) })
+        .unwrap()
+}
+
+#[test]
+fn a_working_key_signs_for_its_root_and_replaces_earlier_signatures() {
+    let (first, keys) = (successor(&identity(), false), Keys::of_identity(identity().public()));
+    let second = successor(&first, true);
+    let old = sign(&signed(), &first).unwrap();
+    let (by, kid) = (Signer::Identity(first.node_id()), did_key::encode(&first.signing_key()));
+    assert_eq!(check(&old, &Keys::default()), Verdict::Verified { by, kid });
+    assert_eq!(word(&old, &keys), "verified");
+    assert_eq!(word(&old, &Keys::of_identity(first.signing_key())), "unknown_key");
+    assert_eq!(word(&old, &Keys { epoch: second.epoch(), ..keys }), "invalid");
+    assert_eq!(sign(&old, &second).unwrap().bytes(), sign(&card(), &second).unwrap().bytes());
+}
+
+#[test]
+fn a_certificate_counts_only_for_its_own_key() {
+    let (working, other) = (successor(&identity(), false), IdentityKey::from_seed([1; 32]));
+    let certificate = BASE64URL_NOPAD.encode(working.certificate().unwrap().bytes());
+    for (key, certificate) in [(&other, json!(certificate)), (&working, json!(7))] {
+        let kid = did_key::encode(&key.signing_key());
+        let header = json!({ "alg": "EdDSA", "kid": kid, "homing_certificate": certificate });
+        let card = with_signature(&full_card(), &header, |protected, card| {
+            jws::sign(key, protected, &payload(card)).unwrap().0.to_vec()
+        });
+        assert_eq!(word(&card, &Keys::of_identity(working.public())), "invalid");
+    }
 }

@@ -6,6 +6,7 @@ mod events;
 mod federation;
 mod formats;
 mod ipns;
+mod keys;
 mod lookups;
 mod middleware;
 mod network_lookups;

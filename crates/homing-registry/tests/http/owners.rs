@@ -7,7 +7,12 @@ use serde_json::json;
 
 use crate::http::support::{Server, card, key, record, wall, with_card};
 
-fn vouched_card(owner: &IdentityKey, agent: u8, name: Option<&str>, life_ms: u64) -> Vec<u8> {
+pub(super) fn vouched_card(
+    owner: &IdentityKey,
+    agent: u8,
+    name: Option<&str>,
+    life_ms: u64,
+) -> Vec<u8> {
     let issued = Wall(wall().0 - 1_000);
     let expires = Wall(issued.0 + 1_000 + life_ms);
     let (agent, name) = (key(agent).node_id(), name.map(|n| n.parse().unwrap()));

@@ -7,6 +7,7 @@ mod backend;
 mod browse;
 mod crash;
 mod fixtures;
+mod keys;
 mod lists;
 mod order;
 mod postgres_only;
@@ -54,6 +55,8 @@ on_both! {
     writes::a_card_is_kept_only_if_the_record_names_it,
     writes::a_renewal_without_a_card_keeps_the_listing,
     writes::heartbeats_only_rise,
+    keys::a_later_generation_wins_and_is_remembered,
+    keys::a_retirement_is_final_however_late_it_arrives,
     lists::history_is_newest_first_bounded_and_paged,
     lists::pages_are_stable_while_others_register,
     lists::a_foreign_cursor_is_refused,

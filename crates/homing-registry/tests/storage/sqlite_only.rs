@@ -192,3 +192,15 @@ async fn a_database_that_was_read_only_at_startup_becomes_writable() {
     until_async("the store is writable", || store.writable()).await;
     assert_eq!(store.put(at(0), draft(2, 0).done()).await.unwrap(), Put::Created);
 }
+
+#[tokio::test]
+async fn a_version_4_file_learns_generations_and_keeps_them() {
+    let backend = backend::sqlite();
+    backend.storage.put(at(0), draft(1, 0).done()).await.unwrap();
+    beside(&backend).execute_batch("DROP TABLE generations; PRAGMA user_version = 4;").unwrap();
+    let (open, id) = (|| backend::open(backend.folder.path()), key(1).node_id());
+    let migrated = open();
+    assert!(migrated.entity(&id).await.unwrap().is_some());
+    super::keys::a_later_generation_wins_and_is_remembered(std::sync::Arc::new(migrated)).await;
+    assert_eq!(open().latest_key(&id).await.unwrap().generation.0, at(2).wall.0);
+}

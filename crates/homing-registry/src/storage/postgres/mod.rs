@@ -25,6 +25,7 @@ use sqlx::{AssertSqlSafe, PgPool, Postgres, SqlSafeStr};
 pub use schema::SCHEMA_VERSION;
 
 use super::database::{Column, Database, FromRow, Param, Row};
+use super::generations::{self, LatestKey};
 use super::read::LiveCounts;
 use super::rows::int;
 use super::verified::{VerifiedCache, damaged};
@@ -222,6 +223,10 @@ impl Storage for PostgresStorage {
             }
             answers.extend(self.write(Work::Put(now, part)).await?.puts()?);
         }
+    }
+
+    async fn latest_key(&self, id: &NodeId) -> Outcome<LatestKey> {
+        generations::latest_key(self, id).await
     }
 
     async fn entity(&self, id: &NodeId) -> Outcome<Option<Entity>> {

@@ -6,11 +6,12 @@ use sqlx::{PgConnection, Row};
 
 use super::writer::Failure;
 use super::{Statement, decode, dynamic_statement, statement};
-use crate::limits::{CHANGES_MAX, EVIDENCE_MAX, HISTORY_MAX};
+use crate::limits::{CHANGES_MAX, EVIDENCE_MAX, GENERATIONS_MAX, HISTORY_MAX};
 use crate::storage::batch::{
     self, Batch, ENTITY_ROWS, EntityRow, FLOOR_ROWS, LogEntry, ReplacedVersion, RowChanges, Sizes,
 };
 use crate::storage::database::FromRow;
+use crate::storage::generations::{KEY_ROWS, TRIM};
 use crate::storage::rows::{self, int};
 use crate::storage::verified::VerifiedCache;
 use crate::storage::words::IndexedText;
@@ -48,11 +49,12 @@ impl<'c> Tables<'c> {
 
     /// Applies works that share a batch.
     pub(super) async fn apply(&mut self, works: &[&Work<IndexedText>]) -> Outcome<Vec<Answer>> {
-        let (mut entities, mut floors) = (Vec::new(), Vec::new());
+        let (mut entities, mut floors, mut keys) = (Vec::new(), Vec::new(), Vec::new());
         if let [Work::Sweep(now)] = works {
             let at = int(now.wall.0);
             self.sizes.known -=
                 self.run(statement("DELETE FROM floors WHERE until <= $1").bind(at)).await?;
+            self.run(statement(TRIM).bind(int(GENERATIONS_MAX))).await?;
             for due in DUE {
                 let query = dynamic_statement(format!("{ENTITY_ROWS} WHERE {due}"));
                 entities.append(&mut self.load(query.bind(at).bind(int(SWEEP_MAX))).await?);
@@ -61,14 +63,16 @@ impl<'c> Tables<'c> {
             let ids = batch::identities(works);
             let of_ids = |rows: &str| dynamic_statement(format!("{rows} WHERE node_id = ANY($1)"));
             entities = self.load(of_ids(ENTITY_ROWS).bind(&ids)).await?;
+            keys = self.load(of_ids(KEY_ROWS).bind(&ids)).await?;
             floors = self.load(of_ids(FLOOR_ROWS).bind(&ids)).await?;
         }
         let mut sizes = self.sizes;
         let (answers, changes) =
-            Batch::new(self.verified, &mut sizes, entities, floors).apply(works)?;
+            Batch::new(self.verified, &mut sizes, entities, floors, keys).apply(works)?;
         self.save_entities(&changes.entities).await?;
         self.remove(&changes.removed).await?;
         self.save_details(&changes).await?;
+        self.save_keys(&changes).await?;
         self.save_history(&changes.history).await?;
         self.save_counts(&changes.counts).await?;
         self.save_log(&changes.log).await?;
@@ -198,6 +202,22 @@ impl<'c> Tables<'c> {
             .await?;
         }
         Ok(())
+    }
+
+    async fn save_keys(&mut self, changes: &RowChanges<'_, IndexedText>) -> Outcome<()> {
+        let RowChanges { keys, rekeyed, .. } = changes;
+        let sql = "INSERT INTO generations (node_id, generation, epoch, seen)
+            SELECT * FROM UNNEST($1::bytea[], $2::bigint[], $3::bigint[], $4::bigint[])
+            ON CONFLICT (node_id) DO UPDATE SET generation = EXCLUDED.generation,
+              epoch = EXCLUDED.epoch, seen = EXCLUDED.seen";
+        let query = statement(sql)
+            .bind(array(keys.keys(), |id| id.0))
+            .bind(array(keys.values(), |key| int(key.generation.0)))
+            .bind(array(keys.values(), |key| int(key.epoch.0)))
+            .bind(array(keys.values(), |key| int(key.seen.0)));
+        self.run_for(keys.len(), query).await?;
+        let query = statement("UPDATE entities SET heartbeat = NULL WHERE seq = ANY($1)");
+        self.run_for(rekeyed.len(), query.bind(rekeyed)).await
     }
 
     async fn save_history(&mut self, all: &[ReplacedVersion]) -> Outcome<()> {

@@ -57,6 +57,11 @@ CREATE INDEX entities_by_until ON entities (until ASC) WHERE withdrawn;
 -- The JSON operators reject an escaped NUL, which a card's pricing may contain.
 CREATE INDEX contents_by_title ON contents
   (substr(lower(replace(listing, '\u0000', '\u0020')::json ->> 'title'), 1, 40) ASC, seq ASC);
+", "
+-- The latest key of each protected identity. It outlives the entity and its floor.
+CREATE TABLE generations (
+  node_id BYTEA PRIMARY KEY, generation BIGINT NOT NULL, epoch BIGINT NOT NULL, seen BIGINT NOT NULL);
+CREATE INDEX generations_by_seen ON generations (seen ASC);
 "];
 
 /// Brings the schema up to date, or refuses a newer one.

@@ -28,6 +28,7 @@ pub use schema::SCHEMA_VERSION;
 use writer::{Work, Writer};
 
 use super::database::{Database, FromRow, Param};
+use super::generations::{self, LatestKey};
 use super::terms::Terms;
 use super::verified::{VerifiedCache, damaged};
 use super::write::{self, Answer};
@@ -197,6 +198,10 @@ impl Storage for SqliteStorage {
                 return Ok(answers);
             }
         }
+    }
+
+    async fn latest_key(&self, id: &NodeId) -> Outcome<LatestKey> {
+        generations::latest_key(self, id).await
     }
 
     async fn entity(&self, id: &NodeId) -> Outcome<Option<Entity>> {

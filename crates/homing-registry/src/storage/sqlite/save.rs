@@ -6,9 +6,10 @@ use homing_base::{NodeId, Wall};
 use rusqlite::{Connection, OptionalExtension, Params, params};
 
 use super::query::all;
-use crate::limits::{CARD_BYTES_MAX, CHANGES_MAX, EVIDENCE_MAX, HISTORY_MAX};
+use crate::limits::{CARD_BYTES_MAX, CHANGES_MAX, EVIDENCE_MAX, GENERATIONS_MAX, HISTORY_MAX};
 use crate::storage::Outcome;
 use crate::storage::batch::{self, Batch, ENTITY_ROWS, EntityRow, FLOOR_ROWS, RowChanges, Sizes};
+use crate::storage::generations::{KEY_ROWS, TRIM};
 use crate::storage::index::{Change, IndexedEntity};
 use crate::storage::rows::{self, int};
 use crate::storage::terms::Terms;
@@ -36,10 +37,11 @@ impl Tables<'_> {
     /// Applies works that share a batch.
     pub(super) fn apply(&mut self, works: &[&Work<Terms>]) -> Outcome<Vec<Answer>> {
         let (connection, verified) = (self.connection, self.verified);
-        let (mut entities, mut floors) = (Vec::new(), Vec::new());
+        let (mut entities, mut floors, mut keys) = (Vec::new(), Vec::new(), Vec::new());
         if let [Work::Sweep(now)] = works {
             let at = int(now.wall.0);
             self.known -= self.execute("DELETE FROM floors WHERE until <= ?1", [at])? as i64;
+            self.execute(TRIM, [int(GENERATIONS_MAX)])?;
             for due in DUE {
                 let sql = format!("{ENTITY_ROWS} WHERE e.seq IN ({due})");
                 entities.extend(all::<EntityRow>(
@@ -52,7 +54,9 @@ impl Tables<'_> {
         }
         let entity = format!("{ENTITY_ROWS} WHERE e.node_id = $1");
         let floor = format!("{FLOOR_ROWS} WHERE node_id = $1");
+        let key = format!("{KEY_ROWS} WHERE node_id = $1");
         for id in batch::identities(works) {
+            keys.append(&mut all(connection, verified, &key, [id])?);
             match all(connection, verified, &entity, [id])?.pop() {
                 Some(row) => entities.push(row),
                 None => floors.append(&mut all(connection, verified, &floor, [id])?),
@@ -61,7 +65,8 @@ impl Tables<'_> {
         let sql = "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'entities'";
         let last_seq = connection.prepare_cached(sql)?.query_row([], |row| row.get(0))?;
         let mut sizes = Sizes { last_seq, known: self.known };
-        let (answers, changes) = Batch::new(verified, &mut sizes, entities, floors).apply(works)?;
+        let (answers, changes) =
+            Batch::new(verified, &mut sizes, entities, floors, keys).apply(works)?;
         self.save(changes)?;
         self.known = sizes.known;
         Ok(answers)
@@ -115,6 +120,10 @@ impl Tables<'_> {
                 }
                 None => self.execute("DELETE FROM floors WHERE node_id = ?1", [id.0])?,
             };
+        }
+        for (id, key) in &changes.keys {
+            let sql = "INSERT OR REPLACE INTO generations VALUES (?1, ?2, ?3, ?4)";
+            self.execute(sql, (id.0, int(key.generation.0), int(key.epoch.0), int(key.seen.0)))?;
         }
         for ((kind, name), by) in &changes.counts {
             let sql = "INSERT INTO counts (kind, name, count) VALUES (?1, ?2, ?3)

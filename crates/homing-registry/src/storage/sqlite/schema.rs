@@ -74,6 +74,13 @@ CREATE INDEX IF NOT EXISTS contents_by_title ON contents (substr(lower(listing -
 -- Lets count(*) skip the pages that hold the cards.
 CREATE INDEX IF NOT EXISTS cards_by_fetch ON cards (fetched);
 ",
+    "
+-- The latest key of each protected identity. It outlives the entity and its floor.
+CREATE TABLE IF NOT EXISTS generations (
+  node_id BLOB PRIMARY KEY, generation INTEGER NOT NULL, epoch INTEGER NOT NULL,
+  seen INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS generations_by_seen ON generations (seen);
+",
 ];
 
 /// Opens a connection for writing and brings the schema up to date.
