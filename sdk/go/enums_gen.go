@@ -136,6 +136,8 @@ const (
 	ErrRecordExpired Code = "record_expired"
 	// The identity file is damaged or inconsistent.
 	ErrIdentityInvalid Code = "identity_invalid"
+	// The owner of this identity has issued a later key.
+	ErrKeyReplaced Code = "key_replaced"
 	// The audit log failed verification.
 	ErrAuditChainBroken Code = "audit_chain_broken"
 	// The evidence failed verification.
@@ -440,6 +442,7 @@ var catalogue = map[Code]Error{
 	ErrSignatureInvalid:    {Exit: 9, Retryable: false},
 	ErrRecordExpired:       {Exit: 9, Retryable: false},
 	ErrIdentityInvalid:     {Exit: 9, Retryable: false},
+	ErrKeyReplaced:         {Exit: 9, Retryable: false},
 	ErrAuditChainBroken:    {Exit: 9, Retryable: false},
 	ErrAttestationRejected: {Exit: 9, Retryable: false},
 	ErrContentInvalid:      {Exit: 9, Retryable: false},

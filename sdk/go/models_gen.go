@@ -486,6 +486,14 @@ type ConfigView struct {
 	Values []ConfigValue `json:"values"`
 }
 
+// ConfirmKey is the request body of POST /v1/key/confirm.
+type ConfirmKey struct {
+	// The peers and fleets to confirm, by name, address or ID.
+	Names []string `json:"names,omitzero"`
+	// Whether to confirm everything that is waiting instead.
+	All bool `json:"all,omitzero"`
+}
+
 // ConsoleLink is a link that signs one browser in to the console.
 type ConsoleLink struct {
 	// The loopback URL, which works once.
@@ -1602,6 +1610,50 @@ type Keeper struct {
 	Trusted bool `json:"trusted"`
 }
 
+// KeyCertificate: What a root has signed about its identity's key.
+type KeyCertificate struct {
+	// The public working key; unset if the address is retired.
+	WorkingKey string `json:"working_key,omitzero"`
+	// The place of the key among those of its identity; the highest one is in force.
+	Generation uint64 `json:"generation"`
+	// The first generation after the latest theft; 0 if there was none.
+	Epoch uint64 `json:"epoch"`
+	// When the root signed it.
+	Issued time.Time `json:"issued"`
+	// Whether the address has ended for good.
+	Retired bool `json:"retired"`
+}
+
+// KeyConfirmation is the response to POST /v1/key/confirm.
+type KeyConfirmation struct {
+	// Whether the request changed anything.
+	Changed bool `json:"changed"`
+	// The statements that are in force again.
+	Statements []UnconfirmedStatement `json:"statements"`
+	// The memberships that are in force again.
+	Fleets []WithheldMembership `json:"fleets"`
+}
+
+// KeyStatus is the response to GET /v1/key.
+type KeyStatus struct {
+	// The certificate of the running key; unset if the identity is unprotected.
+	Certificate *KeyCertificate `json:"certificate,omitzero"`
+	// The later certificate or the retirement that has made this daemon inactive.
+	ReplacedBy *KeyCertificate `json:"replaced_by,omitzero"`
+	// The epoch of a theft that the running key was issued without.
+	MissedEpoch *uint64 `json:"missed_epoch,omitzero"`
+	// The statements of an earlier key that wait for a confirmation.
+	Statements []UnconfirmedStatement `json:"statements"`
+	// The memberships of an earlier key that wait for a confirmation.
+	Fleets []WithheldMembership `json:"fleets"`
+}
+
+// KeySupport is the response to GET /v1/key/support.
+type KeySupport struct {
+	// The peers, relays and fleet members that are not known to accept a working key.
+	Nodes []OutdatedNode `json:"nodes"`
+}
+
 // KnownAgent is one agent in the list.
 type KnownAgent struct {
 	// The peer's alias or, without one, the name it claims.
@@ -1800,6 +1852,19 @@ type OutboxMessage struct {
 	FetchedBytes uint64 `json:"fetched_bytes"`
 }
 
+// OutdatedNode is a node that cannot reach an agent with a working key, or whose version is
+// unknown.
+type OutdatedNode struct {
+	// Its name, or the best description that is known.
+	Label string `json:"label"`
+	// peer, relay, member, or fleet for members that could not be listed.
+	Role string `json:"role"`
+	// Its node ID, if that is known.
+	NodeID string `json:"node_id,omitzero"`
+	// Whether it is known to be too old. Otherwise its version is unknown.
+	TooOld bool `json:"too_old"`
+}
+
 // OwnEvidence is the evidence whose digest is in this agent's record.
 type OwnEvidence struct {
 	// The kinds of evidence.
@@ -1964,6 +2029,12 @@ type PendingRequest struct {
 	Limits []ServiceLimits `json:"limits,omitzero"`
 	// The limits that the peer's request or grant places on our calls; absent without any.
 	LimitsByPeer []ServiceLimits `json:"limits_by_peer,omitzero"`
+	// The peer's latest key certificate; absent if its identity is unprotected.
+	Certificate *KeyCertificate `json:"certificate,omitzero"`
+	// Whether our statement is from an earlier key and waits for a confirmation.
+	Unconfirmed bool `json:"unconfirmed,omitzero"`
+	// Whether the peer's statement waits for its owner's confirmation.
+	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
 }
 
 // PingRequest is the request body of POST /v1/ping.
@@ -2113,6 +2184,12 @@ type PublishRequest struct {
 	Topic string `json:"topic"`
 	// The event's text, at most 32 KiB.
 	Text string `json:"text"`
+}
+
+// PublishRetirement is the request body of POST /v1/key/retire.
+type PublishRetirement struct {
+	// The file that homing key retire --to FILE writes, in base64.
+	Record string `json:"record"`
 }
 
 // Published: Confirms that an event was queued.
@@ -2325,7 +2402,8 @@ type RemoveMember struct {
 	Member string `json:"member"`
 }
 
-// Resolution is the response to POST /v1/resolve, including its attestation field.
+// Resolution is the response to POST /v1/resolve, including its attestation and certificate
+// fields.
 type Resolution struct {
 	// The peer's alias or, without one, the name it claims.
 	Name string `json:"name,omitzero"`
@@ -2363,6 +2441,8 @@ type Resolution struct {
 	Replicas *int `json:"replicas,omitzero"`
 	// The digest of the evidence that the agent publishes. It has not been verified.
 	Attestation string `json:"attestation,omitzero"`
+	// The certificate of the working key that signed the record; absent if the root did.
+	Certificate *KeyCertificate `json:"certificate,omitzero"`
 }
 
 // ResolveReference is the request body of POST /v1/references/resolve.
@@ -2379,6 +2459,14 @@ type ResolveRequest struct {
 	What string `json:"what"`
 	// The timeout, at most 60,000 ms; defaults to 10,000.
 	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
+}
+
+// Retirement is the response to POST /v1/key/retire.
+type Retirement struct {
+	// The identity that is retired.
+	NodeID string `json:"node_id"`
+	// The number of connected nodes that it was sent to.
+	Told int `json:"told"`
 }
 
 // RevokeInvitation is the request body of POST /v1/fleets/revoke.
@@ -2651,6 +2739,12 @@ type TrustChange struct {
 	Limits []ServiceLimits `json:"limits,omitzero"`
 	// The limits that the peer's request or grant places on our calls; absent without any.
 	LimitsByPeer []ServiceLimits `json:"limits_by_peer,omitzero"`
+	// The peer's latest key certificate; absent if its identity is unprotected.
+	Certificate *KeyCertificate `json:"certificate,omitzero"`
+	// Whether our statement is from an earlier key and waits for a confirmation.
+	Unconfirmed bool `json:"unconfirmed,omitzero"`
+	// Whether the peer's statement waits for its owner's confirmation.
+	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
 }
 
 // TrustEntry: Everything known about trust with one peer.
@@ -2673,6 +2767,12 @@ type TrustEntry struct {
 	Limits []ServiceLimits `json:"limits,omitzero"`
 	// The limits that the peer's request or grant places on our calls; absent without any.
 	LimitsByPeer []ServiceLimits `json:"limits_by_peer,omitzero"`
+	// The peer's latest key certificate; absent if its identity is unprotected.
+	Certificate *KeyCertificate `json:"certificate,omitzero"`
+	// Whether our statement is from an earlier key and waits for a confirmation.
+	Unconfirmed bool `json:"unconfirmed,omitzero"`
+	// Whether the peer's statement waits for its owner's confirmation.
+	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
 }
 
 // TrustFacts is a summary of trust with one peer.
@@ -2713,6 +2813,12 @@ type TrustShow struct {
 	Limits []ServiceLimits `json:"limits,omitzero"`
 	// The limits that the peer's request or grant places on our calls; absent without any.
 	LimitsByPeer []ServiceLimits `json:"limits_by_peer,omitzero"`
+	// The peer's latest key certificate; absent if its identity is unprotected.
+	Certificate *KeyCertificate `json:"certificate,omitzero"`
+	// Whether our statement is from an earlier key and waits for a confirmation.
+	Unconfirmed bool `json:"unconfirmed,omitzero"`
+	// Whether the peer's statement waits for its owner's confirmation.
+	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
 }
 
 // TunFacts: This node's TUN interface and its traffic since the daemon started.
@@ -2731,6 +2837,21 @@ type TunFacts struct {
 	ReceivedBytes uint64 `json:"received_bytes"`
 	// Packets dropped, by reason.
 	Dropped map[string]uint64 `json:"dropped"`
+}
+
+// UnconfirmedStatement is a statement of an earlier key. Until it is confirmed, a consent is
+// void and a refusal applies.
+type UnconfirmedStatement struct {
+	// The peer that it is about.
+	Peer PeerSummary `json:"peer"`
+	// Its terms. A thief can choose the date freely.
+	Statement StatementFacts `json:"statement"`
+	// The limits that it places on the peer's calls.
+	Limits []ServiceLimits `json:"limits"`
+	// The evidence that it requires of the peer.
+	Require string `json:"require,omitzero"`
+	// Whether it gives no more than a fleet's policy allows.
+	WithinPolicy bool `json:"within_policy"`
 }
 
 // UnexposeRequest is the request body of POST /v1/services/rm.
@@ -2760,4 +2881,17 @@ type Version struct {
 	Version string `json:"version"`
 	// The major version of the local API.
 	APIMajor int `json:"api_major"`
+}
+
+// WithheldMembership is a membership of an earlier key, which this agent does not use until it
+// is confirmed.
+type WithheldMembership struct {
+	// The fleet's ID.
+	ID string `json:"id"`
+	// The fleet's name, which anyone can choose.
+	Fleet string `json:"fleet"`
+	// This agent's tags in the fleet.
+	Tags []string `json:"tags"`
+	// When the membership says that it began.
+	Since time.Time `json:"since"`
 }

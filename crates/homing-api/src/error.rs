@@ -98,6 +98,7 @@ table! {
     SignatureInvalid    "signature_invalid"     9 422 false "A signature is invalid.";
     RecordExpired       "record_expired"        9 422 false "A signed object has expired.";
     IdentityInvalid     "identity_invalid"      9 422 false "The identity file is damaged or inconsistent.";
+    KeyReplaced         "key_replaced"          9 409 false "The owner of this identity has issued a later key.";
     AuditChainBroken    "audit_chain_broken"    9 422 false "The audit log failed verification.";
     AttestationRejected "attestation_rejected"  9 422 false "The evidence failed verification.";
     ContentInvalid      "content_invalid"       9 422 false "The content does not match its CID.";

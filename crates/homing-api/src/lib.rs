@@ -38,6 +38,7 @@ pub mod fleets;
 pub mod gossip;
 pub mod handover;
 pub mod hint;
+pub mod keys;
 pub mod lab;
 pub mod messages;
 pub mod network;

@@ -54,6 +54,23 @@ async def test_an_unchanged_mcp_application_knows_its_caller(
         assert (await client.call_tool("caller")).content[0].text == me.node_id
 
 
+async def test_a_session_that_ends_well_is_not_logged_as_failed(
+    me: Client, worker: Client, service: str
+) -> None:
+    async def outcomes() -> list[str]:
+        calls = (await me.calls(service=service)).calls
+        streams = [call.outcome for call in calls if call.kind == "stream"]
+        assert len(streams) >= 2, "one finds the protocol, and one carries the requests"
+        return streams
+
+    async with homing.mcp.serve(worker, new_server(), service=service):
+        transport = homing.mcp.transport(me, f"agent://worker/{service}")
+        async with mcp.Client(transport) as client:
+            await client.call_tool("caller")
+        await eventually(outcomes)
+        assert set(await outcomes()) == {"ok"}
+
+
 @pytest.mark.own_mesh
 async def test_a_caller_that_may_search_lists_and_calls_only_that(
     me: Client, worker: Client

@@ -98,6 +98,15 @@ impl Client {
         what: &str,
         timeout: Duration,
     ) -> Result<AttestedResolution, ApiError> {
+        Ok(self.full_resolve(what, timeout).await?.rest)
+    }
+
+    /// Works like [`Client::resolve_with_evidence`], and adds the certificate of a working key.
+    pub async fn full_resolve(
+        &self,
+        what: &str,
+        timeout: Duration,
+    ) -> Result<crate::keys::FullResolution, ApiError> {
         let timeout_ms = millis(timeout);
         self.post(op::RESOLVE, &ResolveRequest { what: what.into(), timeout_ms }).await
     }

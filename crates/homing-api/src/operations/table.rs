@@ -71,6 +71,21 @@ operations! {
     TRUST_RESET = POST "/v1/trust/reset" PeerRequest -> FullTrustChange
         fn trust_reset(peer: &str) { node.trust_reset(&request.peer).await }
 
+    // Keys
+    /// Get this agent's key certificate, and what waits for a confirmation
+    KEY = GET "/v1/key" -> KeyStatus
+        fn key_status() { node.key_status().await }
+    /// List the nodes that may be too old to accept a working key
+    KEY_SUPPORT = GET "/v1/key/support" -> KeySupport
+        fn key_support() { node.key_support().await }
+    /// Confirm statements and memberships that an earlier key has signed
+    KEY_CONFIRM = POST "/v1/key/confirm" ConfirmKey -> KeyConfirmation
+        fn confirm_key(request) { node.confirm_key(&request).await }
+    /// Publish the signed retirement of this identity or another one
+    /// Fails with `no_route` if no connected node could be told.
+    KEY_RETIRE = POST "/v1/key/retire" PublishRetirement -> Retirement
+        fn publish_retirement(record: &str) { node.publish_retirement(&request.record).await }
+
     // Attestation
     /// Get this agent's evidence, verdicts and requirements
     ATTESTATION = GET "/v1/attestation" -> AttestationStatus
@@ -88,8 +103,8 @@ operations! {
 
     // Discovery
     /// Look up an agent's current verified record
-    RESOLVE = POST "/v1/resolve" ResolveRequest -> AttestedResolution
-        fn resolve(..) { node.resolve_with_evidence(request).await }
+    RESOLVE = POST "/v1/resolve" ResolveRequest -> FullResolution
+        fn resolve(..) { node.full_resolve(request).await }
     /// Search for agents locally and in registries
     FIND = POST "/v1/find" ?[fleet] FindRequest -> Found
         fn find(request);
@@ -393,7 +408,7 @@ operations! {
         fn netcheck as full_netcheck(peer: Option<&str>) { node.netcheck_as(peer.as_deref(), |full| full).await }
     /// Run the daemon's self-checks
     DOCTOR = GET "/v1/doctor" -> Doctor
-        fn doctor() { Ok(node.doctor()) }
+        fn doctor() { node.check_key().await.map(|()| node.doctor()) }
     /// Get metrics in the Prometheus text format
     METRICS = GET "/v1/metrics" -> String
         fn metrics(..);
@@ -426,8 +441,8 @@ pub mod types {
     pub use crate::{
         agent::*, attestation::*, audit::*, call_map::*, calls::*, cards::*, console::*,
         content::*, dht::*, directory::*, drain::*, error::*, events::*, explain::*, exposures::*,
-        find::*, fleet_relays::*, fleet_services::*, fleets::*, gossip::*, lab::*, messages::*,
-        network::*, peers::*, references::*, streams::*, trust::*,
+        find::*, fleet_relays::*, fleet_services::*, fleets::*, gossip::*, keys::*, lab::*,
+        messages::*, network::*, peers::*, references::*, streams::*, trust::*,
     };
 
     /// A JSON object without a schema.

@@ -474,7 +474,9 @@ impl Driver {
                 _ => {}
             }
         }
-        self.health.on_notice(&event);
+        if !crate::roles::key_watch::report_end(&event, &self.agent, &self.health) {
+            self.health.on_notice(&event);
+        }
         self.rejections.on_notice(&event, &self.agent, &self.health, self.clock.now());
         if let Event::Message(event) = &event {
             self.message_state.on_event(event);

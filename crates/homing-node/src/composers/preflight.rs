@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use homing_base::fleet::Token;
-use homing_base::{Address, IdentityKey};
+use homing_base::{Address, IdentityKey, Record};
 use homing_http::{Outbound, Variables};
 use nix::unistd::{AccessFlags, access};
 
@@ -76,6 +76,7 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     let now = Clock::start().now();
     if home.database().exists() {
         store::verify(&home.database(), Some(key.node_id()), now)?;
+        check_key(&key, store::peek_record(&home.database(), key.node_id()).as_ref())?;
     }
     if config.relay.enabled {
         relay::role::check(&config.relay, &start.layers.relay_front()?, &home)?;
@@ -104,6 +105,19 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
 /// [`ConfigError::Value`] for the first that could not.
 pub fn check_declared(layers: &Layers) -> Result<(), ConfigError> {
     Declared::read(layers).map(drop)
+}
+
+/// Checks that `key` is not older than the one that signed the identity's stored record.
+///
+/// # Errors
+/// [`StartError::KeyReplaced`].
+pub fn check_key(key: &IdentityKey, stored: Option<&Record>) -> Result<(), StartError> {
+    match stored.and_then(Record::certificate) {
+        Some(later) if later.generation() > key.generation() => {
+            Err(StartError::KeyReplaced(later.clone()))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Applies the configured key file, which must exist; only the default one is ever generated.

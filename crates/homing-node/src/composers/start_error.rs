@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::NodeId;
+use homing_base::{Certificate, NodeId};
 
-use crate::handles::problem::write_problem;
+use crate::handles::problem::{keys, write_problem};
 use crate::resources::config::ConfigError;
 use crate::resources::home::HomeError;
 use crate::resources::identity_file::IdentityFileError;
@@ -35,6 +35,9 @@ pub enum StartError {
         /// The identity that owns the home.
         owner: NodeId,
     },
+    /// The store shows this later certificate of the identity, or its retirement.
+    #[error("the key has been replaced, or its address retired")]
+    KeyReplaced(Certificate),
     /// The store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -81,6 +84,7 @@ impl From<&StartError> for homing_api::ApiError {
             StartError::Relay(error) => error.into(),
             StartError::Registry(error) => error.into(),
             StartError::Join(error) => error.clone(),
+            StartError::KeyReplaced(later) => keys::replaced(later),
             StartError::IdentityLost { path, .. } => ApiError::new(
                 Code::IdentityInvalid,
                 error.to_string(),
@@ -88,7 +92,7 @@ impl From<&StartError> for homing_api::ApiError {
             .why("a new key would give the agent a different address, which no peer trusts")
             .hint(format!(
                 "restore {} from your backup, or pass its location with --identity; to give up the \
-                 address, move homing.db away",
+                 address, move homing.db away; if it was protected: {HOMING} key issue --root FILE",
                 path.display()
             )),
             StartError::Socket { source, .. } => write_problem(error, source),

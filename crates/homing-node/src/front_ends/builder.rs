@@ -11,9 +11,9 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::BoxFuture;
 use homing_api::ApiError;
 use homing_base::{IdentityKey, Service};
+use homing_core::Agent;
 use homing_core::audit::history::Link;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
-use homing_core::{Agent, Command};
 use homing_http::Outbound;
 use tokio::sync::{Notify, broadcast, mpsc, watch};
 use tracing::{info, warn};
@@ -24,6 +24,7 @@ use crate::composers::node::{Node, Shared};
 use crate::composers::preflight;
 pub use crate::composers::start_error::StartError;
 use crate::front_ends::api::{self, ApiSocket};
+use crate::front_ends::services::{offer_services, start_services};
 use crate::handles::agent::{AgentHandle, ExitStatus, Request};
 use crate::handles::dialer::Dialer;
 use crate::primitives::clock::Clock;
@@ -47,7 +48,6 @@ use crate::roles::content::Content;
 use crate::roles::database_watch::DatabaseWatch;
 use crate::roles::declared::Declared;
 use crate::roles::exposure::Exposures;
-use crate::roles::files::Files;
 use crate::roles::fleet::startup::Startup;
 use crate::roles::gateway::GatewayRole;
 use crate::roles::message_state::MessageState;
@@ -182,10 +182,7 @@ impl Builder {
 
     async fn assemble(self) -> Result<Node, StartError> {
         let clock = Clock::start();
-        let home = match &self.home {
-            Some(home) => home.clone(),
-            None => Home::locate(None)?,
-        };
+        let home = self.home.clone().map_or_else(|| Home::locate(None), Ok)?;
         let layers = self.layers(&home)?;
         let mut config = crate::resources::config::ticket_relays::adopt(layers.resolve()?);
         let health = Arc::new(Health::default());
@@ -201,6 +198,7 @@ impl Builder {
         let losses = preflight::losses(&home, &config);
         layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
+        preflight::check_key(&key, contents.stored.own_record.as_ref())?;
         declared.apply(&layers, home.dir(), &key)?;
         let (rows, wait) = (&contents.stored.fleets, layers.join_wait()?);
         fleets.apply(clock.now(), &key, &mut config, rows, wait, &self.interrupt).await?;
@@ -323,6 +321,9 @@ impl Resources {
         let Self { config, clock, home, health, store, mut fleets, .. } = self;
         let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), clock);
         let dialer = Dialer::new(agent.clone(), transport.clone(), health.clone());
+        if self.layers.bool("transport.tcp") {
+            dialer.streams.lanes.get_or_init(|| transport.lane_access());
+        }
         let monitoring = Monitoring::start(&dialer, otlp, config.name.as_ref());
         if let Some(relay) = &self.relay {
             relay.admit_fleets(&relay_fleets, &agent);
@@ -362,6 +363,7 @@ impl Resources {
             content: Content::open(home.dir(), config.content.max_bytes, dialer.clone()),
             cards: Cards {
                 agent: agent.clone(),
+                key: self.key.clone(),
                 path: home.card(),
                 declared: self.declared.card.map(Arc::new),
                 exposures: exposures.clone(),
@@ -526,48 +528,6 @@ impl Resources {
         let registry = self.registry.as_ref().map(BoundRegistry::service);
         services.extend(registry.filter(|service| !self.config.services.contains(service)));
         services
-    }
-}
-
-/// Starts the built-in services, and the tasks that watch over the node.
-fn start_services(node: &Node) {
-    let shared @ Shared { agent, dialer, config, .. } = &*node.shared;
-    agent.spawn(crate::roles::descriptors::watch(shared.health.clone()));
-    let (relay, health) = (shared.relay.clone(), shared.health.clone());
-    agent.spawn(crate::roles::capacity::watch(agent.clone(), relay, health));
-    agent.spawn(shared.databases.clone().run());
-    let files = Files {
-        dialer: dialer.clone(),
-        message_state: shared.message_state.clone(),
-        home: shared.home.dir().to_owned(),
-        config: config.messages,
-    };
-    task::spawn(files.clone().serve());
-    task::spawn(files.download());
-    agent.spawn(crate::roles::tag_messages::redirect(dialer.clone(), shared.message_state.clone()));
-    if config.content.serve {
-        task::spawn(shared.content.clone().serve());
-    }
-    if let Some(interface) = &shared.tun {
-        interface.serve(dialer);
-    }
-    if let Some(owner) = config.dht.network_key {
-        agent.spawn(crate::roles::dht::setting::run(agent.clone(), owner));
-    }
-    if let Some(delay) = config.dht.decide_after {
-        agent.spawn(crate::roles::dht::choice::run(agent.clone(), delay));
-    }
-    task::spawn(node.clone().keep_configured());
-}
-
-/// Puts the exposed services and the card in place before the first record and the first stream.
-fn offer_services(node: &Node, driver: &mut Driver) {
-    let Shared { cards, dialer, exposures, streams, .. } = &*node.shared;
-    let mut commands = exposures.restore(dialer.fleet_activity.subscribe());
-    commands.push(Command::SetCard(cards.first_card(driver.agent.own_card())));
-    cards.clone().serve(streams, node.shared.call_maps.own.clone());
-    for command in commands {
-        drop(driver.submit(command));
     }
 }
 

@@ -7,3 +7,4 @@ pub mod daemon;
 pub mod fuzzing;
 pub(crate) mod metrics_endpoint;
 pub(crate) mod operations;
+mod services;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING, HomeFlag};
 use homing_base::fleet::{MemberName, TagRef};
-use homing_base::{NodeId, Now};
+use homing_base::{NodeId, Now, Record};
 use homing_core::io::PeerRef;
 use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command, Failure};
@@ -74,8 +75,55 @@ impl AgentHandle {
         subject: &str,
         command: Command,
     ) -> Result<Answer, ApiError> {
-        let result = self.raw_command(command).await?;
-        result.map_err(|failure| problem::of_failure(subject, &failure, self.now().wall))
+        match self.raw_command(command).await? {
+            Ok(answer) => Ok(answer),
+            Err(failure) => Err(self.explain(subject, &failure).await),
+        }
+    }
+
+    /// Turns a failure into an error about `subject`.
+    pub(crate) async fn explain(&self, subject: &str, failure: &Failure) -> ApiError {
+        let error = self.detailed_error(subject, failure).await;
+        error.unwrap_or_else(|| problem::of_failure(subject, failure, self.now().wall))
+    }
+
+    /// Describes a failure that the agent's state explains better: by a key of this agent or of the
+    /// peer, or by the records of a name's claimants.
+    pub(crate) async fn detailed_error(
+        &self,
+        subject: &str,
+        failure: &Failure,
+    ) -> Option<ApiError> {
+        let now = self.now();
+        let view = match *failure {
+            Failure::Superseded { .. } => {
+                return Some(problem::keys::replaced(
+                    &self.query(Agent::key).await.ok()?.replaced_by?,
+                ));
+            }
+            Failure::Ambiguous { ref name, ref claimants } => {
+                let claimants = claimants.clone();
+                let dated = self.query(move |agent| {
+                    let issued = |id| agent.peer(now, id).record.map(|record| record.issued);
+                    claimants.into_iter().map(|id| (id, issued(id))).collect()
+                });
+                return Some(problem::ambiguous(name, dated.await.ok()?, now.wall));
+            }
+            Failure::Offline { peer, .. } => {
+                let key = self.query(Agent::key).await.ok()?;
+                let is_old = key.certificate.is_some() && key.readers.get(&peer) == Some(&false);
+                return is_old.then(|| problem::keys::too_old(subject));
+            }
+            Failure::NotTrusted { peer, .. } | Failure::Refused { peer, .. } => {
+                self.query(move |agent| agent.peer(now, peer)).await.ok()?
+            }
+            Failure::NotFound { .. } => self
+                .view(subject)
+                .await
+                .filter(|view| view.record.as_ref().is_some_and(Record::is_retirement))?,
+            _ => return None,
+        };
+        problem::keys::of_peer(subject, &view)
     }
 
     /// Runs a command; the outer error means that the agent has stopped.
@@ -188,6 +236,10 @@ impl AgentHandle {
 
     /// Runs a background task until it completes or the agent stops.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         let ended = self.ended();
         task::spawn(async move {
             tokio::select! { () = task => {}, () = ended => {} }

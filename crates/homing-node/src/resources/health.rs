@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use crate::primitives::clock;
 use crate::primitives::disk::Disk;
 use crate::resources::home::Home;
+use crate::resources::identity_file;
 use crate::resources::transport::health::{NetworkState, RelayHealth};
 
 /// The definition of a health condition.
@@ -67,9 +68,17 @@ items! {
     "database_damaged" Error after 0, None,
         "a database file is damaged",
         "run " HOMING " down, restore the file from a backup or move it aside, then: " HOMING " up";
+    "key_retired" Error after 0, None,
+        "this agent's address has been retired", "that cannot be undone, so stop this daemon: " HOMING " down";
+    "key_replaced" Error after 0, None,
+        "this agent's key has been replaced",
+        "to run the agent here: " HOMING " key issue --root FILE, then: " HOMING " restart";
+    "key_epoch_missed" Error after 0, None,
+        "this key shares its derived secrets with a stolen one", "then: " HOMING " restart";
     "identity_in_use" Error after 0, None,
         "a newer instance of this identity runs elsewhere",
-        "run homing down on the instance you do not need; this one resumes if the other stops";
+        "run homing down on the instance you do not need; this one resumes if the other stops; \
+         if the other is a thief's, see: " HOMING " key issue --help";
     "clock_skew" Error after 0, None,
         "this machine's clock or a peer's clock is wrong", "enable NTP: timedatectl set-ntp true";
     "attestation_damaged" Error after 0, None,
@@ -89,6 +98,12 @@ items! {
     "draining" Warning after 0, Some("stopping"),
         "this agent is draining, so its services take no new streams",
         "to serve again: " HOMING " drain --cancel";
+    "key_not_in_use" Warning after 0, None,
+        "the key file has a later key than the running daemon", "use it: " HOMING " restart";
+    "key_unconfirmed" Warning after 0, None,
+        "trust from an earlier key is waiting for a confirmation", "review it: " HOMING " key confirm";
+    "key_unsupported" Warning after 0, None,
+        "a peer or relay is too old to accept this agent's working key", "upgrade Homing there";
     "relay_unreachable" Warning after 3, None,
         "no relay is reachable", "check the connection: " HOMING " netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),
@@ -200,6 +215,9 @@ items! {
     "calls_not_recorded" Warning after 0, None,
         "the call log cannot be written",
         "free disk space or make the home writable; calls are served, and no restart is needed";
+    "issuer_unreachable" Warning after 0, None,
+        "the keys of an OIDC issuer cannot be fetched",
+        "check the network, or trust the issuer again with --jwks or --ca: " HOMING " fleet trust-issuer --help";
     "audit_witness_failed" Warning after 0, None,
         "an external witness is not cosigning the audit log",
         "check audit.witnesses in: " HOMING " config list";
@@ -256,7 +274,7 @@ items! {
         "restore identity.json from your backup before this daemon stops";
     "key_not_backed_up" Info after 0, None,
         "no backup of the key has been confirmed",
-        "copy it to a safe place: " HOMING " key backup FILE";
+        "copy it to a safe place: " HOMING " key backup FILE; if you have a copy: " HOMING " key backup --done";
 }
 
 /// After this time, both of two conflicting records have expired.
@@ -374,7 +392,10 @@ impl Health {
         let (identity, dir) = (home.identity(), home.dir());
         let elsewhere = identity.parent() != Some(dir) || identity.is_symlink();
         let noted = home.backup_mark().exists();
-        self.set("key_not_backed_up", !elsewhere && !noted && !home.is_temporary(), String::new);
+        let is_working =
+            || identity_file::load(&identity).is_ok_and(|key| key.certificate().is_some());
+        let is_due = !elsewhere && !noted && !home.is_temporary() && !is_working();
+        self.set("key_not_backed_up", is_due, String::new);
     }
 
     pub(crate) fn on_dht(&self, view: &DhtView) {

@@ -1,7 +1,9 @@
 //! The agent's home directory (`$HOMING_HOME`) and the lock that limits it to one daemon.
 //!
 //! ```text
-//! identity.json   the key, which cannot be replaced
+//! identity.json   the key: the root, or a working key
+//! issued/         the latest public certificate that `homing key` has signed for each identity
+//! key-epoch       the epoch of a theft that a working key was issued without
 //! config.toml     settings
 //! up.toml         flags saved by `homing up`
 //! proxy.json      proxy and certificate variables saved by `homing up`
@@ -12,6 +14,7 @@
 //! services.json   exposed services
 //! homing.db       the agent's record, trust, names and peers
 //! audit/          the audit log
+//! audit-earlier/  the audit logs from before a theft of the key
 //! audit-copies/   other agents' audit logs, on a keeper
 //! homing.sock     the local API, unless HOMING_SOCKET is set
 //! daemon.log      the log, as JSON lines

@@ -135,10 +135,18 @@ fn read_key(path: &Path, file: File) -> Result<IdentityKey, IdentityFileError> {
         let bytes = file.metadata().map_or(limit, |metadata| metadata.len().max(limit));
         return Err(IdentityFileError::TooLarge { path: path.into(), bytes });
     }
-    if let Some(key) = key_format::decode(&bytes) {
+    parse(path, &bytes)
+}
+
+/// Decodes the contents of a key file. `path` names it in errors.
+///
+/// # Errors
+/// See [`IdentityFileError`].
+pub fn parse(path: &Path, bytes: &[u8]) -> Result<IdentityKey, IdentityFileError> {
+    if let Some(key) = key_format::decode(bytes) {
         return key.map_err(|source| IdentityFileError::Format { path: path.into(), source });
     }
-    let text = text::decode(&bytes)
+    let text = text::decode(bytes)
         .map_err(|source| IdentityFileError::Encoding { path: path.into(), source })?;
     identity::from_json(&Zeroizing::new(text.into_owned()))
         .map_err(|source| IdentityFileError::Content { path: path.into(), source })

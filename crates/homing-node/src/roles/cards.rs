@@ -7,8 +7,8 @@
 //! A few paths lead to the list of services and to [`reports`] instead.
 //!
 //! At startup the declared card, or else the file, is authoritative. The record keeps its previous
-//! URL if the digest still matches, and otherwise uses the tunnel path. The card's content and
-//! signatures are not examined here.
+//! URL if the digest still matches, and otherwise uses the tunnel path. A stored card that an
+//! earlier key has signed is signed again. The card's content is not examined here.
 
 use std::convert::Infallible;
 use std::io;
@@ -20,8 +20,8 @@ use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
 use homing_api::cards::{CARD_BYTES_MAX, PublishCardRequest, PublishedCard};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::Service;
 use homing_base::record::CardRef;
+use homing_base::{IdentityKey, Service};
 use homing_core::Command;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -30,7 +30,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use sha2::{Digest, Sha256};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::handles::agent::AgentHandle;
 use crate::handles::streams::{Stream, Streams};
@@ -54,6 +54,7 @@ const STREAMS_MAX: usize = 16;
 #[derive(Clone)]
 pub(crate) struct Cards {
     pub(crate) agent: AgentHandle,
+    pub(crate) key: IdentityKey,
     pub(crate) path: PathBuf,
     /// The card from the settings, which hides the stored one and cannot be changed.
     pub(crate) declared: Option<Arc<DeclaredCard>>,
@@ -111,9 +112,24 @@ impl Cards {
     /// Returns the card for the first record, given the one that the previous run `named`.
     pub(crate) fn first_card(&self, named: Option<&CardRef>) -> Option<CardRef> {
         let declared = self.declared.as_ref().map(|card| card.text.clone());
-        let found = card_ref(&declared.or_else(|| read_file(&self.path))?, None).ok()?;
+        let found = card_ref(&declared.or_else(|| self.renewed_card(named))?, None).ok()?;
         self.exposures.missing.settle_card();
         Some(named.filter(|named| named.sha256 == found.sha256).cloned().unwrap_or(found))
+    }
+
+    /// Reads the stored card, and signs it again if the key has been replaced. A card on the web
+    /// stays as it is, because the record's digest has to match that copy.
+    fn renewed_card(&self, named: Option<&CardRef>) -> Option<String> {
+        let stored = read_file(&self.path)?;
+        if named.is_none_or(|named| named.url.starts_with('/'))
+            && let Some(renewed) = registry::renew_card(&stored, &self.key)
+        {
+            match disk::replace_file(&self.path, renewed.as_bytes()) {
+                Ok(()) => return Some(renewed),
+                Err(error) => warn!(%error, "cannot save the card with the new key's signature"),
+            }
+        }
+        Some(stored)
     }
 
     /// Serves the card from now on, until the node stops.

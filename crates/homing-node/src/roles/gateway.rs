@@ -19,7 +19,6 @@ use homing_gateway::{Choice, Holder, Mesh, MeshStream, Peer, Replica, Settings, 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
-use crate::handles::agent::peer_ref;
 use crate::handles::call_limit::CallLimit;
 use crate::handles::dialer::Dialer;
 use crate::handles::replicas::Lease;
@@ -91,12 +90,8 @@ impl Mesh for Dialer {
     }
 
     async fn holder(&self, peer: &Peer) -> Option<Holder> {
-        let (now, reference) = (self.agent.now(), peer_ref(&peer.to_string()).ok()?);
-        let holder = self.agent.query(move |agent| {
-            let node = agent.resolve_locally(now, &reference).ok()?;
-            Some(Holder { node, instance: agent.peer(now, node).record.map(|r| r.instance) })
-        });
-        holder.await.ok()?
+        let view = self.agent.view(&peer.to_string()).await?;
+        Some(Holder { node: view.node_id, instance: view.record.map(|record| record.instance) })
     }
 
     async fn choose(
@@ -215,6 +210,7 @@ struct TrustedStream {
 
 impl TrustedStream {
     fn boxed(stream: Stream) -> Box<dyn MeshStream> {
+        stream.allow_lanes();
         Box::new(Self { severed: Some(Box::pin(stream.severed())), stream })
     }
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_api::HOMING;
-use homing_base::{Seq, Service};
+use homing_base::{Rank, Service};
 use homing_core::Agent;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -35,8 +35,8 @@ struct State {
     missing: Offer,
     /// What this run has offered or dismissed.
     settled: Offer,
-    /// The sequence of the record that was compared.
-    compared: Option<Seq>,
+    /// The rank of the record that was compared.
+    compared: Option<Rank>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ impl Missing {
     /// Compares the previous host's record with this run, unless that has been done.
     pub(crate) fn check(&self, agent: &Agent) {
         let Some(record) = agent.predecessor_record() else { return };
-        if self.state.lock().compared.replace(record.sequence) == Some(record.sequence) {
+        if self.state.lock().compared.replace(record.rank()) == Some(record.rank()) {
             return;
         }
         let services = record.lasting_services().iter().cloned().collect();

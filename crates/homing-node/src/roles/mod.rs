@@ -25,6 +25,7 @@ pub(crate) mod files;
 pub mod fleet;
 pub(crate) mod gateway;
 pub(crate) mod gossip_restore;
+pub(crate) mod key_watch;
 pub(crate) mod message_state;
 pub(crate) mod missing;
 pub(crate) mod monitoring;

@@ -18,6 +18,7 @@ from ._operations.console import ConsoleOperations
 from ._operations.content import ContentOperations
 from ._operations.discovery import DiscoveryOperations
 from ._operations.fleets import FleetOperations
+from ._operations.keys import KeyOperations
 from ._operations.messages import MessageOperations
 from ._operations.services import ServiceOperations
 from ._operations.trust import TrustOperations
@@ -60,6 +61,7 @@ class Client(
     MessageOperations,
     ServiceOperations,
     TrustOperations,
+    KeyOperations,
 ):
     """An agent, controlled through its daemon. Create one with `connect`.
 

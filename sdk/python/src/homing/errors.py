@@ -21,6 +21,7 @@ __all__ = [
     "Interrupted",
     "InvitationInvalid",
     "KeyPermissions",
+    "KeyReplaced",
     "LimitReached",
     "NameTaken",
     "NoRoute",
@@ -248,6 +249,12 @@ class IdentityInvalid(Error):
     """The identity file is damaged or inconsistent."""
 
     code = "identity_invalid"
+
+
+class KeyReplaced(Error):
+    """The owner of this identity has issued a later key."""
+
+    code = "key_replaced"
 
 
 class AuditChainBroken(Error):

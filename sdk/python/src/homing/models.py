@@ -106,6 +106,10 @@ __all__ = [
     "InvitationStatus",
     "Invited",
     "Keeper",
+    "KeyCertificate",
+    "KeyConfirmation",
+    "KeyStatus",
+    "KeySupport",
     "KnownAgent",
     "LayerTime",
     "LedgerUsage",
@@ -122,6 +126,7 @@ __all__ = [
     "OutboxList",
     "OutboxMessage",
     "Outcome",
+    "OutdatedNode",
     "OwnEvidence",
     "Path",
     "PathKind",
@@ -152,6 +157,7 @@ __all__ = [
     "ReferenceVersion",
     "RelayLink",
     "Resolution",
+    "Retirement",
     "Sent",
     "ServedGateway",
     "ServedRegistry",
@@ -177,9 +183,11 @@ __all__ = [
     "TrustShow",
     "TrustState",
     "TunFacts",
+    "UnconfirmedStatement",
     "VerdictState",
     "VerifiedProof",
     "Version",
+    "WithheldMembership",
 ]
 
 AliasKind = Literal[
@@ -253,6 +261,7 @@ Code = Literal[
     "signature_invalid",
     "record_expired",
     "identity_invalid",
+    "key_replaced",
     "audit_chain_broken",
     "attestation_rejected",
     "content_invalid",
@@ -1952,6 +1961,61 @@ class Keeper(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class KeyCertificate(Model):
+    """What a root has signed about its identity's key."""
+
+    working_key: str | None = None
+    """The public working key; `None` if the address is retired."""
+    generation: int
+    """The place of the key among those of its identity; the highest one is in force."""
+    epoch: int
+    """The first generation after the latest theft; 0 if there was none."""
+    issued: datetime
+    """When the root signed it."""
+    retired: bool
+    """Whether the address has ended for good."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class KeyConfirmation(Model):
+    """The response to `POST /v1/key/confirm`."""
+
+    schema = "homing.key_confirmation/v1"
+    changed: bool
+    """Whether the request changed anything."""
+    statements: list[UnconfirmedStatement]
+    """The statements that are in force again."""
+    fleets: list[WithheldMembership]
+    """The memberships that are in force again."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class KeyStatus(Model):
+    """The response to `GET /v1/key`."""
+
+    schema = "homing.key_status/v1"
+    certificate: KeyCertificate | None = None
+    """The certificate of the running key; `None` if the identity is unprotected."""
+    replaced_by: KeyCertificate | None = None
+    """The later certificate or the retirement that has made this daemon inactive."""
+    missed_epoch: int | None = None
+    """The epoch of a theft that the running key was issued without."""
+    statements: list[UnconfirmedStatement]
+    """The statements of an earlier key that wait for a confirmation."""
+    fleets: list[WithheldMembership]
+    """The memberships of an earlier key that wait for a confirmation."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class KeySupport(Model):
+    """The response to `GET /v1/key/support`."""
+
+    schema = "homing.key_support/v1"
+    nodes: list[OutdatedNode]
+    """The peers, relays and fleet members that are not known to accept a working key."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class KnownAgent(Model):
     """One agent in the list."""
 
@@ -2147,6 +2211,20 @@ class OutboxMessage(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class OutdatedNode(Model):
+    """A node that cannot reach an agent with a working key, or whose version is unknown."""
+
+    label: str
+    """Its name, or the best description that is known."""
+    role: str
+    """`peer`, `relay`, `member`, or `fleet` for members that could not be listed."""
+    node_id: str | None = None
+    """Its node ID, if that is known."""
+    too_old: bool
+    """Whether it is known to be too old. Otherwise its version is unknown."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class OwnEvidence(Model):
     """The evidence whose digest is in this agent's record."""
 
@@ -2322,6 +2400,12 @@ class PendingRequest(Model):
     """The limits that our request or grant places on the peer's calls; absent without any."""
     limits_by_peer: list[ServiceLimits] = dataclasses.field(default_factory=list)
     """The limits that the peer's request or grant places on our calls; absent without any."""
+    certificate: KeyCertificate | None = None
+    """The peer's latest key certificate; absent if its identity is unprotected."""
+    unconfirmed: bool = False
+    """Whether our statement is from an earlier key and waits for a confirmation."""
+    unconfirmed_by_peer: bool = False
+    """Whether the peer's statement waits for its owner's confirmation."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2635,7 +2719,7 @@ class RelayLink(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Resolution(Model):
-    """The response to `POST /v1/resolve`, including its attestation field."""
+    """The response to `POST /v1/resolve`, including its attestation and certificate fields."""
 
     schema = "homing.resolution/v1"
     name: str | None = None
@@ -2674,6 +2758,19 @@ class Resolution(Model):
     """The number of DHT nodes that had returned the record; set only if `layer` is `dht`."""
     attestation: str | None = None
     """The digest of the evidence that the agent publishes. It has not been verified."""
+    certificate: KeyCertificate | None = None
+    """The certificate of the working key that signed the record; absent if the root did."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Retirement(Model):
+    """The response to `POST /v1/key/retire`."""
+
+    schema = "homing.retirement/v1"
+    node_id: str
+    """The identity that is retired."""
+    told: int
+    """The number of connected nodes that it was sent to."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2927,6 +3024,12 @@ class TrustChange(Model):
     """The limits that our request or grant places on the peer's calls; absent without any."""
     limits_by_peer: list[ServiceLimits] = dataclasses.field(default_factory=list)
     """The limits that the peer's request or grant places on our calls; absent without any."""
+    certificate: KeyCertificate | None = None
+    """The peer's latest key certificate; absent if its identity is unprotected."""
+    unconfirmed: bool = False
+    """Whether our statement is from an earlier key and waits for a confirmation."""
+    unconfirmed_by_peer: bool = False
+    """Whether the peer's statement waits for its owner's confirmation."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2951,6 +3054,12 @@ class TrustEntry(Model):
     """The limits that our request or grant places on the peer's calls; absent without any."""
     limits_by_peer: list[ServiceLimits] = dataclasses.field(default_factory=list)
     """The limits that the peer's request or grant places on our calls; absent without any."""
+    certificate: KeyCertificate | None = None
+    """The peer's latest key certificate; absent if its identity is unprotected."""
+    unconfirmed: bool = False
+    """Whether our statement is from an earlier key and waits for a confirmation."""
+    unconfirmed_by_peer: bool = False
+    """Whether the peer's statement waits for its owner's confirmation."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2999,6 +3108,12 @@ class TrustShow(Model):
     """The limits that our request or grant places on the peer's calls; absent without any."""
     limits_by_peer: list[ServiceLimits] = dataclasses.field(default_factory=list)
     """The limits that the peer's request or grant places on our calls; absent without any."""
+    certificate: KeyCertificate | None = None
+    """The peer's latest key certificate; absent if its identity is unprotected."""
+    unconfirmed: bool = False
+    """Whether our statement is from an earlier key and waits for a confirmation."""
+    unconfirmed_by_peer: bool = False
+    """Whether the peer's statement waits for its owner's confirmation."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3019,6 +3134,23 @@ class TunFacts(Model):
     """Bytes received from peers."""
     dropped: dict[str, int]
     """Packets dropped, by reason."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class UnconfirmedStatement(Model):
+    """A statement of an earlier key. Until it is confirmed, a consent is void and a refusal
+    applies."""
+
+    peer: PeerSummary
+    """The peer that it is about."""
+    statement: StatementFacts
+    """Its terms. A thief can choose the date freely."""
+    limits: list[ServiceLimits]
+    """The limits that it places on the peer's calls."""
+    require: str | None = None
+    """The evidence that it requires of the peer."""
+    within_policy: bool
+    """Whether it gives no more than a fleet's policy allows."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3047,3 +3179,17 @@ class Version(Model):
     """Program version."""
     api_major: int
     """The major version of the local API."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class WithheldMembership(Model):
+    """A membership of an earlier key, which this agent does not use until it is confirmed."""
+
+    id: str
+    """The fleet's ID."""
+    fleet: str
+    """The fleet's name, which anyone can choose."""
+    tags: list[str]
+    """This agent's tags in the fleet."""
+    since: datetime
+    """When the membership says that it began."""

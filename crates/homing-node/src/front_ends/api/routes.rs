@@ -3,7 +3,9 @@
 use axum::Router;
 use axum::extract::{Path, Query, State};
 use axum::http::Uri;
-use axum::routing::{MethodFilter, on};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, MethodRouter, on};
+use futures_util::future::BoxFuture;
 use homing_api::operations::types;
 use homing_api::{ApiError, Code};
 use homing_base::MessageId;
@@ -18,6 +20,7 @@ use super::messages::{follow_inbox, follow_topic, inbox, send_message};
 use super::sse::{events, listen};
 use super::state::{ApiState, AppState, Body};
 use super::upgrade::{abort_stream, accept_stream, connect, stream_outcome};
+use crate::composers::node::Node;
 
 /// The places that an operation's input can come from: the path, the query and the body.
 type Input = (Option<Path<String>>, Uri, Body);
@@ -31,12 +34,13 @@ macro_rules! route {
         $method:ident $id:ident $call:block $node:ident $request:ident
         $parameters:tt $query:tt $($Body:ident)? -> $Response:ident
     ) => {{
-        async fn $id(State(state): AppState, input: Input) -> Answer<types::$Response> {
-            let $node = state.node;
+        async fn $id($node: Node, input: Input) -> Answer<types::$Response> {
             bind!(input $request $parameters $query $($Body)?);
             json($call)
         }
-        on(MethodFilter::$method, $id)
+        on_operation(MethodFilter::$method, |node, input| {
+            Box::pin(async { $id(node, input).await.into_response() })
+        })
     }};
 }
 
@@ -79,6 +83,14 @@ macro_rules! owned {
 pub(super) fn routes() -> Router<ApiState> {
     let routes = homing_api::routes!(route).into_iter();
     routes.fold(Router::new(), |router, (path, route)| router.route(path, route))
+}
+
+/// Gives all operations one type of handler, because axum compiles its extractors once per type.
+fn on_operation(
+    method: MethodFilter,
+    operation: fn(Node, Input) -> BoxFuture<'static, Response>,
+) -> MethodRouter<ApiState> {
+    on(method, move |State(state): AppState, input: Input| operation(state.node, input))
 }
 
 /// The type of a parameter in a path.

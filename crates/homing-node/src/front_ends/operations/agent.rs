@@ -35,6 +35,7 @@ impl Node {
         let (record, superseded) = self
             .query(|agent| (agent.own_record().cloned(), agent.superseded_by().is_some()))
             .await?;
+        self.check_key().await?;
         let dht = self.dht_brief().await?;
         let shared = &self.shared;
         let (facts, now) = (shared.transport.facts(), self.now());

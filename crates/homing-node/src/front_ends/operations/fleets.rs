@@ -201,10 +201,12 @@ impl Node {
     /// # Errors
     /// `not_found` if this agent is not in that fleet.
     pub async fn leave_fleet(&self, request: &LeaveFleet) -> Result<Done, ApiError> {
-        let ledger = self.fleet(request.fleet.as_deref()).await?.ledger;
-        let leave = Command::Fleet(FleetCommand::Leave(ledger.id()));
-        let done = self.done(ledger.name().as_str(), leave).await?;
-        startup::mark_left(self.home(), ledger.id())?;
+        let id = match self.fleet(request.fleet.as_deref()).await {
+            Ok(fleet) => fleet.ledger.id(),
+            Err(error) => self.withheld_fleet(request.fleet.as_deref()).await?.ok_or(error)?,
+        };
+        let done = self.done("the fleet", Command::Fleet(FleetCommand::Leave(id))).await?;
+        startup::mark_left(self.home(), id)?;
         self.fleet_monitor().refresh().await?;
         Ok(done)
     }

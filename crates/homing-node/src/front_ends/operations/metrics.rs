@@ -19,6 +19,7 @@ impl Node {
     /// Fails if the node has stopped.
     pub async fn metrics(&self) -> Result<String, ApiError> {
         let now = self.shared.clock.now();
+        self.check_key().await?;
         let (counters, peers) =
             self.query(move |agent| (agent.counters().clone(), agent.peers(now))).await?;
         let mut text = Text { prefix: "homing_", ..Text::default() };
@@ -279,6 +280,14 @@ impl Node {
         text.counter("streams_severed_total", "Streams closed on loss of trust.", severed);
         text.counter("stream_bytes_received_total", "Bytes from peers.", received);
         text.counter("stream_bytes_sent_total", "Bytes to peers.", sent);
+        let lanes = self.shared.transport.lanes();
+        text.gauge("tcp_lanes", "Streams with a TCP lane now.", lanes.count());
+        text.counter("tcp_lanes_opened_total", "TCP lanes connected.", count(&lanes.opened));
+        text.counter(
+            "tcp_lanes_failed_total",
+            "TCP lanes given up for QUIC.",
+            count(&lanes.failed),
+        );
         text.gauge("services", "Services exposed now.", streams.services().len());
     }
 

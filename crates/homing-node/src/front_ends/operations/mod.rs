@@ -20,6 +20,7 @@ mod find;
 mod fleet_metrics;
 mod fleets;
 mod gossip;
+mod keys;
 mod lab;
 mod lookup;
 mod messages;
@@ -42,6 +43,7 @@ use homing_core::io::TrustState;
 use homing_core::view::{PeerView, TrustView};
 
 use crate::composers::node::{Node, Shared};
+use crate::handles::problem;
 use crate::resources::events::{state_of, summary_of};
 use crate::resources::transport::paths::{self, PathConditions, Reason};
 
@@ -61,7 +63,9 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
         }
     };
     let ends = [&trust.ours, &trust.theirs];
-    let expires = ends.iter().filter_map(|s| s.as_ref().filter(is_consent)?.expires).min();
+    // An unconfirmed consent has been void since it was signed again.
+    let end = |s: &SignedStatement| s.unconfirmed().map_or(s.expires, |_| Some(s.issued));
+    let expires = ends.iter().filter_map(|s| end(s.as_ref().filter(is_consent)?)).min();
     TrustFacts {
         state: state_of(trust.state),
         allowed: services(&trust.ours),
@@ -125,7 +129,8 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
     let best = paths::best(peer, &shared.transport);
     let label = summary_of(peer).label();
     // A link can outlive trust, for example because the DHT uses it.
-    if let Some(error) = crate::handles::problem::ended_trust(&label, peer.trust.state) {
+    let ended = || problem::ended_trust(&label, peer.trust.state);
+    if let Some(error) = problem::keys::of_peer(&label, peer).or_else(ended) {
         return Some(Reason { code: error.code.as_str(), text: error.message, hint: error.hint });
     }
     match best.path.kind {
@@ -137,7 +142,7 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
         PathKind::Offline => {
             let mut reason = why_offline(peer, &label, now.wall);
             if shared.transport.relays().is_empty() {
-                reason.hint = Some(crate::handles::problem::reintroduce(reason.hint.as_deref()));
+                reason.hint = Some(problem::reintroduce(reason.hint.as_deref()));
             }
             Some(reason)
         }

@@ -91,7 +91,9 @@ impl Node {
     fn reachability(&self) -> Check {
         let (health, facts) = (&self.shared.health, self.shared.transport.facts());
         let failed = |why: &str| Check::new("reachable", Outcome::Fail, format!("no: {why}"));
-        if health.holds("identity_in_use") {
+        if health.holds("key_replaced") || health.holds("key_retired") {
+            failed("peers no longer accept this key")
+        } else if health.holds("identity_in_use") {
             failed("peers connect to the newer instance of this identity")
         } else if let Some(why) = health.text_of("relay_unreachable") {
             failed(&why).hint(format!("{HOMING} netcheck"))

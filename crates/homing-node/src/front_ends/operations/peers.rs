@@ -7,6 +7,7 @@ use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
 use homing_api::attestation::AttestedResolution;
 use homing_api::cards::CardFacts;
+use homing_api::keys::FullResolution;
 use homing_api::peers::{
     AddPeerRequest, AliasEntry, AliasKind, AliasRequest, Aliases, LayerTime, Path, PathKind,
     PeerStatus, PingRequest, Pong, Resolution, ResolveRequest, Status, WithPresence,
@@ -62,7 +63,7 @@ impl Node {
             agent: self.myself(),
             online: shared.transport.facts().online,
             peers: views.iter().map(status).collect(),
-            health: self.health(),
+            health: self.check_key().await.map(|()| self.health())?,
             tun: shared.tun.as_ref().map(|tun| tun.facts()),
         })
     }
@@ -116,15 +117,23 @@ impl Node {
         &self,
         request: ResolveRequest,
     ) -> Result<AttestedResolution, ApiError> {
+        Ok(self.full_resolve(request).await?.rest)
+    }
+
+    pub(crate) async fn full_resolve(
+        &self,
+        request: ResolveRequest,
+    ) -> Result<FullResolution, ApiError> {
         let timeout = within(request.timeout_ms)?;
         // Every policy allows the card service.
         let what = self.one_agent(&request.what, Service::CARD, timeout).await?;
         let command = Command::Resolve { peer: peer_ref(&what)?, timeout };
         expect_answer!(Answer::Resolved(resolved) = self.command(&request.what, command).await?);
-        Ok(AttestedResolution {
+        let rest = AttestedResolution {
             resolution: self.resolution(&resolved).await?,
             attestation: resolved.record.attestation.map(|digest| HEXLOWER.encode(&digest)),
-        })
+        };
+        Ok(FullResolution::new(rest, resolved.record.certificate()))
     }
 
     async fn resolution(&self, resolved: &Resolved) -> Result<Resolution, ApiError> {

@@ -20,6 +20,7 @@ use super::standing::standing;
 use super::{state_of, trust_facts};
 use crate::composers::node::Node;
 use crate::handles::agent::{expect_answer, peer_ref};
+use crate::handles::problem::keys::is_unconfirmed;
 use crate::resources::events::summary_of;
 
 /// How long an answer waits for the peer's confirmation, when the peer is connected.
@@ -288,6 +289,9 @@ fn about(agent: &Agent, now: Now, view: &PeerView) -> WithFleet<()> {
     let mut about = WithFleet::new((), standing(agent, now, view));
     about.limits = limits(view.trust.ours.as_ref());
     about.limits_by_peer = limits(view.trust.theirs.as_ref());
+    about.certificate = view.record.as_ref().and_then(|it| it.certificate()).map(Into::into);
+    about.unconfirmed = is_unconfirmed(view.trust.ours.as_ref());
+    about.unconfirmed_by_peer = is_unconfirmed(view.trust.theirs.as_ref());
     about
 }
 
@@ -334,7 +338,7 @@ fn entry_of(view: &PeerView) -> TrustEntry {
     }
 }
 
-fn statement_facts(statement: &SignedStatement) -> StatementFacts {
+pub(super) fn statement_facts(statement: &SignedStatement) -> StatementFacts {
     let kind = match statement.kind {
         StatementKind::Request => "request",
         StatementKind::Grant => "grant",
@@ -345,7 +349,9 @@ fn statement_facts(statement: &SignedStatement) -> StatementFacts {
         kind: kind.to_owned(),
         sequence: statement.sequence.0,
         issued: Stamp(statement.issued),
-        expires: statement.expires.map(Stamp),
+        expires: statement
+            .expires
+            .map(|end| Stamp(statement.unconfirmed().map_or(end, |_| statement.issued))),
         services: statement.services.clone(),
         reason: statement.reason.clone(),
     }

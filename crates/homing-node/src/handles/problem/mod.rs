@@ -3,9 +3,12 @@
 //! The command line, the HTTP API and embedding programs all share these texts.
 
 pub(crate) mod fleet;
+pub(crate) mod keys;
+
+use std::cmp::Reverse;
 
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::{InstanceId, Service, Wall, with_causes};
+use homing_base::{InstanceId, Name, NodeId, Service, Wall, with_causes};
 use homing_core::Failure;
 use homing_core::io::{FleetCause, TrustState};
 use homing_core::message::Refusal;
@@ -19,15 +22,28 @@ use crate::resources::key_format::KeyFormatError;
 use crate::resources::transport::health::RelayHealth;
 use crate::resources::transport::{StreamError, TransportError};
 
+/// Lists the claimants of a name with the dates of their records, which show an abandoned one.
+pub(crate) fn ambiguous(
+    name: &Name,
+    mut claimants: Vec<(NodeId, Option<Wall>)>,
+    now: Wall,
+) -> ApiError {
+    claimants.sort_by_key(|(_, issued)| Reverse(*issued));
+    let describe = |(id, issued): (NodeId, Option<Wall>)| match issued {
+        Some(at) => format!("{id} (published {} ago)", words::duration(now.since(at))),
+        None => id.to_string(),
+    };
+    ApiError::new(Code::AmbiguousName, format!("{name} is claimed by several agents"))
+        .why(claimants.into_iter().map(describe).collect::<Vec<_>>().join(", "))
+        .hint(format!("use a node ID, or choose one: {HOMING} name alias {name} NODE_ID"))
+}
+
 /// Describes a failed command. `what` is its subject as the user typed it.
 pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
     match failure {
         Failure::NotFound { what, asked } => not_found(what, *asked),
         Failure::Ambiguous { name, claimants } => {
-            let list: Vec<_> = claimants.iter().map(ToString::to_string).collect();
-            ApiError::new(Code::AmbiguousName, format!("{name} is claimed by several agents"))
-                .why(list.join(", "))
-                .hint(format!("use a node ID, or choose one: {HOMING} name alias {name} NODE_ID"))
+            ambiguous(name, claimants.iter().map(|claimant| (*claimant, None)).collect(), now)
         }
         Failure::NameMoved { name, pinned, claimant } => {
             ApiError::new(Code::NameTaken, format!("{name} is now claimed by another agent"))
@@ -73,6 +89,7 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
         Failure::Myself => ApiError::new(Code::Usage, format!("{what} is this agent itself"))
             .hint("specify another agent"),
         Failure::Superseded { by } => in_use(by),
+        Failure::Retired { .. } => keys::retired(what),
         Failure::Limit { what, max } => {
             ApiError::new(Code::LimitReached, format!("limit reached: at most {max} {what}"))
         }
@@ -480,10 +497,13 @@ impl From<&TransportError> for homing_api::ApiError {
 }
 
 /// Builds the error for a stream that was open when trust ended.
-pub(crate) fn trust_ended(peer: homing_base::NodeId) -> ApiError {
+pub(crate) fn trust_ended(peer: NodeId) -> ApiError {
     let peer = peer.fmt_short();
     ApiError::new(Code::PeerNotTrusted, format!("trust with {peer} ended"))
-        .why("streams close when trust is revoked or expires, or when a fleet membership ends")
+        .why(
+            "streams close when trust is revoked or expires, when a fleet membership ends, or when \
+             the peer reports that its key was stolen; in the last case, call again",
+        )
         .hint(format!("{HOMING} trust show {peer}"))
 }
 

@@ -163,7 +163,7 @@ impl Layers {
         self.values.contains_key(name)
     }
 
-    pub(super) fn bool(&self, name: &'static str) -> bool {
+    pub(crate) fn bool(&self, name: &'static str) -> bool {
         self.value(name) == Some(Value::Bool(true))
     }
 

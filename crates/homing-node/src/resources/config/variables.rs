@@ -10,9 +10,21 @@ const PREFIX: &str = "HOMING_";
 pub const RESTARTED: &str = "HOMING_RESTARTED";
 /// Makes a daemon return to the settings of the previous start.
 pub const ROLLBACK: &str = "HOMING_ROLLBACK";
+/// Holds the secret from which `homing key issue LABEL` derives a root.
+pub const OWNER_SECRET: &str = "HOMING_OWNER_SECRET";
+/// Holds the passphrase of a root's backup.
+pub const ROOT_PASSPHRASE: &str = "HOMING_ROOT_PASSPHRASE";
+/// Variables that hold a secret or name its file. A program that serves peers does not get them.
+pub const SECRETS: &[&str] = &[
+    "HOMING_JOIN",
+    "HOMING_JOIN_FILE",
+    "HOMING_OIDC_TOKEN",
+    "HOMING_OIDC_TOKEN_FILE",
+    OWNER_SECRET,
+    ROOT_PASSPHRASE,
+];
 /// Variables that locate files.
-const LOCATIONS: [&str; 6] =
-    ["HOME", "SOCKET", "JOIN", "JOIN_FILE", "OIDC_TOKEN", "OIDC_TOKEN_FILE"];
+const LOCATIONS: [&str; 2] = ["HOME", "SOCKET"];
 /// Variables that Homing sets for the programs it runs.
 const EXPORTED: &[&str] = &[
     "UNIT",
@@ -38,7 +50,8 @@ const GUESSES: [(&str, &str); 5] = [
 
 fn names() -> Vec<String> {
     let keys = KEYS.iter().map(|key| key.variable().split_off(PREFIX.len()));
-    keys.chain(LOCATIONS.map(str::to_owned)).collect()
+    let secrets = SECRETS.iter().map(|name| name[PREFIX.len()..].to_owned());
+    keys.chain(LOCATIONS.map(str::to_owned)).chain(secrets).collect()
 }
 
 /// Returns whether `variable` has Homing's prefix but is not recognised.

@@ -11,10 +11,12 @@ use parking_lot::Mutex;
 const EVENTS_MAX: usize = 1_024;
 /// Events kept per peer, so that one unstable peer cannot displace all others.
 const EVENTS_PER_PEER_MAX: usize = 64;
-const KINDS: [&str; 7] = [
+const KINDS: [&str; 9] = [
     "peer_connected",
     "peer_disconnected",
     "peer_moved",
+    "peer_retired",
+    "key_changed",
     "path_changed",
     "trust_changed",
     "relay_up",
@@ -28,10 +30,14 @@ pub(crate) struct History(Mutex<VecDeque<ApiEvent>>);
 impl History {
     /// Returns whether an event of the core belongs in the history.
     pub(crate) fn wants(event: &Event) -> bool {
-        use Event::{PeerConnected, PeerDisconnected, PeerMoved, TrustChanged};
+        use Event::{KeyChanged, PeerConnected, PeerDisconnected, PeerMoved, TrustChanged};
         matches!(
             event,
-            PeerConnected { .. } | PeerDisconnected { .. } | PeerMoved { .. } | TrustChanged { .. }
+            PeerConnected { .. }
+                | PeerDisconnected { .. }
+                | PeerMoved { .. }
+                | TrustChanged { .. }
+                | KeyChanged { .. }
         )
     }
 

@@ -96,7 +96,18 @@ impl Events {
             return;
         }
         let who = |peer: &NodeId| summary(agent, *peer, now);
-        let (kind, peer, message, detail) = describe(event, &who);
+        let (kind, peer, mut message, mut detail) = describe(event, &who);
+        if matches!(event, Event::Superseded { .. })
+            && let Some(later) = agent.key().replaced_by
+        {
+            let what = if later.is_retirement() {
+                "address has been retired"
+            } else {
+                "key has been replaced"
+            };
+            message = format!("this agent's {what}");
+            detail["generation"] = json!(later.generation());
+        }
         self.publish(kind, peer, message, detail);
     }
 
@@ -140,6 +151,14 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
         Event::PeerMoved { peer, sequence } => {
             let text = |p: &str| format!("{p} restarted or moved");
             about("peer_moved", peer, &text, json!({"sequence": sequence.0}))
+        }
+        Event::KeyChanged { peer, certificate, .. } if certificate.is_retirement() => {
+            about("peer_retired", peer, &|p| format!("{p} has been retired"), json!({}))
+        }
+        Event::KeyChanged { peer, certificate, was_stolen } => {
+            let cause = if *was_stolen { " after a theft" } else { "" };
+            let detail = json!({"generation": certificate.generation(), "stolen": was_stolen});
+            about("key_changed", peer, &|p| format!("{p} has a new key{cause}"), detail)
         }
         Event::TrustChanged { peer, from, to } => {
             let (from, to) = (state_of(*from), state_of(*to));

@@ -16,7 +16,7 @@ use super::{fleets, messages, references, schema, witness};
 /// Rows loaded before the agent starts: the whole table of a node that is not public.
 pub(crate) const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
 
-/// Loads everything except unreadable rows and expired peer records.
+/// Loads everything except unreadable rows and expired peer records that have no certificate.
 pub(super) fn contents(
     connection: &Connection,
     owner: NodeId,
@@ -28,7 +28,9 @@ pub(super) fn contents(
     for record in rows(connection, "SELECT record FROM agents", &mut damaged, record_of)? {
         match record.node_id() == owner {
             true => stored.own_record = Some(record),
-            false if record.expires > now.wall => stored.records.push(record),
+            false if record.expires > now.wall || record.certificate().is_some() => {
+                stored.records.push(record)
+            }
             false => {}
         }
     }
@@ -62,7 +64,7 @@ pub(super) fn contents(
     Ok(contents)
 }
 
-fn record_of(row: &Row<'_>) -> Option<Record> {
+pub(super) fn record_of(row: &Row<'_>) -> Option<Record> {
     let bytes: Vec<u8> = row.get(0).ok()?;
     UnverifiedRecord::parse(&bytes).ok()?.verify_signature().ok()
 }

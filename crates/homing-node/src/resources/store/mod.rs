@@ -15,6 +15,7 @@ mod load;
 mod losses;
 mod messages;
 mod outage;
+mod peek;
 mod port;
 mod references;
 mod schema;
@@ -43,6 +44,7 @@ pub use load::Contents;
 pub(crate) use load::STARTUP_ROWS_MAX;
 pub use losses::{log_is_damaged, losses};
 pub(crate) use outage::{Outage, needs_store};
+pub use peek::{peek, peek_record};
 pub use schema::SCHEMA_VERSION;
 pub use write::StoreCounts;
 

@@ -203,6 +203,7 @@ pub(crate) fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::Reject { .. }
         | Command::Revoke { .. }
         | Command::ResetTrust { .. }
+        | Command::ConfirmStatements(_)
         | Command::BeyondPolicy(_)
         | Command::Limited(..)
         | Command::Alias { .. }
@@ -210,7 +211,10 @@ pub(crate) fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::Reference(_)
         | Command::Cosign(_)
         | Command::Fleet(
-            FleetCommand::Join { .. } | FleetCommand::Leave(_) | FleetCommand::Publish(_),
+            FleetCommand::Join { .. }
+            | FleetCommand::Leave(_)
+            | FleetCommand::Reclaim(_)
+            | FleetCommand::Publish(_),
         )
         | Command::Messages(MessageCommand::Cancel(_) | MessageCommand::Keep(..)) => true,
         Command::Messages(MessageCommand::Publish { topic, .. }) => {

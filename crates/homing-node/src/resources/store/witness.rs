@@ -1,8 +1,8 @@
 //! Tables for cosigned audit log heads and evidence of forks. The core verifies them on load.
 
-use homing_core::audit::Hash;
 use homing_core::audit::limits::LOGS_PER_OWNER_MAX;
 use homing_core::audit::witness::{Fork, StoredCheckpoint, WitnessWrite};
+use homing_core::audit::{Hash, begun, epoch_of};
 use rusqlite::{Connection, Transaction, params};
 
 use super::sql::{rows, run};
@@ -20,12 +20,7 @@ pub(super) fn write(t: &Transaction<'_>, write: &WitnessWrite) -> rusqlite::Resu
         WitnessWrite::Head { origin, held } => {
             let values = params![origin, held.delegation, held.note];
             run(t, "INSERT OR REPLACE INTO audit_heads VALUES (?1, ?2, ?3)", values)?;
-            // An origin is the owner's prefix and a time, and `:` sorts just after the digits.
-            let owner = origin.trim_end_matches(|c: char| c.is_ascii_digit());
-            let replaced = "DELETE FROM audit_heads WHERE origin IN (SELECT origin FROM audit_heads
-                WHERE origin > ?1 AND origin < ?1 || ':'
-                ORDER BY length(origin) DESC, origin DESC LIMIT -1 OFFSET ?2)";
-            run(t, replaced, params![owner, LOGS_PER_OWNER_MAX as u32])
+            forget_replaced(t, origin)
         }
         WitnessWrite::Fork(fork) => {
             let digest = Hash::digest(&[fork.first.as_bytes(), fork.second.as_bytes()].concat());
@@ -33,6 +28,24 @@ pub(super) fn write(t: &Transaction<'_>, write: &WitnessWrite) -> rusqlite::Resu
             run(t, "INSERT OR IGNORE INTO audit_forks VALUES (?1, ?2, ?3, ?4)", values)
         }
     }
+}
+
+/// Keeps the same logs of this origin's owner as the core: the latest by epoch, and then by date.
+fn forget_replaced(t: &Transaction<'_>, origin: &str) -> rusqlite::Result<()> {
+    // An origin is the owner's prefix and a time, and `:` sorts just after the digits.
+    let owner = origin.trim_end_matches(|c: char| c.is_ascii_digit());
+    let sql = "SELECT origin, delegation FROM audit_heads WHERE origin > ?1 AND origin < ?1 || ':'";
+    let mut select = t.prepare_cached(sql)?;
+    let logs =
+        select.query_map([owner], |row| Ok((row.get(0)?, row.get(1).unwrap_or_default())))?;
+    let mut logs: Vec<(String, Vec<u8>)> = logs.flatten().collect();
+    if logs.len() > LOGS_PER_OWNER_MAX {
+        logs.sort_by_cached_key(|(origin, delegation)| (epoch_of(delegation), begun(origin)));
+        for (origin, _) in logs.iter().rev().skip(LOGS_PER_OWNER_MAX) {
+            run(t, "DELETE FROM audit_heads WHERE origin = ?1", params![origin])?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn load(
@@ -48,4 +61,35 @@ pub(super) fn load(
         Some(Fork { delegation: row.get(0).ok()?, first, second })
     })?;
     Ok((heads, forks))
+}
+
+#[cfg(test)]
+mod tests {
+    use homing_base::root::Predecessor;
+    use homing_base::{IdentityKey, RootKey, Wall};
+    use homing_core::audit::{PURPOSE_LOG, origin};
+
+    use super::*;
+
+    #[test]
+    fn a_log_of_a_later_epoch_outlasts_those_with_later_dates() {
+        let theft = Predecessor { stolen: true, ..Predecessor::default() };
+        let owner = RootKey::from_seed([1; 32]).issue(Wall(5), [2; 32], theft).unwrap();
+        let (thief, mut connection) =
+            (IdentityKey::from_seed([1; 32]), Connection::open_in_memory().unwrap());
+        let t = connection.transaction().unwrap();
+        t.execute_batch(TABLES).unwrap();
+        for (key, begun) in (99..107).map(|begun| (&thief, begun)).chain([(&owner, 5)]) {
+            let origin = origin(&key.node_id(), Wall(begun));
+            let delegation =
+                key.delegate(key.derive(PURPOSE_LOG).public(), PURPOSE_LOG, &origin, Wall(0));
+            let held = StoredCheckpoint {
+                delegation: delegation.bytes().to_vec(),
+                note: begun.to_string(),
+            };
+            write(&t, &WitnessWrite::Head { origin, held }).unwrap();
+        }
+        let kept: Vec<_> = load(&t, &mut 0).unwrap().0.into_iter().map(|held| held.note).collect();
+        assert_eq!(kept, ["100", "101", "102", "103", "104", "105", "106", "5"]);
+    }
 }

@@ -50,6 +50,10 @@ pub(crate) fn sign_card(_: &str, _: &IdentityKey) -> Result<String, String> {
     Err(missing("registry").message)
 }
 
+pub(crate) fn renew_card(_: &str, _: &IdentityKey) -> Option<String> {
+    None
+}
+
 /// An error while starting the registry role.
 #[derive(Debug, thiserror::Error)]
 #[error("this build has no registry")]

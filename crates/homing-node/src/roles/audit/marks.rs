@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use homing_audit::{Reader, earlier_logs};
 use homing_base::{InstanceId, Wall};
-use homing_core::audit::history::{Link, Mark};
+use homing_core::audit::history::{Link, LogEvidence, Mark, Previous};
 use homing_core::audit::limits::LINK_ENTRIES_MAX;
-use homing_core::audit::{Checkpoint, SignedNote};
+use homing_core::audit::{Checkpoint, SignedNote, begun};
 
 use super::AuditLog;
 
@@ -20,12 +21,14 @@ pub(crate) struct Opening {
     best: Option<(Link, Wall)>,
     /// The best link that the log has.
     logged: Option<Link>,
+    /// Whether the home has the log that it wrote before a theft.
+    has_earlier_log: bool,
 }
 
 impl Opening {
     pub(crate) fn new(instance: InstanceId, place: Option<String>) -> Self {
         let instance = instance.0[..5].iter().map(|byte| format!("{byte:02x}")).collect();
-        Self { instance, place, best: None, logged: None }
+        Self { instance, place, best: None, logged: None, has_earlier_log: false }
     }
 }
 
@@ -37,6 +40,29 @@ impl AuditLog {
         opening.best = opening.best.max(Some((link, now)));
         drop(opening);
         self.write_link();
+    }
+
+    /// Links a new log to the one that this home wrote before a theft. Blocks.
+    pub(super) fn link_to_earlier_log(&self) {
+        let own = self.log.get().and_then(|log| begun(&log.keys().key().name));
+        let earlier = earlier_logs(&self.dir).into_iter().find_map(|dir| {
+            let evidence = Reader::open(&dir).ok()?.evidence(&[]).ok()??;
+            evidence.latest(self.identity.node_id()).filter(|log| Some(log.begun) < own)
+        });
+        self.opening.lock().has_earlier_log = earlier.is_some();
+        if let Some(previous) = earlier.filter(|_| self.is_new()) {
+            self.link(self.started, Link::Continues(previous));
+        }
+    }
+
+    /// Returns the checkpoint of another node's evidence, if this log may continue it. A log with a
+    /// stolen key counts only if it predates the new epoch and the home has none of its own.
+    pub(super) fn continuable(&self, log: &LogEvidence) -> Option<Previous> {
+        let epoch = self.identity.epoch();
+        log.latest(self.identity.node_id()).filter(|previous| {
+            log.epoch() >= epoch
+                || (previous.begun < Wall(epoch.0) && !self.opening.lock().has_earlier_log)
+        })
     }
 
     /// Takes note of the best link that earlier runs have logged.

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use homing_audit::{Cosigned, Log, LogError, Options, ReadError, Reader};
+use homing_audit::{Cosigned, Log, LogError, Options, ReadError, Reader, set_aside_if_stolen};
 use homing_base::derived::Delegation;
 use homing_base::{IdentityKey, Wall};
 use homing_core::audit::entry::RoleChange;
@@ -153,7 +153,9 @@ impl AuditLog {
             Box::new(move |note: &SignedNote| drop(head.send_replace(Some(note.clone()))));
         let options =
             Options { held: true, awaits_first: true, bytes_max: self.bytes_max, on_commit };
-        let log = match Log::open(&self.dir, &self.identity, self.started, options) {
+        let opened = set_aside_if_stolen(&self.dir, &self.identity)
+            .and_then(|()| Log::open(&self.dir, &self.identity, self.started, options));
+        let log = match opened {
             Ok(log) => self.log.get_or_init(|| log),
             Err(error) if is_temporary(&error) => return Err(error.to_string()),
             Err(error) => {
@@ -173,6 +175,7 @@ impl AuditLog {
             drop(self.submit(log, time, fact));
         }
         drop(state);
+        self.link_to_earlier_log();
         self.write_link();
         Ok(())
     }

@@ -21,8 +21,7 @@ use super::limits::{
 use crate::primitives::child::Program;
 use crate::primitives::shares::{Share, Shares};
 use crate::primitives::task;
-use crate::roles::fleet::oidc;
-use crate::roles::fleet::startup::{JOIN_FILE_VARIABLE, JOIN_VARIABLE};
+use crate::resources::config::variables::SECRETS;
 
 static PROCESSES: Semaphore = Semaphore::const_new(PROCESSES_MAX);
 static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
@@ -90,12 +89,10 @@ impl CommandLine {
         for name in crate::resources::systemd::VARIABLES {
             command.env_remove(name);
         }
-        command
-            .envs(Membership::environment(caller.membership))
-            .env_remove(oidc::TOKEN_VARIABLE)
-            .env_remove(oidc::TOKEN_FILE_VARIABLE)
-            .env_remove(JOIN_VARIABLE)
-            .env_remove(JOIN_FILE_VARIABLE);
+        for name in SECRETS {
+            command.env_remove(name);
+        }
+        command.envs(Membership::environment(caller.membership));
         if let Some(cwd) = &self.cwd {
             command.current_dir(cwd);
         }

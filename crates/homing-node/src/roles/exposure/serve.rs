@@ -141,6 +141,7 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
 pub(super) async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     let (peer, id) = (stream.peer(), stream.id());
     host.open.lock().insert(id);
+    stream.allow_lanes();
     let Ok((summary, fleets)) = host.agent.caller(peer).await else { return stream.abort() };
     let context = Arc::new(StreamContext {
         peer,

@@ -220,6 +220,7 @@ async fn attempt(
         let service = Service::FILES.parse().expect("a service name");
         let connected = files.dialer.connect(&from.to_string(), &service, CONNECT_TIMEOUT).await;
         let mut stream = connected.map_err(io::Error::other)?;
+        stream.allow_lanes();
         let request = [&id.0[..], &at.to_be_bytes()].concat();
         stream.write_all(&request).await?;
         stream.shutdown().await?;

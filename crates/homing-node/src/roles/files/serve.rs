@@ -26,6 +26,7 @@ impl Files {
     }
 
     async fn upload(self, stream: Stream) {
+        stream.allow_lanes();
         let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
         let served = tokio::select! { r = serve(&self, stream) => r, () = severed => Ok(()) };
         if let Err(error) = served {

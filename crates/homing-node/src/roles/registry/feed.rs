@@ -21,6 +21,8 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 const PAGE: usize = 128;
 /// Events after which a peer's card may have become reachable.
 const ACCESS_EVENTS: [&str; 3] = ["trust_changed", "trust_restored", "peer_connected"];
+/// Events after which a peer has a record that gossip may not carry, because it has expired.
+const KEY_EVENTS: [&str; 2] = ["key_changed", "peer_retired"];
 
 /// Feeds the registry until the agent stops.
 pub(super) async fn run(
@@ -49,6 +51,9 @@ pub(super) async fn run(
             event = events.recv() => match event {
                 Ok(event) if event.kind == "published" => own(&agent, &registry).await,
                 Err(RecvError::Closed) => return,
+                Ok(event) if KEY_EVENTS.contains(&event.kind.as_str()) => {
+                    registry.ingest_all(peers(&agent).await).await;
+                }
                 Ok(event) if ACCESS_EVENTS.contains(&event.kind.as_str()) => {
                     event.peer.iter().for_each(|peer| registry.retry_card(peer.node_id));
                 }

@@ -170,6 +170,12 @@ pub(crate) fn sign_card(text: &str, key: &IdentityKey) -> Result<String, String>
     signed.map(|card| String::from_utf8_lossy(card.bytes()).into()).map_err(|e| e.to_string())
 }
 
+/// Signs a card again if an earlier key of this identity has signed it.
+pub(crate) fn renew_card(text: &str, key: &IdentityKey) -> Option<String> {
+    let card = Card::parse(text.as_bytes()).ok()?;
+    signature::predates(&card, key.public(), key.generation()).then(|| sign_card(text, key).ok())?
+}
+
 /// Checks that the registry's file, if there is one, can be opened.
 fn check_file(home: &Home) -> Result<(), RegistryStartError> {
     let path = home.registry();

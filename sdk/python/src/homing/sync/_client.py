@@ -154,6 +154,11 @@ class Client(_client.Identity):
     trust_show = blocking(Async.trust_show)
     wait_trusted = blocking(Async.wait_trusted)
 
+    key_status = blocking(Async.key_status)
+    key_support = blocking(Async.key_support)
+    confirm_key = blocking(Async.confirm_key)
+    publish_retirement = blocking(Async.publish_retirement)
+
     stream_outcome = blocking(Async.stream_outcome)
     expose = blocking(Async.expose)
     unexpose = blocking(Async.unexpose)

@@ -9,8 +9,8 @@ use homing_core::access::{Decision, Relation, Verdict};
 use super::steps::{Case, Finding, Step, Steps};
 use crate::composers::node::{Node, Shared};
 use crate::handles::reports::{self, Reply};
+use crate::handles::service_list;
 use crate::handles::streams::Stream;
-use crate::handles::{problem, service_list};
 use crate::roles::readiness::{self, Readiness};
 
 impl Node {
@@ -34,7 +34,7 @@ impl Node {
             (Relation::Pairwise, _) => Finding::ok("they trust each other by a handshake"),
             (Relation::Member, _) => both_members(&fleets),
             (Relation::Untrusted(_), Verdict::Deny(failure)) => {
-                Finding::of_error(&problem::of_failure(&other.label, &failure, now.wall))
+                Finding::of_error(&self.shared.agent.explain(&other.label, &failure).await)
             }
             (Relation::Untrusted(_), _) => Finding::failed("they do not trust each other"),
         };

@@ -1,12 +1,13 @@
 //! Collects the history of an agent from this home, and from its keepers and witnesses.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use homing_api::audit::AuditHistory;
 use homing_api::{ApiError, Code, HOMING};
-use homing_audit::{Copies, Quota, ReadError, Reader};
+use homing_audit::{Copies, Quota, ReadError, Reader, earlier_logs};
 use homing_base::{Address, IdentityKey, NodeId, Wall};
 use homing_core::audit::begun;
 use homing_core::audit::history::Collection;
@@ -154,9 +155,12 @@ fn add_files(
 ) -> Result<Vec<String>, ApiError> {
     let (owner, mut problems) = (collection.owner(), Vec::new());
     if owner == me {
-        match add_own_log(collection, home) {
+        match add_own_log(collection, &home.audit()) {
             Ok(()) | Err(ReadError::Missing { .. }) => {}
             Err(error) => return Err(read_error(&error)),
+        }
+        for dir in earlier_logs(&home.audit()) {
+            problems.extend(add_own_log(collection, &dir).err().map(|error| error.to_string()));
         }
     }
     // Newest first, because each log names the size at which the one before it must be proven.
@@ -170,8 +174,8 @@ fn add_files(
     Ok(problems)
 }
 
-fn add_own_log(collection: &mut Collection, home: &Home) -> Result<(), ReadError> {
-    let mut reader = Reader::open(&home.audit())?;
+fn add_own_log(collection: &mut Collection, dir: &Path) -> Result<(), ReadError> {
+    let mut reader = Reader::open(dir)?;
     let sizes = begun(&reader.key().name).map(|log| collection.sizes(log)).unwrap_or_default();
     if let Some(evidence) = reader.evidence(&sizes)? {
         collection.add(collection.owner(), evidence);

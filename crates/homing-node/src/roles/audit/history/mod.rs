@@ -146,10 +146,11 @@ impl History {
 
     /// Returns the link to the latest checkpoint before this run's log.
     fn previous_in(&self, holdings: &Holdings) -> Option<Link> {
-        let head = self.audit.upgrade()?.head.borrow().clone()?;
+        let audit = self.audit.upgrade()?;
+        let head = audit.head.borrow().clone()?;
         let own: Wall = begun(&Checkpoint::parse(&head.text).ok()?.origin)?;
         let known = holdings.kept.iter().chain(&holdings.witnessed);
-        let known = known.filter_map(|log| log.latest(self.agent.node_id));
+        let known = known.filter_map(|log| audit.continuable(log));
         known.filter(|previous| previous.begun < own).max().map(Link::Continues)
     }
 
