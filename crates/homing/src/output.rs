@@ -196,6 +196,16 @@ pub(crate) fn fail(error: &ApiError, format: Format) -> ExitCode {
     ExitCode::from(if error.exit == 0 { Code::Internal.exit() } else { error.exit })
 }
 
+/// Reports the failure of one connection, in a command that goes on running.
+pub(crate) fn inform_of_failure(connection: &str, error: &ApiError) {
+    inform(&failure_line(connection, error));
+}
+
+fn failure_line(connection: &str, error: &ApiError) -> String {
+    let why = error.why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
+    format!("{connection}: {error}{why}").replace('\n', " ")
+}
+
 fn lines(error: &ApiError) -> String {
     // A line break in a stranger's text must not start a line that looks like ours.
     let indented = |text: &str| text.replace('\n', "\n       ");
@@ -222,5 +232,12 @@ mod tests {
         let expected = "error: gpu-7 is not answering\n  why: last seen 4m ago\n  \
                         try: homing wait online gpu-7\n  code: peer_offline (exit 7)";
         assert_eq!(lines(&error), expected);
+    }
+
+    #[test]
+    fn a_failed_connection_takes_one_line_with_its_cause() {
+        let error = ApiError::new(Code::StreamBroken, "it broke").why("closed by\nthe peer");
+        let line = failure_line("stream from db", &error);
+        assert_eq!(line, "stream from db: it broke (closed by the peer)");
     }
 }

@@ -11,6 +11,9 @@ use crate::options::whole_seconds;
 use crate::render::{Table, listed, words};
 use crate::session::Session;
 
+/// How many agents are named for each reason why a summary is missing.
+const NAMED_MAX: usize = 5;
+
 /// Show who calls whom, from the summaries of the fleet's members
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("calls-map"))]
@@ -44,14 +47,15 @@ fn text(map: &CallMap) -> String {
         .list("LAST DENIED BY", |edge| &edge.rule)
         .optional(&["BYTES", "FAILED"])
         .render_or(&format!("no calls are known from the last {window}\n"));
-    let mut reasons = BTreeMap::<&str, usize>::new();
+    let mut reasons = BTreeMap::<&str, Vec<String>>::new();
     for missing in &map.missing {
-        *reasons.entry(&missing.reason).or_default() += 1;
+        reasons.entry(&missing.reason).or_default().push(label(&missing.agent));
     }
-    if !reasons.is_empty() {
-        let counts =
-            reasons.iter().map(|(why, count)| format!("{} ({count})", why.replace('_', " ")));
-        text.push_str(&format!("some agents gave no summary: {}\n", listed(counts)));
+    for (why, mut agents) in reasons {
+        let more = agents.len().saturating_sub(NAMED_MAX);
+        agents.truncate(NAMED_MAX);
+        agents.extend((more > 0).then(|| format!("and {more} more")));
+        text.push_str(&format!("no summary ({}): {}\n", why.replace('_', " "), listed(agents)));
     }
     if map.truncated {
         text.push_str("there are too many edges, so some are left out\n");

@@ -57,7 +57,13 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         })
     };
     let key_file = session.identity_file().await.unwrap_or_else(|_| session.home.identity());
-    let mut notes = Vec::from_iter(left_behind(session).filter(|_| key_file.exists()));
+    // A working key is usually issued for a new host, and its grants need a confirmation there.
+    let is_issued = || {
+        key_file.is_file()
+            && identity_file::load(&key_file).is_ok_and(|key| key.certificate().is_some())
+    };
+    let mut notes =
+        Vec::from_iter(left_behind(session).filter(|_| key_file.exists() && !is_issued()));
     if !args.detached {
         notes
             .extend(identity_file::mount_warning(&key_file).map(|text| format!("warning: {text}")));

@@ -104,6 +104,7 @@ pub(super) async fn publish(
     let (key, binding) = open(file, &delegation)?;
     let reference = format!("{}/{}", delegation.owner, delegation.name);
     let sequence = next_sequence(session, &reference, &value).await?;
+    let binding = current_binding(session, &reference, binding).await?;
     let (lifetime, ttl) = (times.0.unwrap_or(LIFETIME), times.1.unwrap_or(TTL));
     if lifetime > REFERENCE_LIFETIME_MAX {
         return Err(ApiError::new(Code::Usage, "the lifetime must not exceed 366 days")
@@ -124,6 +125,26 @@ pub(super) async fn publish(
         )
     };
     session.finish(&done, || vec![signed.record.name().to_string()], text)
+}
+
+/// Replaces a delegation's binding if the owner's next working key has signed it again.
+async fn current_binding(
+    session: &Session,
+    what: &str,
+    given: SignedBinding,
+) -> Result<SignedBinding, ApiError> {
+    let known = session.client()?.export_reference(what).await.ok().and_then(|known| known.binding);
+    let now = Now { mono: clock::since_boot(), wall: clock::wall() };
+    let known = known
+        .and_then(|text| SignedBinding::verify(&BASE64.decode(text.as_bytes()).ok()?, now).ok());
+    match known.filter(|known| known.generation() > given.generation()) {
+        Some(later) if later.key != given.key => Err(ApiError::new(
+            Code::KeyReplaced,
+            "the owner has replaced the key of this reference",
+        )
+        .hint("ask the owner for a new delegation: homing ref delegate NAME --to FILE")),
+        later => Ok(later.unwrap_or(given)),
+    }
 }
 
 /// Returns a sequence above the latest one, or the same sequence if the value is unchanged.

@@ -83,16 +83,22 @@ fn identity(home: &Home, path: &Path) -> Check {
     let shown = info::tilde(&path.display().to_string());
     match identity_file::load(path).map_err(api_error) {
         Ok(key) => {
+            if let Err(error) = super::key::expect_current(home, &key) {
+                return failed("identity", &error);
+            }
             let id = key.node_id().fmt_short();
-            Check::new("identity", Verdict::Ok, format!("{shown} is valid ({id})"))
+            let kind = key.certificate().map_or("", |_| ", a working key");
+            Check::new("identity", Verdict::Ok, format!("{shown} is valid ({id}{kind})"))
         }
         Err(error) if error.code == Code::NotFound && was_used(home) => {
             let owner = Store::owner(&home.database()).ok().flatten();
             let owner =
                 owner.map_or("an existing agent".to_owned(), |id| id.fmt_short().to_string());
             let detail = format!("the key {shown} is missing, but this home belongs to {owner}");
-            Check::new("identity", Verdict::Fail, detail)
-                .hint("restore it from your backup, or pass its location with --identity")
+            Check::new("identity", Verdict::Fail, detail).hint(format!(
+                "restore it from your backup, or pass its location with --identity; if it was \
+                     protected: {HOMING} key issue --root FILE"
+            ))
         }
         Err(error) if error.code == Code::NotFound => {
             Check::new("identity", Verdict::Warn, format!("no key yet at {shown}")).hint(format!(

@@ -175,7 +175,7 @@ impl Forwarder {
             self.out.line(&ConnectionEnd { schema, id, carried, member, error });
         } else if let Some(error) = error {
             let to = member.map(|m| format!(" to {}", replica::label(&m))).unwrap_or_default();
-            output::inform(&format!("connection from {from}{to}: {error}"));
+            output::inform_of_failure(&format!("connection from {from}{to}"), &error);
         }
     }
 

@@ -5,12 +5,15 @@ use std::path::Path;
 use clap::Args;
 use homing_api::agent::{Info, Severity};
 use homing_api::dht::DhtBrief;
+use homing_api::keys::KeyCertificate;
 use homing_api::{ApiError, Code, HOMING};
 use homing_node::home::Home;
+use homing_node::identity_file;
+use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
-use crate::render::{fields, words};
+use crate::render::{certificate_fields, fields, health_item, words};
 use crate::session::Session;
 
 /// Show this agent's address, name and reachability
@@ -20,6 +23,14 @@ pub(crate) struct InfoArgs {
     /// Print only the ticket that other agents pass to --peer
     #[arg(long)]
     ticket: bool,
+}
+
+#[derive(Serialize)]
+struct FullInfo<'a> {
+    #[serde(flatten)]
+    info: &'a Info,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<KeyCertificate>,
 }
 
 pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
@@ -33,9 +44,30 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
     }
     let own = view::fetch(session).await.own;
     let evidence = own.iter().map(|own| ("evidence", view::own_line(own)));
-    let text = || fields(&[details(&info), evidence.collect()].concat()) + &health(&info);
-    let all = WithAttestation { output: &info, attestation: own.as_ref() };
+    // A daemon of an earlier version has no such operation.
+    let certificate = session.client()?.key_status().await.ok().and_then(|key| key.certificate);
+    let key = certificate_fields(certificate.as_ref());
+    let text = || fields(&[details(&info), key, evidence.collect()].concat()) + &health(&info);
+    let all = WithAttestation {
+        output: FullInfo { info: &info, certificate },
+        attestation: own.as_ref(),
+    };
     session.finish(&all, || vec![info.node_id.to_string()], text)
+}
+
+/// Fails if the daemon has learnt that its key is replaced or its address retired.
+pub(super) fn expect_key_in_force(info: &Info) -> Result<(), ApiError> {
+    for item in &info.health {
+        let code = match item.code.as_str() {
+            "key_replaced" => Code::KeyReplaced,
+            "key_retired" => Code::Withdrawn,
+            _ => continue,
+        };
+        return Err(ApiError::new(code, &item.title)
+            .why(format!("the daemon here (pid {}) is inactive", info.pid))
+            .hint(&item.text));
+    }
+    Ok(())
 }
 
 fn no_ticket() -> ApiError {
@@ -55,6 +87,10 @@ fn details(info: &Info) -> Vec<(&'static str, String)> {
         && Path::new(&info.identity_file).starts_with(&info.home);
     let (life, care) = if is_temporary {
         ("temporary", "deleted when the agent stops")
+    } else if identity_file::load(Path::new(&info.identity_file))
+        .is_ok_and(|key| key.certificate().is_some())
+    {
+        ("permanent", "a working key")
     } else {
         ("permanent", "keep a backup")
     };
@@ -93,6 +129,9 @@ fn dht(dht: &DhtBrief) -> String {
 
 /// Describes how other agents can reach this one.
 pub(crate) fn reachable(info: &Info) -> String {
+    if let Err(ended) = expect_key_in_force(info) {
+        return format!("no: {ended}");
+    }
     if info.superseded {
         return "no: a newer instance of this identity is running elsewhere".into();
     }
@@ -123,9 +162,7 @@ fn health(info: &Info) -> String {
         Severity::Error => "problem",
     };
     let items = info.health.iter();
-    items
-        .map(|h| format!("{}: {} ({})\n  {}\n", line(h.severity), h.title, h.code, h.text))
-        .collect()
+    items.map(|h| health_item(line(h.severity), h)).collect()
 }
 
 /// Abbreviates the user's home directory to `~`.

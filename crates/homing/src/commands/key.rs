@@ -1,20 +1,37 @@
-//! `homing key`: the identity file. It works without a daemon and never prints the secret.
+//! `homing key`: the identity file, its root and its working keys.
+
+mod confirm;
+mod encryption;
+mod files;
+mod history;
+mod issue;
+mod owner;
+mod protect;
+mod retire;
+mod root;
+mod theft;
+mod words;
 
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Address, IdentityKey, NodeId, PublicKey};
+use homing_api::keys::KeyCertificate;
+use homing_api::{ApiError, Client, Code, HOMING};
+use homing_base::limits::CLOCK_SKEW_MAX;
+use homing_base::{Address, Certificate, IdentityKey, NodeId, Now, PublicKey};
+use homing_core::io::Stored;
+use homing_node::clock;
+use homing_node::home::Home;
 use homing_node::identity_file::{self, IdentityFileError};
-use homing_node::store::Store;
+use homing_node::store::{self, Store};
 use serde::Serialize;
 
 use super::{Outcome, info};
 use crate::output;
-use crate::render::fields;
+use crate::render::{certificate_fields, fields};
 use crate::session::{Session, api_error};
 
-/// Create, import or inspect this agent's key
+/// Create, inspect, protect or replace this agent's key
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("key"))]
 pub(crate) enum KeyCommand {
@@ -31,6 +48,28 @@ pub(crate) enum KeyCommand {
     #[command(after_help = help_text!("key-backup"))]
     Backup {
         /// The file or directory for the copy, ideally on another disk
+        #[arg(required_unless_present = "done")]
+        file: Option<PathBuf>,
+        /// Only stop the reminder, because you have a copy or need none
+        #[arg(long, conflicts_with = "file")]
+        done: bool,
+    },
+    /// Move the root to a backup, and keep a replaceable working key here
+    #[command(after_help = help_text!("key-protect"))]
+    Protect(protect::ProtectArgs),
+    /// Replace a lost, stolen or old working key, and keep the address
+    #[command(after_help = help_text!("key-issue"))]
+    Issue(issue::IssueArgs),
+    /// List or confirm the grants and fleets of an earlier key
+    #[command(after_help = help_text!("key-confirm"))]
+    Confirm(confirm::ConfirmArgs),
+    /// End an address for good
+    #[command(after_help = help_text!("key-retire"))]
+    Retire(retire::RetireArgs),
+    /// Create a secret from which `key issue LABEL` derives many addresses
+    #[command(after_help = help_text!("key-owner-secret"))]
+    OwnerSecret {
+        /// The file to create, or - for a pipe
         file: PathBuf,
     },
     /// Show the address, node ID and public key
@@ -53,6 +92,8 @@ struct KeyFacts {
     public_key: PublicKey,
     file: String,
     #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<KeyCertificate>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     changed: Option<bool>,
 }
 
@@ -61,16 +102,25 @@ impl KeyFacts {
         let (public_key, node_id) = (key.public(), key.node_id());
         let file = file.display().to_string();
         let address = Address::of(&node_id);
-        Self { schema: "homing.key/v1", address, node_id, public_key, file, changed }
+        Self {
+            schema: "homing.key/v1",
+            address,
+            node_id,
+            public_key,
+            file,
+            certificate: key.certificate().map(Into::into),
+            changed,
+        }
     }
 
     fn text(&self) -> String {
-        fields(&[
+        let pairs = vec![
             ("address", self.address.to_string()),
             ("node ID", self.node_id.to_string()),
             ("public key", self.public_key.to_string()),
             ("file", info::tilde(&self.file)),
-        ])
+        ];
+        fields(&[pairs, certificate_fields(self.certificate.as_ref())].concat())
     }
 }
 
@@ -79,22 +129,64 @@ pub(crate) async fn run(session: &Session, command: KeyCommand) -> Outcome {
         KeyCommand::Init => create(session, &session.identity_file().await?, None),
         KeyCommand::Import { file } => {
             let file = if file == Path::new("-") { "/dev/stdin".into() } else { file };
+            refuse_backup(&file)?;
             let key = identity_file::load_for_import(&file).map_err(|error| match error {
                 IdentityFileError::Missing { .. } => api_error(error).hint("check the path"),
                 _ => api_error(error),
             })?;
+            refuse_future(&key)?;
             create(session, &session.identity_file().await?, Some(key))
         }
-        KeyCommand::Backup { file } => backup(session, &own(session).await?, &file),
+        KeyCommand::Backup { file: Some(file), .. } => backup(session, &own(session).await?, &file),
+        KeyCommand::Backup { file: None, .. } => dismiss_reminder(session).await,
+        KeyCommand::Protect(args) => protect::run(session, &args).await,
+        KeyCommand::Issue(args) => issue::run(session, &args).await,
+        KeyCommand::Confirm(args) => confirm::run(session, args).await,
+        KeyCommand::Retire(args) => retire::run(session, &args).await,
+        KeyCommand::OwnerSecret { file } => owner::create(session, &file),
         KeyCommand::Show => show(session, &session.identity_file().await?, ""),
         KeyCommand::Check { file } => {
             let file = match file {
                 Some(file) => file,
                 None => session.identity_file().await?,
             };
+            refuse_backup(&file)?;
+            expect_current(&session.home, &load(&file)?)?;
             show(session, &file, "✓ the identity is valid\n")
         }
     }
+}
+
+/// Explains what to do with the encrypted backup of a root, which is not a key file.
+fn refuse_backup(file: &Path) -> Result<(), ApiError> {
+    // A pipe can be read only once.
+    let is_stored = file.is_file() && !file.starts_with("/dev");
+    if is_stored && root::read_secret(file).is_ok_and(|bytes| encryption::is_encrypted(&bytes)) {
+        return Err(ApiError::new(
+            Code::IdentityInvalid,
+            format!("{} is an encrypted backup", file.display()),
+        )
+        .hint(format!(
+            "make a key from it: {HOMING} key issue --root FILE; or test it: {HOMING} key \
+             protect FILE"
+        )));
+    }
+    Ok(())
+}
+
+/// Refuses a working key from a machine whose clock was ahead. No peer would accept it before its
+/// date, and no earlier key could replace it.
+fn refuse_future(key: &IdentityKey) -> Result<(), ApiError> {
+    let latest = clock::wall().after(CLOCK_SKEW_MAX);
+    let issued = key.certificate().map(Certificate::issued);
+    let Some(issued) = issued.filter(|issued| *issued > latest) else { return Ok(()) };
+    Err(ApiError::new(Code::IdentityInvalid, format!("the key is dated {issued}"))
+        .why("that is in the future, and peers refuse the key before then")
+        .hint(
+            "check this machine's clock and the issuer's; if the issuer's was ahead, remove this \
+             identity's file from its issued/ directory and issue another key, with --epoch if a \
+             key was ever stolen",
+        ))
 }
 
 /// Loads this agent's key.
@@ -102,7 +194,7 @@ pub(crate) async fn own(session: &Session) -> Result<IdentityKey, ApiError> {
     load(&session.identity_file().await?)
 }
 
-/// Writes the imported key, or a new one, to `path`. An existing key is never replaced.
+/// Writes the imported key, or a new one, to `path`. Only an earlier working key is replaced.
 fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outcome {
     if path.starts_with(session.home.dir()) {
         session.home.ensure().map_err(api_error)?;
@@ -125,32 +217,37 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
             existing if is_import && existing.node_id() != new.node_id() => {
                 return Err(api_error(error).hint("import it as a separate agent with --home DIR"));
             }
+            existing if is_import && existing.signing_key() != new.signing_key() => {
+                upgrade(path, &existing, &new)?;
+                (new, true)
+            }
             existing => (existing, false),
         },
         Err(error) => return Err(api_error(error)),
     };
     let facts = KeyFacts::of(&key, path, Some(changed));
-    let head = if changed {
+    let is_working = changed && key.certificate().is_some();
+    let restart = restart_line(is_working && path == own && session.home.holder().is_some());
+    let head = if is_working {
+        "✓ working key saved\n"
+    } else if changed {
         "✓ identity saved; back up the file, because the address depends on it\n"
     } else {
         "unchanged: the identity already exists\n"
     };
-    let text = || format!("{head}{}", facts.text());
+    let text = || format!("{head}{}{restart}", facts.text());
     session.finish(&facts, || vec![facts.node_id.to_string()], text)
 }
 
 /// Copies `key` to `target` and records that it has a backup. No file is ever replaced.
 fn backup(session: &Session, key: &IdentityKey, target: &Path) -> Outcome {
     let path = if target.is_dir() { target.join("identity.json") } else { target.to_owned() };
-    if is_inside(&path, session.home.dir()) {
-        return Err(ApiError::new(Code::Usage, "the backup would be in the agent's own directory")
-            .hint("choose a place that survives the loss of that directory"));
-    }
+    files::expect_outside(session, &path)?;
     let changed = match identity_file::create(&path, key) {
         Ok(()) => true,
         Err(error @ IdentityFileError::Exists { .. }) => {
-            let existing = identity_file::load_for_import(&path).map(|found| found.node_id());
-            if existing.ok() != Some(key.node_id()) {
+            let existing = identity_file::load_for_import(&path).map(|found| found.signing_key());
+            if existing.ok() != Some(key.signing_key()) {
                 return Err(api_error(error).hint("it does not hold this key; choose another file"));
             }
             false
@@ -166,20 +263,93 @@ fn backup(session: &Session, key: &IdentityKey, target: &Path) -> Outcome {
         output::inform(&format!("warning: the reminder stays; cannot write {mark}: {error}"));
     }
     let facts = KeyFacts::of(key, &path, Some(changed));
-    let head = "the key is backed up; keep the copy secret";
+    let head = match key.certificate() {
+        Some(_) => "the working key is copied, but only the root's backup can replace it",
+        None => "the key is backed up; keep the copy secret",
+    };
     let text = || format!("{} {head}\n{}", session.out.mark(changed), facts.text());
     session.finish(&facts, || vec![facts.node_id.to_string()], text)
 }
 
-/// Returns whether `path`, which need not exist, leads into `dir`.
-fn is_inside(path: &Path, dir: &Path) -> bool {
-    let (Ok(path), Ok(dir)) = (std::path::absolute(path), dir.canonicalize()) else { return false };
-    let existing = path.ancestors().find_map(|part| part.canonicalize().ok());
-    existing.is_some_and(|existing| existing.starts_with(dir))
+/// Ends the reminder for a key that was copied in another way.
+async fn dismiss_reminder(session: &Session) -> Outcome {
+    let (path, mark) = (session.identity_file().await?, session.home.backup_mark());
+    let changed = !mark.exists();
+    let facts = KeyFacts::of(&load(&path)?, &path, Some(changed));
+    session.home.ensure().map_err(api_error)?;
+    std::fs::write(&mark, "").map_err(|error| files::unwritable(&mark, &error))?;
+    let text = || format!("{} the reminder is dismissed\n", session.out.mark(changed));
+    session.finish(&facts, || vec![facts.node_id.to_string()], text)
+}
+
+/// Replaces a working key with a later one of the same identity.
+fn upgrade(path: &Path, old: &IdentityKey, new: &IdentityKey) -> Result<(), ApiError> {
+    issue::replaceable(path, new.node_id())?;
+    if new.generation() <= old.generation() {
+        return Err(ApiError::new(
+            Code::KeyReplaced,
+            format!("{} holds a later key of this identity", path.display()),
+        )
+        .hint(format!("keep it, or write a new one: {HOMING} key issue --root FILE")));
+    }
+    if new.epoch() < old.epoch() {
+        return Err(ApiError::new(
+            Code::IdentityInvalid,
+            "the key shares its derived secrets with a stolen one",
+        )
+        .why("the machine that issued it did not know of the theft")
+        .hint(format!("issue it again with --epoch {}", old.epoch())));
+    }
+    files::replace_key(path, new)
+}
+
+/// Fails if this home has seen a later key of the identity, or its retirement.
+pub(super) fn expect_current(home: &Home, key: &IdentityKey) -> Result<(), ApiError> {
+    let stored = store::peek_record(&home.database(), key.node_id());
+    homing_node::preflight::check_key(key, stored.as_ref()).map_err(api_error)
+}
+
+/// Returns the client of this home's daemon, if that runs as `id`.
+async fn daemon_of(session: &Session, id: NodeId) -> Option<&Client> {
+    let client = session.home.holder().and(session.client().ok())?;
+    client.info().await.is_ok_and(|info| info.node_id == id).then_some(client)
+}
+
+/// Returns whether a running daemon has loaded a key before `key` from `path`.
+async fn needs_restart(session: &Session, key: &IdentityKey, path: &Path) -> bool {
+    let Some(client) = daemon_of(session, key.node_id()).await else { return false };
+    let running = client.key_status().await.ok().and_then(|status| status.certificate);
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    running.map_or(0, |it| it.generation) < key.generation().0
+        && client.info().await.is_ok_and(|info| real(Path::new(&info.identity_file)) == real(path))
+}
+
+fn restart_line(is_needed: bool) -> String {
+    if is_needed {
+        format!("The daemon still uses the old key: {HOMING} restart\n")
+    } else {
+        String::new()
+    }
+}
+
+fn home_owner(session: &Session) -> Option<NodeId> {
+    Store::owner(&session.home.database()).ok().flatten()
+}
+
+fn stored(session: &Session, id: NodeId) -> Option<Stored> {
+    store::peek(&session.home.database(), id, now())
+}
+
+fn now() -> Now {
+    Now { mono: clock::since_boot(), wall: clock::wall() }
 }
 
 fn show(session: &Session, path: &Path, head: &str) -> Outcome {
-    let facts = KeyFacts::of(&load(path)?, path, None);
+    let key = load(path)?;
+    let facts = KeyFacts::of(&key, path, None);
+    if let Err(error) = expect_current(&session.home, &key) {
+        output::inform(&format!("warning: {error}"));
+    }
     if let Some(warning) = identity_file::mount_warning(path) {
         output::inform(&format!("warning: {warning}"));
     }

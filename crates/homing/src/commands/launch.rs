@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use homing_api::agent::Info;
 use homing_api::{ApiError, Code, HOMING};
+use homing_node::config::variables::{OWNER_SECRET, ROOT_PASSPHRASE};
 use homing_node::home::HomeError;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -120,6 +121,8 @@ fn command(session: &Session, args: &StartArgs) -> Result<Command, ApiError> {
     let log = log.map_err(|source| api_error(HomeError::Directory { path, source }))?;
     let identity = session.identity_given.then(|| session.home.identity());
     let mut command = Command::new(std::env::current_exe().map_err(cannot_run)?);
+    // Neither the daemon nor the programs that it runs may get at a root.
+    command.env_remove(OWNER_SECRET).env_remove(ROOT_PASSPHRASE);
     command
         .arg("--home")
         .arg(session.home.dir())

@@ -235,7 +235,7 @@ impl Server {
             let schema = "homing.listen_end/v1";
             self.out.line(&StreamEnd { schema, id: stream.id, peer, exit_code, carried, error });
         } else if let Some(error) = error {
-            output::inform(&format!("stream from {}: {error}", stream.peer.label()));
+            output::inform_of_failure(&format!("stream from {}", stream.peer.label()), &error);
         }
     }
 
@@ -277,7 +277,7 @@ impl Server {
         let accepted = match sessions.accept(&self.client, stream).await {
             Ok(accepted) => accepted?,
             Err(error) => {
-                output::inform(&format!("stream from {}: {error}", stream.peer.label()));
+                output::inform_of_failure(&format!("stream from {}", stream.peer.label()), &error);
                 return None;
             }
         };

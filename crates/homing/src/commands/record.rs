@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use homing_api::keys::KeyCertificate;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::limits::{RECORD_BYTES_MAX, RECORD_LIFETIME_MAX};
 use homing_base::record::CardRef;
@@ -25,7 +26,7 @@ use sha2::{Digest, Sha256};
 use super::card::{hex, location, read, read_text, save};
 use super::{OK, Outcome, key};
 use crate::output;
-use crate::render::{fields, listed};
+use crate::render::{certificate_fields, fields, listed};
 use crate::session::Session;
 
 /// Create, inspect and withdraw signed records without a daemon
@@ -118,6 +119,8 @@ struct RecordView {
     services: Vec<Service>,
     card: Option<CardView>,
     attestation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<KeyCertificate>,
     bytes: usize,
     sha256: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -228,6 +231,12 @@ fn show(session: &Session, file: &Path) -> Outcome {
 }
 
 fn deliver(session: &Session, record: &Record, to: Option<&Path>) -> Outcome {
+    if record.certificate().is_some() {
+        session.out.advise(
+            "note: this key is protected. A registry that answers \"the body is not an agent \
+             record\" is too old for such keys and must be upgraded",
+        );
+    }
     let Some(file) = to else { return raw(record.bytes()) };
     save(file, record.bytes())?;
     let view = RecordView::of(record, Some(file.display().to_string()));
@@ -246,6 +255,7 @@ fn raw(bytes: &[u8]) -> Outcome {
 /// Loads the key, unless a daemon in this home is using it.
 async fn signer(session: &Session) -> Result<IdentityKey, ApiError> {
     let key = key::own(session).await?;
+    key::expect_current(&session.home, &key)?;
     let owner = || Store::owner(&session.home.database()).ok().flatten();
     if session.home.holder().is_some() && owner() == Some(key.node_id()) {
         return Err(ApiError::new(Code::IdentityInUse, "a running daemon is using this identity")
@@ -279,7 +289,7 @@ impl RecordView {
             sequence: record.sequence.0,
             issued: Stamp(record.issued),
             expires: Stamp(record.expires),
-            valid: record.check_lifetime(now).is_ok(),
+            valid: record.is_retirement() || record.check_lifetime(now).is_ok(),
             withdrawn: record.is_withdrawn(),
             name: record.name.clone(),
             tags: record.tags.clone(),
@@ -289,6 +299,7 @@ impl RecordView {
                 .card
                 .as_ref()
                 .map(|card| CardView { url: card.url.clone(), sha256: hex(&card.sha256) }),
+            certificate: record.certificate().map(Into::into),
             bytes: record.bytes().len(),
             sha256: hex(&Sha256::digest(record.bytes())),
             file,
@@ -302,7 +313,7 @@ impl RecordView {
             (false, false) => "✓ signature  ✗ expired, or from the future",
         };
         let card = self.card.as_ref().map(|c| format!("{}  SHA-256 {}", c.url, c.sha256));
-        fields(&[
+        let pairs = vec![
             ("node ID", self.node_id.to_string()),
             ("address", self.address.to_string()),
             ("name", listed(&self.name)),
@@ -314,6 +325,7 @@ impl RecordView {
             ("card", listed(card)),
             ("evidence", listed(&self.attestation)),
             ("bytes", self.bytes.to_string()),
-        ])
+        ];
+        fields(&[pairs, certificate_fields(self.certificate.as_ref())].concat())
     }
 }

@@ -2,10 +2,11 @@
 
 use clap::Args;
 use homing_api::attestation::AttestedResolution;
+use homing_api::keys::FullResolution;
 
 use super::Outcome;
 use super::attest::view::digest_line;
-use crate::render::{fields, identity, listed, words};
+use crate::render::{certificate_fields, fields, identity, listed, words};
 use crate::session::Session;
 
 /// Look up an agent's verified record or a reference's value
@@ -20,9 +21,8 @@ pub(crate) async fn run(session: &Session, args: &ResolveArgs) -> Outcome {
     if is_reference(&args.what) || is_own_reference(session, &args.what).await? {
         return super::reference::resolve(session, &args.what).await;
     }
-    let found =
-        session.client()?.resolve_with_evidence(&args.what, session.answer_timeout()).await?;
-    session.finish(&found, || vec![found.resolution.peer.node_id.to_string()], || text(&found))
+    let found = session.client()?.full_resolve(&args.what, session.answer_timeout()).await?;
+    session.finish(&found, || vec![found.rest.resolution.peer.node_id.to_string()], || text(&found))
 }
 
 /// Returns whether a bare name is one of this agent's references, which take precedence.
@@ -39,7 +39,8 @@ fn is_reference(what: &str) -> bool {
     homing_node::spelling::peer(what).contains('/') || what.parse::<homing_base::IpnsName>().is_ok()
 }
 
-fn text(AttestedResolution { resolution: found, attestation }: &AttestedResolution) -> String {
+fn text(full: &FullResolution) -> String {
+    let AttestedResolution { resolution: found, attestation } = &full.rest;
     let valid = words::duration(found.expires.0.since(homing_node::clock::wall()));
     let replicas = found.replicas.map(|n| format!(" (returned by {})", words::count(n, "node")));
     let by = found.answered_by.as_ref().map(|p| format!(" ({})", p.label())).or(replicas);
@@ -55,5 +56,6 @@ fn text(AttestedResolution { resolution: found, attestation }: &AttestedResoluti
         ("found", format!("{}{by}, {age} old · {}", found.layer, listed(spent))),
     ]);
     pairs.extend(attestation.iter().map(|d| ("evidence", digest_line(d, &found.peer.label()))));
+    pairs.extend(certificate_fields(full.certificate.as_ref()));
     fields(&pairs)
 }

@@ -59,7 +59,7 @@ pub(crate) struct StartArgs {
     /// Take over from an instance running elsewhere, without downtime
     #[arg(long)]
     pub(crate) takeover: bool,
-    /// The UDP address to use [default: any free port on every interface]
+    /// The address for QUIC and TCP lanes [default: any free port on every interface]
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: Option<SocketAddr>,
     /// Create a network interface that routes to trusted peers; requires CAP_NET_ADMIN
@@ -286,6 +286,7 @@ pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome
 /// Prints the state of the running daemon, the fleet that it has joined and any warnings.
 async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outcome {
     let info = wait_until_online(session).await?;
+    info::expect_key_in_force(&info)?;
     let head = match changed {
         true => format!("{} daemon running (pid {})\n", session.out.good("✓"), info.pid),
         false => format!("unchanged: daemon running (pid {})\n", info.pid),
@@ -300,7 +301,9 @@ async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outco
     for item in state.info.iter().flat_map(|info| &info.health) {
         let notable = item.severity != Severity::Info
             || ["no_relay", "key_group_readable"].contains(&item.code.as_str());
-        let is_due = changed || fleet.is_some() || item.code == "services_missing";
+        let is_due = changed
+            || fleet.is_some()
+            || ["services_missing", "key_not_in_use"].contains(&item.code.as_str());
         if is_due && notable && !session.out.format.is_json() {
             output::inform(&format!("warning: {}: {}", item.title, item.text));
         }
@@ -334,7 +337,10 @@ async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool
         // A restart keeps the daemon's owners.
         let flags = StartArgs { owner: OwnerFlags::default(), ..args.clone() }.to_flags();
         let flags: Vec<_> = flags.iter().map(|flag| shell_quote(flag)).collect();
-        format!("{HOMING} restart {}", flags.join(" "))
+        // The token is not among those flags, because it is a secret.
+        let joins = matches!(args.join.credential(), Ok(Some(_)));
+        let then = if joins { "; then repeat this command to join" } else { "" };
+        format!("{HOMING} restart {}{then}", flags.join(" "))
     };
     different.extend(untied);
     if !different.is_empty() {
@@ -404,6 +410,7 @@ fn differing(wanted: &[Setting], running: &ConfigView) -> Vec<String> {
 
 /// Fails if a newer instance has superseded the running daemon.
 pub(crate) fn expect_own(info: &Info) -> Result<(), ApiError> {
+    info::expect_key_in_force(info)?;
     let Some(item) = info.health.iter().find(|item| item.code == Code::IdentityInUse.as_str())
     else {
         return Ok(());
@@ -431,7 +438,7 @@ async fn wait_until_online(session: &Session) -> Result<Info, ApiError> {
     loop {
         let info = session.client()?.info().await?;
         let reachable = info.online && (info.relays.is_empty() || has_link(session).await?);
-        if reachable || Instant::now() >= deadline {
+        if reachable || info::expect_key_in_force(&info).is_err() || Instant::now() >= deadline {
             // The first neighbour may have revealed what is missing after a move.
             return session.client()?.info().await;
         }

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::output;
-use crate::render::{Table, fields, identity, listed, words};
+use crate::render::{Table, fields, health_item, identity, listed, words};
 use crate::session::Session;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -149,7 +149,7 @@ fn table(overview: &Overview) -> String {
         text.push_str(&interface(tun));
     }
     for item in &status.health {
-        text.push_str(&format!("health: {} ({})\n  {}\n", item.title, item.code, item.text));
+        text.push_str(&health_item("health", item));
     }
     text
 }

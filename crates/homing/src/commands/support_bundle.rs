@@ -108,6 +108,7 @@ async fn gather(session: &Session, bundle: &mut Bundle) {
     bundle.add("status.json", limited(client.status(None)).await);
     bundle.add("netcheck.json", limited(client.full_netcheck(None)).await);
     bundle.add("fleets.json", limited(client.fleets()).await);
+    bundle.add("key-status.json", limited(client.key_status()).await);
     bundle.add("services.json", limited(client.services()).await);
     let redacted = |text: String| text.lines().map(|line| redact::text(line) + "\n").collect();
     bundle.add_text("metrics.txt", limited(client.metrics()).await.map(redacted));

@@ -27,7 +27,7 @@ pub(crate) enum TopicCommand {
         /// Read only from this peer: name, address or node ID
         #[arg(long, value_name = "PEER")]
         from: Option<String>,
-        /// Stay subscribed after this command exits, until homing topic drop
+        /// Stay subscribed after this command exits, until you run `homing topic drop`
         #[arg(long)]
         keep: bool,
         /// Stop after this many events

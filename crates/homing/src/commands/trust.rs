@@ -224,7 +224,9 @@ pub(super) async fn wait_for_approval(
     let deadline = Instant::now() + session.timeout.unwrap_or(WAIT_DEFAULT);
     loop {
         let shown = session.client()?.full_trust_show(peer).await?;
-        if is_approved(&shown.entry, grants(&shown, services, !services.is_empty()), deadline)? {
+        let approval =
+            is_approved(&shown.entry, grants(&shown, services, !services.is_empty()), deadline);
+        if approval.map_err(|error| ApiError { hint: key_note(&shown).or(error.hint), ..error })? {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -343,6 +345,19 @@ fn warnings<T>(about: &WithFleet<T>) -> Vec<String> {
     about.warnings().iter().map(|warning| format!("warning: {warning}")).collect()
 }
 
+/// Says what a replaced key or a retirement means for trust with a peer.
+fn key_note<T>(about: &WithFleet<T>) -> Option<String> {
+    if about.certificate.as_ref().is_some_and(|certificate| certificate.retired) {
+        Some("its owner has retired the address".to_owned())
+    } else if about.unconfirmed {
+        Some(format!("an earlier key of this agent signed this; review it: {HOMING} key confirm"))
+    } else {
+        about
+            .unconfirmed_by_peer
+            .then(|| "its key has been replaced; on that agent: homing key confirm".to_owned())
+    }
+}
+
 /// Starts a table with the columns that identify a peer.
 fn peer_table<T>(items: &[T], peer: fn(&T) -> &PeerSummary) -> Table<'_, T> {
     Table::of(items)
@@ -445,6 +460,7 @@ fn list_text(list: &FullTrustList, empty: &str) -> String {
         .column("EXPIRES", |e| expiry(e.trust.expires))
         .optional(&["ADDRESS", "EXPIRES"])
         .notes(warnings)
+        .notes(key_note)
         .render_or(empty)
 }
 
@@ -473,6 +489,8 @@ fn entry_text(entry: &WithFleet<TrustEntry>) -> String {
         ),
     ];
     trust.extend(entry.warnings().iter().map(|warning| ("warning", warning.clone())));
+    trust.extend(crate::render::certificate_fields(entry.certificate.as_ref()));
+    trust.extend(key_note(entry).map(|note| ("note", note)));
     fields(&[identity(&entry.peer), trust].concat())
 }
 

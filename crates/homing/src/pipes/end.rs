@@ -6,8 +6,7 @@ use homing_api::fleets::{Membership, StreamArrival};
 use homing_api::{ApiError, Code};
 use homing_http::Stream;
 use homing_node::child::{Group, Program};
-use homing_node::fleet::oidc;
-use homing_node::fleet::startup::{JOIN_FILE_VARIABLE, JOIN_VARIABLE};
+use homing_node::config::variables::SECRETS;
 use tokio::process::Command;
 
 use super::socket::Socket;
@@ -30,17 +29,14 @@ impl End {
     pub(crate) fn program(command: &str, stream: &StreamArrival) -> Result<Self, ApiError> {
         let fleet = Membership::environment(stream.fleets.first());
         let environment = stream.peer.environment(&stream.service).into_iter().chain(fleet);
-        Program::spawn(
-            Command::new("/bin/sh")
-                .args(["-c", command])
-                .envs(environment)
-                .env_remove(oidc::TOKEN_VARIABLE)
-                .env_remove(oidc::TOKEN_FILE_VARIABLE)
-                .env_remove(JOIN_VARIABLE)
-                .env_remove(JOIN_FILE_VARIABLE),
-        )
-        .map(|program| End::Program(Box::new(program)))
-        .map_err(|e| ApiError::new(Code::Internal, format!("cannot start {command}: {e}")))
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", command]).envs(environment);
+        for name in SECRETS {
+            shell.env_remove(name);
+        }
+        Program::spawn(&mut shell)
+            .map(|program| End::Program(Box::new(program)))
+            .map_err(|e| ApiError::new(Code::Internal, format!("cannot start {command}: {e}")))
     }
 
     /// Returns the byte stream and, for a process, its group.

@@ -87,7 +87,9 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, timeout: Duratio
                     Ok(stream) => {
                         pump(stream, &queue, Program { socket: &socket, at: Some(from) }).await;
                     }
-                    Err(error) => output::inform(&format!("datagrams from {from}: {error}")),
+                    Err(error) => {
+                        output::inform_of_failure(&format!("datagrams from {from}"), &error)
+                    }
                 }
                 flows.lock().remove(&from);
             });

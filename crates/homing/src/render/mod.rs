@@ -7,6 +7,9 @@ pub(crate) mod wrap;
 
 use std::fmt::Display;
 
+use homing_api::HOMING;
+use homing_api::agent::HealthItem;
+use homing_api::keys::KeyCertificate;
 use homing_api::peers::PeerSummary;
 pub(crate) use homing_api::words;
 pub(crate) use table::{Table, fields, fields_in};
@@ -29,4 +32,29 @@ pub(crate) fn identity(peer: &PeerSummary) -> Vec<(&'static str, String)> {
 /// Formats one direction of a protocol's traffic, such as `3 in (1.2 kB)`.
 pub(crate) fn traffic(messages: u64, direction: &str, bytes: u64) -> String {
     format!("{messages} {direction} ({})", words::bytes(bytes))
+}
+
+/// Returns the fields that describe a working key or a retirement.
+pub(crate) fn certificate_fields(
+    certificate: Option<&KeyCertificate>,
+) -> Vec<(&'static str, String)> {
+    let Some(KeyCertificate { working_key, generation, epoch, issued, .. }) = certificate else {
+        return Vec::new();
+    };
+    let Some(key) = working_key else { return vec![("retired", issued.to_string())] };
+    let mut pairs =
+        vec![("working key", key.clone()), ("generation", format!("{generation} ({issued})"))];
+    pairs
+        .extend((*epoch > 0).then(|| ("epoch", format!("{epoch} (earlier keys count as stolen)"))));
+    pairs
+}
+
+/// Formats a health item after `label`. Every new agent shows the reminder, so that takes one line.
+pub(crate) fn health_item(label: &str, item: &HealthItem) -> String {
+    if item.code == "key_not_backed_up" {
+        return format!(
+            "note: back up the key: {HOMING} key backup FILE (or --done to dismiss this)\n"
+        );
+    }
+    format!("{label}: {} ({})\n  {}\n", item.title, item.code, item.text)
 }

@@ -2,6 +2,8 @@
 //!
 //! `cargo xtask compat COMMIT` builds that release and names it in `HOMING_TEST_OLD_BINARY`.
 
+mod issuers;
+
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -12,6 +14,8 @@ use serde_json::Value;
 use crate::flow::fleet::{self, echoes, expose_echo, invite, open, ping, text, until_refused};
 use crate::flow::forward::noise;
 use crate::flow::messages::{receive, texts};
+use crate::flow::roots::Vault;
+use crate::flow::rotation::until_health;
 use crate::flow::stream_failures::request_to;
 use crate::flow::transfers::Side;
 use crate::support::{self, Home, establish_trust, listening, relay_in};
@@ -77,12 +81,6 @@ fn pair(builds: &Builds, first: &Path, url: &str) {
         from.until_json(&["resolve", &format!("{name}/latest")], |found| found["value"] == "/v1");
     }
 
-    println!("a message waits for a peer that is down");
-    b.kill();
-    a.json(&["send", "b", "later"]);
-    b = started(b, "b", &["--relay", url]);
-    assert_eq!(texts(&receive(&b, 1)), ["later"]);
-
     println!("the peer moves with only its key: to the same build, to the other one and back");
     for binary in [b.binary.clone(), a.binary.clone(), b.binary.clone()] {
         b = moved(b, &binary, "b", url);
@@ -90,6 +88,13 @@ fn pair(builds: &Builds, first: &Path, url: &str) {
         ping(&a, "b");
         ping(&b, "a");
     }
+
+    // This follows the moves, because a message that is taken just before one may come again.
+    println!("a message waits for a peer that is down");
+    b.kill();
+    a.json(&["send", "b", "later"]);
+    b = started(b, "b", &["--relay", url]);
+    assert_eq!(texts(&receive(&b, 1)), ["later"]);
 
     println!("the old agent is updated in place");
     let (mut old, new, names) =
@@ -109,6 +114,40 @@ fn pair(builds: &Builds, first: &Path, url: &str) {
     for (owner, peer) in [(&builds.old, &builds.new), (&builds.new, &builds.old)] {
         revocation(owner, peer, url);
     }
+}
+
+#[test]
+fn a_protected_agent_names_the_old_nodes_and_leaves_them_working() {
+    let Some(builds) = Builds::find() else { return };
+    if Home::of(&builds.old).run(&["key", "protect", "--help"]).code == 0 {
+        return skip("a protected agent", "the old release accepts working keys");
+    }
+    let [(_relay, url), (old_relay, old_url)] =
+        [&builds.new, &builds.old].map(|build| relay_in(Home::of(build)));
+    let old = started(Home::of(&builds.old), "old", &["--relay", &url]);
+    let new = started(Home::new(), "new", &["--relay", &url]);
+    let a = started(Home::new(), "a", &["--relay", &url, "--relay", &old_url]);
+    for (asker, owner, name) in [(&old, &a, "a"), (&new, &a, "a"), (&old, &new, "new")] {
+        establish_trust(asker, owner, name);
+    }
+    let (vault, relay) = (Vault::new(), old_relay.node_id()[..10].to_owned());
+    until("protect lists both", || {
+        let why = text(&a.failure(&vault.protect(&[]))["why"]);
+        let is_listed =
+            why.contains("peer old: too old") && why.contains(&format!("relay {relay}: too old"));
+        if is_listed && why.lines().count() == 2 { Ok(()) } else { Err(why) }
+    });
+    a.json(&vault.protect(&["--force"]));
+    a.json(&["restart"]);
+    ping(&new, "a");
+    until("the health item names both", || {
+        let names = text(&until_health(&a, "key_unsupported")["text"]);
+        if names.contains("old") && names.contains(&relay) { Ok(()) } else { Err(names) }
+    });
+    a.until_error(&["ping", "old", "-c", "1"], "version_incompatible");
+    assert_ne!(old.run(&["ping", "a", "-c", "1"]).code, 0);
+    ping(&old, "new");
+    message(&new, &old, "old");
 }
 
 fn revocation(owner: &Path, peer: &Path, url: &str) {

@@ -13,7 +13,8 @@
 //!
 //! A command must succeed, unless the page shows an error. It must print the lines that the page
 //! shows, where `…` is any text. Lines with digits vary, and are not compared. A command is repeated
-//! until this holds, because the test types faster than a reader.
+//! until this holds, because the test types faster than a reader. `--nocapture` prints the session,
+//! from which a page can take real output.
 
 use std::fs::{self, File};
 use std::net::{TcpListener, UdpSocket};
@@ -66,7 +67,7 @@ macro_rules! guides {
 
 guides! {
     a2a anchoring attestation audit cards console content dns expose fleet_keys fleets forward
-    getting_started lab mcp messages monitoring references registry replicas spot tool_rules
+    getting_started keys lab mcp messages monitoring references registry replicas spot tool_rules
     troubleshooting_calls
 }
 
@@ -289,7 +290,11 @@ impl Hosts {
         self.running.pop();
         let shows_error = step.output.iter().any(|line| line.starts_with("error:"));
         let is_as_printed = status.success() != shows_error && step.is_shown_by(&said, hosts);
-        if is_as_printed { Ok(()) } else { Err(format!("{status}: {said}")) }
+        if !is_as_printed {
+            return Err(format!("{status}: {said}"));
+        }
+        print!("{}$ {}\n{said}", step.host, step.command);
+        Ok(())
     }
 
     fn shell(&self, step: &Step) -> Command {

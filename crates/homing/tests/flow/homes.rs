@@ -1,7 +1,8 @@
 //! Homes that were written by an earlier version, moved, damaged or partly lost.
 //!
 //! `fixtures/home-v6` holds the first release's formats and a throwaway key, and `home-v7` adds a
-//! fleet. Never regenerate them; add another fixture when a format changes.
+//! fleet. `home-protected` has a working key, the backup of its root, and an owner secret. Never
+//! regenerate them; add another fixture when a format changes.
 
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::process::Command;
@@ -95,6 +96,35 @@ fn a_fleet_is_read_back_from_the_key_directory_and_from_the_database() {
     assert_eq!(from_database, from_keyring);
     assert_eq!(home.json(&["fleet", "list"])["fleets"][0]["membership"]["name"], "keeper");
     home.json(&["fleet", "policy", "test", "tag:worker", "tag:db", "5432"]);
+}
+
+#[tokio::test]
+async fn a_protected_home_is_read_back_and_its_backups_give_the_same_addresses() {
+    const AGENT: &str = "718f6fa2e1f2eadf8190b5ccbf9ebc8fc7ab6772f9e8b29d24948b018e62befe";
+    const LABELLED: &str = "4498550458bcba646563757c05aed3dd75e00b738600331da07992660086b67a";
+    let written = Now { wall: Wall(1_798_430_080_000), ..WRITTEN };
+    let home = fixture("home-protected");
+    let file = |name| home.path(name).display().to_string();
+    let (_, contents) =
+        Store::open(&home.path("homing.db"), AGENT.parse().unwrap(), written).unwrap();
+    assert_eq!(contents.damaged_rows, 0);
+    assert_eq!(contents.stored.statements.iter().filter(|s| s.consents(written)).count(), 2);
+    let registry = SqliteStorage::open(home.path("registry.db")).unwrap();
+    registry.check().await.unwrap();
+    assert_eq!(registry.by_name(written, &"friend".parse().unwrap()).await.unwrap().len(), 1);
+    assert_eq!(home.json(&["audit", "verify"])["entries"], 11);
+
+    let generation = |key: Value| {
+        assert_eq!(key["node_id"], AGENT);
+        key["certificate"]["generation"].as_u64().unwrap()
+    };
+    let before = generation(home.json(&["key", "show"]));
+    let (root, age_key) = (file("root.age"), file("age-key.txt"));
+    let issued = home.json(&["key", "issue", "--root", &root, "--age-identity", &age_key]);
+    assert!(generation(issued) > before);
+    let (secret, key) = (file("owner.secret"), file("worker-3.json"));
+    let labelled = home.json(&["key", "issue", "worker-3", "--root", &secret, "-o", &key]);
+    assert_eq!(labelled["node_id"], LABELLED);
 }
 
 #[test]

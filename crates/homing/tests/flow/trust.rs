@@ -114,3 +114,16 @@ fn every_spelling_of_a_peer_is_accepted() {
         }
     }
 }
+
+#[test]
+fn an_ambiguous_name_lists_the_latest_claimant_first() {
+    let (_relay, url) = relay();
+    let (mut abandoned, asker) = (agent("twin", &url), agent("asker", &url));
+    asker.until_ok(&["resolve", &abandoned.node_id()]);
+    abandoned.kill();
+    let running = agent("twin", &url);
+    asker.until_ok(&["resolve", &running.node_id()]);
+    let error = asker.until_error(&["handshake", "twin"], "ambiguous_name");
+    let why = error["why"].as_str().unwrap();
+    assert!(why.starts_with(&format!("{} (published ", running.node_id())), "{why}");
+}

@@ -60,7 +60,7 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
         return print_raw(&found.bytes);
     }
     let card = Card::parse(&found.bytes).map_err(|e| invalid_card(&args.what, &e))?;
-    let keys = Keys { identity: found.identity, origin: None };
+    let keys = Keys { identity: found.identity, ..Keys::default() };
     let keys = fetcher.keys_of(&card, found.url.as_deref(), keys).await;
     let verdict = signature::check(&card, &keys);
     let interfaces = card.interfaces();

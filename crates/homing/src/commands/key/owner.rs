@@ -1,0 +1,54 @@
+//! `homing key owner-secret`: one secret from which each label derives a root.
+//!
+//! ```text
+//! homing-owner-1-<64 hex digits: the secret><8 hex digits: the start of its SHA-256>
+//! ```
+//! Without the checksum, a damaged secret would silently give every label another address.
+
+use std::path::Path;
+
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use homing_api::{ApiError, Code};
+use homing_node::identity_file;
+use sha2::{Digest, Sha256};
+use zeroize::Zeroizing;
+
+use super::files;
+use crate::commands::{OK, Outcome};
+use crate::session::Session;
+
+pub(super) const PREFIX: &str = "homing-owner-1-";
+const CHECKSUM_BYTES: usize = 4;
+
+pub(super) fn create(session: &Session, path: &Path) -> Outcome {
+    let secret = Zeroizing::new(identity_file::random_seed());
+    let bytes = Zeroizing::new([secret.as_slice(), &checksum(&secret)].concat());
+    let text = Zeroizing::new(format!("{PREFIX}{}\n", *Zeroizing::new(HEXLOWER.encode(&bytes))));
+    let summary = format!(
+        "{} owner secret created\nIt cannot be replaced, so keep it in a secret store and off the agents' hosts.\n",
+        session.out.mark(true)
+    );
+    if files::is_stream(path) {
+        files::expect_pipe(session)?;
+        return files::pipe(&text, &summary).map(|()| OK);
+    }
+    files::expect_outside(session, path)?;
+    files::create(path, text.as_bytes())?;
+    let file = path.display().to_string();
+    let made = serde_json::json!({"schema": "homing.owner_secret/v1", "file": file});
+    session.finish(&made, || vec![file], || summary)
+}
+
+pub(super) fn parse(text: &str) -> Result<Zeroizing<[u8; 32]>, ApiError> {
+    let digits = text.trim().strip_prefix(PREFIX).unwrap_or_default();
+    let bytes = Zeroizing::new(HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).unwrap_or_default());
+    match bytes.split_first_chunk() {
+        Some((secret, sum)) if checksum(secret) == sum => Ok(Zeroizing::new(*secret)),
+        _ => Err(ApiError::new(Code::IdentityInvalid, "the owner secret is incomplete or damaged")
+            .hint(format!("copy it again; it is one line that begins with {PREFIX}"))),
+    }
+}
+
+fn checksum(secret: &[u8; 32]) -> Vec<u8> {
+    Sha256::digest(secret)[..CHECKSUM_BYTES].to_vec()
+}
