@@ -4,6 +4,7 @@
 //! system's frameworks are replaced by stubs that list the names in `xtask/mac-symbols.txt`. The
 //! binary shows that every symbol is accounted for. It is not meant to be run or released.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::Path;
 
@@ -11,8 +12,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::report::Report;
 use crate::run::{self, Run};
-use crate::sdk;
 use crate::tally::Tally;
+use crate::{foreign, sdk};
 
 const ARM: &str = "aarch64-apple-darwin";
 const INTEL: &str = "x86_64-apple-darwin";
@@ -22,21 +23,20 @@ const MACH_O_ARM: [u8; 8] = [0xcf, 0xfa, 0xed, 0xfe, 0x0c, 0, 0, 1];
 
 /// Lints every crate for both targets, links the binary for ARM and checks the SDKs' types.
 pub fn all(root: &Path) -> Result<bool> {
-    ensure!(
-        run::is_installed("cargo-zigbuild"),
-        "cargo-zigbuild is missing; in a virtual environment, run `pip install ziglang cargo-zigbuild`"
-    );
+    let path = foreign::install_zig(root).context("cannot install Zig, which needs pip")?;
     [ARM, INTEL].into_iter().try_for_each(|target| ensure_std(root, target))?;
     let dir = root.join(run::target_dir(root)).join("mac");
     write_stubs(&dir.join("stubs"))?;
     let mut report = Report::default();
     // As in `ci`, the wrapper lets clippy use the dependencies that the link needs anyway.
-    let lint = zig(root, &dir, "zigbuild", ARM, &["--workspace", "--all-targets", "--keep-going"])
-        .env("RUSTC_WORKSPACE_WRAPPER", root.join("xtask/lint-crate.sh"));
+    let lint =
+        zig(root, &dir, &path, "zigbuild", ARM, &["--workspace", "--all-targets", "--keep-going"])
+            .env("RUSTC_WORKSPACE_WRAPPER", root.join("xtask/lint-crate.sh"));
     report.part("clippy for ARM", || Ok(Tally::one(lint.stream()?.success)));
-    report.part("link for ARM", || link(root, &dir));
+    report.part("link for ARM", || link(root, &dir, &path));
     sdk::check_for_mac(root, &mut report);
-    let check = zig(root, &dir, "check", INTEL, &["--workspace", "--all-targets", "--keep-going"]);
+    let check =
+        zig(root, &dir, &path, "check", INTEL, &["--workspace", "--all-targets", "--keep-going"]);
     report.part("check for Intel", || Ok(Tally::one(check.stream()?.success)));
     Ok(report.finish())
 }
@@ -51,10 +51,11 @@ fn ensure_std(root: &Path, target: &str) -> Result<()> {
 }
 
 /// Prepares a cargo command with zig's tools. The flags override all optimisation in `Cargo.toml`.
-fn zig(root: &Path, dir: &Path, command: &str, target: &str, args: &[&str]) -> Run {
+fn zig(root: &Path, dir: &Path, path: &OsStr, command: &str, target: &str, args: &[&str]) -> Run {
     let args = [&[command, "--locked", "--target", target], args].concat();
     run::program(root, "cargo-zigbuild", &args)
         .without_package_variables()
+        .env("PATH", path)
         .env("CARGO_TARGET_DIR", dir)
         .env("CARGO_PROFILE_DEV_DEBUG", "false")
         .env("CARGO_INCREMENTAL", "0")
@@ -64,10 +65,10 @@ fn zig(root: &Path, dir: &Path, command: &str, target: &str, args: &[&str]) -> R
         .env("STUBS_DIR", dir.join("stubs"))
 }
 
-fn link(root: &Path, dir: &Path) -> Result<Tally> {
+fn link(root: &Path, dir: &Path, path: &OsStr) -> Result<Tally> {
     // Selecting an example gives the dependencies the features that they had for clippy.
     let targets = ["--workspace", "--bin", "homing", "--example", "dht_closest"];
-    let build = zig(root, dir, "zigbuild", ARM, &targets);
+    let build = zig(root, dir, path, "zigbuild", ARM, &targets);
     ensure!(build.stream()?.success, "the build failed; new symbols go in xtask/mac-symbols.txt");
     let binary = fs::read(dir.join(ARM).join("debug/homing"))?;
     Ok(Tally::one(binary.starts_with(&MACH_O_ARM)))

@@ -1,4 +1,4 @@
-//! What the tests need root for: Debian packages, and a higher priority.
+//! What the tests need from the system: Debian packages, a higher priority and a folder in memory.
 
 use std::path::Path;
 
@@ -21,6 +21,8 @@ const DIG: (&str, &str) = ("dig", "bind9-dnsutils");
 const MAC_TOOLS: [(&str, &str); 2] = [("lsof", "lsof"), ("ps", "procps")];
 /// The programs that the dashboard and the alert rules are tested with, and their packages.
 const PROMETHEUS: [(&str, &str); 2] = [("prometheus", "prometheus"), ("promtool", "prometheus")];
+/// The programs that kill `key protect`, open its backup and give it a terminal, with their packages.
+const KEY_TOOLS: [(&str, &str); 3] = [("strace", "strace"), ("age", "age"), ("script", "bsdutils")];
 /// The package needed for the registry's PostgreSQL tests.
 const POSTGRES_PACKAGE: &str = "postgresql";
 /// The connection pooler that the registry is tested behind, and its package.
@@ -28,6 +30,11 @@ const PGBOUNCER: (&str, &str) = ("/usr/sbin/pgbouncer", "pgbouncer");
 /// The proxies that a relay is tested behind, with their packages.
 const PROXIES: [(&str, &str); 3] =
     [("/usr/sbin/nginx", "nginx"), ("/usr/bin/caddy", "caddy"), ("/usr/sbin/haproxy", "haproxy")];
+
+/// The usual file system in memory.
+const MEMORY_DIR: &str = "/dev/shm";
+/// The room that the timed tests need there. A container has only 64 MiB by default.
+const MEMORY_KIB_MIN: u64 = 1 << 20;
 
 /// Installs what is missing, if possible. Each stage reports the tools that it still lacks.
 pub fn install(root: &Path, is_full: bool) {
@@ -48,7 +55,7 @@ pub fn install(root: &Path, is_full: bool) {
 }
 
 fn missing_packages(is_full: bool) -> Vec<&'static str> {
-    let mut tools = [&TPM_TOOLS[..], &[DIG], &MAC_TOOLS, &PROMETHEUS].concat();
+    let mut tools = [&TPM_TOOLS[..], &[DIG], &MAC_TOOLS, &PROMETHEUS, &KEY_TOOLS].concat();
     if is_full {
         tools.push((console::BROWSER, console::BROWSER));
         tools.extend([&LAB_TOOLS[..], &LAB_CLIENTS, &install_tests::TOOLS].concat());
@@ -82,4 +89,40 @@ pub fn raise_priority(root: &Path) -> bool {
 pub fn is_root() -> bool {
     use std::os::unix::fs::MetadataExt;
     std::fs::metadata("/proc/self").is_ok_and(|m| m.uid() == 0)
+}
+
+/// Returns a folder for temporary files that never waits for a disk, if the system has one.
+pub fn memory_dir() -> Option<&'static str> {
+    let mounts = std::fs::read_to_string("/proc/mounts").ok()?;
+    has_memory_dir(&mounts).then_some(MEMORY_DIR)
+}
+
+/// Checks that [`MEMORY_DIR`] is large enough, and that the programs of tests can run in it.
+fn has_memory_dir(mounts: &str) -> bool {
+    let is_obstacle = |option: &str| {
+        let size = option.strip_prefix("size=").and_then(|size| size.strip_suffix('k'));
+        let kib = size.and_then(|size| size.parse::<u64>().ok());
+        matches!(option, "ro" | "noexec") || kib.is_some_and(|kib| kib < MEMORY_KIB_MIN)
+    };
+    // A later mount hides an earlier one.
+    let mount = mounts.lines().rev().find_map(|line| {
+        let mut fields = line.split(' ').skip(1);
+        (fields.next()? == MEMORY_DIR).then_some((fields.next()?, fields.next()?))
+    });
+    mount.is_some_and(|(kind, options)| kind == "tmpfs" && !options.split(',').any(is_obstacle))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_used_only_where_tests_have_room_and_can_run() {
+        let roomy = "tmpfs /dev/shm tmpfs rw,relatime,size=8000000k 0 0\n";
+        assert!(has_memory_dir(roomy) && has_memory_dir("tmpfs /dev/shm tmpfs rw 0 0\n"));
+        for unfit in ["tmpfs rw,size=65536k", "tmpfs rw,noexec", "tmpfs ro", "ext4 rw"] {
+            assert!(!has_memory_dir(&format!("{roomy}shm /dev/shm {unfit} 0 0\n")), "{unfit}");
+        }
+        assert!(!has_memory_dir("tmpfs /run tmpfs rw 0 0\n"));
+    }
 }

@@ -171,12 +171,14 @@ impl Plan<'_> {
         jobs
     }
 
-    /// Lists the tests of recovery times.
+    /// Lists the tests of recovery times. Their homes are in memory if possible: a daemon waits for
+    /// each write, and no priority gets it ahead of the other stages at the disk.
     fn timed(&self) -> Result<Vec<Job<'_>>> {
-        let mut jobs = Vec::new();
+        let (mut jobs, mut variables) = (Vec::new(), self.tools.clone());
+        variables.extend(system::memory_dir().map(|folder| ("TMPDIR", folder.into())));
         for suite in &self.suites {
             if suite.has(TIMED)? {
-                let tests = suite.command(&self.tools, &[TIMED, "--test-threads", "1"]);
+                let tests = suite.command(&variables, &[TIMED, "--test-threads", "1"]);
                 jobs.push(libtest(format!("{} timed", suite.name), tests));
             }
         }
