@@ -105,6 +105,14 @@ pub fn count_as(value: impl Display, one: &str, many: &str) -> String {
     format!("{number} {}", if number == "1" { one } else { many })
 }
 
+/// Keeps the first `max` items, and counts the rest in a further one, such as `and 3 more`.
+#[must_use]
+pub fn abridged(mut items: impl ExactSizeIterator<Item = String>, max: usize) -> Vec<String> {
+    let mut shown: Vec<_> = items.by_ref().take(max).collect();
+    shown.extend((items.len() > 0).then(|| format!("and {} more", number(items.len()))));
+    shown
+}
+
 /// Names a peer's presence.
 #[must_use]
 pub fn presence(presence: Presence) -> &'static str {
@@ -239,6 +247,15 @@ mod tests {
             assert_eq!(duration(Duration::from_secs(seconds)), text);
         }
         assert!(duration(Duration::MAX).ends_with('d'));
+    }
+
+    #[test]
+    fn a_long_list_counts_what_it_leaves_out() {
+        let first_two = |length: u16| abridged((0..length).map(|n| n.to_string()), 2).join(", ");
+        assert_eq!(
+            [0, 2, 3, 1_002].map(first_two),
+            ["", "0, 1", "0, 1, and 1 more", "0, 1, and 1,000 more"]
+        );
     }
 
     #[test]

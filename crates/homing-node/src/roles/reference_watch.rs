@@ -48,11 +48,7 @@ fn list(views: &[&ReferenceView], now: Now) -> String {
         rest if rest.as_secs() == 0 => view.key.to_string(),
         rest => format!("{} for another {}", view.key, words::duration(rest)),
     };
-    let mut text: Vec<_> = views.iter().take(NAMED_MAX).map(describe).collect();
-    if views.len() > NAMED_MAX {
-        text.push(format!("and {} more", views.len() - NAMED_MAX));
-    }
-    text.join("; ")
+    words::abridged(views.iter().map(describe), NAMED_MAX).join("; ")
 }
 
 /// Derives a reference's state from the copies that other nodes hold.

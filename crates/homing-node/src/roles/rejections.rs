@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use homing_api::words;
 use homing_base::{Mono, NodeId, Now};
 use homing_core::Agent;
 use homing_core::io::{AttestationView, Event, EvidenceStatus};
@@ -46,9 +47,7 @@ impl RejectionWatch {
         let describe = |(peer, reason): (&NodeId, &&str)| {
             format!("{}: {reason}", summary(agent, *peer, now).label())
         };
-        let more = rejected.len().saturating_sub(NAMED_MAX);
-        let rest = (more > 0).then(|| format!("and {more} more"));
-        health.set_all(CODE, rejected.iter().take(NAMED_MAX).map(describe).chain(rest));
+        health.set_all(CODE, words::abridged(rejected.iter().map(describe), NAMED_MAX).into_iter());
         self.due = (!rejected.is_empty()).then(|| now.mono.after(REVIEW_PAUSE));
     }
 }

@@ -51,10 +51,8 @@ fn text(map: &CallMap) -> String {
     for missing in &map.missing {
         reasons.entry(&missing.reason).or_default().push(label(&missing.agent));
     }
-    for (why, mut agents) in reasons {
-        let more = agents.len().saturating_sub(NAMED_MAX);
-        agents.truncate(NAMED_MAX);
-        agents.extend((more > 0).then(|| format!("and {more} more")));
+    for (why, agents) in reasons {
+        let agents = words::abridged(agents.into_iter(), NAMED_MAX);
         text.push_str(&format!("no summary ({}): {}\n", why.replace('_', " "), listed(agents)));
     }
     if map.truncated {

@@ -1,5 +1,6 @@
 //! Describes what is lost when one policy takes the place of another.
 
+use homing_api::words;
 use homing_base::PublicKey;
 use homing_base::fleet::{Ledger, Notice, Policy, short_key};
 
@@ -52,9 +53,6 @@ fn losses(earlier: &Notice, next: &Policy) -> Option<String> {
     let kept: Vec<_> = next.rules.iter().map(ToString::to_string).collect();
     let rules = earlier.rules.iter().map(ToString::to_string).filter(|rule| !kept.contains(rule));
     let all: Vec<_> = default.into_iter().chain(groups).chain(rules).collect();
-    let mut shown: Vec<_> = all.iter().take(SHOWN_MAX).map(|s| format!("\"{s:.120}\"")).collect();
-    if all.len() > SHOWN_MAX {
-        shown.push(format!("and {} more", all.len() - SHOWN_MAX));
-    }
+    let shown = words::abridged(all.iter().map(|s| format!("\"{s:.120}\"")), SHOWN_MAX);
     (!shown.is_empty()).then(|| shown.join(", "))
 }
