@@ -15,14 +15,12 @@ pub use upgrade::{RawStream, SocketStream};
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{CONTENT_TYPE, HOST};
-use hyper::http::request::Builder;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
@@ -64,8 +62,6 @@ pub struct EventStream {
     body: Incoming,
     decoder: SseDecoder,
 }
-
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T, ApiError>> + Send + 'a>>;
 
 /// The size of `sun_path`, minus the terminating NUL.
 pub const SOCKET_PATH_BYTES_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
@@ -160,15 +156,9 @@ impl Client {
         self.exchange(request, body.unwrap_or_default()).await
     }
 
-    /// Boxes an exchange. Its code is then compiled here and not in the caller's crate, which may be
-    /// unoptimised.
-    fn exchange(&self, request: Builder, body: Vec<u8>) -> Boxed<'_, Response<Incoming>> {
-        Box::pin(self.send_and_wait(request, body))
-    }
-
-    async fn send_and_wait(
+    async fn exchange(
         &self,
-        mut request: Builder,
+        mut request: hyper::http::request::Builder,
         body: Vec<u8>,
     ) -> Result<Response<Incoming>, ApiError> {
         if self.awaits_evidence {
