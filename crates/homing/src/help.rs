@@ -119,20 +119,27 @@ fn wanted_format(args: &[OsString]) -> Format {
 }
 
 fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
+    const EXPOSE_HELP: &str = "homing expose --help";
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         let hint = help_hint(args);
         // `expose` has subcommands, but is usually given a target.
         let what = match hint.as_str() {
-            "homing expose --help" => "TARGET",
+            EXPOSE_HELP => "TARGET",
             _ => "a command",
         };
         return ApiError::new(Code::Usage, format!("{what} is missing")).hint(hint);
     }
+    let mut help = help_hint(args);
     let message = match (error.kind(), context(error, ContextKind::InvalidArg)) {
         (ErrorKind::UnknownArgument, Some(flag)) if flag.starts_with('-') => {
             format!("unknown flag {flag}")
         }
-        (ErrorKind::UnknownArgument, Some(word)) => format!("unexpected argument {word}"),
+        (ErrorKind::UnknownArgument, Some(word)) => {
+            if help == EXPOSE_HELP {
+                help = "homing expose TARGET --name SERVICE".to_owned();
+            }
+            format!("unexpected argument {word}")
+        }
         (ErrorKind::MissingRequiredArgument, Some(what)) => format!("{what} is missing"),
         _ => first_lines(error),
     };
@@ -140,7 +147,7 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         .into_iter()
         .chain([ContextKind::SuggestedValue])
         .find_map(|kind| context(error, kind));
-    let hint = suggestion.map(|s| format!("did you mean {s}?")).unwrap_or_else(|| help_hint(args));
+    let hint = suggestion.map(|s| format!("did you mean {s}?")).unwrap_or(help);
     ApiError::new(Code::Usage, message).hint(hint)
 }
 

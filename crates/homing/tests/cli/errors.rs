@@ -50,6 +50,12 @@ fn people_get_lines_with_cause_and_next_step() {
 }
 
 #[test]
+fn a_name_beside_the_target_of_expose_points_to_the_flag() {
+    let error = Home::new().failure(&["expose", "web", "8000"]);
+    assert_eq!(error["hint"], "homing expose TARGET --name SERVICE");
+}
+
+#[test]
 fn an_invalid_hostname_is_a_usage_error() {
     let home = Home::new();
     for name in ["My_Agent", "", "a b", "-a", &"x".repeat(64)] {
