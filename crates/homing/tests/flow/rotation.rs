@@ -63,81 +63,6 @@ fn gateway(home: &Home) -> Client {
 }
 
 #[test]
-fn five_rotations_keep_everything_and_fail_no_call() {
-    let (_relay, url) = relay();
-    let ((admin, token), (server, web)) = (admin(&url), site("a"));
-    let (a, friend, vault) = (Home::new(), agent("friend", &url), Vault::new());
-    a.json(&[vec!["up"], flags("a", &url, &["--join", &token, &web])].concat());
-    establish_trust(&friend, &a, "a");
-    friend.json(&["name", "alias", "pal", &a.node_id()]);
-    a.json(&["name", "alias", "mate", &friend.node_id()]);
-    a.json(&["publish", "latest", "/v0"]);
-    let delegation = file(&friend, "delegation");
-    a.json(&["ref", "delegate", "latest", "--to", &delegation]);
-    let ipns = text(&friend.until_ok(&["resolve", "a/latest"])["ipns"]);
-    let log = text(&a.json(&["audit", "history"])["places"][0]["log"]);
-    assert_eq!(
-        friend.run(&["status"]).stdout.lines().filter(|line| line.contains("back")).count(),
-        1
-    );
-    friend.json(&["key", "backup", "--done"]);
-    assert_eq!(health(&friend, "key_not_backed_up"), None);
-
-    let mut load = Load::every(Duration::from_millis(50));
-    for (home, name) in [(&friend, "pal"), (&admin, "a.research")] {
-        let (mut client, path) = (gateway(home), format!("/@{name}/web/work"));
-        until("the service answers", || client.get(&path));
-        load.add(name, move |id| client.post(&path, id));
-    }
-    for round in 0..=5 {
-        let key = if round == 0 {
-            a.until_ok(&vault.protect(&[]))
-        } else {
-            a.json(&vault.key(&["issue"]))
-        };
-        assert!(key["restart_needed"] == true && health(&a, "key_not_in_use").is_some());
-        assert!(a.run(&["key", "confirm"]).stderr.contains("still uses the old key"));
-        a.json(&["restart"]);
-        let restarted = Instant::now();
-        until("both callers go on", || load.each_has(|call| call.began > restarted));
-        friend.until_json(&["resolve", "pal"], |found| found["certificate"] == key["certificate"]);
-        ping(&a, "mate");
-        ping(&a, "admin.research");
-    }
-    let calls = load.finish();
-    let failed: Vec<_> = calls.iter().filter(|call| call.outcome.is_err()).collect();
-    assert!(failed.is_empty(), "{failed:#?}");
-    assert_eq!(server.processed().len(), calls.len());
-    println!(
-        "{} calls; the slowest took {:?}",
-        calls.len(),
-        calls.iter().map(|it| it.ended - it.began).max().unwrap()
-    );
-
-    assert!(!a.json(&["status"])["health"].to_string().contains("\"key_"));
-    assert_eq!(a.json(&["resolve", "latest"])["value"], "/v0");
-    a.json(&["publish", "latest", "/v1"]);
-    admin.until_json(&["resolve", "a.research/latest"], |found| {
-        found["value"] == "/v1" && found["ipns"] == ipns
-    });
-    friend.json(&["publish", "latest", "/v2", "--delegation", &delegation]);
-    a.json(&["audit", "verify"]);
-    let history = a.json(&["audit", "history"]);
-    assert!(history["gaps"][0].is_null() && history["problems"][0].is_null(), "{history}");
-    assert!(history["places"].as_array().unwrap().iter().all(|place| place["log"] == log));
-
-    a.json(&["support-bundle", "--to", &file(&friend, "bundle")]);
-    let bundle = std::fs::read_to_string(friend.path("bundle")).unwrap();
-    let key: Value =
-        serde_json::from_slice(&std::fs::read(a.path("identity.json")).unwrap()).unwrap();
-    for secret in
-        [&key["secret_key"], &key["working"]["derived_secret"], &key["working"]["reference_secret"]]
-    {
-        assert!(bundle.contains("working_key") && !bundle.contains(&text(secret)));
-    }
-}
-
-#[test]
 fn after_a_loss_the_owner_chooses_from_what_peers_return() {
     let (_relay, url) = relay();
     let ((admin, token), (mut lost, vault)) = (admin(&url), protected());
@@ -256,7 +181,6 @@ fn a_program_that_serves_peers_gets_no_secret_of_a_root() {
     }
 }
 
-/// A returning peer waits only a few seconds for its relay before it admits a working key.
 mod timed {
     use super::*;
 
@@ -298,6 +222,7 @@ mod timed {
         }
     }
 
+    /// A returning peer waits only a few seconds for its relay before it admits a working key.
     #[test]
     fn a_new_key_locks_the_thief_out_of_peers_that_are_online_and_those_that_return() {
         let size = std::env::var("HOMING_TEST_THEFT_SIZE").map_or(6, |size| size.parse().unwrap());
@@ -376,5 +301,85 @@ mod timed {
         let late = [vec!["up"], flags("late", &url, &["--join", &token])].concat();
         Home::new().until_error(&late, "invitation_invalid");
         ping(&a, "admin.research");
+    }
+
+    /// Callers wait only ten seconds for an agent that restarts.
+    #[test]
+    fn five_rotations_keep_everything_and_fail_no_call() {
+        let (_relay, url) = relay();
+        let ((admin, token), (server, web)) = (admin(&url), site("a"));
+        let (a, friend, vault) = (Home::new(), agent("friend", &url), Vault::new());
+        a.json(&[vec!["up"], flags("a", &url, &["--join", &token, &web])].concat());
+        establish_trust(&friend, &a, "a");
+        friend.json(&["name", "alias", "pal", &a.node_id()]);
+        a.json(&["name", "alias", "mate", &friend.node_id()]);
+        a.json(&["publish", "latest", "/v0"]);
+        let delegation = file(&friend, "delegation");
+        a.json(&["ref", "delegate", "latest", "--to", &delegation]);
+        let ipns = text(&friend.until_ok(&["resolve", "a/latest"])["ipns"]);
+        let log = text(&a.json(&["audit", "history"])["places"][0]["log"]);
+        assert_eq!(
+            friend.run(&["status"]).stdout.lines().filter(|line| line.contains("back")).count(),
+            1
+        );
+        friend.json(&["key", "backup", "--done"]);
+        assert_eq!(health(&friend, "key_not_backed_up"), None);
+
+        let mut load = Load::every(Duration::from_millis(50));
+        for (home, name) in [(&friend, "pal"), (&admin, "a.research")] {
+            let (mut client, path) = (gateway(home), format!("/@{name}/web/work"));
+            until("the service answers", || client.get(&path));
+            load.add(name, move |id| client.post(&path, id));
+        }
+        for round in 0..=5 {
+            let key = if round == 0 {
+                a.until_ok(&vault.protect(&[]))
+            } else {
+                a.json(&vault.key(&["issue"]))
+            };
+            assert!(key["restart_needed"] == true && health(&a, "key_not_in_use").is_some());
+            assert!(a.run(&["key", "confirm"]).stderr.contains("still uses the old key"));
+            a.json(&["restart"]);
+            let restarted = Instant::now();
+            until("both callers go on", || load.each_has(|call| call.began > restarted));
+            friend.until_json(&["resolve", "pal"], |found| {
+                found["certificate"] == key["certificate"]
+            });
+            ping(&a, "mate");
+            ping(&a, "admin.research");
+        }
+        let calls = load.finish();
+        let failed: Vec<_> = calls.iter().filter(|call| call.outcome.is_err()).collect();
+        assert!(failed.is_empty(), "{failed:#?}");
+        assert_eq!(server.processed().len(), calls.len());
+        println!(
+            "{} calls; the slowest took {:?}",
+            calls.len(),
+            calls.iter().map(|it| it.ended - it.began).max().unwrap()
+        );
+
+        assert!(!a.json(&["status"])["health"].to_string().contains("\"key_"));
+        assert_eq!(a.json(&["resolve", "latest"])["value"], "/v0");
+        a.json(&["publish", "latest", "/v1"]);
+        admin.until_json(&["resolve", "a.research/latest"], |found| {
+            found["value"] == "/v1" && found["ipns"] == ipns
+        });
+        friend.json(&["publish", "latest", "/v2", "--delegation", &delegation]);
+        a.json(&["audit", "verify"]);
+        let history = a.json(&["audit", "history"]);
+        assert!(history["gaps"][0].is_null() && history["problems"][0].is_null(), "{history}");
+        assert!(history["places"].as_array().unwrap().iter().all(|place| place["log"] == log));
+
+        a.json(&["support-bundle", "--to", &file(&friend, "bundle")]);
+        let bundle = std::fs::read_to_string(friend.path("bundle")).unwrap();
+        let key: Value =
+            serde_json::from_slice(&std::fs::read(a.path("identity.json")).unwrap()).unwrap();
+        for secret in [
+            &key["secret_key"],
+            &key["working"]["derived_secret"],
+            &key["working"]["reference_secret"],
+        ] {
+            assert!(bundle.contains("working_key") && !bundle.contains(&text(secret)));
+        }
     }
 }
