@@ -29,8 +29,9 @@ pub fn generate(root: &Path) -> Result<bool> {
 pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
     let binary = run::binary(root, "debug")?;
-    test_go(root, &binary, &foreign::install_api_tools(root), &mut report);
-    test_python(root, &binary, &mut report);
+    let tools = foreign::install_api_tools(root);
+    test_go(root, &binary, &tools, &mut report);
+    test_python(root, &binary, &tools, &mut report);
     check_formatting(root, &mut report);
     lint(root, &mut report);
     Ok(report.finish())
@@ -50,12 +51,14 @@ pub fn test_go(root: &Path, binary: &Path, tools: &Tools, report: &mut Report) {
 }
 
 /// Runs the Python SDK's tests against daemons of `binary`.
-pub fn test_python(root: &Path, binary: &Path, report: &mut Report) {
+pub fn test_python(root: &Path, binary: &Path, tools: &Tools, report: &mut Report) {
     let Some(environment) = install_python(root) else {
         return report.skip("Python SDK", NO_PYTHON);
     };
-    let tests = python(root, &environment, &["-m", "pytest", "-q", "-ra", "--color=no"]);
-    report.part("Python SDK", || Ok(Tally::of_pytest(&tests.env("HOMING_BIN", binary).stream()?)));
+    let tests = python(root, &environment, &["-m", "pytest", "-q", "-ra", "--color=no"])
+        .envs(tools)
+        .env("HOMING_BIN", binary);
+    report.part("Python SDK", || Ok(Tally::of_pytest(&tests.stream()?)));
 }
 
 /// Checks the formatting of all Go and Python code. Ruff is fast, so it also lints here.

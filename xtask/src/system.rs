@@ -33,7 +33,7 @@ const PROXIES: [(&str, &str); 3] =
 
 /// The usual file system in memory.
 const MEMORY_DIR: &str = "/dev/shm";
-/// The room that the timed tests need there. A container has only 64 MiB by default.
+/// The room that the tests need there. A container has only 64 MiB by default.
 const MEMORY_KIB_MIN: u64 = 1 << 20;
 
 /// Installs what is missing, if possible. Each stage reports the tools that it still lacks.

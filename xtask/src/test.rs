@@ -56,7 +56,9 @@ pub fn all(root: &Path, extent: Extent) -> Result<bool> {
         let (suites, mut tools) = build(root, extent, &mut report);
         if !report.has_failure() {
             tools.push(("HOMING_BIN", suites::binary("homing")?.into()));
-            report.append(Plan { root, extent, suites, tools }.run()?);
+            let mut for_daemons = tools.clone();
+            for_daemons.extend(system::memory_dir().map(|folder| ("TMPDIR", folder.into())));
+            report.append(Plan { root, extent, suites, tools, for_daemons }.run()?);
         }
     }
     Ok(report.finish())
@@ -98,6 +100,9 @@ struct Plan<'a> {
     extent: Extent,
     suites: Vec<Suite>,
     tools: Tools,
+    /// The tools, and a folder in memory for homes if there is one. A daemon waits for each write,
+    /// and no priority gets it ahead of the other stages at the disk.
+    for_daemons: Tools,
 }
 
 impl Plan<'_> {
@@ -124,10 +129,10 @@ impl Plan<'_> {
 
     /// Lists the jobs that spend much of their time waiting for daemons.
     fn networked<'a>(&'a self, binary: &'a Path) -> Vec<Job<'a>> {
-        let Self { root, tools, .. } = self;
+        let Self { root, for_daemons: tools, .. } = self;
         let suites = |(name, threads): (&'a str, usize)| {
             let named = self.suites.iter().filter(move |suite| suite.name == name);
-            named.map(move |suite| self.untimed(suite, threads))
+            named.map(move |suite| untimed(suite, tools, threads))
         };
         let mut jobs: Vec<Job<'a>> = NETWORKED.into_iter().flat_map(suites).collect();
         let is_full = self.extent != Extent::Quick;
@@ -135,7 +140,7 @@ impl Plan<'_> {
             jobs.push(Job::new("packages", |report| install_tests::quick(root, binary, report)));
         }
         jobs.push(Job::new("Go SDK", |report| sdk::test_go(root, binary, tools, report)));
-        jobs.push(Job::new("Python SDK", |report| sdk::test_python(root, binary, report)));
+        jobs.push(Job::new("Python SDK", |report| sdk::test_python(root, binary, tools, report)));
         // Chromium resets its threads to normal priority, so a busy neighbour would starve it.
         if is_full {
             jobs.push(Job::new("browser", |report| console::test(root, binary, report)));
@@ -167,28 +172,26 @@ impl Plan<'_> {
         let mut suites: Vec<_> = self.suites.iter().filter(|suite| !is_networked(suite)).collect();
         suites.sort_by_key(|suite| suite.name != SIMULATIONS);
         let cores = thread::available_parallelism().map_or(1, usize::from);
-        jobs.extend(suites.into_iter().map(|suite| self.untimed(suite, cores)));
+        jobs.extend(suites.into_iter().map(|suite| untimed(suite, &self.tools, cores)));
         jobs
     }
 
-    /// Lists the tests of recovery times. Their homes are in memory if possible: a daemon waits for
-    /// each write, and no priority gets it ahead of the other stages at the disk.
+    /// Lists the tests of recovery times.
     fn timed(&self) -> Result<Vec<Job<'_>>> {
-        let (mut jobs, mut variables) = (Vec::new(), self.tools.clone());
-        variables.extend(system::memory_dir().map(|folder| ("TMPDIR", folder.into())));
+        let mut jobs = Vec::new();
         for suite in &self.suites {
             if suite.has(TIMED)? {
-                let tests = suite.command(&variables, &[TIMED, "--test-threads", "1"]);
+                let tests = suite.command(&self.for_daemons, &[TIMED, "--test-threads", "1"]);
                 jobs.push(libtest(format!("{} timed", suite.name), tests));
             }
         }
         Ok(jobs)
     }
+}
 
-    fn untimed(&self, suite: &Suite, threads: usize) -> Job<'static> {
-        let args = ["--skip", TIMED, "--skip", COMPAT, "--test-threads", &threads.to_string()];
-        libtest(suite.name.clone(), suite.command(&self.tools, &args))
-    }
+fn untimed(suite: &Suite, tools: &Tools, threads: usize) -> Job<'static> {
+    let args = ["--skip", TIMED, "--skip", COMPAT, "--test-threads", &threads.to_string()];
+    libtest(suite.name.clone(), suite.command(tools, &args))
 }
 
 fn libtest(name: String, tests: Run) -> Job<'static> {
