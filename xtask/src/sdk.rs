@@ -157,6 +157,12 @@ pub fn install_python(root: &Path) -> Option<PathBuf> {
     is_ready.then_some(folder)
 }
 
+/// Fills Go's cache with its HTTP library. A test that compiles a client would otherwise spend its
+/// time limit on that.
+pub fn prepare_go(root: &Path) {
+    run::program(root, "go", &["build", "net/http"]).succeeds();
+}
+
 /// Checks for a package that Go 1.24 added, so that a broken SDK is never counted as skipped.
 fn has_go(root: &Path) -> bool {
     run::program(root, "go", &["list", "weak"]).succeeds()

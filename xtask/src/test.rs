@@ -76,6 +76,7 @@ fn build(root: &Path, extent: Extent, report: &mut Report) -> (Vec<Suite>, Tools
                     console::install(root);
                     install_tests::prepare(root);
                 }
+                sdk::prepare_go(root);
                 tools = foreign::install(root);
                 // The Python SDK's environment has the official SDKs of MCP and A2A.
                 tools.extend(
