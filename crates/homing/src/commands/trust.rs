@@ -172,7 +172,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         (TrustState::Mutual, _) => format!("trust with {name} is mutual"),
         (TrustState::None, _) => format!("{name} is not trusted without a membership"),
         (_, true) => format!("asked {name}; its owner has to approve"),
-        (_, false) => format!("asked {name}; the request is queued until the peer is reachable"),
+        (_, false) => format!("asked {name}; the request is queued until the two are connected"),
     });
     if needs_more || change.state == TrustState::Requested {
         advise_approval(session, &name).await;
