@@ -95,8 +95,10 @@ impl Node {
         expect_answer!(Answer::Pinged { peer, rtt, link } = answer);
         let now = self.now();
         let view = self.query(move |agent| agent.peer(now, peer)).await?;
-        let path = self.shared.transport.path(link).map(|view| paths::of_view(&view));
-        let path = path.unwrap_or(Path::new(PathKind::Connecting, None));
+        // When both sides have dialled, the link of the answer may have been closed as a duplicate.
+        let mut links = [link].into_iter().chain(view.links.iter().map(|other| other.link));
+        let path = links.find_map(|link| self.shared.transport.path(link));
+        let path = path.map_or(Path::new(PathKind::Connecting, None), |path| paths::of_view(&path));
         let path = explained(path, reason(&self.shared, &view, now, false));
         Ok(Pong { schema: Schema::new(), peer: summary_of(&view), rtt_ms: millis(rtt), path })
     }
