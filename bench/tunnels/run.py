@@ -7,8 +7,9 @@ The tunnels take turns, and each figure is the median of the rounds. Ratios are 
 round, because a machine's speed varies. The processor time is that of the whole machine.
 
 It needs Linux, root, iproute2, nftables, nginx and wrk, and skips tunnels that are not installed.
-Build a current wireguard-go with `go install golang.zx2c4.com/wireguard@latest`, and the bare iroh
-tunnel with `cargo build --release -p homing-node --example iroh_pipe`.
+For a current wireguard-go, install wireguard-tools and run
+`go install golang.zx2c4.com/wireguard@latest`. Build the bare iroh tunnel with
+`cargo build --release -p homing-node --example iroh_pipe`.
 """
 
 import argparse
