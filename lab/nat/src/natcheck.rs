@@ -4,11 +4,12 @@
 //! replies, and the reply contains the observed source address.
 //!
 //! ```text
-//! question: one byte: s(ame) p(ort differs) i(p differs) b(oth differ)
-//! answer:   "IP:PORT"
+//! question: a serial byte, then s(ame), p(ort differs), i(p differs) or b(oth differ)
+//! answer:   the serial byte, then "IP:PORT"
 //! ```
 //! The mapping test compares what three of the sockets observe. The filtering test contacts one and
-//! has the others reply.
+//! has the others reply. A question that is repeated may be answered twice, and the serial keeps
+//! the second answer from being taken for that of the next question.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
@@ -24,8 +25,8 @@ pub const PORTS: [u16; 2] = [3478, 3479];
 /// The silence that counts as a dropped packet, long enough for a busy machine.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Attempts before giving up; the first packet may be delayed by ARP.
-const TRIES: usize = 3;
+/// Attempts before giving up. Each lost ARP request delays the first packet by a second.
+const TRIES: usize = 8;
 
 /// Answers probes on both addresses until the process exits, and calls `ready` first.
 ///
@@ -56,15 +57,10 @@ fn answer_all(sockets: &[UdpSocket], index: usize) -> io::Result<()> {
     let mut question = [0; 16];
     loop {
         let (length, source) = sockets[index].recv_from(&mut question)?;
-        let flip = match question.first() {
-            _ if length != 1 => continue,
-            Some(b's') => 0,
-            Some(b'p') => 1,
-            Some(b'i') => 2,
-            Some(b'b') => 3,
-            _ => continue,
-        };
-        sockets[index ^ flip].send_to(source.to_string().as_bytes(), source)?;
+        let [serial, kind] = question[..length] else { continue };
+        let Some(flip) = b"spib".iter().position(|known| *known == kind) else { continue };
+        let answer = [&[serial][..], source.to_string().as_bytes()].concat();
+        sockets[index ^ flip].send_to(&answer, source)?;
     }
 }
 
@@ -79,10 +75,10 @@ pub fn classify(addresses: [Ipv4Addr; 2]) -> io::Result<(Mapping, Filtering)> {
 
 /// Reports one socket's external address, and every change, until killed or the socket fails.
 pub fn follow(reflector: Ipv4Addr, mut tell: impl FnMut(&str)) -> io::Result<()> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    let mut probe = Probe::bind(Ipv4Addr::UNSPECIFIED)?;
     let mut last = String::new();
     loop {
-        if let Some(seen) = ask(&socket, SocketAddrV4::new(reflector, PORTS[0]), b's')?
+        if let Some(seen) = probe.ask(SocketAddrV4::new(reflector, PORTS[0]), b's')?
             && seen != last
         {
             tell(&seen);
@@ -93,8 +89,8 @@ pub fn follow(reflector: Ipv4Addr, mut tell: impl FnMut(&str)) -> io::Result<()>
 }
 
 fn mapping([first, second]: [Ipv4Addr; 2]) -> io::Result<Mapping> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-    let seen = |address, port| ask(&socket, SocketAddrV4::new(address, port), b's');
+    let mut probe = Probe::bind(Ipv4Addr::UNSPECIFIED)?;
+    let mut seen = |address, port| probe.ask(SocketAddrV4::new(address, port), b's');
     let Some(base) = seen(first, PORTS[0])? else { return Ok(Mapping::None) };
     let other_port = seen(first, PORTS[1])?;
     let other_address = seen(second, PORTS[0])?;
@@ -106,36 +102,74 @@ fn mapping([first, second]: [Ipv4Addr; 2]) -> io::Result<Mapping> {
 }
 
 fn filtering([first, _]: [Ipv4Addr; 2]) -> io::Result<Filtering> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    let mut probe = Probe::bind(Ipv4Addr::UNSPECIFIED)?;
     let target = SocketAddrV4::new(first, PORTS[0]);
-    ask(&socket, target, b's')?;
-    if ask(&socket, target, b'b')?.is_some() && ask(&socket, target, b'i')?.is_some() {
+    probe.ask(target, b's')?;
+    if probe.ask(target, b'b')?.is_some() && probe.ask(target, b'i')?.is_some() {
         return Ok(Filtering::EndpointIndependent);
     }
-    Ok(match ask(&socket, target, b'p')? {
+    Ok(match probe.ask(target, b'p')? {
         Some(_) => Filtering::Address,
         None => Filtering::AddressAndPort,
     })
 }
 
-/// Sends a request, with retries.
-fn ask(socket: &UdpSocket, target: SocketAddrV4, question: u8) -> io::Result<Option<String>> {
-    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
-    for _ in 0..TRIES {
-        socket.send_to(&[question], target)?;
-        let mut answer = [0; 64];
-        match socket.recv_from(&mut answer) {
-            Ok((length, _)) => {
-                return Ok(Some(String::from_utf8_lossy(&answer[..length]).into_owned()));
+/// A socket that asks a reflector.
+struct Probe {
+    socket: UdpSocket,
+    serial: u8,
+}
+
+impl Probe {
+    fn bind(address: Ipv4Addr) -> io::Result<Self> {
+        let socket = UdpSocket::bind((address, 0))?;
+        socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        Ok(Self { socket, serial: 0 })
+    }
+
+    /// Sends a question, with retries.
+    fn ask(&mut self, target: SocketAddrV4, kind: u8) -> io::Result<Option<String>> {
+        self.serial = self.serial.wrapping_add(1);
+        for _ in 0..TRIES {
+            self.socket.send_to(&[self.serial, kind], target)?;
+            match self.answer() {
+                Err(error) if is_silence(&error) => {}
+                answer => return answer.map(Some),
             }
-            Err(error) if is_silence(&error) => {}
-            Err(error) => return Err(error),
+        }
+        Ok(None)
+    }
+
+    /// Reads the answer to the last question, and skips those to earlier ones.
+    fn answer(&self) -> io::Result<String> {
+        let mut answer = [0; 64];
+        loop {
+            let length = self.socket.recv(&mut answer)?;
+            if let Some(seen) = answer[..length].strip_prefix(&[self.serial]) {
+                return Ok(String::from_utf8_lossy(seen).into_owned());
+            }
         }
     }
-    Ok(None)
 }
 
 fn is_silence(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, TimedOut, WouldBlock};
     matches!(error.kind(), WouldBlock | TimedOut | ConnectionRefused)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_answer_to_one_question_does_not_answer_the_next() {
+        let mut probe = Probe::bind(Ipv4Addr::LOCALHOST).unwrap();
+        let reflector = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let target = SocketAddrV4::new(Ipv4Addr::LOCALHOST, reflector.local_addr().unwrap().port());
+        for answer in [&b"\x01first"[..], b"\x01first", b"\x01first", b"\x02second"] {
+            reflector.send_to(answer, probe.socket.local_addr().unwrap()).unwrap();
+        }
+        assert_eq!(probe.ask(target, b's').unwrap().as_deref(), Some("first"));
+        assert_eq!(probe.ask(target, b's').unwrap().as_deref(), Some("second"));
+    }
 }
