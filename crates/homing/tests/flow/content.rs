@@ -8,7 +8,7 @@ use homing_testing::until;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, agent, establish_trust, finished, relay};
+use crate::support::{Home, Running, agent, converse_with, establish_trust, finished, relay};
 
 /// Returns incompressible test data.
 fn bytes(count: usize) -> Vec<u8> {
@@ -151,33 +151,6 @@ fn fetching(home: &Home, cid: &str, enough: u64) -> Child {
 
 const LARGE: usize = 64 << 20;
 
-#[test]
-fn a_fetch_resumes_after_either_side_is_killed() {
-    let (_relay, url) = relay();
-    let (mut a, mut b) = publisher_and_fetcher(&url);
-    let content = bytes(LARGE);
-    let cid = add(&a, &content);
-    // The fetcher dies.
-    let child = fetching(&b, &cid, 4 << 20);
-    b.kill();
-    let broken = finished(child.wait_with_output().unwrap());
-    assert_ne!(broken.code, 0, "it was not fast enough to be killed: {broken:?}");
-    let had = partial_bytes(&b);
-    start(&mut b, "fetcher", &url);
-    b.json(&["wait", "trusted", "publisher", "--timeout", "30s"]);
-    assert_eq!(b.json(&["content", "list"])["items"][0]["whole"], false);
-    // The publisher is killed during the transfer and restarts.
-    let child = fetching(&b, &cid, had + (4 << 20));
-    a.kill();
-    start(&mut a, "publisher", &url);
-    let done = finished(child.wait_with_output().unwrap());
-    assert_eq!(done.code, 0, "{done:?}");
-    let fetched: Value = serde_json::from_str(&done.stdout).unwrap();
-    let came = fetched["fetched_bytes"].as_u64().unwrap();
-    assert!(came <= LARGE as u64 - had / 2, "{came} came again although {had} were here");
-    assert!(std::fs::read(b.path("content").join(&cid)).unwrap() == content);
-}
-
 /// Flips one byte of a kept file.
 fn flip(path: &Path, at: u64) {
     let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
@@ -218,19 +191,6 @@ fn a_corrupt_holder_serves_only_valid_data_and_another_serves_the_rest() {
 }
 
 #[test]
-fn revoking_trust_aborts_a_transfer() {
-    let (_relay, url) = relay();
-    let (a, b) = publisher_and_fetcher(&url);
-    let cid = add(&a, &bytes(LARGE));
-    let child = fetching(&b, &cid, 1 << 20);
-    a.json(&["trust", "revoke", "fetcher", "--yes"]);
-    let ended = finished(child.wait_with_output().unwrap());
-    assert_eq!(ended.code, 5, "{ended:?}");
-    assert!(!b.path("content").join(&cid).exists());
-    assert_eq!(b.failure(&["fetch", &cid, "--from", "publisher"])["exit"], 5);
-}
-
-#[test]
 fn concurrent_fetches_download_each_file_once() {
     let (_relay, url) = relay();
     let (a, b) = publisher_and_fetcher(&url);
@@ -254,16 +214,77 @@ fn concurrent_fetches_download_each_file_once() {
 }
 
 #[test]
-fn a_large_file_comes_from_several_holders_at_once() {
+fn a_fetch_waits_for_a_busy_holder() {
     let (_relay, url) = relay();
     let (a, b) = publisher_and_fetcher(&url);
-    let c = agent("mirror", &url);
-    establish_trust(&b, &c, "mirror");
-    let content = bytes(1_000_003).repeat(60);
-    let cid = add(&a, &content);
-    add(&c, &content);
-    let fetched = b.json(&["fetch", &cid, "--from", "publisher", "--from", "mirror"]);
-    assert_eq!(fetched["from"].as_array().unwrap().len(), 2, "{fetched}");
-    assert_eq!(fetched["fetched_bytes"], content.len(), "{fetched}");
-    assert!(std::fs::read(b.path("content").join(&cid)).unwrap() == content);
+    let cid = add(&a, &bytes(1_000));
+    let reports = |line: &str| a.run(&["metrics"]).stdout.lines().any(|shown| shown == line);
+    let connect = ["connect", "publisher", "content", "--timeout", "30s"];
+    let idle = [(); 4].map(|()| Running(converse_with(&mut b.command(&connect))));
+    until("the fetcher's share of uploads is taken", || reports("homing_content_serving 4"));
+    let child = converse_with(&mut b.command(&["fetch", &cid, "--json"]));
+    until("the fetch is turned away", || !reports("homing_content_busy_total 0"));
+    drop(idle);
+    let done = finished(child.wait_with_output().unwrap());
+    assert_eq!(done.code, 0, "{done:?}");
+}
+
+/// These act while a transfer is under way.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_fetch_resumes_after_either_side_is_killed() {
+        let (_relay, url) = relay();
+        let (mut a, mut b) = publisher_and_fetcher(&url);
+        let content = bytes(LARGE);
+        let cid = add(&a, &content);
+        // The fetcher dies.
+        let child = fetching(&b, &cid, 4 << 20);
+        b.kill();
+        let broken = finished(child.wait_with_output().unwrap());
+        assert_ne!(broken.code, 0, "it was not fast enough to be killed: {broken:?}");
+        let had = partial_bytes(&b);
+        start(&mut b, "fetcher", &url);
+        b.json(&["wait", "trusted", "publisher", "--timeout", "30s"]);
+        assert_eq!(b.json(&["content", "list"])["items"][0]["whole"], false);
+        // The publisher is killed during the transfer and restarts.
+        let child = fetching(&b, &cid, had + (4 << 20));
+        a.kill();
+        start(&mut a, "publisher", &url);
+        let done = finished(child.wait_with_output().unwrap());
+        assert_eq!(done.code, 0, "{done:?}");
+        let fetched: Value = serde_json::from_str(&done.stdout).unwrap();
+        let came = fetched["fetched_bytes"].as_u64().unwrap();
+        assert!(came <= LARGE as u64 - had / 2, "{came} came again although {had} were here");
+        assert!(std::fs::read(b.path("content").join(&cid)).unwrap() == content);
+    }
+
+    #[test]
+    fn revoking_trust_aborts_a_transfer() {
+        let (_relay, url) = relay();
+        let (a, b) = publisher_and_fetcher(&url);
+        let cid = add(&a, &bytes(LARGE));
+        let child = fetching(&b, &cid, 1 << 20);
+        a.json(&["trust", "revoke", "fetcher", "--yes"]);
+        let ended = finished(child.wait_with_output().unwrap());
+        assert_eq!(ended.code, 5, "{ended:?}");
+        assert!(!b.path("content").join(&cid).exists());
+        assert_eq!(b.failure(&["fetch", &cid, "--from", "publisher"])["exit"], 5);
+    }
+
+    #[test]
+    fn a_large_file_comes_from_several_holders_at_once() {
+        let (_relay, url) = relay();
+        let (a, b) = publisher_and_fetcher(&url);
+        let c = agent("mirror", &url);
+        establish_trust(&b, &c, "mirror");
+        let content = bytes(1_000_003).repeat(60);
+        let cid = add(&a, &content);
+        add(&c, &content);
+        let fetched = b.json(&["fetch", &cid, "--from", "publisher", "--from", "mirror"]);
+        assert_eq!(fetched["from"].as_array().unwrap().len(), 2, "{fetched}");
+        assert_eq!(fetched["fetched_bytes"], content.len(), "{fetched}");
+        assert!(std::fs::read(b.path("content").join(&cid)).unwrap() == content);
+    }
 }

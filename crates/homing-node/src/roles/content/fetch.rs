@@ -3,7 +3,7 @@
 //! The last group comes first because it proves the size. Only verified data is written, so any
 //! holder can continue where another stopped. Holders that refuse or send invalid data are dropped.
 //! The others are retried for [`RETRY_WINDOW`] after the last byte; a download that never started
-//! fails immediately.
+//! fails immediately, unless a holder is busy.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -240,7 +240,7 @@ impl Fetch<'_> {
                     Some((Ok(()), _)) => return Ok(()),
                     Some((Err(FetchError::Fatal(error)), _)) => return Err(error),
                     Some((Err(miss), holder)) => {
-                        if matches!(miss, FetchError::Interrupted(_)) {
+                        if matches!(miss, FetchError::Interrupted(_) | FetchError::Busy) {
                             holders.push(holder.clone());
                         }
                         notes.insert(holder, miss);
@@ -250,8 +250,10 @@ impl Fetch<'_> {
             if self.fetched() > before {
                 (last_byte, wait) = (clock.mono(), Duration::from_millis(250));
             }
-            let may_retry = self.fetched() > 0 && clock.mono().since(last_byte) < RETRY_WINDOW;
-            if holders.is_empty() || !may_retry {
+            let is_busy = notes.values().any(|miss| matches!(miss, FetchError::Busy));
+            let is_promising = self.fetched() > 0 || is_busy;
+            let is_overdue = clock.mono().since(last_byte) >= RETRY_WINDOW;
+            if holders.is_empty() || !is_promising || is_overdue {
                 return Err(self.final_error(&notes).await);
             }
             sleep(wait).await;
@@ -386,7 +388,7 @@ impl Fetch<'_> {
             Some(Err(NOT_HERE)) => {
                 Err(FetchError::Unavailable(Code::NotFound, "does not have this content".into()))
             }
-            Some(Err(BUSY)) => Err(FetchError::Interrupted("busy with other transfers".into())),
+            Some(Err(BUSY)) => Err(FetchError::Busy),
             Some(Err(other)) => Err(FetchError::Interrupted(format!("refused with code {other}"))),
             None => Err(FetchError::Interrupted("sent an invalid reply".into())),
         }
@@ -418,6 +420,7 @@ impl Fetch<'_> {
                 FetchError::Unavailable(code, text) => (*code, text.clone()),
                 FetchError::Invalid(text) => (Code::ContentInvalid, text.clone()),
                 FetchError::Interrupted(text) => (Code::PeerOffline, text.clone()),
+                FetchError::Busy => (Code::PeerOffline, "busy with other transfers".into()),
                 FetchError::Fatal(_) => continue,
             };
             if weight(this) > weight(code) {

@@ -29,6 +29,8 @@ pub(super) enum FetchError {
     Invalid(String),
     /// A retry may succeed.
     Interrupted(String),
+    /// The holder is at its limit of uploads.
+    Busy,
     /// A local error ends the download.
     Fatal(ApiError),
 }
