@@ -13,6 +13,7 @@ use homing_core::message::Network;
 use iroh::Watcher;
 
 use super::doors::{Doors, Pair};
+use super::limits::MAPPING_ATTEMPTS;
 use super::mapping;
 use super::network_watch::own_v4;
 use super::relays::Relays;
@@ -120,23 +121,32 @@ fn useful(
     addrs
 }
 
-/// Measures the NAT mapping once per public address.
+/// Measures the NAT mapping at each public address, and again if the answers were lost.
 #[derive(Default)]
 struct MappingWatch {
-    asked_at: Option<SocketAddr>,
+    asked_at: Option<IpAddr>,
+    attempts_left: u8,
     asking: Option<tokio::task::JoinHandle<Option<bool>>>,
     varies: Option<bool>,
 }
 
 impl MappingWatch {
     fn check(&mut self, shared: &Shared, public: Option<SocketAddr>) {
-        let ip = |a: Option<SocketAddr>| a.map(|a| a.ip());
-        if public.is_none() || ip(public) == ip(self.asked_at) || self.asking.is_some() {
-            return;
+        if self.asking.is_none() && public.is_some_and(|public| self.take_attempt(public.ip())) {
+            let book = shared.book.clone();
+            self.asking = Some(task::spawn(async move { mapping::varies(&book).await }));
         }
-        self.asked_at = public;
-        let book = shared.book.clone();
-        self.asking = Some(task::spawn(async move { mapping::varies(&book).await }));
+    }
+
+    /// Returns whether to measure at `public` now.
+    fn take_attempt(&mut self, public: IpAddr) -> bool {
+        if self.asked_at.replace(public) != Some(public) {
+            self.attempts_left = MAPPING_ATTEMPTS;
+        } else if self.varies.is_some() || self.attempts_left == 0 {
+            return false;
+        }
+        self.attempts_left -= 1;
+        true
     }
 
     /// Waits for the running measurement. Never completes if there is none.
@@ -151,6 +161,15 @@ impl MappingWatch {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_mapping_is_measured_again_only_while_it_is_unknown_or_after_a_move() {
+        let [here, there] = [1, 2].map(|n| IpAddr::from([203, 0, 113, n]));
+        let mut watch = MappingWatch::default();
+        assert_eq!([here; 4].map(|at| watch.take_attempt(at)), [true, true, true, false]);
+        watch.varies = Some(true);
+        assert_eq!([there; 2].map(|at| watch.take_attempt(at)), [true, false]);
+    }
 
     #[test]
     fn container_bridges_do_not_displace_reachable_addresses() {

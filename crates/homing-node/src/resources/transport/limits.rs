@@ -144,6 +144,9 @@ pub const SLEEP_MIN: Duration = Duration::from_secs(1);
 pub const PROBE_DENIED: Duration = Duration::from_secs(30);
 /// The timeout for each address discovery port during NAT classification.
 pub const MAPPING_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// How often NAT classification is tried at one public address.
+pub(super) const MAPPING_ATTEMPTS: u8 = 3;
 /// The interval between batches of ten port prediction probes.
 pub const PROBE_TICK: Duration = Duration::from_millis(10);
 /// The retransmission interval for the choice of a port pair.
