@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use homing_base::fleet::Token;
-use homing_base::{Address, IdentityKey, Record};
+use homing_base::limits::CLOCK_SKEW_MAX;
+use homing_base::{Address, Certificate, IdentityKey, Record, Wall};
 use homing_http::{Outbound, Variables};
 use nix::unistd::{AccessFlags, access};
 
@@ -76,8 +77,10 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     let now = Clock::start().now();
     if home.database().exists() {
         store::verify(&home.database(), Some(key.node_id()), now)?;
-        check_key(&key, store::peek_record(&home.database(), key.node_id()).as_ref())?;
     }
+    let stored = store::peek_record(&home.database(), key.node_id());
+    check_key(&key, stored.as_ref())?;
+    check_date(&key, stored.as_ref(), now.wall)?;
     if config.relay.enabled {
         relay::role::check(&config.relay, &start.layers.relay_front()?, &home)?;
     }
@@ -115,6 +118,22 @@ pub fn check_key(key: &IdentityKey, stored: Option<&Record>) -> Result<(), Start
     match stored.and_then(Record::certificate) {
         Some(later) if later.generation() > key.generation() => {
             Err(StartError::KeyReplaced(later.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that a new working key is not from a machine whose clock was ahead. No peer would accept
+/// it before its date, and no earlier key could replace it. The key that signed the stored record
+/// passes, so that an agent starts on a machine whose clock is not set yet.
+///
+/// # Errors
+/// [`StartError::KeyFromFuture`].
+pub fn check_date(key: &IdentityKey, stored: Option<&Record>, now: Wall) -> Result<(), StartError> {
+    let is_new = key.certificate() != stored.and_then(Record::certificate);
+    match key.certificate().map(Certificate::issued) {
+        Some(issued) if is_new && issued > now.after(CLOCK_SKEW_MAX) => {
+            Err(StartError::KeyFromFuture(issued))
         }
         _ => Ok(()),
     }

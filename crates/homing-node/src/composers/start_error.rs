@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Certificate, NodeId};
+use homing_base::{Certificate, NodeId, Wall};
 
 use crate::handles::problem::{keys, write_problem};
 use crate::resources::config::ConfigError;
@@ -38,6 +38,9 @@ pub enum StartError {
     /// The store shows this later certificate of the identity, or its retirement.
     #[error("the key has been replaced, or its address retired")]
     KeyReplaced(Certificate),
+    /// The working key was issued at this time, which has not come.
+    #[error("the key is dated {0}")]
+    KeyFromFuture(Wall),
     /// The store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -85,6 +88,7 @@ impl From<&StartError> for homing_api::ApiError {
             StartError::Registry(error) => error.into(),
             StartError::Join(error) => error.clone(),
             StartError::KeyReplaced(later) => keys::replaced(later),
+            StartError::KeyFromFuture(_) => keys::from_future(error.to_string()),
             StartError::IdentityLost { path, .. } => ApiError::new(
                 Code::IdentityInvalid,
                 error.to_string(),

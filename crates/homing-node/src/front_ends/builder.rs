@@ -199,6 +199,7 @@ impl Builder {
         layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
         preflight::check_key(&key, contents.stored.own_record.as_ref())?;
+        preflight::check_date(&key, contents.stored.own_record.as_ref(), clock.now().wall)?;
         declared.apply(&layers, home.dir(), &key)?;
         let (rows, wait) = (&contents.stored.fleets, layers.join_wait()?);
         fleets.apply(clock.now(), &key, &mut config, rows, wait, &self.interrupt).await?;

@@ -17,8 +17,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use homing_api::keys::KeyCertificate;
 use homing_api::{ApiError, Client, Code, HOMING};
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{Address, Certificate, IdentityKey, NodeId, Now, PublicKey};
+use homing_base::{Address, IdentityKey, NodeId, Now, PublicKey};
 use homing_core::io::Stored;
 use homing_node::clock;
 use homing_node::home::Home;
@@ -134,7 +133,7 @@ pub(crate) async fn run(session: &Session, command: KeyCommand) -> Outcome {
                 IdentityFileError::Missing { .. } => api_error(error).hint("check the path"),
                 _ => api_error(error),
             })?;
-            refuse_future(&key)?;
+            homing_node::preflight::check_date(&key, None, clock::wall()).map_err(api_error)?;
             create(session, &session.identity_file().await?, Some(key))
         }
         KeyCommand::Backup { file: Some(file), .. } => backup(session, &own(session).await?, &file),
@@ -172,21 +171,6 @@ fn refuse_backup(file: &Path) -> Result<(), ApiError> {
         )));
     }
     Ok(())
-}
-
-/// Refuses a working key from a machine whose clock was ahead. No peer would accept it before its
-/// date, and no earlier key could replace it.
-fn refuse_future(key: &IdentityKey) -> Result<(), ApiError> {
-    let latest = clock::wall().after(CLOCK_SKEW_MAX);
-    let issued = key.certificate().map(Certificate::issued);
-    let Some(issued) = issued.filter(|issued| *issued > latest) else { return Ok(()) };
-    Err(ApiError::new(Code::IdentityInvalid, format!("the key is dated {issued}"))
-        .why("that is in the future, and peers refuse the key before then")
-        .hint(
-            "check this machine's clock and the issuer's; if the issuer's was ahead, remove this \
-             identity's file from its issued/ directory and issue another key, with --epoch if a \
-             key was ever stolen",
-        ))
 }
 
 /// Loads this agent's key.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -248,12 +249,17 @@ fn a_key_from_a_clock_that_is_ahead_does_not_replace_a_good_one() {
         let key = root.issue(issued, [hours; 32], Predecessor::default()).unwrap();
         let path = file(&usb, &format!("{hours}.json"));
         fs::write(&path, identity::to_json(&key)).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         path
     });
     home.json(&["key", "import", &good]);
     let before = key_text(&home);
     assert!(home.failure(&["key", "import", &ahead])["why"].to_string().contains("future"));
     assert_eq!(key_text(&home), before);
+
+    home.json(&["config", "set", "listen", "127.0.0.1:0"]);
+    assert!(home.failure(&["up", "--identity", &ahead])["why"].to_string().contains("future"));
+    home.json(&["up", "--identity", &good, "--hostname", "a"]);
 }
 
 #[test]

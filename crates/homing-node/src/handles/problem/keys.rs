@@ -21,6 +21,17 @@ pub(crate) fn replaced(later: &Certificate) -> ApiError {
         ))
 }
 
+/// Explains that a working key's date has not come.
+pub(crate) fn from_future(message: String) -> ApiError {
+    ApiError::new(Code::IdentityInvalid, message)
+        .why("that is in the future, and peers refuse the key before then")
+        .hint(
+            "check this machine's clock and the issuer's; if the issuer's was ahead, remove this \
+             identity's file from its issued/ directory and issue another key, with --epoch if a \
+             key was ever stolen",
+        )
+}
+
 pub(crate) fn retired(what: &str) -> ApiError {
     ApiError::new(Code::Withdrawn, format!("{what} has been retired"))
         .why("its owner has ended the address for good")
