@@ -17,6 +17,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -107,6 +108,8 @@ def print_table(rounds: list[dict[str, Figures]]) -> None:
 
 def main() -> None:
     options = parse_options()
+    # Exit by an exception, so that the namespaces are removed.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     stage = Stage(options.path)
     try:
         stage.up()
