@@ -269,7 +269,7 @@ mod tests {
             ("echo all", Ok("all\n")),
             ("echo all; exit 3", Ok("all\n")),
             // A kill after stdout was closed is not an error.
-            ("echo all; exec >&-; sleep 2; kill -9 $$", Ok("all\n")),
+            ("echo all; exec >&- 2>&-; sleep 20; kill -9 $$", Ok("all\n")),
             ("echo part; kill -9 $$", Err("killed by SIGKILL")),
             ("echo part; kill $$; sleep 5", Err("killed by SIGTERM")),
         ] {

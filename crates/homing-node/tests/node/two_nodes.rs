@@ -363,7 +363,7 @@ async fn a_grant_that_runs_out_ends_streams_and_pings() {
     })
     .await;
     let mut yes = ApproveRequest::of(b.node_id().to_string());
-    yes.lifetime_s = Some(3);
+    yes.lifetime_s = Some(15);
     a.approve(yes).await.unwrap();
     b.trusted("agent-a", WAIT_LIMIT).await.unwrap();
     let mut listener = a.listen(service("raw")).unwrap();

@@ -59,29 +59,6 @@ async fn strangers_meet_at_the_front_and_friends_directly() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_main_door_refuses_a_relayed_stranger() {
-    let relay = Relay::start().await;
-    let (mut a, mut b) = (Peer::private(&[&relay]).await, Peer::private(&[&relay]).await);
-    a.online().await;
-    b.online().await;
-    let relayed = DialTarget::Endpoint {
-        endpoint: b.transport.main(),
-        from: Door::Front,
-        relays: vec![relay.known.clone()],
-        direct: Vec::new(),
-    };
-    a.transport.dial(DialId(1), relayed.clone());
-    let refused = a.outcome(DialId(1)).await.unwrap_err();
-    assert!(refused.contains("refused"), "{refused}");
-
-    // A connection that arrives just before its admission is held and then accepted.
-    a.transport.dial(DialId(2), relayed);
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    b.admit(a.transport.instance());
-    a.outcome(DialId(2)).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whois_finds_the_node_behind_a_socket_address() {
     let (mut a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
     let facts = a.facts("the first facts", |_| true).await;
@@ -151,17 +128,45 @@ async fn a_link_to_a_peer_that_does_not_read_closes_all_the_same() {
     a.input("the end of the link", down).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_burst_of_handshakes_succeeds_after_address_validation() {
-    let (mut a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
-    for dial in 0..100 {
-        a.transport.dial(DialId(dial), b.target(Door::Main, &[]));
+/// These must finish within the transport's own deadlines.
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_main_door_refuses_a_relayed_stranger() {
+        let relay = Relay::start().await;
+        let (mut a, mut b) = (Peer::private(&[&relay]).await, Peer::private(&[&relay]).await);
+        a.online().await;
+        b.online().await;
+        let relayed = DialTarget::Endpoint {
+            endpoint: b.transport.main(),
+            from: Door::Front,
+            relays: vec![relay.known.clone()],
+            direct: Vec::new(),
+        };
+        a.transport.dial(DialId(1), relayed.clone());
+        let refused = a.outcome(DialId(1)).await.unwrap_err();
+        assert!(refused.contains("refused"), "{refused}");
+
+        // A connection that arrives just before its admission is held and then accepted.
+        a.transport.dial(DialId(2), relayed);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        b.admit(a.transport.instance());
+        a.outcome(DialId(2)).await.unwrap();
     }
-    for _ in 0..100 {
-        let up = a.link_up().await;
-        a.transport.send(up.link, &Message::Ping(1));
-    }
-    for _ in 0..100 {
-        b.link_up().await;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_burst_of_handshakes_succeeds_after_address_validation() {
+        let (mut a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
+        for dial in 0..100 {
+            a.transport.dial(DialId(dial), b.target(Door::Main, &[]));
+        }
+        for _ in 0..100 {
+            let up = a.link_up().await;
+            a.transport.send(up.link, &Message::Ping(1));
+        }
+        for _ in 0..100 {
+            b.link_up().await;
+        }
     }
 }

@@ -175,8 +175,10 @@ async fn an_endpoint_has_few_connections() {
     for _ in 0..12 {
         held.push(crowd.connect(there.clone(), ALPN_STREAM).await.unwrap());
     }
+    let open = || held.iter().filter(|c| c.close_reason().is_none()).count();
+    homing_testing::until_async("the excess is closed", || async { open() <= 8 }).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(held.iter().filter(|c| c.close_reason().is_none()).count(), 8);
+    assert_eq!(open(), 8);
     let (mut send, _recv) = held[0].open_bi().await.unwrap();
     let asked = homing_base::cbor::encode(&header("mcp"));
     send.write_all(&u32::try_from(asked.len()).unwrap().to_be_bytes()).await.unwrap();

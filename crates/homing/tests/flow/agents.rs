@@ -18,6 +18,7 @@ fn handshake_by_name_approve_by_node_id_then_ping() {
     assert_eq!((&refused["code"], &refused["exit"]), (&"peer_not_trusted".into(), &5.into()));
     assert_eq!(a.failure(&["wait", "trusted", "agent-b", "--timeout", "200ms"])["exit"], 6);
 
+    b.until_json(&["pending"], |pending| pending.to_string().contains("nightly reports"));
     let pending = b.run(&["pending"]);
     assert!(pending.stdout.contains("nightly reports"), "{pending:?}");
     assert_eq!(b.run(&["pending", "-o", "name"]).stdout.trim(), id);
@@ -29,12 +30,12 @@ fn handshake_by_name_approve_by_node_id_then_ping() {
         ("mutual".into(), "mutual".into())
     );
 
-    let ping = a.json(&["ping", "agent-b", "-c", "2", "-i", "100ms"]);
+    let ping = a.json(&["ping", "agent-b", "-c", "2", "-i", "100ms", "--timeout", "30s"]);
     assert_eq!((&ping["sent"], &ping["received"]), (&2.into(), &2.into()));
-    let line = a.run(&["ping", "agent-b", "-c", "1", "-o", "jsonl"]).stdout;
+    let line = a.run(&["ping", "agent-b", "-c", "1", "-o", "jsonl", "--timeout", "30s"]).stdout;
     assert!(line.starts_with("{\"schema\":\"homing.ping_attempt/v1\",\"seq\":1"), "{line}");
     assert_eq!(a.failure(&["ping", "agnet-b"])["hint"], "did you mean agent-b?");
-    let shown = b.run(&["ping", "my-agent", "-c", "1"]).stdout;
+    let shown = b.run(&["ping", "my-agent", "-c", "1", "--timeout", "30s"]).stdout;
     assert!(shown.starts_with("PING my-agent (fd") && shown.contains("\nseq=1 "), "{shown}");
     a.until_ok(&["wait", "direct", "agent-b", "--timeout", "30s"]);
     let status = a.json(&["status", "agent-b"]);
@@ -49,7 +50,8 @@ fn streams_carry_bytes_both_ways_until_trust_ends() {
     establish_trust(&a, &b, "agent-b");
     let exec = "read line; echo \"$HOMING_SERVICE $HOMING_PEER_NAME $line\"; cat";
     let _listener = listening(&b, &["echo", "--exec", exec]);
-    let mut child = support::converse_with(&mut a.command(&["connect", "agent-b", "echo"]));
+    let mut child =
+        support::converse_with(&mut a.command(&["connect", "agent-b", "echo", "--timeout", "30s"]));
     child.stdin.take().unwrap().write_all(b"hello\nworld\n").unwrap();
     let done = support::finished(child.wait_with_output().unwrap());
     assert_eq!((done.code, done.stdout.as_str()), (0, "echo my-agent hello\nworld\n"), "{done:?}");

@@ -18,7 +18,8 @@ fn path(home: &Home, file: &str) -> String {
 
 /// Performs one HTTP exchange over a stream to the service `card` of `peer`.
 fn ask(home: &Home, peer: &str, request: &str) -> String {
-    let mut child = support::converse_with(&mut home.command(&["connect", peer, "card"]));
+    let mut child =
+        support::converse_with(&mut home.command(&["connect", peer, "card", "--timeout", "30s"]));
     child.stdin.take().unwrap().write_all(request.as_bytes()).unwrap();
     support::finished(child.wait_with_output().unwrap()).stdout
 }

@@ -185,7 +185,7 @@ fn on_a_full_disk_new_links_and_streams_work_and_a_revocation_takes_effect() {
     a.kill();
     start(&mut a, "a", &[]);
     a.until_ok(&["ping", "b", "-c", "1"]);
-    let mut child = converse_with(&mut a.command(&["connect", "b", "echo"]));
+    let mut child = converse_with(&mut a.command(&["connect", "b", "echo", "--timeout", "30s"]));
     child.stdin.take().unwrap().write_all(b"hello").unwrap();
     assert_eq!(finished(child.wait_with_output().unwrap()).stdout, "hello");
 

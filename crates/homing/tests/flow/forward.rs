@@ -308,14 +308,17 @@ fn any_crash_resets_the_local_socket() {
 #[test]
 fn a_killed_process_breaks_its_stream() {
     let (a, b, _relay, _) = pair();
-    // Pause, because a reset discards unread data.
-    let script = "echo part; sleep 1; kill -9 $$";
+    // The process waits until its line was read, because a reset discards unread data.
+    let script = "echo part; read line; kill -9 $$";
     let _listening = listening(&b, &["listened", "--exec", script]);
     let exposed = b.run(&["expose", "--name", "exposed", "--", "sh", "-c", script]);
     assert_eq!(exposed.code, 0, "{exposed:?}");
     for service in ["listened", "exposed"] {
-        let done = a.run(&["connect", "agent-b", service]);
-        assert_eq!((done.code, done.stdout.as_str()), (7, "part\n"), "{service}: {done:?}");
+        let connect = ["connect", "agent-b", service, "--timeout", "30s"];
+        let (mut child, mut line) = (support::converse_with(&mut a.command(&connect)), [0; 5]);
+        child.stdout.as_mut().unwrap().read_exact(&mut line).unwrap();
+        let done = support::finished(child.wait_with_output().unwrap());
+        assert_eq!((done.code, &line), (7, b"part\n"), "{service}: {done:?}");
     }
 }
 

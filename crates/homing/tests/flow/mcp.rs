@@ -79,7 +79,7 @@ fn check_sample_tools(home: &Home, target: &str) {
             call("add", json!({ "a": 2, "b": 3 })),
             call("steps", json!({ "count": 3 }))
         ]);
-        let answers = ask(home, mode, &steps, &["mcp", "connect", target]);
+        let answers = ask(home, mode, &steps, &["mcp", "connect", target, "--timeout", "30s"]);
         assert_eq!(answers[0], version);
         let names: Vec<_> = answers[1].as_array().unwrap().iter().map(|t| &t["name"]).collect();
         assert_eq!(names, ["add", "who", "steps", "sleep", "leave"]);
@@ -176,7 +176,7 @@ fn streamable_http_servers_pass_with_sessions_and_without() {
 
         // Restart the server on the same port, which loses the session.
         let target = format!("agent-b/{name}");
-        let args = ["mcp", "connect", &target];
+        let args = ["mcp", "connect", &target, "--timeout", "30s"];
         let steps = json!([call("who", json!({})), { "do": "wait", "for": "a restart" }, call("who", json!({}))]);
         for (mode, _) in REVISIONS {
             let waiting = PausedClient::start(client(&a, mode, &steps, &args));
@@ -215,7 +215,12 @@ fn an_sdk_client_reaches_an_http_sse_server_across_a_restart() {
         { "do": "wait", "for": "a restart" },
         call("add", json!({ "a": 1, "b": 2 }))
     ]);
-    let paused = PausedClient::start(client(&a, "auto", &steps, &["mcp", "connect", "agent-b"]));
+    let paused = PausedClient::start(client(
+        &a,
+        "auto",
+        &steps,
+        &["mcp", "connect", "agent-b", "--timeout", "30s"],
+    ));
     let _server = server.again();
     let answers = paused.resume();
     assert_eq!(answers[0]["progress"], json!(["step 1", "step 2"]), "{answers:?}");
@@ -244,7 +249,7 @@ fn an_untrusted_client_gets_the_reason_on_stderr_only() {
     let id = b.node_id();
     a.until_ok(&["resolve", &id]);
     for target in [id.clone(), format!("{id}/{}", "none")] {
-        let error = a.failure(&["mcp", "connect", &target]);
+        let error = a.failure(&["mcp", "connect", &target, "--timeout", "30s"]);
         assert_eq!(
             (&error["code"], &error["exit"]),
             (&json!("peer_not_trusted"), &json!(5)),

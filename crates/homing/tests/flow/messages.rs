@@ -237,6 +237,7 @@ fn a_large_file_waits_until_somebody_reads() {
     };
     // The second overtakes the first, which has not been requested.
     arrives("small.txt");
+    a.until_json(&["outbox"], |outbox| outbox["messages"].as_array().unwrap().len() == 1);
     assert!(!b.path("inbox/large.txt").exists());
     let read = b.run(&["recv"]);
     assert!(read.stdout.contains("small.txt"), "{read:?}");
@@ -252,7 +253,7 @@ fn events_reach_every_subscriber_and_those_who_keep_them_later() {
     establish_trust(&c, &a, "my-agent");
     a.json(&["wait", "trusted", "agent-c", "--timeout", "30s"]);
     let mut at_b = Subscriber::start(&b, &["topic", "sub", "builds/main"]);
-    let mut at_c = Subscriber::start(&c, &["topic", "sub", "builds/main", "--keep"]);
+    let mut at_c = Subscriber::start(&c, &["topic", "sub", "builds/main", "--keep", "-c", "1"]);
     let heard_by = |count: usize| {
         a.until_json(&["topic", "list"], |list| {
             list["subscribers"].as_array().unwrap().len() == count
@@ -266,6 +267,8 @@ fn events_reach_every_subscriber_and_those_who_keep_them_later() {
         assert_eq!((&event["text"], &event["topic"]), (&"green".into(), &"builds/main".into()));
         assert_eq!(event["from"]["node_id"], a.node_id());
     }
+    // c exits once it has acknowledged the event.
+    assert!(at_c.child.wait().unwrap().success());
     // b unsubscribes; c is offline and gets the event when it returns.
     drop((at_b, at_c));
     heard_by(1);

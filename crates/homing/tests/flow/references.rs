@@ -37,7 +37,7 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
         let reference = &list["references"][0];
         reference["keepers"][0]["holds_until"].is_string() && reference["state"] == "ok"
     });
-    let found = c.json(&["resolve", REF]);
+    let found = c.until_ok(&["resolve", REF]);
     assert_eq!(found["schema"], "homing.reference_resolution/v1");
     assert_eq!(found["value"], format!("/ipfs/{FIRST}"));
     assert_eq!(
@@ -101,7 +101,7 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
     });
     assert!(health.to_string().contains("short"), "{health}");
     // The long-lived reference still resolves.
-    assert_eq!(c.json(&["resolve", REF])["value"], second);
+    assert_eq!(c.until_ok(&["resolve", REF])["value"], second);
 
     // The restarted owner continues with a higher sequence.
     a.start(&["--hostname", "agent-a", "--listen", "127.0.0.1:0", "--relay", &url]);

@@ -177,7 +177,11 @@ fn a_program_that_serves_peers_gets_no_secret_of_a_root() {
     assert_eq!(a.run(&["expose", "--name", "exposed", "--", "sh", "-c", script]).code, 0);
     let _listener = listening(&a, &["listened", "--exec", script]);
     for service in ["exposed", "listened"] {
-        assert_eq!(friend.run(&["connect", "a", service]).stdout, "[]\n", "{service}");
+        assert_eq!(
+            friend.run(&["connect", "a", service, "--timeout", "30s"]).stdout,
+            "[]\n",
+            "{service}"
+        );
     }
 }
 

@@ -109,16 +109,6 @@ fn a_foreground_daemon_restarts_in_place() {
 }
 
 #[test]
-fn a_start_outlives_the_timeout_of_up() {
-    let home = Home::new();
-    home.json(&["config", "set", "listen", "127.0.0.1:0"]);
-    let error = home.failure(&["up", "--hostname", "slow", "--timeout", "1ms"]);
-    assert_eq!(error["code"], "timeout");
-    home.follow_hint(&error);
-    assert_eq!(home.json(&["restart"])["info"]["name"], "slow");
-}
-
-#[test]
 fn a_failed_start_saves_nothing_and_its_hint_helps() {
     let home = Home::new();
     let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -151,5 +141,20 @@ fn misspelt_variables_get_a_warning() {
         ["HOMING_NAME", "HOMING_SERVICE", "HOMING_PORT", "HOMING_SERVICE_HOST", "HOMING_RELAY_PORT"]
     {
         assert_eq!(warning(name), "", "{name}");
+    }
+}
+
+/// On a busy machine, the daemon can start before `up` first looks.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_start_outlives_the_timeout_of_up() {
+        let home = Home::new();
+        home.json(&["config", "set", "listen", "127.0.0.1:0"]);
+        let error = home.failure(&["up", "--hostname", "slow", "--timeout", "1ms"]);
+        assert_eq!(error["code"], "timeout");
+        home.follow_hint(&error);
+        assert_eq!(home.json(&["restart"])["info"]["name"], "slow");
     }
 }

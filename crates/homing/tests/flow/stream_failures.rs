@@ -43,7 +43,9 @@ fn refusals_name_their_cause() {
     b.json(&["expose", &closed, "--name", "raw", "--tcp"]);
     let _plain = listening(&b, &["plain", "--to", &closed]);
     let _resumed = listening(&b, &["resumed", "--to", &closed, "--resume"]);
-    let code = |args: &[&str]| a.failure(&[&["connect", "agent-b"], args].concat())["code"].clone();
+    let code = |args: &[&str]| {
+        a.failure(&[&["connect", "agent-b", "--timeout", "30s"], args].concat())["code"].clone()
+    };
     for service in ["auto", "raw", "plain"] {
         assert_eq!(code(&[service]), "target_down", "{service}");
         let response = request(&a, "GET", service);
@@ -79,10 +81,11 @@ fn a_missing_service_is_reported_with_those_the_peer_may_see() {
         assert_eq!(a.run(&["url", "agent-b", service]).stderr, "");
     }
     let available = "available services: once, web";
-    assert_eq!(a.failure(&["connect", "agent-b", "typo"])["why"], available);
-    assert!(request(&a, "GET", "typo").contains(available));
+    // An error goes without the list if the peer is slow to send it.
+    until("connect lists them", || a.failure(&["connect", "agent-b", "typo"])["why"] == available);
+    until("the gateway lists them", || request(&a, "GET", "typo").contains(available));
     for service in ["typo", "forbidden"] {
-        assert!(a.run(&["url", "agent-b", service]).stderr.contains(available));
+        until("url lists them", || a.run(&["url", "agent-b", service]).stderr.contains(available));
     }
 }
 

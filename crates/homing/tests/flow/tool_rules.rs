@@ -96,7 +96,7 @@ fn the_official_client_lists_and_calls_only_the_allowed_tool_on_every_route() {
     let connect = |target: &str| {
         let mut words: Vec<_> = homing.get_args().map(|word| word.to_str().unwrap()).collect();
         words.insert(0, homing.get_program().to_str().unwrap());
-        words.extend(["mcp", "connect", target]);
+        words.extend(["mcp", "connect", target, "--timeout", "30s"]);
         json!(words)
     };
     let mut routes = vec![json!(["legacy", connect("agent-b/sse")])];
@@ -226,7 +226,8 @@ fn echo_body(stream: TcpStream) {
 fn a_stdio_session_is_recorded_and_follows_changes_of_its_rule() {
     let (_relay, a, b, _) = pair();
     let Some(()) = expose_fixture(&b) else { return python::skip("a changing rule") };
-    let mut client = Running(converse_with(&mut a.command(&["connect", "agent-b", "mcp"])));
+    let mut client =
+        Running(converse_with(&mut a.command(&["connect", "agent-b", "mcp", "--timeout", "30s"])));
     let mut output = BufReader::new(client.0.stdout.take().unwrap()).lines();
     let mut ask = |line: &dyn std::fmt::Display| -> Value {
         writeln!(client.0.stdin.as_mut().unwrap(), "{line}").unwrap();

@@ -141,7 +141,8 @@ fn requests_are_recorded(host: &Home) {
 
 /// Sends bytes to the web server exactly as they are.
 fn send(caller: &Home, request: &str) -> Child {
-    let mut child = converse_with(&mut caller.command(&["connect", HOST, "web"]));
+    let mut child =
+        converse_with(&mut caller.command(&["connect", HOST, "web", "--timeout", "30s"]));
     child.stdin.as_mut().unwrap().write_all(request.as_bytes()).unwrap();
     child
 }

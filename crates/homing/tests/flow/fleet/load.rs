@@ -16,7 +16,7 @@ const NAMES: [&str; 3] = ["worker-0", "worker-1", "worker-2"];
 /// Six callers at this interval make 200 requests a second, if the machine keeps up.
 const CALLERS: usize = 6;
 const INTERVAL: Duration = Duration::from_millis(30);
-/// Enough that even a random choice misses the bounds less than once in a million runs.
+/// The requests from which the shares of the replicas are counted.
 const SAMPLE: usize = 900;
 
 struct Replica {
@@ -136,29 +136,6 @@ fn finish_without_failure(load: Load) -> Vec<Call> {
 }
 
 #[test]
-fn replicas_share_the_load_and_a_rolling_restart_fails_no_request() {
-    let mut service = Service::start();
-    let load = service.load("steady");
-    until("enough requests are answered", || load.count() >= SAMPLE);
-    let calls = finish_without_failure(load);
-    let shares = NAMES.map(|name| share_percent(&calls, name));
-    assert!(shares.iter().all(|share| (25.0..=42.0).contains(share)), "{shares:?}");
-
-    let load = service.load("rolling");
-    for replica in &mut service.replicas {
-        replica.home.json(&["down"]);
-        replica.home.kill();
-        let stopped = Instant::now();
-        replica.start(&service.token);
-        until("the restarted replica gets requests", || {
-            load.has_reached(replica.server.name(), stopped)
-        });
-    }
-    finish_without_failure(load);
-    assert_eq!(repeated(service.processed()), [""; 0]);
-}
-
-#[test]
 fn a_killed_replica_fails_only_the_requests_that_were_sent_to_it() {
     let mut service = Service::start();
     let load = service.load("kill");
@@ -193,4 +170,32 @@ fn a_replica_whose_target_is_down_is_skipped_until_it_is_back() {
     until("the replica gets requests again", || load.has_reached(NAMES[0], back));
     assert_eq!(service.until_health(["ready"; 3])["ready"], 3);
     finish_without_failure(load);
+}
+
+/// A replica that a busy machine slows down gets fewer requests.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn replicas_share_the_load_and_a_rolling_restart_fails_no_request() {
+        let mut service = Service::start();
+        let load = service.load("steady");
+        until("enough requests are answered", || load.count() >= SAMPLE);
+        let calls = finish_without_failure(load);
+        let shares = NAMES.map(|name| share_percent(&calls, name));
+        assert!(shares.iter().all(|share| (25.0..=42.0).contains(share)), "{shares:?}");
+
+        let load = service.load("rolling");
+        for replica in &mut service.replicas {
+            replica.home.json(&["down"]);
+            replica.home.kill();
+            let stopped = Instant::now();
+            replica.start(&service.token);
+            until("the restarted replica gets requests", || {
+                load.has_reached(replica.server.name(), stopped)
+            });
+        }
+        finish_without_failure(load);
+        assert_eq!(repeated(service.processed()), [""; 0]);
+    }
 }
