@@ -5,13 +5,13 @@
 /// What marks a failure in the output of libtest, the lab, pytest, Go, Node and the compilers.
 const MARKS: [&str; 8] =
     ["FAILED", " panicked at ", "_test.go:", "--- FAIL", "✖ ", "error: ", "error[", "Error: "];
-/// How the lines of a lab scenario's failure message begin.
-const LAB_MESSAGE: &str = "  | ";
+/// How the lines begin with which a lab scenario or a guide describes its failure.
+const DESCRIPTION: &str = "  | ";
 const LINES_MAX: usize = 18;
 const CHARS_MAX: usize = 240;
 
 /// Returns the first marked lines, each with the next one unless that reports a success, and the
-/// messages of failed lab scenarios.
+/// descriptions of failures.
 pub fn excerpt(log: &str) -> Vec<String> {
     let is_marked = |line: &str| MARKS.iter().any(|mark| line.contains(mark));
     let is_success =
@@ -19,7 +19,7 @@ pub fn excerpt(log: &str) -> Vec<String> {
     let lines = log.lines().zip(std::iter::once("").chain(log.lines()));
     lines
         .filter(|(line, previous)| {
-            line.starts_with(LAB_MESSAGE)
+            line.starts_with(DESCRIPTION)
                 || is_marked(line)
                 || (is_marked(previous) && !is_success(line))
         })

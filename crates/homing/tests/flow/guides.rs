@@ -24,7 +24,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use homing_testing::swtpm::program;
-use homing_testing::{anvil, skip, until};
+use homing_testing::{WAIT_LIMIT, anvil, skip, until, within};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tempfile::TempDir;
@@ -92,6 +92,17 @@ fn output_that_differs_from_the_page_is_noticed() {
     let step = &steps(page)[0];
     assert!(step.is_shown_by("✓ w-1 is trusted\ntook 9 ms", &["w-1"]));
     assert!(!step.is_shown_by("✓ w-1 is unknown\ntook 5 ms", &["w-1"]));
+}
+
+#[test]
+fn a_page_that_hangs_is_described_by_its_processes_and_daemons() {
+    let steps = steps("```sh\nhoming up\nhoming listen tape\n```");
+    let mut hosts = Hosts::new(Vec::new(), &steps);
+    for step in &steps {
+        hosts.attempt(step, &[]).unwrap();
+    }
+    let state = hosts.state();
+    assert!(state.contains("homing listen tape") && state.contains("no peers yet"), "{state}");
 }
 
 fn follow(file: &str) {
@@ -279,13 +290,14 @@ impl Hosts {
         shell.stdout(file.try_clone().unwrap()).stderr(file);
         self.running.push(shell.spawn().unwrap());
         let child = self.running.last_mut().unwrap();
-        let (status, said) = until(&format!("{step:?} ends or is ready"), || {
+        let ended = within(WAIT_LIMIT, &format!("{step:?} ends or is ready"), || {
             let status = child.try_wait().unwrap();
             let said = String::from_utf8_lossy(&fs::read(&log).unwrap()).into_owned();
             let is_ready = step.ready_text().is_some_and(|text| said.contains(text))
                 && step.is_shown_by(&said, hosts);
             if status.is_some() || is_ready { Ok((status, said)) } else { Err(said) }
         });
+        let (status, said) = ended.unwrap_or_else(|failure| panic!("{failure}{}", self.state()));
         let Some(status) = status else { return Ok(()) };
         self.running.pop();
         let shows_error = step.output.iter().any(|line| line.starts_with("error:"));
@@ -295,6 +307,30 @@ impl Hosts {
         }
         print!("{}$ {}\n{said}", step.host, step.command);
         Ok(())
+    }
+
+    /// Returns the homes whose daemons are running.
+    fn homes(&self) -> impl Iterator<Item = PathBuf> {
+        let homes = entries(self.dir.path()).flat_map(|host| entries(&host));
+        homes.filter(|home| home.join("daemon.pid").exists())
+    }
+
+    /// Describes a page that hangs: what its processes wait for, how long they have run, and how
+    /// many bytes each daemon has passed. A run's summary repeats the lines that begin with `|`.
+    fn state(&self) -> String {
+        let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default().replace('\0', " ");
+        let marker = format!("HOME={}", self.dir.path().display());
+        let processes = entries(Path::new("/proc"))
+            .filter(|process| read(process.join("environ")).contains(&marker))
+            .map(|process| {
+                ["wchan", "schedstat", "cmdline"].map(|file| read(process.join(file))).join(" ")
+            });
+        let statuses = self.homes().map(|home| {
+            let status = homing_at(&home, &["status", "--timeout", "10s"]).output().unwrap();
+            String::from_utf8_lossy(&[status.stdout, status.stderr].concat()).into_owned()
+        });
+        let line = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        processes.chain(statuses).flat_map(|text| ["\n  | ".to_owned(), line(text)]).collect()
     }
 
     fn shell(&self, step: &Step) -> Command {
@@ -322,13 +358,18 @@ impl Drop for Hosts {
             }
         }
         // A background daemon is not our child, so it has to be stopped separately.
-        let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-        for home in entries(self.dir.path()).flat_map(|host| entries(&host.path())) {
-            if home.path().join("daemon.pid").exists() {
-                let mut down = Command::new(binary());
-                down.args(["down", "--timeout", "60s"]).env_clear().env("HOMING_HOME", home.path());
-                let _ = down.output();
-            }
+        for home in self.homes() {
+            let _ = homing_at(&home, &["down", "--timeout", "60s"]).output();
         }
     }
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn homing_at(home: &Path, args: &[&str]) -> Command {
+    let mut command = Command::new(binary());
+    command.args(args).env_clear().env("HOMING_HOME", home);
+    command
 }
