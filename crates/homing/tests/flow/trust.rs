@@ -16,6 +16,15 @@ fn allowed(home: &Home, peer: &str) -> Value {
 }
 
 #[test]
+fn approving_a_peer_that_has_not_asked_leads_to_a_handshake() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("planner", &url), agent("worker", &url));
+    b.until_ok(&["resolve", "planner"]);
+    b.follow_hint(&b.failure(&["approve", "planner"]));
+    pending_request(&a);
+}
+
+#[test]
 fn hints_lead_from_no_trust_to_wider_access() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), agent("worker", &url));

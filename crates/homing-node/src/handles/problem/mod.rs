@@ -64,10 +64,14 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
                 .why(format!("it allows: {scope}"))
                 .hint(format!("request access: {HOMING} handshake {what} --allow {service}"))
         }
-        Failure::NoRequest { what } => {
-            ApiError::new(Code::NotFound, format!("no pending request from {what}"))
-                .hint(format!("{HOMING} pending"))
-        }
+        Failure::NoRequest { what } => ApiError::new(
+            Code::NotFound,
+            format!("no pending request from {what}"),
+        )
+        .why("trust begins with a request; the members of a fleet follow its policy instead")
+        .hint(format!(
+            "to see who has asked: {HOMING} pending; to ask first: {HOMING} handshake {what}"
+        )),
         Failure::BeyondPolicy { .. } => ApiError::new(
             Code::Usage,
             format!("this would widen a grant to {what} that goes beyond the fleet's policy"),
