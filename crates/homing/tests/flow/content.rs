@@ -132,6 +132,18 @@ fn bad_requests_say_what_to_do_and_leave_nothing_behind() {
     assert_eq!(b.json(&["content", "list"])["used_bytes"], 0);
 }
 
+#[test]
+fn a_holder_that_is_away_is_named_with_the_command_that_says_why() {
+    let (_relay, url) = relay();
+    let (a, b) = publisher_and_fetcher(&url);
+    let (cid, id) = (add(&a, &bytes(100)), a.node_id());
+    a.json(&["down"]);
+    let error = b.failure(&["fetch", &cid, "--from", "publisher"]);
+    assert_eq!(code(&error), "peer_offline");
+    assert!(!error["why"].as_str().unwrap().contains(&id), "{error}");
+    assert!(error["hint"].as_str().unwrap().contains("homing ping publisher"), "{error}");
+}
+
 /// Returns the disk usage of the partial download.
 fn partial_bytes(home: &Home) -> u64 {
     let parts = std::fs::read_dir(home.path("content/.partial")).into_iter().flatten().flatten();

@@ -408,7 +408,7 @@ impl Fetch<'_> {
     /// Combines the holders' errors under the most significant error code.
     async fn final_error(&self, notes: &BTreeMap<String, FetchError>) -> ApiError {
         let mut response = Vec::new();
-        let mut code = Code::NotFound;
+        let (mut code, mut culprit) = (Code::NotFound, None);
         let weight = |code: Code| match code {
             Code::NotFound | Code::NoSuchService => 0,
             Code::ContentInvalid => 3,
@@ -423,10 +423,13 @@ impl Fetch<'_> {
                 FetchError::Busy => (Code::PeerOffline, "busy with other transfers".into()),
                 FetchError::Fatal(_) => continue,
             };
+            let label = self.label(holder).await;
+            // A failed dial names the peer as it was dialled, which is by its whole ID.
+            response.push(format!("{label}: {}", text.replace(holder, &label)));
             if weight(this) > weight(code) {
                 code = this;
+                culprit = matches!(miss, FetchError::Interrupted(_)).then_some(label);
             }
-            response.push(format!("{}: {text}", self.label(holder).await));
         }
         let cid = self.wanted.cid;
         let message = match (code, self.fetched()) {
@@ -439,14 +442,17 @@ impl Fetch<'_> {
         } else {
             response.join("; ")
         };
-        let hint = match (self.tree.get(), code) {
+        let hint = match (self.tree.get(), culprit) {
             (Some(_), _) => {
                 "run the same command again to resume, or try another peer with --from".into()
             }
-            (None, code) if code.denies_access() => {
+            (None, Some(peer)) => {
+                format!("check the path with {HOMING} ping {peer}, or try another peer with --from")
+            }
+            (None, None) if code.denies_access() => {
                 format!("request access: {HOMING} handshake PEER --allow content")
             }
-            (None, _) => format!(
+            (None, None) => format!(
                 "name a peer that has it with --from PEER; {HOMING} status lists your peers"
             ),
         };
