@@ -10,7 +10,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use homing_api::fleets::StreamArrival;
 use homing_api::streams::{ListenRequest, Protocol};
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::Service;
 use homing_core::session::Reason;
 use homing_node::daemon::raise_open_files;
@@ -156,11 +156,24 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
             ended = server.serve(&mut announced) => ended.err().unwrap_or_else(daemon_stopped),
             Some(ended) = served.recv() => return ended.map(|()| OK),
         };
-        if !(args.resume && announced) {
+        if !announced {
             return Err(error);
+        }
+        if !args.resume {
+            return Err(with_way_to_last(error));
         }
         tokio::time::sleep(RECONNECT_PERIOD).await;
     }
+}
+
+/// Says how a service can outlive its daemon, if that is what ended it.
+fn with_way_to_last(error: ApiError) -> ApiError {
+    if error.code != Code::DaemonNotRunning {
+        return error;
+    }
+    error.why("a service of `listen` ends when the daemon stops or restarts").hint(format!(
+        "run this command again once the daemon is up; a service of {HOMING} expose returns by itself"
+    ))
 }
 
 impl Server {

@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 
 use crate::flow::forward::{pair, restart};
 use crate::flow::transfers::{Side, with_each_process_server};
-use crate::support::{Home, listening};
+use crate::support::{Home, converse_with, listening};
 
 #[test]
 fn a_server_process_survives_a_half_close_but_not_its_client() {
@@ -32,6 +32,19 @@ fn a_server_process_survives_a_half_close_but_not_its_client() {
     check(&["mcp", "connect", "agent-b/exposed"]);
     let _listener = listening(&b, &["mcp", "--exec", script]);
     check(&["mcp", "connect", "agent-b"]);
+}
+
+#[test]
+fn a_listener_that_ends_with_its_daemon_points_to_expose() {
+    let mut home = Home::new();
+    home.start(&["--listen", "127.0.0.1:0"]);
+    let mut listener = converse_with(&mut home.command(&["listen", "docs", "--exec", "cat"]));
+    let mut said = BufReader::new(listener.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(said.next().unwrap(), "listening on docs");
+    home.json(&["down"]);
+    let error = said.collect::<Vec<_>>().join(" ");
+    assert_eq!(listener.wait().unwrap().code(), Some(4), "{error}");
+    assert!(error.contains("stops or restarts") && error.contains("expose"), "{error}");
 }
 
 #[test]
