@@ -53,6 +53,11 @@ impl Generation {
     pub fn of(certificate: Option<&Certificate>) -> Self {
         certificate.map_or(Self::ROOT, Certificate::generation)
     }
+
+    /// Works like [`Self::of`] for the epoch.
+    pub(crate) fn epoch_of(certificate: Option<&Certificate>) -> Self {
+        certificate.map_or(Self::ROOT, Certificate::epoch)
+    }
 }
 
 impl fmt::Display for Generation {

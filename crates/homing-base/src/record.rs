@@ -339,7 +339,7 @@ impl Record {
     /// Returns the first generation of this identity that does not count as stolen.
     #[must_use]
     pub fn epoch(&self) -> Generation {
-        self.certificate().map_or(Generation::ROOT, Certificate::epoch)
+        Generation::epoch_of(self.certificate())
     }
 
     /// Returns its place among the records of its identity.

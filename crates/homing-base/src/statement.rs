@@ -277,6 +277,7 @@ impl Statement {
             deference,
             limits,
             generation: key.generation(),
+            epoch: key.epoch(),
         })
     }
 
@@ -400,7 +401,8 @@ impl UnverifiedStatement {
         let deference = DeferringTerms::read(payload).map(|terms| terms.deference);
         let mut content = self.content;
         let limits = limits::restore(&mut content, payload).unwrap_or_default();
-        Ok(SignedStatement { content, bytes: self.bytes, deference, limits, generation })
+        let epoch = Generation::epoch_of(certificate.as_ref());
+        Ok(SignedStatement { content, bytes: self.bytes, deference, limits, generation, epoch })
     }
 }
 
@@ -412,6 +414,7 @@ pub struct SignedStatement {
     deference: Option<Deference>,
     limits: GrantLimits,
     generation: Generation,
+    epoch: Generation,
 }
 
 impl SignedStatement {
@@ -419,6 +422,12 @@ impl SignedStatement {
     #[must_use]
     pub fn generation(&self) -> Generation {
         self.generation
+    }
+
+    /// Returns the epoch of that key.
+    #[must_use]
+    pub fn epoch(&self) -> Generation {
+        self.epoch
     }
 
     /// Returns its place among the statements of its issuer about its subject.

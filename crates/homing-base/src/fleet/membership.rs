@@ -183,6 +183,7 @@ struct Parsed {
     terms: Terms,
     counted: bool,
     generation: Generation,
+    epoch: Generation,
     sealed: [u8; 32],
     bytes: Vec<u8>,
 }
@@ -244,14 +245,15 @@ impl Membership {
             Some(counter) => by_issuer.verify_agent(&counter).map(drop)?,
             None => by_issuer.verify(&invitation.key)?,
         }
-        let generation = by_member.verify_agent(&terms.member)?;
+        let certificate = by_member.verify_agent(&terms.member)?;
         let (node_id, counted) = (terms.member.node_id(), counter.is_some());
         Ok(Self(Arc::new(Parsed {
             node_id,
             notice,
             terms,
             counted,
-            generation,
+            generation: Generation::of(certificate.as_ref()),
+            epoch: Generation::epoch_of(certificate.as_ref()),
             sealed,
             bytes: bytes.to_vec(),
         })))
@@ -311,6 +313,12 @@ impl Membership {
     #[must_use]
     pub fn generation(&self) -> Generation {
         self.0.generation
+    }
+
+    /// Returns the epoch of that key.
+    #[must_use]
+    pub fn epoch(&self) -> Generation {
+        self.0.epoch
     }
 
     /// Returns whether a signer has confirmed the member, which then no longer needs its invitation.

@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use super::FleetError;
 use crate::sign1::{self, Envelope};
-use crate::{Generation, IdentityKey, PublicKey, cbor};
+use crate::{Certificate, IdentityKey, PublicKey, cbor};
 
 /// A payload with its own signature domain.
 pub(super) trait Payload: Encode<()> + for<'b> Decode<'b, ()> {
@@ -32,12 +32,11 @@ pub(super) struct Proof<'a> {
 impl Proof<'_> {
     /// Verifies the signature of a fleet's or an invitation's key, which has no working keys.
     pub(super) fn verify(&self, key: &PublicKey) -> Result<(), FleetError> {
-        (self.verify_agent(key)? == Generation::ROOT).then_some(()).ok_or(FleetError::Signature)
+        self.verify_agent(key)?.is_none().then_some(()).ok_or(FleetError::Signature)
     }
 
-    /// Verifies the signature of an agent, and returns the generation of its key.
-    pub(super) fn verify_agent(&self, root: &PublicKey) -> Result<Generation, FleetError> {
-        let verified = self.envelope.verify_with_aad(root, self.aad);
-        Ok(Generation::of(verified.map_err(|_| FleetError::Signature)?.as_ref()))
+    /// Verifies the signature of an agent, and returns the certificate of its working key.
+    pub(super) fn verify_agent(&self, root: &PublicKey) -> Result<Option<Certificate>, FleetError> {
+        self.envelope.verify_with_aad(root, self.aad).map_err(|_| FleetError::Signature)
     }
 }

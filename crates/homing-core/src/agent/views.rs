@@ -64,7 +64,9 @@ impl Agent {
     pub fn key(&self) -> KeyView {
         let (state, key) = (&self.state, &self.state.key);
         let newer = state.instance.own.superseded().filter(|r| r.generation() > key.generation());
-        let epoch = state.instance.latest_epoch;
+        // Peers drop an earlier key's record as soon as they see this one's, so it may never arrive.
+        let returned = state.statements.returned_epoch.max(state.fleets.machine.returned_epoch());
+        let epoch = state.instance.latest_epoch.max(returned);
         KeyView {
             certificate: key.certificate().cloned(),
             replaced_by: newer.and_then(Record::certificate).cloned(),

@@ -39,7 +39,7 @@ pub mod wire;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId};
-use homing_base::{IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef};
+use homing_base::{Generation, IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef};
 
 use crate::io::{
     Availability, Failure, FleetCause, FleetChange, FleetEvent, FleetFailure, FleetWrite,
@@ -69,6 +69,8 @@ pub struct Fleets {
     recovered: BTreeSet<FleetId>,
     /// The memberships of earlier keys that wait for the owner's confirmation.
     withheld: BTreeMap<FleetId, Membership>,
+    /// The latest epoch in the memberships of earlier keys that peers have returned.
+    returned_epoch: Generation,
     /// The identities admitted by each invitation that this node counts.
     uses: BTreeSet<(FleetId, PublicKey, NodeId)>,
     peers: BTreeMap<NodeId, Peer>,
@@ -222,6 +224,7 @@ impl Fleets {
             left: BTreeSet::new(),
             recovered: BTreeSet::new(),
             withheld: BTreeMap::new(),
+            returned_epoch: Generation::ROOT,
             uses: BTreeSet::new(),
             peers: BTreeMap::new(),
             token_relays: BTreeMap::new(),

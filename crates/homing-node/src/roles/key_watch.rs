@@ -55,8 +55,8 @@ pub(crate) async fn check(
     Ok(())
 }
 
-/// Returns the epoch of a theft that the running key lacks. It is saved, because the record that
-/// shows it is gone by the next run.
+/// Returns the epoch of a theft that the running key lacks. It is saved, because what showed it is
+/// gone by the next run.
 pub(crate) fn missed_epoch(view: &KeyView, home: &Home) -> Option<Generation> {
     let (own, path) = (view.certificate.as_ref()?.epoch(), home.dir().join("key-epoch"));
     let saved =

@@ -36,7 +36,7 @@ pub(crate) struct Instance {
     pub predecessor: Option<Record>,
     /// The rank of the newest record of an earlier run, stored or received.
     earlier_rank: Rank,
-    /// The latest epoch of any key of this identity. This run's key may not know of it.
+    /// The latest epoch in any record of this identity. This run's key may not know of it.
     pub latest_epoch: Generation,
 }
 

@@ -164,6 +164,16 @@ impl World {
         old
     }
 
+    /// Gives a node a new key and no store, as a host does that knows of no earlier key. Returns
+    /// the epoch that the new key lacks.
+    pub(super) fn issue_elsewhere(&mut self, n: u8) -> homing_base::Generation {
+        self.kill(n);
+        self.disks.remove(&n);
+        let old = self.keys.remove(&n).unwrap();
+        self.issue(n, false);
+        old.epoch()
+    }
+
     /// Builds two nodes that know each other by hints, and nothing else.
     pub(super) fn pair() -> Self {
         let mut world = Self::new();

@@ -81,3 +81,15 @@ fn a_fleet_that_the_thief_has_joined_waits_for_the_owner() {
         assert_eq!(fleet.connect(WORKER, "postgres.research", "5432").is_ok(), is_reclaimed);
     }
 }
+
+#[test]
+fn a_returned_membership_reveals_a_missed_theft() {
+    let (mut fleet, ..) = Fleet::new(relayed);
+    rotate(&mut fleet, DB, "postgres", true);
+    let epoch = fleet.world.issue_elsewhere(DB);
+    fleet.start(DB, "postgres");
+    fleet.world.run_for(secs(3));
+    let agent = fleet.world.agent(DB);
+    assert_eq!(agent.state.fleets.machine.returned_epoch(), epoch);
+    assert_eq!(agent.key().missed_epoch, Some(epoch));
+}

@@ -116,3 +116,26 @@ fn revoking_one_listed_peer_does_not_revoke_those_that_return_later() {
     confirm(&mut world, PEER);
     assert_eq!(world.states(OWNER, PEER), (Mutual, Mutual));
 }
+
+#[test]
+fn a_returned_grant_reveals_a_missed_theft_although_the_old_record_is_gone() {
+    let mut world = protected();
+    rotate(&mut world, true);
+    confirm(&mut world, PEER);
+    world.kill(PEER);
+    let epoch = world.issue_elsewhere(OWNER);
+    restart(&mut world, OWNER);
+    world.run_for(secs(3));
+    // The peer learns of the new key in the owner's absence.
+    world.kill(OWNER);
+    world.disks.remove(&OWNER);
+    restart(&mut world, PEER);
+    world.run_for(secs(60));
+    restart(&mut world, OWNER);
+    world.run_for(secs(60));
+    assert!(is_listed(&world, PEER));
+    confirm(&mut world, PEER);
+    let agent = world.agent(OWNER);
+    assert!(agent.state.instance.latest_epoch < epoch, "the old record has arrived");
+    assert_eq!(agent.key().missed_epoch, Some(epoch));
+}
