@@ -45,6 +45,9 @@ enum Command {
     },
     /// Run many seeds of a scenario.
     Sweep {
+        /// The first seed, decimal or 0x….
+        #[arg(long, value_parser = seed, default_value_t = FIRST_SEED)]
+        first_seed: u64,
         /// The number of seeds.
         #[arg(long, default_value_t = 200)]
         seeds: u64,
@@ -163,9 +166,9 @@ fn main() -> anyhow::Result<ExitCode> {
             show(&outcome, world.json)?;
             vec![outcome]
         }
-        Command::Sweep { seeds, world, jobs } => {
+        Command::Sweep { first_seed, seeds, world, jobs } => {
             let start = Instant::now();
-            let outcomes = sweep(&world.scenario()?, seeds, jobs);
+            let outcomes = sweep(&world.scenario()?, first_seed, seeds, jobs);
             for outcome in outcomes.iter().filter(|o| world.json || !o.passed()) {
                 show(outcome, world.json)?;
             }
