@@ -47,6 +47,7 @@ func TestConformance(t *testing.T) {
 	variables := object{"files": files}
 	for _, name := range s.Agents {
 		client := mesh.Add(name).Client
+		showLogsOnFailure(t, mesh.Agent(name))
 		homing.WrapAPI(client, traffic.wrap)
 		var info any
 		check(t, convert(must(client.Info(within(t)))(t), &info))

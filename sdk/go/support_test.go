@@ -24,7 +24,21 @@ const patience = 2 * time.Minute
 func pair(t *testing.T) (planner, worker *homingtest.Agent) {
 	t.Parallel()
 	mesh := homingtest.New(t, "planner", "worker")
+	showLogsOnFailure(t, mesh.Agent("planner"), mesh.Agent("worker"))
 	return mesh.Agent("planner"), mesh.Agent("worker")
+}
+
+// showLogsOnFailure adds the daemons' logs to the output of a test that fails.
+func showLogsOnFailure(t *testing.T, agents ...*homingtest.Agent) {
+	t.Cleanup(func() {
+		if !t.Failed() {
+			return
+		}
+		for _, agent := range agents {
+			log, _ := os.ReadFile(filepath.Join(agent.Home, "stderr.log"))
+			t.Logf("the log in %s:\n%s", agent.Home, log)
+		}
+	})
 }
 
 func within(t *testing.T) context.Context {

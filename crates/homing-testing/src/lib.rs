@@ -5,6 +5,7 @@
 pub mod anvil;
 pub mod clock;
 pub mod load;
+pub mod logs;
 mod polling;
 mod port;
 pub mod postgres;

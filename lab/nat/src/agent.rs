@@ -4,7 +4,7 @@
 //! Commands use JSON output and have a timeout.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use homing_testing::{WAIT_LIMIT, within};
+use homing_testing::{WAIT_LIMIT, logs, within};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -89,7 +89,7 @@ impl Agent {
         for name in ["http_proxy", "https_proxy", "all_proxy", "no_proxy"] {
             command.env_remove(name).env_remove(name.to_uppercase());
         }
-        command.env("HOMING_HOME", self.home.path());
+        command.env("HOMING_HOME", self.home.path()).env(logs::LEVEL_VARIABLE, logs::level());
         command
     }
 
@@ -218,17 +218,6 @@ impl Agent {
         self.home.path().join("lab.log")
     }
 
-    /// Appends the log to `$HOMING_LAB_LOGS/NAME.log` if that variable is set.
-    fn keep_log(&self) {
-        let Some(dir) = std::env::var_os("HOMING_LAB_LOGS").map(PathBuf::from) else { return };
-        let target = dir.join(format!("{}.log", self.name));
-        let copied = fs::read(self.log_path()).and_then(|log| {
-            fs::create_dir_all(&dir)?;
-            fs::File::options().create(true).append(true).open(target)?.write_all(&log)
-        });
-        drop(copied);
-    }
-
     /// Returns the tail of the daemon's log, for failure messages.
     #[must_use]
     pub fn log_tail(&self) -> String {
@@ -251,7 +240,7 @@ impl Drop for Agent {
         if self.daemon.is_some() {
             let _ = self.kill();
         }
-        self.keep_log();
+        logs::collect(&self.name, self.home.path());
     }
 }
 
@@ -269,6 +258,12 @@ pub struct Relay {
     namespace: Namespace,
     flags: Vec<String>,
     home: TempDir,
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        logs::collect("relay", self.home.path());
+    }
 }
 
 impl Relay {
@@ -317,7 +312,7 @@ impl Relay {
     fn run(namespace: &Namespace, flags: &[String], home: &Path) -> Result<(String, Lines)> {
         let mut command = namespace.command(binary().map_err(anyhow::Error::msg)?);
         command.args(["relay", "serve", "-o", "jsonl"]).args(flags);
-        command.env("HOMING_HOME", home);
+        command.env("HOMING_HOME", home).env(logs::LEVEL_VARIABLE, logs::level());
         let log = fs::File::create(home.join("lab.log"))?;
         command.stderr(log);
         let process = Lines::start(command)?;

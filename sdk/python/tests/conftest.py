@@ -2,7 +2,7 @@
 
 import gc
 import itertools
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Generator, Iterator
 
 import pytest
 
@@ -10,6 +10,21 @@ import homing
 from homing.testing import Mesh
 
 SERVICE_NUMBERS = itertools.count()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Function,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Adds the daemons' logs to the report of a failed test."""
+    report = yield
+    mesh = item.funcargs.get("mesh") if report.failed else None
+    if isinstance(mesh, Mesh):
+        for agent in mesh:
+            for log in agent.home.glob("*.log"):
+                text = log.read_text(errors="replace")
+                report.sections.append((f"{log.name} of {agent.name}", text))
+    return report
 
 
 @pytest.fixture(scope="session")

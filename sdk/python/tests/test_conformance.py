@@ -21,15 +21,20 @@ METHODS = {"follow_topic": "subscribe"}
 
 
 @pytest.fixture(scope="module")
-def variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
-    folder = tmp_path_factory.mktemp("files")
-    for name, text in SUITE["files"].items():
-        (folder / name).write_text(text, "utf-8")
+def mesh() -> Iterator[Mesh]:
     with Mesh(names=SUITE["agents"], trust=False) as mesh:
         for first, second in SUITE["trust"]:
             mesh.trust(mesh[first], mesh[second])
-        files = {name: str(folder / name) for name in SUITE["files"]}
-        yield {"files": files} | {agent.name: agent.run("api", "/v1/info") for agent in mesh}
+        yield mesh
+
+
+@pytest.fixture(scope="module")
+def variables(mesh: Mesh, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    folder = tmp_path_factory.mktemp("files")
+    for name, text in SUITE["files"].items():
+        (folder / name).write_text(text, "utf-8")
+    files = {name: str(folder / name) for name in SUITE["files"]}
+    return {"files": files} | {agent.name: agent.run("api", "/v1/info") for agent in mesh}
 
 
 @pytest.mark.parametrize("case", SUITE["cases"], ids=lambda case: case["name"])

@@ -24,7 +24,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use homing_testing::swtpm::program;
-use homing_testing::{WAIT_LIMIT, anvil, skip, until, within};
+use homing_testing::{WAIT_LIMIT, anvil, logs, skip, until, within};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tempfile::TempDir;
@@ -344,6 +344,7 @@ impl Hosts {
         shell.env_clear().env("HOME", home).env("PATH", std::env::join_paths(&self.path).unwrap());
         shell.env("BROWSER", "true").env("EDITOR", "true").env("SCRIPTS", script(""));
         shell.env("HOMING_LISTEN", "127.0.0.1:0").env("HOMING_GATEWAY_LISTEN", "127.0.0.1:0");
+        shell.env(logs::LEVEL_VARIABLE, logs::level());
         shell.envs(self.relay.iter().map(|(_, url)| ("RELAY_URL", url)));
         shell
     }
@@ -360,6 +361,12 @@ impl Drop for Hosts {
         // A background daemon is not our child, so it has to be stopped separately.
         for home in self.homes() {
             let _ = homing_at(&home, &["down", "--timeout", "60s"]).output();
+        }
+        logs::collect("steps", self.dir.path());
+        for host in entries(self.dir.path()) {
+            for home in entries(&host) {
+                logs::collect(&host.file_name().unwrap().to_string_lossy(), &home);
+            }
         }
     }
 }

@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use homing_testing::until;
+use homing_testing::{logs, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -149,6 +149,7 @@ impl Home {
     pub(crate) fn spawn(&mut self, args: &[&str]) {
         let log = std::fs::File::create(self.path("run.log")).unwrap();
         let mut command = self.command(args);
+        command.env(logs::LEVEL_VARIABLE, logs::level());
         self.child = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
@@ -187,6 +188,7 @@ impl Drop for Home {
                 self.run(&["down", "--timeout", "5s"]);
             }
         }
+        logs::collect("home", self.dir());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::env;
 use std::fs::File;
-use std::panic::{self, AssertUnwindSafe};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::{Mutex, mpsc};
 use std::thread;
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use homing_lab::{agent, capability, namespace};
+use homing_testing::logs;
 
 /// The prefix of the scenarios that run alone.
 const TIMED: &str = "timed::";
@@ -168,13 +169,13 @@ impl Tally {
         self.skipped.append(&mut notes.skipped);
         match outcome {
             Outcome::Passed => {
-                println!("scenario {name} ... ok ({seconds:.1} s)");
+                println!("test {name} ... ok <{seconds:.3}s>");
                 self.passed += 1;
             }
             Outcome::Failed(reason) => {
                 // CI services know libtest's line, and xtask's summary quotes the lines with a bar.
                 let reason = reason.replace('\n', "\n  | ");
-                println!("test {name} ... FAILED\n  | after {seconds:.1} s: {reason}");
+                println!("test {name} ... FAILED <{seconds:.3}s>\n  | {reason}");
                 self.failed.push(name.to_owned());
             }
             Outcome::Skipped(reason) => {
@@ -217,7 +218,11 @@ fn bounded(scenario: &Scenario, notes: &mut Notes) -> Outcome {
             std::process::exit(101);
         }
     });
-    let result = panic::catch_unwind(AssertUnwindSafe(|| (scenario.run)(notes)));
+    // As in libtest, each test has a thread with its name, under which its logs are kept.
+    let result = thread::scope(|scope| {
+        let named = thread::Builder::new().name(name.into());
+        named.spawn_scoped(scope, || run_and_keep_logs(scenario, notes)).unwrap().join()
+    });
     drop(done);
     watchdog.join().unwrap();
     match result.unwrap_or_else(|_| Err(anyhow!("panicked"))) {
@@ -227,4 +232,15 @@ fn bounded(scenario: &Scenario, notes: &mut Notes) -> Outcome {
             None => Outcome::Failed(format!("{error:#}")),
         },
     }
+}
+
+/// Keeps the daemons' logs if the scenario fails, or if `HOMING_LAB_LOGS` names a folder for them.
+fn run_and_keep_logs(scenario: &Scenario, notes: &mut Notes) -> Result<()> {
+    let result = (scenario.run)(notes);
+    if let Some(folder) = env::var_os("HOMING_LAB_LOGS") {
+        logs::keep_in(Path::new(&folder));
+    } else if result.as_ref().is_err_and(|error| !error.is::<Skip>()) {
+        logs::keep();
+    }
+    result
 }
