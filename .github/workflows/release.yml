@@ -25,7 +25,7 @@ jobs:
   test:
     name: All tests and checks
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 160
     permissions:
       contents: read
     steps:
@@ -37,7 +37,7 @@ jobs:
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - name: Test as root, which the NAT lab needs
-        run: sudo --preserve-env env "PATH=$PATH" .ci/run
+        run: sudo --preserve-env env "PATH=$PATH" .ci/run --all
 
   package:
     name: Packages for ${{ matrix.target }}

@@ -16,13 +16,21 @@ use crate::{console, sdk, tidy};
 /// from shared dependencies, so that those are not compiled again.
 const PROGRAM: [&str; 4] = ["--package", "homing", "--package", "homing-testing"];
 
+/// Which of the slower checks run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Lints {
+    /// One pass over the code of each language.
+    Gate,
+    All,
+}
+
 /// Runs all checks and returns whether they passed.
 pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
     quick(root, &mut report);
     if !report.has_failure() {
-        rust(root, &mut report);
-        other_languages(root, &mut report);
+        rust(root, Lints::All, &mut report);
+        other_languages(root, Lints::All, &mut report);
     }
     Ok(report.finish())
 }
@@ -41,17 +49,22 @@ pub fn quick(root: &Path, report: &mut Report) {
 }
 
 /// Runs the checks that compile Rust.
-pub fn rust(root: &Path, report: &mut Report) {
+pub fn rust(root: &Path, lints: Lints, report: &mut Report) {
     let linted = |selection: &[&str]| {
         let cargo = run::cargo(root, &[&["build", "--quiet"], selection].concat());
         cargo.env("RUSTC_WORKSPACE_WRAPPER", root.join("xtask/lint-crate.sh"))
     };
-    report.part("clippy and rustdoc", || {
+    let workspace = linted(&["--workspace", "--all-targets"]);
+    if lints == Lints::All {
         let docs = root.join(run::target_dir(root)).join("checked-docs");
-        whole(linted(&["--workspace", "--all-targets"]).env("DOCS_DIR", docs))
-    });
-    // The program leaves out the simulator's scenarios, which every other build includes.
-    report.part("program", || whole(linted(&PROGRAM)));
+        report.part("clippy and rustdoc", || whole(workspace.env("DOCS_DIR", docs)));
+        // The program leaves out the simulator's scenarios, which every other build includes.
+        report.part("program", || whole(linted(&PROGRAM)));
+    } else {
+        report.part("clippy", || whole(workspace));
+        report.defer_stage("rustdoc");
+        report.defer_stage("clippy with fewer features");
+    }
     if run::is_installed("cargo-deny") || home_has_cargo_deny() {
         let args = ["deny", "check", "bans", "licenses", "sources"];
         report.part("deny", || whole(run::cargo(root, &args)));
@@ -61,8 +74,8 @@ pub fn rust(root: &Path, report: &mut Report) {
 }
 
 /// Runs the slower checks of Go, Python and JavaScript.
-pub fn other_languages(root: &Path, report: &mut Report) {
-    sdk::lint(root, report);
+pub fn other_languages(root: &Path, lints: Lints, report: &mut Report) {
+    sdk::lint(root, lints, report);
     console::tsc(root, report);
 }
 

@@ -20,9 +20,7 @@ const UNOPTIMISED: [&str; 2] = ["homing-core", "homing-sim"];
 /// Tests against each commit or tag, with `$HOMING_BIN` as the new side if it is set.
 pub fn all(root: &Path, revisions: &[String]) -> Result<bool> {
     let commits = revisions.iter().map(|name| commit(root, name)).collect::<Result<Vec<_>>>()?;
-    let suites = suites::build(root)?;
-    let suite =
-        suites.iter().find(|suite| suite.name == "homing").context("no tests of `homing`")?;
+    let suite = suites::build_cli(root)?;
     let new = std::env::var_os("HOMING_BIN").map(std::path::absolute).transpose()?;
     let mut report = Report::default();
     for (name, commit) in revisions.iter().zip(commits) {

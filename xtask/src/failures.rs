@@ -2,9 +2,18 @@
 //!
 //! The summary repeats them, because a CI service may keep only the end of a long log.
 
-/// What marks a failure in the output of libtest, the lab, pytest, Go, Node and the compilers.
-const MARKS: [&str; 8] =
-    ["FAILED", " panicked at ", "_test.go:", "--- FAIL", "✖ ", "error: ", "error[", "Error: "];
+/// What marks a failure in the output of the test runners, the compilers and the sweep.
+const MARKS: [&str; 9] = [
+    "FAILED",
+    " panicked at ",
+    "_test.go:",
+    "--- FAIL",
+    "✖ ",
+    "error: ",
+    "error[",
+    "Error: ",
+    "reproduce: ",
+];
 /// How the lines begin with which a lab scenario or a guide describes its failure.
 const DESCRIPTION: &str = "  | ";
 const LINES_MAX: usize = 18;
@@ -50,7 +59,7 @@ mod tests {
             "test a ... FAILED\ntest b ... ok\n\nthread 'a' panicked at a.rs:1:1:\n1 != 2\nnote";
         let quoted = ["test a ... FAILED", "thread 'a' panicked at a.rs:1:1:", "1 != 2"];
         assert_eq!(excerpt(libtest), quoted);
-        let lab = "test a ... FAILED\n  | no path\n  | log of a\nscenario b ... ok (1.0 s)";
+        let lab = "test a ... FAILED\n  | no path\n  | log of a\ntest b ... ok <1.000s>";
         assert_eq!(excerpt(lab), ["test a ... FAILED", "| no path", "| log of a"]);
         let go = "=== RUN A\n    a_test.go:7: got 1\n--- FAIL: A (0.0s)\n=== RUN B";
         assert_eq!(excerpt(go), ["a_test.go:7: got 1", "--- FAIL: A (0.0s)"]);

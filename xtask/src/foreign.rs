@@ -122,16 +122,12 @@ const NODE_VERSION: &str = "24.21.0";
 /// Environment variables to pass to the tests.
 pub type Tools = Vec<(&'static str, OsString)>;
 
-/// Installs missing tools and reports any that fail.
-pub fn install(root: &Path) -> Tools {
-    let mut tools = Tools::new();
-    for environment in [API, CLIENTS] {
-        tools.push((environment.variable, install_python(root, &environment).into()));
-    }
+/// Installs other projects' clients and checkers, and reports any that fail.
+pub fn install_clients(root: &Path) -> Tools {
+    let mut tools = vec![(CLIENTS.variable, install_python(root, &CLIENTS).into())];
     for packages in [IPNS, MCP] {
         tools.push((packages.variable, install_packages(root, &packages).into()));
     }
-    tools.push((CHAIN_VARIABLE, install_chain(root).into()));
     tools.extend(install_node(root).and_then(first_in_path).map(|path| ("PATH", path)));
     tools
 }
@@ -158,7 +154,7 @@ pub fn pip_install(root: &Path, folder: &Path, packages: &[&str]) -> bool {
     is_installed
 }
 
-/// Installs only the OpenAPI tools.
+/// Installs the OpenAPI tools.
 pub fn install_api_tools(root: &Path) -> Tools {
     vec![(API.variable, install_python(root, &API).into())]
 }

@@ -21,7 +21,7 @@ pub struct Job<'a> {
 
 impl<'a> Job<'a> {
     pub fn new(name: &str, work: impl FnOnce(&mut Report) + Send + 'a) -> Self {
-        Self { name: name.replace(' ', "-"), work: Box::new(work) }
+        Self { name: name.replace([' ', '/'], "-"), work: Box::new(work) }
     }
 
     fn run(self, logs: &Path) -> Result<Report> {
@@ -32,7 +32,7 @@ impl<'a> Job<'a> {
         fs::rename(running, &log)?;
         let log = fs::read(log)?;
         std::io::stdout().lock().write_all(&log)?;
-        report.quote_failures(&String::from_utf8_lossy(&log));
+        report.read_log(&String::from_utf8_lossy(&log));
         Ok(report)
     }
 }

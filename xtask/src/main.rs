@@ -25,6 +25,7 @@ mod tally;
 mod test;
 mod texts;
 mod tidy;
+mod times;
 mod years;
 
 use std::process::ExitCode;
@@ -34,9 +35,11 @@ use anyhow::{Context, Result, bail};
 const USAGE: &str = "\
 usage: cargo xtask <command>
 
-  test               Run all tests
-    --quick          Leave out the simulator sweep, browser, packages and NAT lab
-    --checks         Also run the checks of `ci`, as .ci/run does
+  test               Run the gate: unit tests, and real daemons for every feature
+    --all            Run every test; as root, install the system packages that they need
+    --area NAME      Run only one subject of xtask/areas.txt; repeatable
+    --checks         Also run the lints, as .ci/run does; with --all, every check of `ci`
+    --quick          Run the gate, which is the default
   ci                 Check formatting, lints, documentation, tidy and licences
   compat COMMIT...   Run daemons and relays of a release together with today's
   years              Run twenty daemons of a fleet through 400 days on a moved clock
@@ -73,9 +76,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
     let (command, rest) = args.split_first().map_or(("", args), |(c, r)| (c.as_str(), r));
     let root = run::workspace_root();
     match (command, rest) {
-        ("test", []) => test::all(&root, test::Extent::Full),
-        ("test", [flag]) if flag == "--quick" => test::all(&root, test::Extent::Quick),
-        ("test", [flag]) if flag == "--checks" => test::all(&root, test::Extent::WithChecks),
+        ("test", rest) => test::main(&root, rest),
         ("compat", [_, ..]) => compat::all(&root, rest),
         ("years", []) => years::all(&root),
         ("cluster", rest) => cluster::all(&root, rest),

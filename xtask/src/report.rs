@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use crate::output::{self, say};
 use crate::tally::Tally;
+use crate::times::{self, Time};
 use crate::{failures, run};
 
 /// The beginnings of the only skips that CI accepts. Nothing installs what these need.
@@ -18,10 +19,16 @@ const EXPECTED_SKIPS: [&str; 3] = [
     "attestation samples:",
 ];
 
+/// How many of the slowest tests the summary lists.
+const SLOWEST: usize = 20;
+
 /// The stages of one run.
 pub struct Report {
     began: Instant,
     parts: Vec<Part>,
+    /// How many Rust tests are left to `--all`.
+    deferred_tests: usize,
+    deferred_stages: Vec<String>,
 }
 
 struct Part {
@@ -32,11 +39,17 @@ struct Part {
     cpu: Duration,
     /// Why the stage failed, as far as that is known.
     causes: Vec<String>,
+    times: Vec<Time>,
 }
 
 impl Default for Report {
     fn default() -> Self {
-        Self { began: Instant::now(), parts: Vec::new() }
+        Self {
+            began: Instant::now(),
+            parts: Vec::new(),
+            deferred_tests: 0,
+            deferred_stages: Vec::new(),
+        }
     }
 }
 
@@ -44,13 +57,23 @@ impl Report {
     /// Runs and records one stage. An error counts as one failure.
     pub fn part(&mut self, name: &str, work: impl FnOnce() -> Result<Tally>) {
         output::line(&heading(name));
-        let (began, cpu_before) = (Instant::now(), run::cpu_time());
+        let began = Instant::now();
+        let cpu_before = run::cpu_time();
         let (tally, causes) = match work() {
             Ok(tally) => (tally, Vec::new()),
             Err(error) => (Tally::one(false), vec![format!("{error:#}")]),
         };
-        let (took, cpu) = (began.elapsed(), run::cpu_time() - cpu_before);
-        self.parts.push(Part { name: name.into(), tally, began, took, cpu, causes });
+        let took = began.elapsed();
+        let cpu = run::cpu_time() - cpu_before;
+        self.parts.push(Part {
+            name: name.into(),
+            tally,
+            began,
+            took,
+            cpu,
+            causes,
+            times: Vec::new(),
+        });
     }
 
     /// Counts one stage that cannot run on this machine.
@@ -61,17 +84,48 @@ impl Report {
         });
     }
 
-    /// Keeps what `log` says about each failed stage, for the summary.
-    pub fn quote_failures(&mut self, log: &str) {
-        for part in self.parts.iter_mut().filter(|part| part.tally.failed > 0) {
-            let (_, output) = log.split_once(&heading(&part.name)).unwrap_or_default();
-            part.causes.extend(failures::excerpt(output));
+    /// Counts Rust tests that are left to `--all`.
+    pub fn defer_tests(&mut self, count: usize) {
+        self.deferred_tests += count;
+    }
+
+    /// Names a stage that is left to `--all`.
+    pub fn defer_stage(&mut self, name: &str) {
+        self.deferred_stages.push(name.into());
+    }
+
+    /// Keeps the times of the tests in `log`, and what it says about each failed stage.
+    pub fn read_log(&mut self, mut log: &str) {
+        // Going backwards, each stage's output ends where the rest of the log does.
+        for part in self.parts.iter_mut().rev() {
+            let heading = heading(&part.name) + "\n";
+            let Some((earlier, output)) = log.rsplit_once(&heading) else { continue };
+            log = earlier;
+            part.times = times::read(output);
+            if part.tally.failed > 0 {
+                part.causes.extend(failures::excerpt(output));
+            }
         }
+    }
+
+    /// Returns a line with the time of each test, slowest first.
+    pub fn times(&self) -> Vec<String> {
+        let mut times = Vec::new();
+        for part in &self.parts {
+            times.extend(part.times.iter().map(|(test, seconds)| (seconds, &part.name, test)));
+        }
+        times.sort_by(|a, b| b.0.total_cmp(a.0));
+        times
+            .iter()
+            .map(|(seconds, stage, test)| format!("{seconds:>7.2} s  {stage}  {test}"))
+            .collect()
     }
 
     /// Adds the stages of a job.
     pub fn append(&mut self, other: Self) {
         self.parts.extend(other.parts);
+        self.deferred_tests += other.deferred_tests;
+        self.deferred_stages.extend(other.deferred_stages);
     }
 
     /// Returns whether a stage has failed so far.
@@ -92,6 +146,10 @@ impl Report {
     pub fn finish(mut self) -> bool {
         let is_ci = std::env::var_os("CI").is_some_and(|ci| !ci.is_empty() && ci != "false");
         self.parts.sort_by_key(|part| part.began);
+        let times = self.times();
+        if !times.is_empty() {
+            println!("\n== slowest tests\n{}", times[..times.len().min(SLOWEST)].join("\n"));
+        }
         println!("\n== summary\n{:<37} {:>7} {:>7} {:>7}", "stage", "start", "time", "CPU");
         // A test program without tests is not worth a line.
         let is_empty = |part: &&Part| part.tally == Tally::default() && part.took.as_secs() == 0;
@@ -103,12 +161,22 @@ impl Report {
             println!("{:<30} {verdict:<6} {times}  {tally}", part.name);
             tally.skipped.iter().for_each(|skip| println!("  skipped {skip}"));
         }
-        self.failures(is_ci).iter().for_each(|line| println!("{line}"));
+        for line in self.deferred().into_iter().chain(self.failures(is_ci)) {
+            println!("{line}");
+        }
         let cpu: Duration = self.parts.iter().map(|part| part.cpu).sum();
         let [took, cpu] = [self.began.elapsed(), cpu].map(|time| time.as_secs_f32() / 60.0);
         let sum = self.total(is_ci);
         println!("finished in {took:.1} minutes, using {cpu:.1} CPU-minutes\n{sum}");
         sum.failed == 0
+    }
+
+    /// Says what `--all` would add, if anything.
+    fn deferred(&self) -> Option<String> {
+        let tests =
+            (self.deferred_tests > 0).then(|| format!("{} Rust tests", self.deferred_tests));
+        let all: Vec<_> = tests.into_iter().chain(self.deferred_stages.clone()).collect();
+        (!all.is_empty()).then(|| format!("deferred to --all: {}", all.join(", ")))
     }
 
     /// Lists the failed stages, each followed by its causes.
@@ -117,8 +185,8 @@ impl Report {
         for part in self.parts.iter().filter(|part| part.counted(is_ci).failed > 0) {
             lines.push(format!("failed: {}", part.name));
             lines.extend(part.causes.iter().map(|cause| format!("  {cause}")));
-            let unexpected = part.tally.skipped.iter().filter(|skip| is_ci && !is_expected(skip));
-            lines.extend(unexpected.map(|skip| format!("  CI must not skip {skip}")));
+            let (_, refused) = part.skips(is_ci);
+            lines.extend(refused.iter().map(|skip| format!("  CI must not skip {skip}")));
         }
         lines
     }
@@ -126,10 +194,13 @@ impl Report {
 
 impl Part {
     fn counted(&self, is_ci: bool) -> Tally {
-        let mut tally = self.tally.clone();
-        tally.skipped.retain(|skip| !is_ci || is_expected(skip));
-        tally.failed += self.tally.skipped.len() - tally.skipped.len();
-        tally
+        let (skipped, refused) = self.skips(is_ci);
+        Tally { passed: self.tally.passed, failed: self.tally.failed + refused.len(), skipped }
+    }
+
+    /// Returns the skips that are accepted, and those that count as failures.
+    fn skips(&self, is_ci: bool) -> (Vec<String>, Vec<String>) {
+        self.tally.skipped.iter().cloned().partition(|skip| !is_ci || is_expected(skip))
     }
 }
 
@@ -161,7 +232,20 @@ mod tests {
         let mut report = Report::default();
         report.part("a", || Ok(Tally::one(true)));
         report.part("b", || Ok(Tally::one(false)));
-        report.quote_failures("\n== a\nerror: expected\n\n== b\ntest x ... FAILED\n");
+        report.part("c", || Ok(Tally::one(true)));
+        report.read_log("\n== a\nerror: early\n\n== b\ntest x ... FAILED\n\n== c\nerror: late\n");
         assert_eq!(report.failures(false), ["failed: b", "  test x ... FAILED"]);
+    }
+
+    #[test]
+    fn the_summary_has_the_slowest_tests_and_what_was_deferred() {
+        let mut report = Report::default();
+        report.part("a", || Ok(Tally::one(true)));
+        report.read_log("\n== a\ntest x ... ok <2.0s>\ntest y ... ok <10.0s>\n");
+        assert_eq!(report.times(), ["  10.00 s  a  y", "   2.00 s  a  x"]);
+        assert_eq!(report.deferred(), None);
+        report.defer_tests(3);
+        report.defer_stage("sweep");
+        assert_eq!(report.deferred().unwrap(), "deferred to --all: 3 Rust tests, sweep");
     }
 }

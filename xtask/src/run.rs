@@ -33,6 +33,7 @@ pub fn target_dir(root: &Path) -> PathBuf {
 /// Returns `$HOMING_BIN`, or builds the `debug` or `release` binary.
 pub fn binary(root: &Path, profile: &str) -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("HOMING_BIN") {
+        ensure!(Path::new(&path).is_file(), "HOMING_BIN={} is not a file", path.display());
         return Ok(std::path::absolute(path)?);
     }
     let name = if profile == "debug" { "dev" } else { profile };
@@ -59,7 +60,7 @@ pub fn program(root: &Path, name: &str, args: &[&str]) -> Run {
     Run::new(root, name.into(), args)
 }
 
-/// Returns whether `name` is an executable file in `PATH`.
+/// Returns whether `name` is a file in `PATH`, or the absolute path of a file.
 pub fn is_installed(name: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/sbin".into()]);

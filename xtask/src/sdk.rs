@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use crate::ci::Lints;
 use crate::foreign::{self, Tools};
 use crate::report::Report;
 use crate::run::{self, Run};
@@ -16,6 +17,14 @@ const REQUIREMENTS: &str = "sdk/python/requirements-dev.txt";
 const STATICCHECK_VERSION: &str = "v0.8.2";
 const NO_GO: &str = "Go is missing, or older than sdk/go/go.mod requires";
 const NO_PYTHON: &str = "the packages in sdk/python/requirements-dev.txt could not be installed";
+
+/// Which of an SDK's tests run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Cases {
+    /// The cases that both SDKs share, and the check of the public names.
+    Conformance,
+    All,
+}
 
 /// Rewrites the OpenAPI documents, then the SDKs' models.
 pub fn generate(root: &Path) -> Result<bool> {
@@ -30,32 +39,42 @@ pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
     let binary = run::binary(root, "debug")?;
     let tools = foreign::install_api_tools(root);
-    test_go(root, &binary, &tools, &mut report);
-    test_python(root, &binary, &tools, &mut report);
+    test_go(root, &binary, &tools, Cases::All, &mut report);
+    test_python(root, &binary, &tools, Cases::All, &mut report);
     check_formatting(root, &mut report);
-    lint(root, &mut report);
+    lint(root, Lints::All, &mut report);
     Ok(report.finish())
 }
 
 /// Runs the Go SDK's tests against daemons of `binary`.
-pub fn test_go(root: &Path, binary: &Path, tools: &Tools, report: &mut Report) {
+pub fn test_go(root: &Path, binary: &Path, tools: &Tools, cases: Cases, report: &mut Report) {
     if !has_go(root) {
         return report.skip("Go SDK", NO_GO);
     }
+    let selected: &[&str] = match cases {
+        Cases::Conformance => &["-run=^Test(Conformance|PublicNamesAreKept)$", "."],
+        Cases::All => &["./..."],
+    };
     // `go vet` is a stage of its own.
-    let tests = go(root, &["test", "-v", "-vet=off", "-count=1", "-parallel=4", "./..."])
-        .envs(tools)
-        .env("HOMING_BIN", binary)
-        .env("HOMING_SDK_TOOLS", install_python(root).unwrap_or_default());
-    report.part("Go SDK", || Ok(Tally::of_go(&tests.stream()?)));
+    let tests =
+        go(root, &[&["test", "-v", "-vet=off", "-count=1", "-parallel=4"], selected].concat())
+            .envs(tools)
+            .env("HOMING_BIN", binary)
+            .env("HOMING_SDK_TOOLS", install_python(root).unwrap_or_default());
+    report.part("Go SDK", || Tally::of_go(&tests.stream()?).not_empty());
 }
 
 /// Runs the Python SDK's tests against daemons of `binary`.
-pub fn test_python(root: &Path, binary: &Path, tools: &Tools, report: &mut Report) {
+pub fn test_python(root: &Path, binary: &Path, tools: &Tools, cases: Cases, report: &mut Report) {
     let Some(environment) = install_python(root) else {
         return report.skip("Python SDK", NO_PYTHON);
     };
-    let tests = python(root, &environment, &["-m", "pytest", "-q", "-ra", "--color=no"])
+    let selected: &[&str] = match cases {
+        Cases::Conformance => &["tests/test_conformance.py", "tests/test_public_names.py"],
+        Cases::All => &[],
+    };
+    let pytest = ["-m", "pytest", "-q", "-ra", "--color=no", "--durations=0"];
+    let tests = python(root, &environment, &[&pytest, selected].concat())
         .envs(tools)
         .env("HOMING_BIN", binary);
     report.part("Python SDK", || Ok(Tally::of_pytest(&tests.stream()?)));
@@ -91,9 +110,9 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
 }
 
 /// Runs the slower linters and the type checker, and checks that the generated files are current.
-pub fn lint(root: &Path, report: &mut Report) {
+pub fn lint(root: &Path, lints: Lints, report: &mut Report) {
     if has_go(root) {
-        lint_go(root, report);
+        lint_go(root, lints, report);
     } else {
         report.skip("go vet", NO_GO);
     }
@@ -120,10 +139,14 @@ pub fn check_for_mac(root: &Path, report: &mut Report) {
     report.part("mypy", || each([mypy]));
 }
 
-fn lint_go(root: &Path, report: &mut Report) {
+fn lint_go(root: &Path, lints: Lints, report: &mut Report) {
     report.part("go vet", || {
         each([go(root, &["vet", "./..."]), go(root, &["-C", "../../bench/sdk", "vet"])])
     });
+    // Installing staticcheck means compiling it.
+    if lints == Lints::Gate {
+        return report.defer_stage("staticcheck");
+    }
     let folder = root.join(run::target_dir(root)).join(format!("go-tools-{STATICCHECK_VERSION}"));
     let package = format!("honnef.co/go/tools/cmd/staticcheck@{STATICCHECK_VERSION}");
     let program = folder.join("staticcheck");

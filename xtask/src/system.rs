@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use crate::output::say;
-use crate::package::install_tests;
-use crate::{console, run};
+use crate::run;
 
 /// Tools that the NAT lab requires, with their packages.
 const LAB_TOOLS: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
@@ -36,9 +35,30 @@ const MEMORY_DIR: &str = "/dev/shm";
 /// The room that the tests need there. A container has only 64 MiB by default.
 const MEMORY_KIB_MIN: u64 = 1 << 20;
 
-/// Installs what is missing, if possible. Each stage reports the tools that it still lacks.
-pub fn install(root: &Path, is_full: bool) {
-    let packages = missing_packages(is_full);
+/// Installs the servers and tools that the Rust tests use.
+pub fn install_test_tools(root: &Path) {
+    let tools = [
+        &TPM_TOOLS[..],
+        &MAC_TOOLS,
+        &PROMETHEUS,
+        &KEY_TOOLS,
+        &LAB_TOOLS,
+        &LAB_CLIENTS,
+        &PROXIES,
+        &[DIG, SSHD, PGBOUNCER],
+    ];
+    let mut packages = missing_packages(&tools.concat());
+    packages.extend((!has_postgres()).then_some(POSTGRES_PACKAGE));
+    install_packages(root, &packages);
+}
+
+/// Takes programs with their packages, and installs those that are missing.
+pub fn install(root: &Path, tools: &[(&str, &'static str)]) {
+    install_packages(root, &missing_packages(tools));
+}
+
+/// Installs packages, if possible. Each stage reports the tools that it still lacks.
+fn install_packages(root: &Path, packages: &[&str]) {
     if packages.is_empty() || !is_root() || !run::is_installed("apt-get") {
         return;
     }
@@ -48,25 +68,15 @@ pub fn install(root: &Path, is_full: bool) {
         let args = [&quick[..], args].concat();
         run::program(root, "apt-get", &args).env("DEBIAN_FRONTEND", "noninteractive").succeeds()
     };
-    let install = [&["install", "-y", "--no-install-recommends"], &packages[..]].concat();
+    let install = [&["install", "-y", "--no-install-recommends"], packages].concat();
     if !apt(&["update"]) || !apt(&install) {
         say!("could not install {}; tests that need it will be skipped", packages.join(", "));
     }
 }
 
-fn missing_packages(is_full: bool) -> Vec<&'static str> {
-    let mut tools = [&TPM_TOOLS[..], &[DIG], &MAC_TOOLS, &PROMETHEUS, &KEY_TOOLS].concat();
-    if is_full {
-        tools.push((console::BROWSER, console::BROWSER));
-        tools.extend([&LAB_TOOLS[..], &LAB_CLIENTS, &install_tests::TOOLS].concat());
-    }
-    let absent = tools.into_iter().filter(|(tool, _)| !run::is_installed(tool));
-    let mut packages: Vec<_> = absent.map(|(_, package)| package).collect();
-    packages.extend((!has_postgres()).then_some(POSTGRES_PACKAGE));
-    for (program, package) in [SSHD, PGBOUNCER].into_iter().chain(PROXIES) {
-        packages.extend((!Path::new(program).is_file()).then_some(package));
-    }
-    packages
+fn missing_packages(tools: &[(&str, &'static str)]) -> Vec<&'static str> {
+    let absent = tools.iter().filter(|(tool, _)| !run::is_installed(tool));
+    absent.map(|(_, package)| *package).collect()
 }
 
 /// Returns whether a PostgreSQL client and server are available.

@@ -1,10 +1,10 @@
 //! `cargo xtask years` runs twenty real daemons through 400 days on a moved clock.
 //!
-//! The scenario is in `crates/homing/tests/flow/fleet/years.rs`; the ordinary tests run it briefly.
+//! The scenario is in `crates/homing/tests/flow/fleet/years.rs`; `test --all` runs it briefly.
 
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
 use crate::foreign::Tools;
 use crate::report::Report;
@@ -21,16 +21,8 @@ const SIZES: [(&str, &str); 3] = [
 
 /// Tests `$HOMING_BIN`, which must be linked dynamically, or else a release build.
 pub fn all(root: &Path) -> Result<bool> {
-    let suites = suites::build(root)?;
-    let suite =
-        suites.iter().find(|suite| suite.name == "homing").context("no tests of `homing`")?;
-    let binary = if let Some(path) = std::env::var_os("HOMING_BIN") {
-        std::path::absolute(path)?
-    } else {
-        let build = run::cargo(root, &["build", "--release", "--locked", "--package", "homing"]);
-        ensure!(build.stream()?.success, "cargo failed");
-        root.join(run::target_dir(root)).join("release/homing")
-    };
+    let suite = suites::build_cli(root)?;
+    let binary = run::binary(root, "release")?;
     let mut variables = Tools::from([("HOMING_TEST_BINARY", binary.into())]);
     variables
         .extend(SIZES.map(|(name, size)| (name, std::env::var_os(name).unwrap_or(size.into()))));

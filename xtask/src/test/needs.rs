@@ -1,0 +1,74 @@
+//! What a row of the table of areas can ask for, and how each is installed.
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+
+use crate::foreign::{self, Tools};
+use crate::package::install_tests;
+use crate::{console, sdk, system};
+
+/// These are installed in this order, because later ones use the system's packages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    System,
+    Browser,
+    Containers,
+    Go,
+    Python,
+    OpenApi,
+    Clients,
+    Chain,
+    Release,
+}
+
+impl Need {
+    pub fn parse(word: &str) -> Result<Self> {
+        Ok(match word {
+            "+system" => Self::System,
+            "+browser" => Self::Browser,
+            "+containers" => Self::Containers,
+            "+go" => Self::Go,
+            "+python" => Self::Python,
+            "+openapi" => Self::OpenApi,
+            "+clients" => Self::Clients,
+            "+chain" => Self::Chain,
+            "+release" => Self::Release,
+            _ => bail!("unknown need `{word}`; the top of the file lists them"),
+        })
+    }
+
+    /// Returns whether an ordinary user gets this without a second build.
+    pub fn fits_gate(self) -> bool {
+        matches!(self, Self::Go | Self::Python | Self::OpenApi | Self::Clients | Self::Chain)
+    }
+
+    /// Installs what is missing, and returns the variables through which tests find it.
+    pub fn install(self, root: &Path) -> Tools {
+        let mut tools = Tools::new();
+        match self {
+            Self::System => system::install_test_tools(root),
+            Self::Browser => {
+                system::install(root, &[(console::BROWSER, console::BROWSER)]);
+                console::install(root);
+            }
+            Self::Containers => {
+                system::install(root, &install_tests::TOOLS);
+                install_tests::prepare(root);
+            }
+            Self::Go => sdk::prepare_go(root),
+            Self::Python => {
+                let folder = sdk::install_python(root);
+                tools.extend(folder.map(|folder| ("HOMING_AGENT_TOOLS", folder.into())));
+            }
+            Self::OpenApi => tools = foreign::install_api_tools(root),
+            Self::Clients => tools = foreign::install_clients(root),
+            Self::Chain => {
+                tools.push((foreign::CHAIN_VARIABLE, foreign::install_chain(root).into()));
+            }
+            // The build makes it.
+            Self::Release => {}
+        }
+        tools
+    }
+}
