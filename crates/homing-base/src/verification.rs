@@ -16,7 +16,8 @@ thread_local! {
     static CACHE: RefCell<Option<BTreeSet<[u8; 32]>>> = const { RefCell::new(None) };
 }
 
-/// Makes this thread cache valid signatures from now on. No result changes.
+/// Makes this thread cache valid signatures from now on, starting with an empty cache even if it
+/// had one. No result changes.
 ///
 /// This is for simulations, in which hundreds of agents verify the same records on one thread.
 pub fn cache_on_this_thread() {
