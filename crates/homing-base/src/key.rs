@@ -77,7 +77,7 @@ impl IdentityKey {
     /// Returns the first generation that does not count as stolen.
     #[must_use]
     pub fn epoch(&self) -> Generation {
-        self.certificate().map_or(Generation::ROOT, Certificate::epoch)
+        Generation::epoch_of(self.certificate())
     }
 
     pub(crate) fn credentials(&self) -> Option<&Credentials> {
