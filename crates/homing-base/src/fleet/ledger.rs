@@ -14,9 +14,7 @@ use super::invitation::Reissue;
 use super::limits::{LEDGER_BYTES_MAX, NOTICES_MAX};
 use super::policy::Policies;
 use super::snapshot::Subject;
-use super::{
-    Body, FleetError, FleetId, Invitation, Notice, NoticeId, Party, Policy, Reason, Verdict,
-};
+use super::{Body, FleetError, FleetId, Invitation, Notice, NoticeId, Party, Policy, Verdict};
 use crate::limits::CLOCK_SKEW_MAX;
 use crate::{IdentityKey, Name, NodeId, PublicKey, Service, Wall};
 pub use compaction::{Losses, Usage};
@@ -280,10 +278,7 @@ impl Ledger {
     /// Applies the current policy; without one, everything is denied.
     #[must_use]
     pub fn decide(&self, from: Party<'_>, to: Party<'_>, service: &Service) -> Verdict {
-        match self.policy() {
-            Some((_, policy)) => policy.decide(from, to, service),
-            None => Verdict::deny(Reason::NoPolicy),
-        }
+        self.decide_exposed(from, to, service, &[])
     }
 
     /// Prepares a policy that replaces every policy in this ledger.

@@ -282,7 +282,7 @@ impl Ledger {
     ) -> Verdict {
         match self.policy() {
             Some((_, policy)) => policy.decide_exposed(from, to, service, ports),
-            None => self.decide(from, to, service),
+            None => Verdict::deny(Reason::NoPolicy),
         }
     }
 }
