@@ -39,6 +39,12 @@ impl RelayRef {
         rest.split('/').next().unwrap_or(rest)
     }
 
+    /// Returns whether both name the same host and port, even if the pin or another part differs.
+    #[must_use]
+    pub fn is_same_relay(&self, other: &Self) -> bool {
+        self.authority() == other.authority()
+    }
+
     /// Returns whether a URL received from a peer would be accepted by [`FromStr`].
     #[must_use]
     pub fn is_well_formed(&self) -> bool {

@@ -102,7 +102,7 @@ impl Dialer {
     /// Returns the seed for a relay. A configured relay keeps its own pin.
     pub(super) fn seed_at(&self, relay: &RelayRef) -> Option<&Seed> {
         self.seeds.iter().find(|seed| match (&seed.target, seed.purpose) {
-            (SeedTarget::Relay(own), Purpose::Configured) => own.authority() == relay.authority(),
+            (SeedTarget::Relay(own), Purpose::Configured) => own.is_same_relay(relay),
             (SeedTarget::Relay(own), _) => own == relay,
             (SeedTarget::Hint(_), _) => false,
         })
@@ -161,7 +161,7 @@ impl Part for Context<'_, Dialer> {
             }
             Change::RelayListed(fleet, relay) => {
                 let own = self.settings.own_relay.as_ref();
-                if own.is_none_or(|own| own.authority() != relay.authority()) {
+                if own.is_none_or(|own| !own.is_same_relay(relay)) {
                     self.own().unaware.insert((*fleet, relay.clone()), now.after(RELAY_BRIEFING));
                 }
             }

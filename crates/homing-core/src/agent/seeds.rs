@@ -28,7 +28,7 @@ pub(super) fn choose(state: &State, fleets: &[RelayCandidates]) -> Choice {
     if let Some(own) = &state.settings.own_relay {
         let joined = fleets.iter().flat_map(|fleet| &fleet.relays).cloned();
         let others = state.fleets.machine.peered_relays(own).into_iter().chain(joined);
-        let others = others.filter(|relay| relay.authority() != own.authority());
+        let others = others.filter(|relay| !relay.is_same_relay(own));
         choice.relays.extend(others.map(|relay| (relay, Purpose::Peering)));
         return choice;
     }
@@ -42,7 +42,7 @@ pub(super) fn choose(state: &State, fleets: &[RelayCandidates]) -> Choice {
 
 fn for_member<'a>(state: &State, fleet: &'a RelayCandidates) -> Vec<&'a RelayRef> {
     let in_use = state.instance.relays();
-    let is_in_use = |relay: &&RelayRef| in_use.iter().any(|r| r.authority() == relay.authority());
+    let is_in_use = |relay: &&RelayRef| in_use.iter().any(|r| r.is_same_relay(relay));
     // While no relay is connected, as at the start, a dial need not wait for one.
     let (mut relays, others): (Vec<_>, Vec<_>) = fleet.relays.iter().partition(is_in_use);
     let used = relays.len();

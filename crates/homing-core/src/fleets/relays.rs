@@ -58,7 +58,7 @@ impl Fleets {
     pub fn peered_relays(&self, own: &RelayRef) -> Vec<RelayRef> {
         let mut fleets: Vec<_> = self.fleets.values().map(|fleet| &fleet.directory).collect();
         fleets.sort_by_key(|directory| Reverse(directory.len()));
-        let is_own = |relay: &RelayRef| relay.authority() == own.authority();
+        let is_own = |relay: &RelayRef| relay.is_same_relay(own);
         let lists = fleets.into_iter().map(|directory| directory.ledger.relays());
         let mut peers = Vec::new();
         for relay in lists.filter(|list| list.iter().any(is_own)).flatten() {
@@ -106,7 +106,7 @@ fn of_fleet(me: NodeId, ledger: Option<&Ledger>, token: Option<&TokenRelays>) ->
         if changed.is_some_and(|at| at >= token.signed) {
             continue;
         }
-        match relays.iter().position(|known| known.authority() == relay.authority()) {
+        match relays.iter().position(|known| known.is_same_relay(relay)) {
             Some(index) => relays[index].clone_from(relay),
             None => relays.push(relay.clone()),
         }

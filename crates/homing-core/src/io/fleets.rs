@@ -313,7 +313,7 @@ impl FleetChange {
     /// Lists what has happened to the relays between two states of a ledger.
     pub(crate) fn of_relays(before: &Ledger, after: &Ledger) -> Vec<Self> {
         let (before, after) = (before.relays(), after.relays());
-        let is_gone = |old: &&RelayRef| after.iter().all(|new| new.authority() != old.authority());
+        let is_gone = |old: &&RelayRef| !after.iter().any(|new| new.is_same_relay(old));
         let added = after.iter().filter(|relay| !before.contains(relay)).cloned();
         let removed = before.iter().filter(is_gone).cloned();
         added.map(Self::RelayAdded).chain(removed.map(Self::RelayRemoved)).collect()

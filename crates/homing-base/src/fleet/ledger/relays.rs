@@ -75,9 +75,8 @@ impl Ledger {
     /// Prepares a change of the list. A relay replaces the one with the same host and port.
     #[must_use]
     pub fn relay_change(&self, add: &[RelayRef], remove: &[RelayRef]) -> Body {
-        let is_named = |relay: &RelayRef| {
-            add.iter().chain(remove).any(|other| other.authority() == relay.authority())
-        };
+        let is_named =
+            |relay: &RelayRef| add.iter().chain(remove).any(|other| other.is_same_relay(relay));
         // A relay that is listed only because it was removed last must outlast this change.
         let mut kept = self.relays();
         kept.retain(|relay| !self.relays[relay.authority()].listed && !is_named(relay));
@@ -107,9 +106,8 @@ impl Ledger {
     pub(super) fn has_later_relays(&self, notice: &Notice) -> bool {
         let later = self.notices.values().filter(|other| other.order() > notice.order());
         let later: Vec<_> = later.flat_map(entries).collect();
-        entries(notice).all(|old| {
-            later.iter().any(|new| new.relay.authority() == old.relay.authority() && *new >= old)
-        })
+        entries(notice)
+            .all(|old| later.iter().any(|new| new.relay.is_same_relay(&old.relay) && *new >= old))
     }
 
     /// Returns whether a later state of this ledger lacks a change of the list.

@@ -18,7 +18,7 @@ pub(crate) fn adopt(mut config: Config) -> Config {
         _ => &[],
     });
     for relay in offered {
-        let known = config.relays.iter().any(|other| other.authority() == relay.authority());
+        let known = config.relays.iter().any(|other| other.is_same_relay(relay));
         if !known && config.relays.len() < RELAYS_MAX {
             config.relays.push(relay.clone());
         }

@@ -96,7 +96,7 @@ impl RelayBook {
     /// Returns the configured relay with the same `host:port`, or else `relay` itself.
     #[must_use]
     pub fn as_configured(&self, relay: &RelayRef) -> RelayRef {
-        let same = |c: &&RelayRef| c.authority() == relay.authority();
+        let same = |c: &&RelayRef| c.is_same_relay(relay);
         self.configured.iter().find(same).unwrap_or(relay).clone()
     }
 
@@ -108,7 +108,7 @@ impl RelayBook {
 
     /// Returns the URL to open a TCP connection to, which for this node's own relay is its listener.
     pub(super) fn url_to_connect(&self, relay: &RelayRef) -> Option<RelayUrl> {
-        match self.own.as_ref().filter(|own| own.public.authority() == relay.authority()) {
+        match self.own.as_ref().filter(|own| own.public.is_same_relay(relay)) {
             Some(own) => self.url_as_given(own.local.clone()),
             None => self.url(relay),
         }

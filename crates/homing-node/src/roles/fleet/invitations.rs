@@ -85,7 +85,7 @@ impl Admin<'_> {
         // Members on a relay that is not listed would be cut off from the others. Only `add_relay`
         // changes a pin, because a script may pass an old one.
         let (mut new, listed) = (request.relays.clone(), ledger.relays());
-        new.retain(|relay| listed.iter().all(|other| other.authority() != relay.authority()));
+        new.retain(|relay| !listed.iter().any(|other| other.is_same_relay(relay)));
         let added_relays = if new.is_empty() { new } else { self.additions(&ledger, &new).await? };
         self.keyring.edit(&mut ledger, |signer| {
             if !added_relays.is_empty() {

@@ -103,7 +103,7 @@ impl Admin<'_> {
     ) -> Result<Vec<RelayRef>, ApiError> {
         let mut all = self.relays_of(ledger).await?;
         for relay in new {
-            all.retain(|other| other.authority() != relay.authority());
+            all.retain(|other| !other.is_same_relay(relay));
             all.push(relay.clone());
         }
         if all.len() > FLEET_RELAYS_MAX {

@@ -445,7 +445,7 @@ pub(crate) fn apply_routes(
         // The earlier token's relays stay until the core has accepted the new one.
         let known = &mut all.entry(id).or_insert_with(|| route.token_relays()).relays;
         for relay in route.relays {
-            if known.iter().all(|other| other.authority() != relay.authority()) {
+            if !known.iter().any(|other| other.is_same_relay(&relay)) {
                 known.push(relay);
             }
         }

@@ -16,7 +16,7 @@ pub(super) fn in_use(
     for candidates in fleets {
         let mut working = 0;
         for candidate in candidates {
-            let same = chosen.iter().position(|relay| relay.authority() == candidate.authority());
+            let same = chosen.iter().position(|relay| relay.is_same_relay(candidate));
             let index = same.unwrap_or_else(|| {
                 chosen.push(candidate.clone());
                 chosen.len() - 1

@@ -125,8 +125,7 @@ impl Switch {
         let mut uplinks = self.uplinks.lock();
         let find_or_create = |relay: &RelayRef| {
             // A relay in use is trusted as we know it, whatever pin the other node lists.
-            let is_ours =
-                |u: &&Arc<Uplink>| u.is_kept() && u.relay.authority() == relay.authority();
+            let is_ours = |u: &&Arc<Uplink>| u.is_kept() && u.relay.is_same_relay(relay);
             let ours = uplinks.iter().find(is_ours);
             let found = ours.or_else(|| uplinks.iter().find(|u| u.relay == *relay)).cloned();
             found
