@@ -8,12 +8,11 @@ use homing_base::RelayRef;
 use super::dialer::{Purpose, is_reached};
 use super::state::State;
 use crate::fleets::RelayCandidates;
+use crate::fleets::limits::FLEET_RELAYS_USED;
 use crate::links::redial::Goal;
 
 /// The failed attempts after which a member also links to the next relay.
 const FAILURES_MAX: u32 = 2;
-/// The number of a fleet's relays that the transport uses.
-const RELAYS_USED: usize = 2;
 
 /// The relays to link to.
 #[derive(Default)]
@@ -50,7 +49,7 @@ fn for_member<'a>(state: &State, fleet: &'a RelayCandidates) -> Vec<&'a RelayRef
     let count = if fleet.peered {
         1 + relays.iter().take_while(|relay| is_failing(state, relay)).count()
     } else if used == 0 {
-        RELAYS_USED
+        FLEET_RELAYS_USED
     } else {
         used
     };

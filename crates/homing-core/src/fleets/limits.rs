@@ -57,6 +57,8 @@ pub const SOURCES_MAX: usize = 4;
 pub const FIND_TIMEOUT: Duration = Duration::from_millis(700);
 /// Time allowed for a page of the roster.
 pub const ROSTER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The relays of each fleet that a member stays connected to: one in use, and one to fall back on.
+pub const FLEET_RELAYS_USED: usize = 2;
 /// How long a member that has lost its last seed waits for the next one, before it fails a query or
 /// connects to other members instead.
 pub const HANDOVER: Duration = Duration::from_secs(4);

@@ -70,8 +70,6 @@ pub const DOOR_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 pub const PORT_FREE_POLL: Duration = Duration::from_millis(2);
 /// The number of relays cached from other agents' records.
 pub const LEARNT_RELAYS_MAX: usize = 1_024;
-/// The relays of each fleet that a member stays connected to.
-pub(super) const FLEET_RELAYS_USED: usize = 2;
 /// The relays that one door is connected to, its own and its peers' together.
 pub(super) const UPLINKS_MAX: usize = 128;
 /// The packets, or batches of packets, that may wait for one relay.

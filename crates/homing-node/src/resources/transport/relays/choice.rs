@@ -1,8 +1,7 @@
 //! Chooses the relays to stay connected to.
 
 use homing_base::RelayRef;
-
-use crate::resources::transport::limits::FLEET_RELAYS_USED;
+use homing_core::fleets::limits::FLEET_RELAYS_USED;
 
 /// Returns all configured relays, and each fleet's first [`FLEET_RELAYS_USED`] that are not down.
 ///
