@@ -16,9 +16,7 @@ pub(super) struct Outage {
 impl Outage {
     /// Returns the state after a look at the links.
     pub(super) fn observe(self, state: &State, is_linked: bool) -> Self {
-        let has_relay = !state.settings.relays.is_empty()
-            || state.instance.is_relayed()
-            || state.dialer.fleet_relays.iter().any(|relays| !relays.is_empty());
+        let has_relay = state.has_relay() || state.instance.is_relayed();
         Self {
             since: (!is_linked).then_some(self.since.unwrap_or(state.now.mono)),
             is_expected: self.is_expected || is_linked || has_relay,
