@@ -13,9 +13,9 @@ use tracing::debug;
 use super::change::Change;
 use super::context::{Context, Outcome, Part};
 use super::protocols::fleets;
+use super::seeds::Handover;
 use super::state::{Setup, State};
 use super::{lookups, naming, routes, seeds};
-use crate::fleets::limits::HANDOVER;
 use crate::io::{
     Answer, DialError, DialId, DialTarget, Failure, Output, PeerHint, PeerRef, TrustState,
 };
@@ -38,10 +38,7 @@ pub(crate) struct Dialer {
     connected: Vec<RelayRef>,
     /// The newly listed relays that lack a fleet's ledger, with the time to give up.
     unaware: BTreeMap<(FleetId, RelayRef), Mono>,
-    /// Whether a fleet had no link to its chosen relay at the last look.
-    was_moving: bool,
-    /// Until when earlier relays stay seeds. A new relay may not have heard of all members yet.
-    handover_ends: Option<Mono>,
+    handover: Handover,
     dials: BTreeMap<DialId, Goal>,
     next_dial: u64,
 }
@@ -227,7 +224,10 @@ impl Part for Context<'_, Dialer> {
 
     fn next_wakeup(&self) -> Option<Mono> {
         let dials = self.dialer.goals.values().filter_map(Redial::deadline);
-        dials.chain(self.dialer.unaware.values().copied()).chain(self.dialer.handover_ends).min()
+        dials
+            .chain(self.dialer.unaware.values().copied())
+            .chain(self.dialer.handover.deadline())
+            .min()
     }
 }
 
@@ -258,15 +258,11 @@ impl Context<'_, Dialer> {
                 None => dialer.push_seed(SeedTarget::Relay(relay), purpose, None),
             }
         }
-        let (now, dialer) = (self.now.mono, self.own());
-        if std::mem::replace(&mut dialer.was_moving, is_moving) && !is_moving {
-            dialer.handover_ends = Some(now.after(HANDOVER));
-        }
-        dialer.handover_ends.take_if(|ends| *ends <= now);
-        let is_moving = is_moving || dialer.handover_ends.is_some();
+        let handover = self.dialer.handover.next(self.now.mono, is_moving);
+        self.own().handover = handover;
         let stays = |seed: &&Seed| match seed.purpose {
             Purpose::Configured => true,
-            Purpose::Home => is_moving && is_reached(self, Goal::Seed(seed.id)),
+            Purpose::Home => handover != Handover::Done && is_reached(self, Goal::Seed(seed.id)),
             Purpose::Peering | Purpose::Briefing => false,
         };
         kept.extend(self.dialer.seeds.iter().filter(stays).map(|seed| seed.id));

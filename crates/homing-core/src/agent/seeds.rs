@@ -3,12 +3,12 @@
 //! A member links to one relay of a fleet with a list, and such a relay links to all the others.
 //! The relays themselves are chosen in `crate::fleets`, and `dialer` keeps up the links.
 
-use homing_base::RelayRef;
+use homing_base::{Mono, RelayRef};
 
 use super::dialer::{Purpose, is_reached};
 use super::state::State;
 use crate::fleets::RelayCandidates;
-use crate::fleets::limits::FLEET_RELAYS_USED;
+use crate::fleets::limits::{FLEET_RELAYS_USED, HANDOVER};
 use crate::links::redial::Goal;
 
 /// The failed attempts after which a member also links to the next relay.
@@ -20,6 +20,36 @@ pub(super) struct Choice {
     pub relays: Vec<(RelayRef, Purpose)>,
     /// Whether some fleet has no link to a chosen relay yet, so that an earlier one must stay.
     pub is_moving: bool,
+}
+
+/// The progress of a move to other relays. The earlier ones stay seeds until it is done.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Handover {
+    #[default]
+    Done,
+    /// Some fleet has no link to a chosen relay yet.
+    Linking,
+    /// The new relays are linked, but may not have heard of all members yet.
+    Settling { until: Mono },
+}
+
+impl Handover {
+    /// Returns the state that follows, given [`Choice::is_moving`].
+    pub(super) fn next(self, now: Mono, is_moving: bool) -> Self {
+        match self {
+            _ if is_moving => Self::Linking,
+            Self::Linking => Self::Settling { until: now.after(HANDOVER) },
+            Self::Settling { until } if now < until => self,
+            Self::Settling { .. } | Self::Done => Self::Done,
+        }
+    }
+
+    pub(super) fn deadline(self) -> Option<Mono> {
+        match self {
+            Self::Settling { until } => Some(until),
+            Self::Linking | Self::Done => None,
+        }
+    }
 }
 
 pub(super) fn choose(state: &State, fleets: &[RelayCandidates]) -> Choice {
