@@ -14,6 +14,7 @@ use homing_base::{Mono, Name, NodeId, Service, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::Status;
+use super::limits::ENDED_KEPT;
 use crate::io::{Availability, Presence};
 use crate::message::LookupKey;
 
@@ -89,6 +90,24 @@ impl Directory {
     pub(super) fn can_return(&self, now: Wall, member: &Member) -> bool {
         self.ledger.can_return(now, &member.membership)
             || self.usable_pending(now, member).is_some()
+    }
+
+    /// Returns whether the member has ended long enough ago to be forgotten.
+    pub(super) fn has_ended(&self, now: Wall, member: &Member) -> bool {
+        let membership = &member.membership;
+        if membership.is_ephemeral() {
+            return membership.until <= now;
+        }
+        if now < membership.until.after(ENDED_KEPT) {
+            return false;
+        }
+        if member.left {
+            return true;
+        }
+        // This node may have been away, so the member may have renewed until its invitation ended.
+        let has_run_out = self.ledger.expiry(membership).after(ENDED_KEPT) <= now;
+        let standing = self.ledger.check_standing(membership.node_id(), membership.notice());
+        (has_run_out || standing.is_err()) && self.usable_pending(now, member).is_none()
     }
 
     /// Adds a member and returns its previous entry.

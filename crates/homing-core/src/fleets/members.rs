@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use homing_base::fleet::{FleetError, FleetId, Membership};
 use homing_base::{NodeId, Now, Record};
 
-use super::directory::{Directory, Member};
-use super::limits::{ENDED_KEPT, MEMBERS_CACHED_MAX, MEMBERS_MAX};
+use super::directory::Member;
+use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX};
 use super::{Fleets, Status};
 use crate::io::FleetChange;
 
@@ -275,30 +275,12 @@ impl Fleets {
 
     /// Drops memberships that have ended. A member that can return stays, however long it is away.
     pub(super) fn sweep(&mut self, now: Now) {
-        let has_ended = |directory: &Directory, member: &Member| {
-            let until = member.membership.until;
-            if member.membership.is_ephemeral() {
-                return until <= now.wall;
-            }
-            // This node may have been away, so the member may have renewed until its invitation ended.
-            let has_run_out = || {
-                let Member { membership, left, .. } = member;
-                *left
-                    || directory
-                        .ledger
-                        .check_standing(membership.node_id(), membership.notice())
-                        .is_err()
-                    || directory.ledger.expiry(membership).after(ENDED_KEPT) <= now.wall
-            };
-            until.after(ENDED_KEPT) <= now.wall
-                && has_run_out()
-                && (member.left || !directory.can_return(now.wall, member))
-        };
         self.fleets.values_mut().for_each(|fleet| fleet.sweep_tags(now));
         let mut ended = Vec::new();
         for (id, fleet) in &self.fleets {
             let members = fleet.directory.iter();
-            let gone = members.filter(|m| has_ended(&fleet.directory, m) && self.is_evictable(m));
+            let gone =
+                members.filter(|m| fleet.directory.has_ended(now.wall, m) && self.is_evictable(m));
             ended.extend(gone.map(|member| (*id, member.membership.node_id())));
         }
         ended.into_iter().for_each(|(id, node)| self.discard(id, node));
