@@ -277,7 +277,11 @@ fn a_quiet_link_is_probed_rarely_and_at_once_when_it_is_used() {
     liveness.on_heard(at(5_000));
     assert_eq!(liveness.deadline(1), at(65_000));
     liveness.use_until(at(32_000));
-    assert_eq!(liveness.verdict(at(30_000), 1), Verdict::Probe, "its silence so far is no fault");
+    assert_eq!(
+        liveness.verdict(at(30_000), 1),
+        Verdict::Probe,
+        "its earlier silence does not count"
+    );
     liveness.on_probe(at(30_000), 7);
     assert_eq!(liveness.verdict(at(31_199), 1), Verdict::Healthy);
     assert_eq!(liveness.verdict(at(31_200), 1), Verdict::Dead);
