@@ -88,6 +88,8 @@ pub(crate) enum Change {
     KeyReplaced { record: Box<Record>, was_stolen: bool },
     /// The relays have answered about a peer's key, or have had their time.
     KeyChecked(NodeId),
+    /// A peer returned a statement or membership that this identity signed in this epoch.
+    EpochReturned(Generation),
     /// Ask the relays about a peer's key. `KeyChecked` follows.
     CheckKey(NodeId),
     /// Handle a message that arrived while its link waited for such a check.
@@ -188,6 +190,7 @@ impl Change {
             Self::RecordFound { record, .. } => record.node_id() == me,
             Self::MembershipsSeen(_)
             | Self::EarlierRecordFound(_)
+            | Self::EpochReturned(_)
             | Self::Dial(Goal::Dht(_), _) => false,
             _ => true,
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use homing_base::fleet::{FleetId, Ledger, Membership};
 use homing_base::record::CardRef;
 use homing_base::{
-    InstanceId, MessageId, Name, NodeId, Now, PublicKey, Record, Reference, Service,
+    Generation, InstanceId, MessageId, Name, NodeId, Now, PublicKey, Record, Reference, Service,
 };
 
 use super::access::{Access, Relation};
@@ -64,18 +64,23 @@ impl Agent {
     pub fn key(&self) -> KeyView {
         let (state, key) = (&self.state, &self.state.key);
         let newer = state.instance.own.superseded().filter(|r| r.generation() > key.generation());
-        // Peers drop an earlier key's record as soon as they see this one's, so it may never arrive.
-        let returned = state.statements.returned_epoch.max(state.fleets.machine.returned_epoch());
-        let epoch = state.instance.latest_epoch.max(returned);
         KeyView {
             certificate: key.certificate().cloned(),
             replaced_by: newer.and_then(Record::certificate).cloned(),
-            missed_epoch: (key.epoch() < epoch && epoch < key.generation()).then_some(epoch),
+            missed_epoch: self.missed_epoch(),
             statements: state.statements.unconfirmed().cloned().collect(),
             memberships: state.fleets.machine.withheld().cloned().collect(),
             readers: state.keys.readers.clone(),
             seeds: state.dialer.seeds.iter().filter_map(|seed| seed.peer).collect(),
         }
+    }
+
+    /// Returns the epoch of a theft that this run's key was issued without.
+    #[must_use]
+    pub fn missed_epoch(&self) -> Option<Generation> {
+        let key = &self.state.key;
+        let epoch = self.state.instance.latest_epoch;
+        (key.epoch() < epoch && epoch < key.generation()).then_some(epoch)
     }
 
     /// Counts since the start of this run.

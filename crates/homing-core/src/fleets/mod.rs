@@ -69,8 +69,6 @@ pub struct Fleets {
     recovered: BTreeSet<FleetId>,
     /// The memberships of earlier keys that wait for the owner's confirmation.
     withheld: BTreeMap<FleetId, Membership>,
-    /// The latest epoch in the memberships of earlier keys that peers have returned.
-    returned_epoch: Generation,
     /// The identities admitted by each invitation that this node counts.
     uses: BTreeSet<(FleetId, PublicKey, NodeId)>,
     peers: BTreeMap<NodeId, Peer>,
@@ -175,6 +173,8 @@ pub enum FleetsOutput {
     Record(Box<Record>),
     /// Asks whether a connected peer still answers; [`Fleets::set_silent`] takes the result.
     Doubt(NodeId),
+    /// Reports the epoch of an earlier key's membership that a peer has returned.
+    EpochReturned(Generation),
     /// A lookup has ended, successfully or not.
     Found(RequestId),
     /// Answers a request for the roster.
@@ -224,7 +224,6 @@ impl Fleets {
             left: BTreeSet::new(),
             recovered: BTreeSet::new(),
             withheld: BTreeMap::new(),
-            returned_epoch: Generation::ROOT,
             uses: BTreeSet::new(),
             peers: BTreeMap::new(),
             token_relays: BTreeMap::new(),

@@ -4,12 +4,12 @@
 //! this agent. A membership of an earlier key is therefore *withheld* until the owner confirms it,
 //! unless this home has been given a token of that fleet.
 
+use homing_base::Now;
 use homing_base::fleet::{FleetId, Membership};
-use homing_base::{Generation, Now};
 
-use super::Fleets;
 use super::limits::WITHHELD_MAX;
 use super::rows::Row;
+use super::{Fleets, FleetsOutput};
 use crate::io::Failure;
 
 impl Fleets {
@@ -33,17 +33,12 @@ impl Fleets {
 
     /// Handles a membership of an earlier key that a peer has returned, and that this agent lacks.
     pub(super) fn take_over_returned(&mut self, now: Now, old: &Membership) {
-        self.returned_epoch = self.returned_epoch.max(old.epoch());
+        self.outputs.push_back(FleetsOutput::EpochReturned(old.epoch()));
         if self.is_chosen(old.fleet()) {
             self.countersign(now, old);
         } else {
             self.withhold(old);
         }
-    }
-
-    /// Returns the latest epoch in the memberships that peers have returned.
-    pub(crate) fn returned_epoch(&self) -> Generation {
-        self.returned_epoch
     }
 
     /// Lists the memberships that wait for the owner's confirmation.

@@ -36,7 +36,7 @@ pub(crate) struct Instance {
     pub predecessor: Option<Record>,
     /// The rank of the newest record of an earlier run, stored or received.
     earlier_rank: Rank,
-    /// The latest epoch in any record of this identity. This run's key may not know of it.
+    /// The latest epoch that this identity is known to have had. This run's key may lack it.
     pub latest_epoch: Generation,
 }
 
@@ -87,6 +87,8 @@ impl Part for Context<'_, Instance> {
                 self.note_predecessor(record);
             }
             Change::EarlierRecordFound(record) => self.note_predecessor(record),
+            // Peers drop an earlier key's record once they see this one's, so it may never arrive.
+            Change::EpochReturned(epoch) => self.note_epoch(*epoch),
             Change::FloorRaised { floor, record } => {
                 self.own().own.raise_floor(Some(*floor));
                 if let Some(record) = record {
@@ -201,9 +203,13 @@ impl Context<'_, Instance> {
         }
     }
 
+    fn note_epoch(&mut self, epoch: Generation) {
+        self.own().latest_epoch = self.instance.latest_epoch.max(epoch);
+    }
+
     /// Keeps the newest record of the runs that this one has replaced.
     fn note_predecessor(&mut self, seen: &Record) {
-        self.own().latest_epoch = self.instance.latest_epoch.max(seen.epoch());
+        self.note_epoch(seen.epoch());
         if seen.instance != self.settings.instance
             && seen.generation() >= self.key.epoch()
             && self.instance.standby.is_none()

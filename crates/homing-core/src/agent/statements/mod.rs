@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use homing_base::statement::SignedStatement;
-use homing_base::{Generation, Mono, NodeId, Seq, StatementError, StatementKind, Wall};
+use homing_base::{Mono, NodeId, Seq, StatementError, StatementKind, Wall};
 use tracing::{debug, info};
 
 use super::change::Change;
@@ -36,8 +36,6 @@ pub(crate) struct Statements {
     recovery: Option<Recovery>,
     /// The requesters that have been reported for using a member's name.
     flagged: BTreeSet<NodeId>,
-    /// The latest epoch in the statements of ours that peers have returned.
-    pub returned_epoch: Generation,
 }
 
 impl Statements {
@@ -50,7 +48,6 @@ impl Statements {
             trust: Trust::new(*now, *me, std::mem::take(&mut stored.statements)),
             recovery: (lost_store && joins).then(|| Recovery::new(*now)),
             flagged: BTreeSet::new(),
-            returned_epoch: Generation::ROOT,
         }
     }
 }
@@ -125,7 +122,7 @@ impl Context<'_, Statements> {
     fn apply(&mut self, peer: NodeId, synced: SyncOutcome) {
         let SyncOutcome { theirs, restored, mut void, .. } = synced;
         if let Some(returned) = restored.as_ref().or(void.as_ref()) {
-            self.own().returned_epoch = self.statements.returned_epoch.max(returned.epoch());
+            self.emit(Change::EpochReturned(returned.epoch()));
         }
         // The dates of a stolen key mean nothing, so the owner decides and not the floor.
         let mut restored = restored.or(void.take_if(|s| s.generation() < self.key.epoch()));

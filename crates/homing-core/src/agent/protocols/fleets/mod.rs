@@ -377,6 +377,7 @@ impl Context<'_, FleetState> {
                     self.emit(Change::RecordFound { record, from: None })
                 }
                 FleetsOutput::Doubt(peer) => self.doubt(peer),
+                FleetsOutput::EpochReturned(epoch) => self.emit(Change::EpochReturned(epoch)),
                 FleetsOutput::Found(request) => self.resume_command(request),
                 FleetsOutput::Roster(request, roster) if successors::is_own_request(request) => {
                     self.on_successors(roster)

@@ -90,6 +90,26 @@ fn a_returned_membership_reveals_a_missed_theft() {
     fleet.start(DB, "postgres");
     fleet.world.run_for(secs(3));
     let agent = fleet.world.agent(DB);
-    assert_eq!(agent.state.fleets.machine.returned_epoch(), epoch);
+    assert_eq!(agent.key().memberships[0].epoch(), epoch);
     assert_eq!(agent.key().missed_epoch, Some(epoch));
+}
+
+#[test]
+fn a_membership_reveals_a_missed_theft_without_its_record() {
+    let (mut fleet, ..) = Fleet::new(relayed);
+    rotate(&mut fleet, DB, "postgres", true);
+    let old = fleet.world.agent(DB).own_record().unwrap().clone();
+    let epoch = fleet.world.issue_elsewhere(DB);
+    for n in [WORKER, ADMIN, 9] {
+        fleet.world.kill(n);
+    }
+    fleet.start(DB, "postgres");
+    assert_eq!(fleet.world.agent(DB).missed_epoch(), None);
+
+    // The fleet protocol takes only the memberships from a record.
+    let now = fleet.world.clock(DB);
+    let agent = &mut fleet.world.nodes.get_mut(&DB).unwrap().agent;
+    agent.state.fleets.machine.handle_record(now, &old, crate::fleets::Interest::Needed);
+    fleet.world.command(DB, Command::NetworkChanged).unwrap();
+    assert_eq!(fleet.world.agent(DB).missed_epoch(), Some(epoch));
 }

@@ -123,6 +123,7 @@ fn a_returned_grant_reveals_a_missed_theft_although_the_old_record_is_gone() {
     rotate(&mut world, true);
     confirm(&mut world, PEER);
     world.kill(PEER);
+    let old = world.agent(OWNER).own_record().unwrap().clone();
     let epoch = world.issue_elsewhere(OWNER);
     restart(&mut world, OWNER);
     world.run_for(secs(3));
@@ -131,11 +132,21 @@ fn a_returned_grant_reveals_a_missed_theft_although_the_old_record_is_gone() {
     world.disks.remove(&OWNER);
     restart(&mut world, PEER);
     world.run_for(secs(60));
+    world.log.clear();
     restart(&mut world, OWNER);
     world.run_for(secs(60));
     assert!(is_listed(&world, PEER));
     confirm(&mut world, PEER);
     let agent = world.agent(OWNER);
-    assert!(agent.state.instance.latest_epoch < epoch, "the old record has arrived");
+    assert!(!was_sent(&world, &old), "the old record has arrived");
     assert_eq!(agent.key().missed_epoch, Some(epoch));
+}
+
+/// Returns whether any message in the log contains the record.
+fn was_sent(world: &World, record: &Record) -> bool {
+    let bytes = record.bytes();
+    world.log.iter().any(|(_, output)| match output {
+        Output::Send { message, .. } => message.encode().windows(bytes.len()).any(|it| it == bytes),
+        _ => false,
+    })
 }
