@@ -31,6 +31,7 @@ use crate::roles::audit::AuditLog;
 use crate::roles::audit::history::exchange::Exchange;
 use crate::roles::dht::watch::DhtWatch;
 use crate::roles::drain::Drain;
+use crate::roles::key_watch::EpochWatch;
 use crate::roles::message_state::MessageState;
 use crate::roles::missing::Missing;
 use crate::roles::monitoring::Monitoring;
@@ -70,6 +71,7 @@ pub(crate) struct Driver {
     /// Present while the store cannot be written.
     outage: Option<Outage>,
     dht: DhtWatch,
+    epoch: EpochWatch,
     references: ReferenceWatch,
     rejections: RejectionWatch,
     missing: Arc<Missing>,
@@ -107,6 +109,7 @@ impl Driver {
             deferred: DeferredWrite::default(),
             outage: None,
             dht: DhtWatch::default(),
+            epoch: EpochWatch::new(node.home.clone()),
             references: ReferenceWatch::default(),
             rejections: RejectionWatch::default(),
             missing: node.exposures.missing.clone(),
@@ -151,6 +154,8 @@ impl Driver {
             if self.outage.as_ref().is_some_and(|outage| outage.retry_at <= self.clock.mono()) {
                 self.retry_writes().await?;
             }
+            // This comes first, because the outputs may replace what has shown the epoch.
+            self.epoch.check(&self.agent);
             self.perform_all().await?;
             if self.stopping {
                 let rest = self.deferred.take(self.clock.mono());

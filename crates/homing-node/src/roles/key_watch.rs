@@ -15,6 +15,29 @@ use crate::resources::identity_file;
 
 /// The most nodes that one item names.
 const NAMED_MAX: usize = 8;
+/// The file in the home that holds a missed epoch.
+const EPOCH_FILE: &str = "key-epoch";
+
+/// Saves a missed epoch as soon as the agent sees it, because peers may never show it again.
+pub(crate) struct EpochWatch {
+    home: Home,
+    seen: Option<Generation>,
+}
+
+impl EpochWatch {
+    pub(crate) fn new(home: Home) -> Self {
+        Self { home, seen: None }
+    }
+
+    /// Looks for a new epoch. It touches the disk only if there is one.
+    pub(crate) fn check(&mut self, agent: &Agent) {
+        let missed = agent.missed_epoch();
+        if missed > self.seen {
+            self.seen = missed;
+            keep_latest_epoch(missed, &self.home);
+        }
+    }
+}
 
 /// Reports a run that a later key or a retirement has ended. Returns whether `event` says that.
 pub(crate) fn report_end(event: &Event, agent: &Agent, health: &Health) -> bool {
@@ -55,17 +78,22 @@ pub(crate) async fn check(
     Ok(())
 }
 
-/// Returns the epoch of a theft that the running key lacks. It is saved, because what showed it is
-/// gone by the next run.
+/// Returns the epoch of a theft that the running key lacks, seen in this run or an earlier one.
 pub(crate) fn missed_epoch(view: &KeyView, home: &Home) -> Option<Generation> {
-    let (own, path) = (view.certificate.as_ref()?.epoch(), home.dir().join("key-epoch"));
+    let own = view.certificate.as_ref()?.epoch();
+    keep_latest_epoch(view.missed_epoch, home).filter(|epoch| *epoch > own)
+}
+
+/// Saves `seen` if it is later than the saved epoch, and returns the later of the two.
+fn keep_latest_epoch(seen: Option<Generation>, home: &Home) -> Option<Generation> {
+    let path = home.dir().join(EPOCH_FILE);
     let saved =
         std::fs::read_to_string(&path).ok().and_then(|text| text.parse().ok()).map(Generation);
-    if let Some(seen) = view.missed_epoch.filter(|seen| Some(*seen) > saved) {
-        // The next check tries again.
+    if let Some(seen) = seen.filter(|seen| Some(*seen) > saved) {
+        // After a failure, the next reader of the key's health tries again.
         let _ = disk::replace_file(&path, seen.to_string().as_bytes());
     }
-    saved.max(view.missed_epoch).filter(|epoch| *epoch > own)
+    saved.max(seen)
 }
 
 /// Names the peers and relays that refuse this agent's working key.

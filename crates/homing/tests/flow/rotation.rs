@@ -116,6 +116,29 @@ fn after_a_loss_the_owner_chooses_from_what_peers_return() {
 }
 
 #[test]
+fn a_missed_theft_is_saved_although_nobody_asks_about_the_key() {
+    let (_relay, url) = relay();
+    let (mut lost, vault) = protected();
+    let epoch = lost.json(&vault.key(&["issue", "--stolen"]))["certificate"]["epoch"].to_string();
+    lost.start(&flags("a", &url, &[]));
+    let friend = agent("friend", &url);
+    establish_trust(&friend, &lost, "a");
+    drop(lost);
+
+    let mut a = Home::new();
+    a.json(&vault.key(&["issue"]));
+    // No command may reach this run, because reading the key's health also saves the epoch.
+    a.spawn(&[&["daemon", "run"], &flags("a", &url, &[])[..]].concat());
+    until("the epoch is saved", || a.path("key-epoch").exists());
+    a.kill();
+    drop(friend);
+
+    a.start(&flags("a", &url, &[]));
+    let warning = until_health(&a, "key_epoch_missed");
+    assert!(text(&warning["text"]).contains(&format!("--epoch {epoch}")), "{warning}");
+}
+
+#[test]
 fn a_retirement_is_signed_offline_and_published_by_any_agent() {
     let (relay, url) = relay();
     let ((mut a, vault), mut friend, mut alone) = (protected(), agent("friend", &url), Home::new());
