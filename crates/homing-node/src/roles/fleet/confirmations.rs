@@ -58,7 +58,13 @@ pub(super) async fn run(dialer: Dialer, keyring: Keyring) {
 }
 
 async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), ApiError> {
-    let (now, signer) = (dialer.agent.now(), keyring.key(&name)?.public());
+    let read_signer = {
+        let keyring = keyring.clone();
+        let name = name.clone();
+        move || keyring.key(&name).map(|key| key.public())
+    };
+    let signer = blocking(read_signer).await??;
+    let now = dialer.agent.now();
     let due = dialer.agent.query(move |agent| agent.unconfirmed(now, &name, &signer)).await?;
     let Some((ledger, members)) = due else { return Ok(()) };
     let keyring = keyring.clone();
