@@ -103,7 +103,14 @@ impl Keyring {
             .map_err(|error| problem::of_file(&path, &error))
     }
 
-    /// Lists the confirmations that were signed with this keyring and may still be in use.
+    /// Empties the list after a rotation, when each entry is either retained by the ledger or void.
+    pub(super) fn forget_confirmations(&self, fleet: &Name) {
+        // Stale entries do no harm, so a failure must not keep the rotation from being published.
+        let _ = fs::remove_file(self.file(fleet, FILE));
+    }
+
+    /// Lists the confirmations that were signed with this keyring since its last rotation, and may
+    /// still be in use.
     pub fn confirmations(&self, ledger: &Ledger) -> Result<Vec<NoticeId>, ApiError> {
         let path = self.file(ledger.name(), FILE);
         let text = match fs::read_to_string(&path) {

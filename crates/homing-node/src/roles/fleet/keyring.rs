@@ -4,7 +4,7 @@
 //! NAME/key.json        the fleet key or a delegate key, in the format of identity.json
 //! NAME/key.next.json   the new key during a rotation
 //! NAME/ledger          every known notice, so that signing works offline
-//! NAME/confirmations   the confirmations that this home has signed
+//! NAME/confirmations   the confirmations that this home has signed since the last rotation
 //! NAME/oidc-tokens     the hashes of the OIDC tokens that this home has accepted
 //! NAME/policy.toml     the policy as it was written, with its comments
 //! NAME/first-token     the creator's invitation, until its daemon has joined
@@ -144,7 +144,9 @@ impl Keyring {
         let next = self.file(ledger.name(), NEXT_KEY);
         identity_file::create(&next, &key).map_err(|e| ApiError::from(&e))?;
         self.edit_locked(ledger, |signer| signer.sign(|ledger| ledger.rotation(key.public())))?;
-        self.finish_rotation(ledger)
+        self.finish_rotation(ledger)?;
+        self.forget_confirmations(ledger.name());
+        Ok(())
     }
 
     /// Merges `ledger` with the stored copy, in both directions.
@@ -222,7 +224,9 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), ApiError> {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::fleet::{Action, FleetId, Policy};
+    use std::time::Duration;
+
+    use homing_base::fleet::{Action, FleetId, Invitation, Membership, Notice, Policy, Terms};
 
     use super::*;
 
@@ -254,6 +258,40 @@ mod tests {
             assert_eq!(ledger.root() == next.public(), notice_saved);
             assert!(!keyring.file(ledger.name(), NEXT_KEY).exists());
         }
+    }
+
+    #[test]
+    fn a_rotation_empties_the_list_of_confirmations_and_keeps_them_valid() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyring = Keyring::at(dir.path());
+        let mut ledger = fleet(&keyring);
+        let member = IdentityKey::from_seed([3; 32]);
+        let confirmation = confirm(&keyring, &mut ledger, &member);
+        assert_eq!(keyring.confirmations(&ledger).unwrap(), [confirmation.id()]);
+
+        // The second rotation has only the ledger to go by.
+        for _ in 0..2 {
+            keyring.rotate(&mut ledger).unwrap();
+            assert!(!keyring.file(ledger.name(), "confirmations").exists());
+            let stored = keyring.ledgers().unwrap().remove(0);
+            stored.check_standing(member.node_id(), &confirmation).unwrap();
+        }
+    }
+
+    /// Invites a member, and records its confirmation.
+    fn confirm(keyring: &Keyring, ledger: &mut Ledger, member: &IdentityKey) -> Notice {
+        let now = clock::wall();
+        let key = keyring.key(ledger.name()).unwrap();
+        let secret = IdentityKey::from_seed([4; 32]);
+        let mut invitation =
+            Invitation::new(secret.public(), now.after(Duration::from_secs(86_400)));
+        invitation.lasting = Some(true);
+        let terms = Terms::new(now, member.public(), &invitation);
+        let notice = ledger.sign(now, &key, Body::Invitation(invitation)).unwrap();
+        let membership = Membership::issue(now, member, &notice, &secret, terms).unwrap();
+        let confirmation = ledger.confirm(now, &key, &membership).unwrap();
+        keyring.record_confirmations(ledger.name(), std::slice::from_ref(&confirmation)).unwrap();
+        confirmation
     }
 
     #[test]
