@@ -16,10 +16,7 @@ impl Admin<'_> {
     /// Lists a fleet's relays with their state at this agent.
     pub async fn relays(&self, fleet: Option<&str>) -> Result<FleetRelays, ApiError> {
         let ledger = self.ledger(fleet).await?;
-        let links = match self.daemon {
-            Some(daemon) => Some(daemon.describe().await?.relays),
-            None => None,
-        };
+        let links = self.relay_links().await?;
         let relays = self.relays_of(&ledger).await?.into_iter();
         Ok(FleetRelays {
             schema: Schema::new(),
@@ -65,9 +62,9 @@ impl Admin<'_> {
                 .why("members would have no way to reach each other")
                 .hint(format!("add its replacement first: {HOMING} fleet relay add URL")));
         }
-        let states = self.relays(request.fleet.as_deref()).await?.relays;
+        let links = self.relay_links().await?;
         let is = |relay: &RelayRef, state: &str| {
-            states.iter().any(|known| known.relay == *relay && known.state == state)
+            describe(relay.clone(), links.as_deref()).state == state
         };
         if is(&removed[0], "connected") && others.iter().all(|relay| is(relay, "down")) {
             let label = removed[0].authority();
@@ -88,11 +85,17 @@ impl Admin<'_> {
         if !listed.is_empty() {
             return Ok(listed);
         }
-        let own = match self.daemon {
-            Some(daemon) => daemon.describe().await?.relays.into_iter().map(|l| l.relay).collect(),
+        let own = match self.relay_links().await? {
+            Some(links) => links.into_iter().map(|link| link.relay).collect(),
             None => self.configured_relays.clone(),
         };
         Ok(own.into_iter().take(RELAYS_MAX).collect())
+    }
+
+    /// Returns the state of the daemon's relays, if one is running.
+    async fn relay_links(&self) -> Result<Option<Vec<RelayLink>>, ApiError> {
+        let Some(daemon) = self.daemon else { return Ok(None) };
+        Ok(Some(daemon.describe().await?.relays))
     }
 
     /// Returns what to sign to add `new`. A first list also has the relays in use so far.
