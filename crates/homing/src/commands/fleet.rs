@@ -43,9 +43,14 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     let has_own_keys = args.keys.is_none();
     let keyring = args.keys.map_or_else(|| Keyring::of(&session.home), Keyring::at);
     let daemon = launch::running(session).await?.and(Some(session.client()?));
-    // A damaged configuration must not keep anyone from removing a member.
-    let relays = config::resolved(session, &Vec::new()).map(|c| c.relays).unwrap_or_default();
-    let admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon)).with_relays(relays);
+    let admin = match daemon {
+        Some(client) => Admin::new(keyring, Some(client as &dyn Daemon)),
+        None => {
+            // A damaged configuration must not keep anyone from removing a member.
+            let relays = config::resolved(session, &Vec::new()).map(|config| config.relays);
+            Admin::new(keyring, None).with_relays(relays.unwrap_or_default())
+        }
+    };
     let mut context = Context { session, daemon, admin, has_own_keys, fleet: args.fleet };
     context.fleet = context.selected(args.command.fleet()).await?;
     let context = &context;
