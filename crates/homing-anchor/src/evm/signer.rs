@@ -87,7 +87,10 @@ fn decrypt(path: &Path, keystore: &Secret, passphrase: &Secret) -> Result<Signin
     let copy =
         tempfile::NamedTempFile::new().ok().filter(|copy| std::fs::write(copy, json).is_ok());
     let path = copy.as_ref().map_or(path, |copy| copy.path());
-    let bytes = eth_keystore::decrypt_key(path, passphrase.text())
-        .map_err(|error| error.to_string().replace("Mac Mismatch", "wrong passphrase"))?;
+    let bytes =
+        eth_keystore::decrypt_key(path, passphrase.text()).map_err(|error| match error {
+            eth_keystore::KeystoreError::MacMismatch => "wrong passphrase".to_owned(),
+            other => other.to_string(),
+        })?;
     SigningKey::from_slice(&Zeroizing::new(bytes)).map_err(|_| "invalid secp256k1 key".into())
 }

@@ -42,6 +42,24 @@ const SUCCESSOR_PAUSES: (Duration, Duration) =
 /// The reports of withheld calls that may be on their way. Further calls are not reported.
 const WITHHELD_REPORTS_MAX: usize = 64;
 
+/// The peer of a call.
+#[derive(Clone, Copy)]
+pub(crate) struct Callee<'a> {
+    /// The name, address, node ID or tag that is dialled.
+    pub(crate) peer: &'a str,
+    /// What errors call it.
+    pub(crate) label: &'a str,
+}
+
+impl<'a> Callee<'a> {
+    fn as_written(peer: &'a str) -> Self {
+        Self { peer, label: peer }
+    }
+}
+
+/// The refusal of a peer that is about to stop. For users, it has the code of an offline peer.
+pub(crate) struct Draining;
+
 /// The handle for roles that open streams.
 #[derive(Clone)]
 pub(crate) struct Dialer {
@@ -88,7 +106,17 @@ impl Dialer {
         service: &Service,
         timeout: Duration,
     ) -> Result<Stream, ApiError> {
-        self.connect_within(peer, service, CallLimit { timeout, extensible: false }).await
+        self.connect_to(Callee::as_written(peer), service, timeout).await
+    }
+
+    /// Opens a stream like [`Dialer::connect`], to a peer that errors call by another name.
+    pub(crate) async fn connect_to(
+        &self,
+        callee: Callee<'_>,
+        service: &Service,
+        timeout: Duration,
+    ) -> Result<Stream, ApiError> {
+        self.connect_within(callee, service, CallLimit { timeout, extensible: false }).await
     }
 
     /// Opens a stream like [`Dialer::connect`], but never waits for the peer's successor.
@@ -97,27 +125,28 @@ impl Dialer {
         peer: NodeId,
         service: &Service,
         limit: CallLimit,
-    ) -> Result<Stream, ApiError> {
-        self.attempt(&peer.to_string(), service, limit).await
+    ) -> Result<Result<Stream, Draining>, ApiError> {
+        self.attempt(Callee::as_written(&peer.to_string()), service, limit).await
     }
 
     async fn connect_within(
         &self,
-        peer: &str,
+        callee: Callee<'_>,
         service: &Service,
         limit: CallLimit,
     ) -> Result<Stream, ApiError> {
-        let call = Box::pin(self.connect_or_await_successor(peer, service, limit));
-        self.recording_failure(CallKind::Stream, peer, service, call).await
+        let call = Box::pin(self.connect_or_await_successor(callee, service, limit));
+        self.recording_failure(CallKind::Stream, callee.peer, service, call).await
     }
 
     /// Repeats a call that fails while its peer is being replaced. A name may pass on meanwhile.
     async fn connect_or_await_successor(
         &self,
-        peer: &str,
+        callee: Callee<'_>,
         service: &Service,
         mut limit: CallLimit,
     ) -> Result<Stream, ApiError> {
+        let Callee { peer, label } = callee;
         if let Some(tag) = tag_ref(peer)? {
             return Box::pin(self.connect_to_tag(&tag, service, limit)).await;
         }
@@ -125,12 +154,15 @@ impl Dialer {
             (self.agent.clock.mono().after(limit.with_successor()), SUCCESSOR_PAUSES.0);
         let (mut explained, mut replaced) = (None, None);
         loop {
-            let error = match self.attempt(peer, service, limit).await {
-                Err(error) if may_be_replacement(&error) => error,
-                other => return other,
-            };
+            let attempt = self.attempt(callee, service, limit).await;
             // A draining peer's refusal can overtake its notice.
-            let is_draining = error == problem::draining(peer);
+            let is_draining = matches!(attempt, Ok(Err(Draining)));
+            let error = match attempt {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(Draining)) => problem::draining(label),
+                Err(error) if may_be_replacement(&error) => error,
+                Err(error) => return Err(error),
+            };
             let left = ends.since(self.agent.clock.mono().after(pause));
             if left <= 2 * CORE_AHEAD {
                 // The last attempt may have had too little time to find the reason.
@@ -152,13 +184,15 @@ impl Dialer {
 
     async fn attempt(
         &self,
-        peer: &str,
+        callee: Callee<'_>,
         service: &Service,
         limit: CallLimit,
-    ) -> Result<Stream, ApiError> {
-        let (timeout, first_id) = (limit.timeout, self.streams.next_id());
+    ) -> Result<Result<Stream, Draining>, ApiError> {
+        let Callee { peer, label } = callee;
+        let timeout = limit.timeout;
+        let first_id = self.streams.next_id();
         let began = self.agent.clock.mono();
-        let mut opening = Box::pin(self.connect_twice(peer, service, timeout));
+        let mut opening = Box::pin(self.connect_twice(callee, service, timeout));
         let within = tokio::time::timeout(timeout, &mut opening).await.ok();
         if within.as_ref().is_none_or(is_timeout) {
             let delay = if self.exchanges.delay(peer).await {
@@ -171,17 +205,17 @@ impl Dialer {
             if let Some(delay) = delay {
                 // A stream that the peer is holding must not be opened a second time.
                 if within.is_some() {
-                    opening = Box::pin(self.connect_twice(peer, service, EXTENSION));
+                    opening = Box::pin(self.connect_twice(callee, service, EXTENSION));
                 }
-                return limit.extend(peer, delay, opening).await;
+                return limit.extend(label, delay, opening).await;
             }
         }
         if let Some(result) = within {
             result
         } else if timeout < SILENCE_MIN {
-            Err(problem::timeout_too_short(peer))
+            Err(problem::timeout_too_short(label))
         } else {
-            Err(self.with_missing_relay(problem::silent(peer, timeout)))
+            Err(self.with_missing_relay(problem::silent(label, timeout)))
         }
     }
 
@@ -199,23 +233,26 @@ impl Dialer {
 
     async fn connect_twice(
         &self,
-        peer: &str,
+        callee: Callee<'_>,
         service: &Service,
         timeout: Duration,
-    ) -> Result<Stream, ApiError> {
-        let first = match self.connect_once(peer, service, timeout).await? {
+    ) -> Result<Result<Stream, Draining>, ApiError> {
+        let Callee { peer, label } = callee;
+        let opened = match self.connect_once(callee, service, timeout).await? {
             Err(StreamError::Refused(refusal)) => {
                 let of_key =
-                    self.agent.view(peer).await.and_then(|it| problem::keys::of_peer(peer, &it));
-                let refused = Err(of_key.unwrap_or_else(|| problem::of_refusal(peer, refusal)));
-                return self.with_evidence_reason(peer, service, refused).await;
+                    self.agent.view(peer).await.and_then(|it| problem::keys::of_peer(label, &it));
+                let refused = of_key.unwrap_or_else(|| problem::of_refusal(label, refusal));
+                return Err(self.explain_denial(callee, service, refused).await);
             }
-            Err(StreamError::Reset(cause)) => return Err(cause.error()),
-            Err(StreamError::Draining) => return Err(problem::draining(peer)),
-            Err(_) => self.connect_once(peer, service, timeout).await?,
-            opened => opened,
+            answer @ (Ok(_) | Err(StreamError::Reset(_) | StreamError::Draining)) => answer,
+            Err(_) => self.connect_once(callee, service, timeout).await?,
         };
-        first.map_err(|e| problem::of_stream(peer, &e))
+        match opened {
+            Ok(stream) => Ok(Ok(stream)),
+            Err(StreamError::Draining) => Ok(Err(Draining)),
+            Err(error) => Err(problem::of_stream(label, &error)),
+        }
     }
 
     /// Asks a peer that denied a service whether our attestation evidence is the reason.
@@ -225,28 +262,42 @@ impl Dialer {
         service: &Service,
         result: Result<T, ApiError>,
     ) -> Result<T, ApiError> {
-        let denied = match result {
-            Err(error) if error.code == Code::ScopeDenied => error,
-            other => return other,
+        let error = match result {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
         };
+        Err(self.explain_denial(Callee::as_written(peer), service, error).await)
+    }
+
+    async fn explain_denial(
+        &self,
+        callee: Callee<'_>,
+        service: &Service,
+        error: ApiError,
+    ) -> ApiError {
+        if error.code != Code::ScopeDenied {
+            return error;
+        }
         let reason = async {
-            let opened = self.connect_once(peer, &wire::service(), EXPLAIN_TIMEOUT).await;
+            let opened = self.connect_once(callee, &wire::service(), EXPLAIN_TIMEOUT).await;
             let request = Request::Explain(service.clone());
             wire::ask(&mut opened.ok()?.ok()?, &request).await.ok()?.err()
         };
         let reason = tokio::time::timeout(EXPLAIN_TIMEOUT, reason).await.ok().flatten();
-        Err(reason.map_or(denied, |reason| problem::evidence_refused(peer, &reason)))
+        reason.map_or(error, |reason| problem::evidence_refused(callee.label, &reason))
     }
 
     async fn connect_once(
         &self,
-        peer: &str,
+        callee: Callee<'_>,
         service: &Service,
         timeout: Duration,
     ) -> Result<Result<Stream, StreamError>, ApiError> {
         let timeout = timeout.saturating_sub(CORE_AHEAD);
-        let command = Command::Connect { peer: peer_ref(peer)?, service: service.clone(), timeout };
-        expect_answer!(Answer::Connected { peer, target, .. } = self.command(peer, command).await?);
+        let command =
+            Command::Connect { peer: peer_ref(callee.peer)?, service: service.clone(), timeout };
+        let answer = self.command(callee.label, command).await?;
+        expect_answer!(Answer::Connected { peer, target, .. } = answer);
         self.open(peer, &target, service).await
     }
 
@@ -275,7 +326,7 @@ impl Dialer {
         service: &Service,
         limit: CallLimit,
     ) -> Result<Stream, ApiError> {
-        let mut error = match self.connect_within(peer, service, limit).await {
+        let mut error = match self.connect_within(Callee::as_written(peer), service, limit).await {
             Err(error) if error.code == Code::NoSuchService => error,
             other => return other,
         };

@@ -13,7 +13,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::handles::call_limit::CallLimit;
-use crate::handles::dialer::Dialer;
+use crate::handles::dialer::{Dialer, Draining};
+use crate::handles::problem;
 use crate::handles::problem;
 use crate::handles::streams::Stream;
 
@@ -42,7 +43,9 @@ impl Dialer {
     /// Opens a stream to the peer's `card` service.
     pub(crate) async fn open_card(&self, peer: NodeId) -> Result<Stream, ApiError> {
         let card = Service::CARD.parse().expect("a valid service name");
-        self.try_connect(peer, &card, CallLimit { timeout: TIMEOUT, extensible: false }).await
+        let limit = CallLimit { timeout: TIMEOUT, extensible: false };
+        let answer = self.try_connect(peer, &card, limit).await?;
+        answer.map_err(|Draining| problem::draining(&peer.to_string()))
     }
 }
 

@@ -231,7 +231,7 @@ impl From<StorageError> for Box<Problem> {
             StorageError::Unconfirmed { .. } => Problem::database_unavailable()
                 .why("the write was not confirmed, so it may or may not have been saved")
                 .hint(SAFE_TO_REPEAT),
-            StorageError::Database { retryable: true, what } => {
+            StorageError::Database { retryable: true, what } | StorageError::ReadOnly { what } => {
                 tracing::debug!(error = %what, "the registry database is unavailable");
                 Problem::database_unavailable().hint(SAFE_TO_REPEAT)
             }

@@ -438,6 +438,12 @@ pub enum StorageError {
         /// Whether the cause is temporary, such as a lock or a lost connection.
         retryable: bool,
     },
+    /// SQLite has opened the database for reading only, as it does on a read-only disk.
+    #[error("the registry's database failed: {what}")]
+    ReadOnly {
+        /// The database's error message.
+        what: String,
+    },
     /// A write was sent but not confirmed, so it may or may not have been committed.
     #[error("the registry's database did not confirm the write: {what}")]
     Unconfirmed {
@@ -476,7 +482,10 @@ impl StorageError {
     pub fn is_temporary(&self) -> bool {
         matches!(
             self,
-            Self::Full | Self::Unconfirmed { .. } | Self::Database { retryable: true, .. }
+            Self::Full
+                | Self::ReadOnly { .. }
+                | Self::Unconfirmed { .. }
+                | Self::Database { retryable: true, .. }
         )
     }
 }

@@ -13,7 +13,7 @@ use homing_base::{NodeId, Service};
 
 use super::{Lease, explain};
 use crate::handles::call_limit::CallLimit;
-use crate::handles::dialer::{CORE_AHEAD, Dialer};
+use crate::handles::dialer::{CORE_AHEAD, Dialer, Draining};
 use crate::handles::problem;
 use crate::handles::streams::Stream;
 
@@ -82,13 +82,15 @@ impl Dialer {
         service: &Service,
         limit: CallLimit,
     ) -> Result<Stream, ApiError> {
-        let result = Box::pin(self.try_connect(lease.peer, service, limit)).await;
-        if let Err(error) = &result {
-            lease.on_failure();
-            if *error == problem::draining(&lease.peer.to_string()) {
+        let error = match Box::pin(self.try_connect(lease.peer, service, limit)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(Draining)) => {
                 lease.on_draining();
+                problem::draining(&lease.peer.to_string())
             }
-        }
-        result
+            Err(error) => error,
+        };
+        lease.on_failure();
+        Err(error)
     }
 }

@@ -33,6 +33,7 @@ use super::store::{Partial, failed};
 use super::tree::{Tree, bytes_in, groups, last_group};
 use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
 use super::{Content, read_error};
+use crate::handles::dialer::Callee;
 use crate::handles::streams::Stream;
 use crate::primitives::task::blocking;
 
@@ -369,7 +370,9 @@ impl Fetch<'_> {
     /// Sends a request and returns the stream with the size that the holder claims.
     async fn open(&self, holder: &str, request: &Request) -> Result<(Stream, u64), FetchError> {
         let service: Service = Service::CONTENT.parse().expect("a service name");
-        let connected = self.role.dialer.connect(holder, &service, CONNECT_TIMEOUT).await;
+        let label = self.label(holder).await;
+        let callee = Callee { peer: holder, label: &label };
+        let connected = self.role.dialer.connect_to(callee, &service, CONNECT_TIMEOUT).await;
         let mut stream = connected.map_err(|error| match error.retryable {
             true => FetchError::Interrupted(error.message),
             false => FetchError::Unavailable(error.code, error.message),
@@ -424,11 +427,10 @@ impl Fetch<'_> {
                 FetchError::Fatal(_) => continue,
             };
             let label = self.label(holder).await;
-            // A failed dial names the peer as it was dialled, which is by its whole ID.
-            response.push(format!("{label}: {}", text.replace(holder, &label)));
+            response.push(format!("{label}: {text}"));
             if weight(this) > weight(code) {
                 code = this;
-                culprit = matches!(miss, FetchError::Interrupted(_)).then_some(label);
+                culprit = matches!(miss, FetchError::Interrupted(_)).then_some(holder);
             }
         }
         let cid = self.wanted.cid;
@@ -446,7 +448,8 @@ impl Fetch<'_> {
             (Some(_), _) => {
                 "run the same command again to resume, or try another peer with --from".into()
             }
-            (None, Some(peer)) => {
+            (None, Some(holder)) => {
+                let peer = self.argument_for(holder).await;
                 format!("check the path with {HOMING} ping {peer}, or try another peer with --from")
             }
             (None, None) if code.denies_access() => {
@@ -457,6 +460,13 @@ impl Fetch<'_> {
             ),
         };
         ApiError::new(code, message).why(why).hint(hint)
+    }
+
+    /// Returns a holder's label if a command would take it to mean that holder, or else its ID.
+    async fn argument_for(&self, holder: &str) -> String {
+        let label = self.label(holder).await;
+        let meant = self.role.dialer.agent.holder(&label).await;
+        if meant == holder.parse().ok() { label } else { holder.to_owned() }
     }
 
     async fn label(&self, holder: &str) -> String {

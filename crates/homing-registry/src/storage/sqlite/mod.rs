@@ -145,10 +145,11 @@ impl From<rusqlite::Error> for StorageError {
         if code == Some(DiskFull) || extended == Some(rusqlite::ffi::SQLITE_IOERR_SHMSIZE) {
             return Self::Full;
         }
-        let retryable = matches!(
-            code,
-            Some(DatabaseBusy | DatabaseLocked | ReadOnly | SystemIoFailure | CannotOpen)
-        );
+        if code == Some(ReadOnly) {
+            return Self::ReadOnly { what: error.to_string() };
+        }
+        let retryable =
+            matches!(code, Some(DatabaseBusy | DatabaseLocked | SystemIoFailure | CannotOpen));
         Self::Database { what: error.to_string(), retryable }
     }
 }

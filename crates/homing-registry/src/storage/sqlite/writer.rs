@@ -135,9 +135,7 @@ impl Worker {
     /// Files opened on a read-only disk stay read-only until the process has closed every
     /// connection, because connections share the `-shm` file.
     fn close_if_read_only(&mut self) {
-        let read_only =
-            self.outage.borrow().as_ref().is_some_and(|e| e.to_string().contains("readonly"));
-        if read_only {
+        if matches!(*self.outage.borrow(), Some(StorageError::ReadOnly { .. })) {
             self.connection = None;
             self.readers.close();
         }
