@@ -9,6 +9,7 @@
 //! 101, so those are dropped.
 
 use std::convert::Infallible;
+use std::pin::pin;
 
 use data_encoding::BASE64;
 use homing_api::{ApiError, Code};
@@ -18,6 +19,7 @@ use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
+use tracing::{Instrument, debug_span};
 
 use crate::forwarded::Forwarded;
 use crate::problem::{self, Body};
@@ -151,7 +153,8 @@ async fn forward(
         request.headers_mut().insert(HOST, header(host)?);
         *request.version_mut() = Version::HTTP_11;
     }
-    let response = gateway.upstream.to_peer(target, request).await?;
+    let span = debug_span!("gateway", peer = %target.peer, service = %target.service);
+    let response = pin!(gateway.upstream.to_peer(target, request)).instrument(span).await?;
     Ok(relay_response(gateway, response, near))
 }
 

@@ -6,6 +6,7 @@ use http_body_util::{Either, Full};
 use hyper::header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Response, StatusCode};
 use serde_json::json;
+use tracing::debug;
 
 use crate::forwarded::Forwarded;
 
@@ -13,6 +14,7 @@ use crate::forwarded::Forwarded;
 pub(crate) type Body = Either<Forwarded, Full<Bytes>>;
 
 pub(crate) fn response(error: &ApiError) -> Response<Body> {
+    debug!(code = %error.code, %error, "the gateway answers with an error");
     let bytes = Bytes::from(json(error));
     let mut response = Response::new(Either::Right(Full::new(bytes)));
     *response.status_mut() = status(error);
@@ -24,6 +26,7 @@ pub(crate) fn response(error: &ApiError) -> Response<Body> {
 
 /// Serialises an error response for a connection refused before its first request.
 pub(crate) fn raw(error: &ApiError) -> Vec<u8> {
+    debug!(code = %error.code, %error, "the gateway refuses a connection");
     let body = json(error);
     format!(
         "HTTP/1.1 {}\r\ncontent-type: application/problem+json\r\n\

@@ -25,6 +25,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tracing::debug;
 
 use crate::affinity::{Affinities, Conversation};
 use crate::forwarded::Forwarded;
@@ -134,7 +135,7 @@ impl Upstream {
             if call.is_retry || !failure.is_broken_stream() {
                 return Err(failure.error);
             }
-            body = call.retry(failure.progress).ok_or(failure.error)?;
+            body = call.retry(&failure).ok_or(failure.error)?;
         }
     }
 
@@ -162,6 +163,7 @@ impl Upstream {
         let (mut attempts, mut repeats) = (0, 0);
         loop {
             let choice = owner.map_or(Choice::Except(&avoid), |owner| Choice::Only(owner.member));
+            debug!("choosing a replica");
             let failure = match self.mesh.choose(call.target, choice).await {
                 Ok(mut replica) => match self.try_replica(&call, body, &mut replica).await {
                     Ok(response) => return Ok(served(response, replica, conversation)),
@@ -189,7 +191,7 @@ impl Upstream {
                 _ => {}
             }
             let may_go_on = attempts < ATTEMPTS_MAX && repeats <= REPEATS_MAX;
-            let Some(again) = call.retry(failure.progress).filter(|_| may_go_on) else {
+            let Some(again) = call.retry(&failure).filter(|_| may_go_on) else {
                 return Err(failure.error);
             };
             (body, earlier) = (again, Some(failure.error));
@@ -254,6 +256,7 @@ impl Upstream {
             }
         };
         drop(turn);
+        debug!(was_pooled, is_retry = call.is_retry, "waiting for the host's response");
         let sent = connection.send(Request::from_parts(call.head.clone(), body)).await;
         let response = sent.map_err(|e| failure(e.error(), e.message().is_some()))?;
         // A daemon that has not read a body may be about to close the stream.
@@ -291,8 +294,11 @@ impl Call<'_> {
     }
 
     /// Returns the body for another attempt, if that is harmless and possible.
-    fn retry(&mut self, progress: Progress) -> Option<Outgoing> {
-        if progress == Progress::Unknown && !self.head.method.is_idempotent() {
+    fn retry(&mut self, failure: &Failure) -> Option<Outgoing> {
+        let Failure { error, progress, was_pooled } = failure;
+        debug!(code = %error.code, %error, reason = error.why, was_pooled, "an attempt failed");
+        if *progress == Progress::Unknown && !self.head.method.is_idempotent() {
+            debug!("not repeating a request that the program may have processed");
             return None;
         }
         self.is_retry = true;

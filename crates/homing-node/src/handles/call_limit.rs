@@ -19,6 +19,7 @@ pub(crate) struct CallLimit {
 }
 
 /// Why a peer that is running has not answered in time.
+#[derive(Debug)]
 pub(crate) enum Delay {
     Attestation,
     Busy,

@@ -10,6 +10,7 @@ use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, watch};
+use tracing::{debug, debug_span};
 
 use crate::handles::agent::{AgentHandle, expect_answer, peer_ref, tag_ref};
 use crate::handles::attestation::wait::Exchanges;
@@ -19,6 +20,7 @@ use crate::handles::problem;
 use crate::handles::replicas::ReplicaSets;
 use crate::handles::service_list;
 use crate::handles::streams::{Stream, Streams};
+use crate::primitives::task;
 use crate::resources::config::keys::nearest;
 use crate::resources::health::Health;
 use crate::resources::transport::{StreamError, StreamHeader, Transport};
@@ -126,7 +128,10 @@ impl Dialer {
         service: &Service,
         limit: CallLimit,
     ) -> Result<Result<Stream, Draining>, ApiError> {
-        self.attempt(Callee::as_written(&peer.to_string()), service, limit).await
+        let span = debug_span!("dial", peer = peer.fmt_short(), %service);
+        let peer = peer.to_string();
+        let attempt = Box::pin(self.attempt(Callee::as_written(&peer), service, limit));
+        task::in_span(span, attempt).await
     }
 
     async fn connect_within(
@@ -136,6 +141,8 @@ impl Dialer {
         limit: CallLimit,
     ) -> Result<Stream, ApiError> {
         let call = Box::pin(self.connect_or_await_successor(callee, service, limit));
+        let span = debug_span!("dial", peer = callee.label, %service);
+        let call = task::in_span(span, call);
         self.recording_failure(CallKind::Stream, callee.peer, service, call).await
     }
 
@@ -176,6 +183,7 @@ impl Dialer {
             if !is_draining && !is_slow_successor && !self.agent.expects_successor(peer).await {
                 return Err(error);
             }
+            debug!(%error, "waiting for the peer's successor");
             tokio::time::sleep(pause).await;
             (explained, pause) = (Some(error), SUCCESSOR_PAUSES.1.min(2 * pause));
             limit.timeout = limit.timeout.min(left);
@@ -203,6 +211,7 @@ impl Dialer {
                 None
             };
             if let Some(delay) = delay {
+                debug!(reason = ?delay, "the peer is slow to accept");
                 // A stream that the peer is holding must not be opened a second time.
                 if within.is_some() {
                     opening = Box::pin(self.connect_twice(callee, service, EXTENSION));
@@ -246,7 +255,10 @@ impl Dialer {
                 return Err(self.explain_denial(callee, service, refused).await);
             }
             answer @ (Ok(_) | Err(StreamError::Reset(_) | StreamError::Draining)) => answer,
-            Err(_) => self.connect_once(callee, service, timeout).await?,
+            Err(error) => {
+                debug!(%error, "dialling once more");
+                self.connect_once(callee, service, timeout).await?
+            }
         };
         match opened {
             Ok(stream) => Ok(Ok(stream)),
@@ -296,6 +308,7 @@ impl Dialer {
         let timeout = timeout.saturating_sub(CORE_AHEAD);
         let command =
             Command::Connect { peer: peer_ref(callee.peer)?, service: service.clone(), timeout };
+        debug!("waiting for a link to the peer");
         let answer = self.command(callee.label, command).await?;
         expect_answer!(Answer::Connected { peer, target, .. } = answer);
         self.open(peer, &target, service).await
@@ -315,7 +328,9 @@ impl Dialer {
         let party = party?;
         Ok(opened.map(|opened| {
             self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            self.streams.register(party, service, opened, Direction::Out)
+            let stream = self.streams.register(party, service, opened, Direction::Out);
+            stream.span().in_scope(|| debug!("stream opened"));
+            stream
         }))
     }
 

@@ -10,6 +10,7 @@ use homing_api::{ApiError, Code};
 use homing_base::fleet::TagRef;
 use homing_base::{Mono, NodeId, Service};
 use homing_core::{Answer, Command};
+use tracing::debug;
 
 use crate::handles::agent::tag_ref;
 use crate::handles::dialer::Dialer;
@@ -31,6 +32,7 @@ impl Dialer {
         let began = self.agent.clock.mono();
         let result = call.await;
         if let Err(error) = &result {
+            debug!(peer, %service, code = %error.code, %error, reason = error.why, "call failed");
             Box::pin(self.record_failure(kind, peer, service, began, error.code)).await;
         }
         result

@@ -6,13 +6,29 @@
 use std::io;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
+use tracing::{Instrument, Span};
 
 /// Spawns a task on the current runtime.
 pub(crate) fn spawn<T: Send + 'static>(
     future: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
     tokio::spawn(future.boxed())
+}
+
+/// Spawns a task whose log lines belong to `span`. [`spawn`] passes on no span, because many tasks
+/// outlive the call that happens to start them.
+pub(crate) fn spawn_in<T: Send + 'static>(
+    span: Span,
+    future: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    tokio::spawn(in_span(span, future.boxed()))
+}
+
+/// Makes a future run in `span`, at no cost if the log leaves that span out.
+pub(crate) fn in_span<'a, T: 'a>(span: Span, future: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+    if span.is_disabled() { future } else { future.instrument(span).boxed() }
 }
 
 /// Runs blocking I/O off the async threads.

@@ -121,8 +121,7 @@ fn readable(line: &Line) -> String {
     if let Some(message) = json["fields"].get("message") {
         text.push_str(&format!(" {}", plain(message)));
     }
-    let fields = json["fields"].as_object().into_iter().flatten();
-    for (name, value) in fields.filter(|(name, _)| *name != "message") {
+    for (name, value) in fields(json) {
         let shown = Some(plain(value)).filter(|shown| !shown.contains(' '));
         text.push_str(&format!(" {name}={}", shown.unwrap_or_else(|| value.to_string())));
     }
@@ -130,9 +129,34 @@ fn readable(line: &Line) -> String {
     format!("{}\n", text.replace('\n', "\\n"))
 }
 
+/// Lists the fields of an event, then those of its spans from the innermost out, each name once.
+fn fields(json: &Value) -> Vec<(&String, &Value)> {
+    let own = json["fields"].as_object().into_iter().flatten();
+    let mut fields: Vec<_> = own.filter(|(name, _)| *name != "message").collect();
+    let spans = json["spans"].as_array().into_iter().flatten().rev();
+    for (name, value) in spans.filter_map(Value::as_object).flatten() {
+        // `name` is the span's own.
+        if name != "name" && fields.iter().all(|(known, _)| *known != name) {
+            fields.push((name, value));
+        }
+    }
+    fields
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_fields_of_spans_follow_once_and_stay_on_the_line() {
+        let stored = json!({
+            "timestamp": "2026-11-21T04:00:00.123456Z", "level": "DEBUG", "target": "homing_node",
+            "fields": {"message": "ended", "peer": "a"},
+            "spans": [{"name": "stream", "peer": "b", "service": "x\ny"}, {"name": "call", "call": 1}],
+        });
+        let shown = readable(&Line::parse(&stored.to_string()));
+        assert_eq!(shown, "2026-11-21T04:00:00.123Z DEBUG ended peer=a call=1 service=x\\ny\n");
+    }
 
     #[test]
     fn a_line_shows_its_time_level_message_and_fields() {

@@ -46,6 +46,7 @@ mod roots;
 mod rotation;
 mod service;
 mod settings;
+mod stalls;
 mod start;
 mod stream_failures;
 mod support_bundle;

@@ -185,7 +185,8 @@ async fn carry(
     let (id, peer, protocol) = (stream.id(), stream.peer(), stream.protocol());
     let owner = node.clone();
     stream.allow_lanes();
-    task::spawn(async move {
+    task::spawn_in(stream.span(), async move {
+        debug!("waiting for the local program's connection");
         let ended = match switch.await {
             Ok(upgraded) if to == UPGRADE_SOCKET => over_socket(upgraded, stream, &owner).await,
             Ok(upgraded) => over(upgraded, stream).await,

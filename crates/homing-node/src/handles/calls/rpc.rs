@@ -7,6 +7,7 @@ use homing_api::Code;
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use hyper::StatusCode;
 use parking_lot::Mutex;
+use tracing::debug;
 
 use super::running::RunningCall;
 use super::source::CallSource;
@@ -64,8 +65,12 @@ impl Origin {
             let call = self.begin(&seen);
             // A notification gets no response, so its record is complete.
             if seen.id.is_some() {
+                call.span.in_scope(|| log_request(&seen));
                 self.pending.add(seen.id, call);
             }
+        } else if seen.method.is_some() && seen.id.is_some() {
+            // A session can also stall at a request that gets no record, such as `initialize`.
+            self.source.span.in_scope(|| log_request(&seen));
         }
     }
 
@@ -172,6 +177,10 @@ impl Pending {
             call.task = call.task.take().or(seen.task);
         }
     }
+}
+
+fn log_request(seen: &Seen) {
+    debug!(method = seen.method, tool = seen.tool, "waiting for the server's answer");
 }
 
 fn request_bytes(call: &mut Call) -> &mut u64 {

@@ -8,6 +8,7 @@ use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use homing_api::{Code, Stamp};
 use homing_base::{Mono, Service, Wall};
 use hyper::Uri;
+use tracing::{Span, debug};
 
 use crate::primitives::clock::Clock;
 use crate::resources::calls::CallLog;
@@ -20,6 +21,8 @@ pub(crate) struct RunningCall {
     pub(super) log: Arc<CallLog>,
     clock: Clock,
     pub(super) began: Mono,
+    /// The span in the daemon's log, for a request on a stream.
+    pub(crate) span: Span,
 }
 
 impl RunningCall {
@@ -32,7 +35,13 @@ impl RunningCall {
     ) -> Self {
         let now = clock.now();
         let call = Call::new(Stamp(now.wall), direction, kind, service.as_str());
-        Self { call: Some(Box::new(call)), log: log.clone(), clock, began: now.mono }
+        Self {
+            call: Some(Box::new(call)),
+            log: log.clone(),
+            clock,
+            began: now.mono,
+            span: Span::none(),
+        }
     }
 
     /// Ends the call without a record.
@@ -48,6 +57,7 @@ impl RunningCall {
 
     /// Notes the first line of an HTTP request.
     pub(crate) fn set_request(&mut self, method: &str, target: &str) {
+        self.span.in_scope(|| debug!(method, "waiting for the response"));
         (self.method, self.path) = (Some(method.to_owned()), Some(path_of(target)));
     }
 
@@ -70,6 +80,17 @@ fn path_of(target: &str) -> String {
     let path = url.as_ref().map_or(target, Uri::path);
     let end = path.bytes().position(|byte| matches!(byte, b'?' | b'#' | b';'));
     if path.starts_with('/') { path[..end.unwrap_or(path.len())].to_owned() } else { String::new() }
+}
+
+fn log_end(call: &Call) {
+    debug!(
+        outcome = call.outcome.label(),
+        status = call.status,
+        code = call.error,
+        rule = call.rule,
+        elapsed_ms = call.duration_ms,
+        "call ended"
+    );
 }
 
 fn millis(time: Duration) -> f64 {
@@ -103,6 +124,9 @@ impl Drop for RunningCall {
         if let Some(mut call) = self.call.take() {
             let took = millis(self.clock.mono().since(self.began));
             call.duration_ms = ((call.duration_ms + took) * 1e3).round() / 1e3;
+            if !self.span.is_disabled() {
+                self.span.in_scope(|| log_end(&call));
+            }
             self.log.record(*call);
         }
     }

@@ -1,6 +1,7 @@
 //! Starts the records of a stream's calls, with who is on the other side and what they may do.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use homing_api::calls::{Call, CallKind, CallRoute, Direction};
@@ -10,6 +11,7 @@ use homing_core::Agent;
 use iroh::endpoint::{Connection, WeakConnectionHandle};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tracing::{Span, debug_span};
 
 use super::rates::Rates;
 use super::running::RunningCall;
@@ -68,6 +70,10 @@ pub(crate) struct CallSource {
     pub(crate) peer: NodeId,
     pub(crate) service: Service,
     pub(crate) direction: Direction,
+    /// The stream's span in the log.
+    pub(crate) span: Span,
+    /// The number of the next call's span.
+    next_call: AtomicU64,
     pub(super) clock: Clock,
     pub(super) rates: Arc<Rates>,
     log: Arc<CallLog>,
@@ -83,10 +89,24 @@ impl CallSource {
         service: Service,
         direction: Direction,
         connection: Option<&Connection>,
+        span: Span,
     ) -> Self {
         let (peer, party) = (party.peer, watch::Sender::new(party));
         let (connection, route) = (connection.map(Connection::weak_handle), Mutex::new(None));
-        Self { peer, service, direction, clock, rates, log, party, connection, route }
+        let next_call = AtomicU64::new(1);
+        Self {
+            peer,
+            service,
+            direction,
+            span,
+            next_call,
+            clock,
+            rates,
+            log,
+            party,
+            connection,
+            route,
+        }
     }
 
     /// Returns what the caller may do now.
@@ -120,6 +140,10 @@ impl CallSource {
         let mut call = RunningCall::new(&self.log, self.clock, self.direction, kind, &self.service);
         self.party.borrow().describe(&mut call);
         call.route = self.route_at(call.began);
+        if kind != CallKind::Stream {
+            let number = || self.next_call.fetch_add(1, Ordering::Relaxed);
+            call.span = debug_span!(parent: &self.span, "call", call = number());
+        }
         call
     }
 

@@ -15,6 +15,7 @@ use homing_base::fleet::TagRef;
 use homing_base::{Mono, NodeId, Service};
 use set::ReplicaSet;
 pub(crate) use set::{Lease, ReplicaSets};
+use tracing::debug;
 
 use crate::handles::call_limit::CallLimit;
 use crate::handles::dialer::Dialer;
@@ -143,6 +144,7 @@ impl Dialer {
         if !has_time || !self.expects_replica(set, avoid).await {
             return false;
         }
+        debug!("waiting for a replica's successor");
         let _ = tokio::time::timeout(SUCCESSOR_PAUSE, updates.changed()).await;
         true
     }

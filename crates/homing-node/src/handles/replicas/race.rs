@@ -10,6 +10,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use homing_api::ApiError;
 use homing_base::{NodeId, Service};
+use tracing::debug;
 
 use super::{Lease, explain};
 use crate::handles::call_limit::CallLimit;
@@ -68,7 +69,7 @@ impl Dialer {
                     failures.push((lease.peer, lease.name.clone(), error))
                 }
                 Ok(None) => return Err(explain::refusals(&set.tag, service, failures)),
-                Err(_) => {}
+                Err(_) => debug!("waiting for a replica to accept; another may be dialled"),
             }
             let may_dial = started.len() < DIALS_MAX && left() > 2 * CORE_AHEAD;
             next = if may_dial { set.choose(&tried) } else { None };
@@ -82,7 +83,7 @@ impl Dialer {
         service: &Service,
         limit: CallLimit,
     ) -> Result<Stream, ApiError> {
-        let error = match Box::pin(self.try_connect(lease.peer, service, limit)).await {
+        let error = match self.try_connect(lease.peer, service, limit).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(Draining)) => {
                 lease.on_draining();
@@ -90,6 +91,7 @@ impl Dialer {
             }
             Err(error) => error,
         };
+        debug!(peer = lease.peer.fmt_short(), code = %error.code, %error, "avoiding a replica");
         lease.on_failure();
         Err(error)
     }

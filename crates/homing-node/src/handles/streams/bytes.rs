@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use iroh::endpoint::{ReadError, WriteError};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tracing::debug;
 
 use super::Stream;
 use crate::primitives::reset::ResetCause;
@@ -26,7 +27,7 @@ impl AsyncRead for Stream {
             AsyncRead::poll_read(Pin::new(recv), cx, buffer)
                 .map_ok(|()| buffer.filled().len() - before)
         });
-        if let Received::Lane(bytes) = ready!(received).map_err(explain)? {
+        if let Received::Lane(bytes) = ready!(received).map_err(|e| self.on_error(e))? {
             buffer.put_slice(&bytes);
         }
         let read = buffer.filled().len() - before;
@@ -43,7 +44,8 @@ impl AsyncWrite for Stream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let Self { switch, send, .. } = &mut *self;
-        let written = ready!(switch.poll_write(cx, send, bytes)).map_err(|e| explain(e.into()))?;
+        let written = ready!(switch.poll_write(cx, send, bytes));
+        let written = written.map_err(|e| self.on_error(e.into()))?;
         self.open.entry.on_sent(written);
         self.open.entry.watch_sent(&bytes[..written]);
         Poll::Ready(Ok(written))
@@ -68,7 +70,7 @@ impl Stream {
             switch.poll_read(cx, usize::MAX, |cx| pin!(recv.read_buf(spare)).poll(cx))
         })
         .await;
-        let piece = match read.map_err(explain)? {
+        let piece = match read.map_err(|e| self.on_error(e))? {
             Received::Quic(_) => spare.split(),
             Received::Lane(bytes) => bytes,
         };
@@ -92,6 +94,12 @@ impl Stream {
             Ok(())
         };
         tokio::time::timeout(limit, finishing).await.unwrap_or(Ok(()))
+    }
+
+    fn on_error(&self, error: io::Error) -> io::Error {
+        let error = explain(error);
+        self.span().in_scope(|| debug!(%error, "cannot read or write the stream"));
+        error
     }
 }
 

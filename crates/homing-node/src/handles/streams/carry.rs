@@ -4,9 +4,11 @@
 //! with input left over is an error, reported after the other direction has been delivered. Any
 //! other failure resets both directions at once.
 
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use iroh::endpoint::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::time::sleep;
+use tracing::{Level, debug};
 
 use super::{Entry, Stream};
 use crate::primitives::child::UNREAD_BYTES_MAX;
@@ -32,6 +35,8 @@ const CHUNK_BYTES_MAX: usize = 64 * 1_024;
 const CLOSED: VarInt = VarInt::from_u32(0);
 /// How often a half-closed local end is checked for a full close.
 const PROBE_PERIOD: Duration = Duration::from_millis(250);
+/// How long no byte must pass before the log says what the stream waits for.
+const SILENCE: Duration = Duration::from_secs(2);
 
 /// The kind of local end, which determines what a failed write means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +94,10 @@ impl Stream {
             sent: Notify::new(),
             received: Notify::new(),
             loss: OnceLock::new(),
+            is_writing_to_peer: AtomicBool::new(false),
+            is_writing_locally: AtomicBool::new(false),
         };
+        debug!("copying bytes");
         // The local end stays open until the outcome is recorded: a client asks for it on close.
         let sending = transfer.send(&mut from_local, &mut self.send);
         let receiving = transfer
@@ -99,6 +107,7 @@ impl Stream {
             biased;
             _ = severed.wait_for(|severed| *severed) => Ok(()),
             ended = async { tokio::try_join!(sending, receiving) } => ended.map(|_| ()),
+            never = transfer.log_silences(), if tracing::enabled!(Level::DEBUG) => match never {},
         };
         entry.end(ended.and(transfer.loss.get().cloned().map_or(Ok(()), Err)));
         entry.state().1.map_or(Ok(()), Err)
@@ -139,6 +148,8 @@ struct Transfer<'a> {
     received: Notify,
     /// Set when a program on either side leaves input unread.
     loss: OnceLock<ApiError>,
+    is_writing_to_peer: AtomicBool,
+    is_writing_locally: AtomicBool,
 }
 
 impl Transfer<'_> {
@@ -161,6 +172,7 @@ impl Transfer<'_> {
                 stop = &mut stopped => break stop,
             };
             if read == 0 {
+                debug!("the local program has ended its output");
                 if !self.entry.incoming {
                     self.entry.activity.on_caller_done();
                 }
@@ -170,7 +182,10 @@ impl Transfer<'_> {
                 break stopped.await;
             }
             self.entry.watch_sent(&buffer);
-            match self.switch.write_block(send, &mut buffer).await {
+            self.is_writing_to_peer.store(true, Ordering::Relaxed);
+            let written = self.switch.write_block(send, &mut buffer).await;
+            self.is_writing_to_peer.store(false, Ordering::Relaxed);
+            match written {
                 Ok(()) => self.entry.on_sent(read),
                 Err(WriteError::Stopped(CLOSED)) => break Ok(Some(ResetCause::Unread.code())),
                 Err(WriteError::Stopped(code)) => break Ok(Some(code)),
@@ -229,6 +244,7 @@ impl Transfer<'_> {
                 Received::Lane(bytes) => &bytes[..],
             };
             if bytes.is_empty() {
+                debug!("the peer has ended its output");
                 if self.entry.incoming {
                     self.entry.activity.on_caller_done();
                 }
@@ -240,7 +256,10 @@ impl Transfer<'_> {
             }
             self.entry.on_received(bytes.len());
             self.entry.watch_received(bytes);
-            match local.write_all(bytes).await {
+            self.is_writing_locally.store(true, Ordering::Relaxed);
+            let written = local.write_all(bytes).await;
+            self.is_writing_locally.store(false, Ordering::Relaxed);
+            match written {
                 Ok(()) => {}
                 Err(_) if self.kind == LocalKind::Process => unread += bytes.len(),
                 Err(error) => return Err(self.local_error(&error)),
@@ -251,6 +270,27 @@ impl Transfer<'_> {
         }
         recv.stop(if unread > 0 { ResetCause::Unread.code() } else { CLOSED }).ok();
         Ok(())
+    }
+
+    /// Logs what the stream waits for, once each time that it falls silent.
+    async fn log_silences(&self) -> Infallible {
+        let mut logged = None;
+        loop {
+            self.entry.idle_for(SILENCE).await;
+            let (received, sent) = self.entry.bytes();
+            let awaited = if self.is_writing_locally.load(Ordering::Relaxed) {
+                "the local program to read"
+            } else if self.is_writing_to_peer.load(Ordering::Relaxed) || self.switch.is_delivering()
+            {
+                "the peer to read"
+            } else {
+                "a program to write"
+            };
+            let state = (received, sent, awaited);
+            if logged.replace(state) != Some(state) {
+                debug!(received, sent, "waiting for {awaited}");
+            }
+        }
     }
 
     /// Tells a close from a half-close: an empty write fails only if there is no reader.

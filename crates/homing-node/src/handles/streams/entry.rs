@@ -10,6 +10,7 @@ use homing_api::streams::{Protocol, StreamState};
 use homing_base::{InstanceId, NodeId, Service};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tracing::debug;
 
 use super::activity::Activity;
 use super::outcomes::{Facts, Outcome};
@@ -163,6 +164,20 @@ impl Entry {
 
     /// Records the outcome. Only the first call has an effect.
     pub(super) fn end(&self, how: Result<(), ApiError>) {
-        self.end.lock().get_or_insert(how);
+        self.end.lock().get_or_insert_with(|| {
+            self.log_end(&how);
+            how
+        });
+    }
+
+    fn log_end(&self, how: &Result<(), ApiError>) {
+        let _span = self.calls.span.enter();
+        let (received, sent) = self.bytes();
+        match how {
+            Ok(()) => debug!(received, sent, "stream closed"),
+            Err(error) => {
+                debug!(code = %error.code, %error, reason = error.why, received, sent, "stream reset")
+            }
+        }
     }
 }

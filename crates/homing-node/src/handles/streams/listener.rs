@@ -11,6 +11,7 @@ use homing_base::Service;
 use homing_core::message::Refusal;
 use serde::Deserialize;
 use tokio::sync::{Semaphore, mpsc};
+use tracing::debug;
 
 use super::{BACKLOG_MAX, Stream, Streams};
 use crate::primitives::shares::Shares;
@@ -123,10 +124,16 @@ impl Listener {
     ) {
         let (slots, shares) = (Arc::new(Semaphore::new(total)), Shares::of(per_peer));
         while let Some(stream) = self.accept().await {
-            let Some(share) = shares.take(stream.peer()) else { continue };
+            let span = stream.span();
+            let Some(share) = shares.take(stream.peer()) else {
+                span.in_scope(|| {
+                    debug!(reason = "the peer has too many streams", "stream refused")
+                });
+                continue;
+            };
             let slot = slots.clone().acquire_owned().await.expect("never closed");
             let serving = serve(stream);
-            task::spawn(async move { drop((serving.await, slot, share)) });
+            task::spawn_in(span, async move { drop((serving.await, slot, share)) });
         }
     }
 }

@@ -39,7 +39,7 @@ use homing_core::{Answer, Command, Failure};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
-use tracing::{debug, info};
+use tracing::{Span, debug, info};
 
 use activity::Load;
 pub(crate) use activity::{Activity, RunningRequest};
@@ -58,7 +58,7 @@ use crate::primitives::shares::Shares;
 use crate::primitives::task;
 use crate::resources::calls::CallLog;
 use crate::resources::transport::lanes::{LaneAccess, Switch};
-use crate::resources::transport::{IncomingStream, OpenedStream};
+use crate::resources::transport::{IncomingStream, OpenedStream, spans};
 
 /// The accept queue per listener, sized for a burst of 1,000 streams. Further ones are refused.
 pub const BACKLOG_MAX: usize = 1_024;
@@ -109,6 +109,11 @@ impl Stream {
         self.open.entry.protocol
     }
 
+    /// Returns the stream's span in the log, for the task that serves it.
+    pub(crate) fn span(&self) -> Span {
+        self.open.entry.calls.span.clone()
+    }
+
     /// Returns the underlying connection, for sending datagrams.
     pub(crate) fn connection(&self) -> Connection {
         self.connection.clone()
@@ -120,7 +125,8 @@ impl Stream {
         if let Some(streams) = self.open.streams.upgrade()
             && let Some(lanes) = streams.lanes.get()
         {
-            lanes.allow(&self.switch, &self.connection, &self.send, self.open.entry.incoming);
+            let is_hosted = self.open.entry.incoming;
+            lanes.allow(&self.switch, &self.connection, &self.send, is_hosted, self.span());
         }
     }
 
@@ -246,12 +252,15 @@ impl Streams {
     /// Authorises an incoming stream and passes it to the service's listener.
     pub(crate) fn on_incoming(&self, incoming: IncomingStream) {
         let Some(streams) = self.me.upgrade() else { return };
-        task::spawn(async move { streams.admit(incoming).await });
+        task::spawn_in(incoming.span(), async move { streams.admit(incoming).await });
     }
 
     async fn admit(&self, incoming: IncomingStream) {
         let service = incoming.header.service.clone();
         let authorized = self.authorize(&incoming).await;
+        if let Err(reason) = &authorized {
+            debug!(?reason, "access denied");
+        }
         let caller = authorized.as_ref().ok().copied();
         let is_unattested = matches!(authorized, Err(Failure::Unattested { .. }));
         let authorized = authorized.map_err(|failure| refusal_of(&failure));
@@ -272,9 +281,14 @@ impl Streams {
             Ok((peer, (protocol, slot), _share)) => {
                 let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
                 let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
-                let Ok(Ok(opened)) = opened else { return };
+                let opened = match opened {
+                    Ok(Ok(opened)) => opened,
+                    Ok(Err(error)) => return debug!(%error, "the caller left before the answer"),
+                    Err(_) => return debug!("the caller did not take the answer in time"),
+                };
                 self.counts.accepted.fetch_add(1, Ordering::Relaxed);
                 debug!(peer = %peer.fmt_short(), %service, "stream accepted");
+                debug!("waiting for the service to take the stream");
                 self.enqueue(slot, self.register(party, &service, opened, Direction::In));
             }
             Err(refusal) => {
@@ -337,7 +351,8 @@ impl Streams {
     ) -> Stream {
         let OpenedStream { send, recv, protocol, connection } = opened;
         let peer = party.peer;
-        let calls = self.source(party, service, direction, Some(&connection));
+        let span = spans::stream(&connection, &send, || Some(peer), service);
+        let calls = self.source(party, service, direction, Some(&connection), span);
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let endpoint = InstanceId(*connection.remote_id().as_bytes());
         let switch = Arc::default();

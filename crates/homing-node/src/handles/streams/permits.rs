@@ -10,6 +10,7 @@ use homing_base::permit::Clause;
 use homing_base::{NodeId, Now, Service};
 use homing_core::Agent;
 use iroh::endpoint::Connection;
+use tracing::Span;
 
 use super::entry::Entry;
 use super::{Stream, Streams};
@@ -43,9 +44,10 @@ impl Streams {
         service: &Service,
         direction: Direction,
         connection: Option<&Connection>,
+        span: Span,
     ) -> Arc<CallSource> {
         let shared = (self.calls.clone(), self.rates.clone(), self.agent.clock);
-        Arc::new(CallSource::new(shared, party, service.clone(), direction, connection))
+        Arc::new(CallSource::new(shared, party, service.clone(), direction, connection, span))
     }
 
     /// Returns how long a caller has to wait for a clause's rate, if that is used up.

@@ -21,7 +21,8 @@ fn outgoing() -> (Arc<Entry>, Arc<Streams>) {
     let (agent, ..) = AgentHandle::new(NodeId([1; 32]), Clock::start());
     let (streams, permit) = (Streams::new(agent), Arc::new(Permit::whole(true, "grant")));
     let party = Party { peer: NodeId([2; 32]), name: None, tags: Vec::new(), permit };
-    let calls = streams.source(party, &"web".parse().unwrap(), Direction::Out, None);
+    let calls =
+        streams.source(party, &"web".parse().unwrap(), Direction::Out, None, tracing::Span::none());
     (Arc::new(Entry::new(1, InstanceId([3; 32]), Protocol::Bytes, calls, Weak::new())), streams)
 }
 

@@ -12,13 +12,14 @@ use homing_core::io::Door;
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming, IncomingAddr, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tracing::debug;
 
 use super::doors::remote_of;
 use super::links::NewLink;
 use super::shared::Shared;
 use super::tasks::Tasks;
 use super::types::{ALPN_MESH, ALPN_STREAM};
-use super::{limits, streams};
+use super::{limits, spans, streams};
 
 /// Closes a `homing/stream/1` connection of an endpoint that was not admitted.
 pub(super) const CLOSE_NOT_ADMITTED: VarInt = VarInt::from_u32(0x101);
@@ -35,13 +36,19 @@ pub(super) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
 async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
     let room = Arc::new(Semaphore::new(limits::HANDSHAKES_MAX));
     let handlers = Tasks::default();
+    let mut was_crowded = false;
     while let Some(incoming) = endpoint.accept().await {
+        // One line for a whole flood, in which any packet can be a new handshake.
+        let is_crowded = room.available_permits() <= limits::HANDSHAKES_UNCHECKED_MAX;
+        if is_crowded && !was_crowded {
+            debug!(?door, "too many handshakes; new ones must prove their address or are ignored");
+        }
+        was_crowded = is_crowded;
         let Ok(permit) = room.clone().try_acquire_owned() else {
             incoming.ignore();
             continue;
         };
-        let crowded = room.available_permits() < limits::HANDSHAKES_UNCHECKED_MAX;
-        if crowded && is_unchecked(&incoming) {
+        if is_crowded && is_unchecked(&incoming) {
             // Under load, require address validation (RFC 9000 §8.1.2).
             incoming.retry().ok();
             continue;
@@ -64,15 +71,19 @@ async fn handle_incoming(
     if !shared.doors.single() && !may_enter(&shared, door, &incoming).await {
         return incoming.refuse();
     }
-    let Ok(handshake) = incoming.accept() else { return };
-    let Ok(Ok(connection)) = tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, handshake).await
-    else {
-        return;
+    let handshake = match incoming.accept() {
+        Ok(handshake) => handshake,
+        Err(error) => return debug!(?door, %error, "an incoming handshake is invalid"),
+    };
+    let connection = match tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, handshake).await {
+        Ok(Ok(connection)) => connection,
+        Ok(Err(error)) => return debug!(?door, %error, "an incoming handshake failed"),
+        Err(_) => return debug!(?door, "an incoming handshake timed out"),
     };
     match connection.alpn() {
         ALPN_MESH => accept_link(&shared, connection, door).await,
         ALPN_STREAM => host(shared, connection, permit).await,
-        _ => connection.close(VarInt::from_u32(0), b"unknown protocol"),
+        _ => spans::close(&connection, VarInt::from_u32(0), "unknown protocol"),
     }
 }
 
@@ -85,7 +96,7 @@ async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
     let endpoint = InstanceId(*endpoint_id.as_bytes());
     let admitted = shared.admission.wait_for(endpoint, limits::ADMIT_GRACE).await;
     if !admitted {
-        tracing::debug!("the main door refused an unknown relayed peer");
+        debug!("the main door refused an unknown relayed peer");
     }
     admitted
 }
@@ -94,7 +105,7 @@ async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
 async fn accept_link(shared: &Arc<Shared>, connection: Connection, door: Door) {
     let opened = tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, connection.accept_bi()).await;
     let Ok(Ok((send, recv))) = opened else {
-        return connection.close(VarInt::from_u32(0), b"no stream");
+        return spans::close(&connection, VarInt::from_u32(0), "no stream");
     };
     shared.links.start(shared, NewLink { connection, send, recv, dial: None, door });
 }
@@ -104,6 +115,6 @@ async fn host(shared: Arc<Shared>, connection: Connection, permit: OwnedSemaphor
         drop(permit);
         streams::serve(shared, connection).await;
     } else {
-        connection.close(CLOSE_NOT_ADMITTED, b"not admitted");
+        spans::close(&connection, CLOSE_NOT_ADMITTED, "not admitted");
     }
 }

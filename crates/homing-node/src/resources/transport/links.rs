@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use homing_base::InstanceId;
 use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_core::io::{DialId, Door, Input, LinkId, LinkUp};
@@ -16,12 +16,15 @@ use iroh::EndpointId;
 use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, error::TrySendError};
+use tracing::{Span, debug};
 
 use super::doors::remote_of;
 use super::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use super::shared::Shared;
+use super::spans;
 use super::tasks::Tasks;
 use super::types::TransportEvent;
+use crate::primitives::task;
 
 /// All open links.
 #[derive(Default)]
@@ -75,7 +78,9 @@ impl Links {
         self.tasks.spawn(write(connection.clone(), send, jobs));
         self.tasks.spawn(follow_path(shared.clone(), link, connection.path_events()));
         let up = LinkUp { link, dial, remote, door };
-        self.tasks.spawn(read(shared.clone(), up, connection, recv));
+        let span = spans::link(link, &connection);
+        let reading = read(shared.clone(), up, connection, recv, span.clone());
+        self.tasks.spawn(task::in_span(span, reading.boxed()));
     }
 
     /// Queues a message; see [`super::Transport::send`].
@@ -138,7 +143,7 @@ impl Links {
         }
         let gone = futures_util::future::join_all(all.iter().map(|(_, c)| c.closed()));
         if tokio::time::timeout(CLOSE_TIMEOUT * 3 / 2, gone).await.is_err() {
-            tracing::debug!("some links did not close in time");
+            debug!("some links did not close in time");
         }
     }
 
@@ -182,11 +187,26 @@ impl Links {
 /// Closes a connection, sending the reason as an error code and as text.
 pub(super) fn close_now(connection: &Connection, reason: ByeReason) {
     let code = homing_base::cbor::encode(&reason).first().copied().unwrap_or_default();
-    connection.close(VarInt::from_u32(u32::from(code)), format!("{reason:?}").as_bytes());
+    spans::close(connection, VarInt::from_u32(u32::from(code)), &format!("{reason:?}"));
 }
 
-async fn read(shared: Arc<Shared>, up: LinkUp, connection: Connection, mut recv: RecvStream) {
+async fn read(
+    shared: Arc<Shared>,
+    up: LinkUp,
+    connection: Connection,
+    mut recv: RecvStream,
+    span: Span,
+) {
     let link = up.link;
+    let record_peer = || {
+        if !span.is_disabled()
+            && let Some(peer) = shared.admission.peer_of(remote_of(&connection))
+        {
+            span.record("peer", peer.fmt_short());
+        }
+    };
+    record_peer();
+    debug!(door = ?up.door, attempt = up.dial.map(|dial| dial.0), "link up");
     let mut listening = shared.emit(TransportEvent::Input(Input::LinkUp(up))).await;
     let mut end = String::from("the peer finished");
     while listening {
@@ -198,7 +218,7 @@ async fn read(shared: Arc<Shared>, up: LinkUp, connection: Connection, mut recv:
                     Input::Message { link, message: Box::new(message) }
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "undecodable message");
+                    debug!(%error, "undecodable message");
                     Input::Garbage { link }
                 }
             },
@@ -216,6 +236,8 @@ async fn read(shared: Arc<Shared>, up: LinkUp, connection: Connection, mut recv:
         };
         listening = shared.emit(TransportEvent::Input(input)).await;
     }
+    record_peer();
+    debug!(reason = end, "link down");
     shared.links.table().remove(&link);
     close_now(&connection, ByeReason::Idle);
     shared.emit(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;

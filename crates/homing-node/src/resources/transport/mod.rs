@@ -38,6 +38,7 @@ pub(crate) mod relay_node;
 pub mod relay_pass;
 mod relays;
 mod shared;
+pub(crate) mod spans;
 pub mod stream;
 mod streams;
 mod tasks;

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast;
 
 use super::doors::remote_of;
+use super::spans;
 use super::stream::CLOSE_SEVERED;
 
 pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
@@ -32,7 +33,7 @@ impl Streams {
         }
         for connection in self.live().values() {
             if endpoints.contains(&remote_of(connection)) {
-                connection.close(CLOSE_SEVERED, b"trust ended");
+                spans::close(connection, CLOSE_SEVERED, "trust ended");
             }
         }
     }

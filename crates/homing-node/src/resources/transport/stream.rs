@@ -16,6 +16,7 @@ use homing_core::io::DialError;
 use homing_core::message::Refusal;
 use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStream, VarInt};
 use minicbor::{Decode, Encode};
+use tracing::Span;
 
 use crate::primitives::reset::ResetCause;
 use crate::primitives::task;
@@ -173,6 +174,7 @@ pub struct IncomingStream {
     pub header: StreamHeader,
     halves: Option<(SendStream, RecvStream)>,
     connection: Connection,
+    span: Span,
 }
 
 impl IncomingStream {
@@ -181,8 +183,14 @@ impl IncomingStream {
         header: StreamHeader,
         connection: Connection,
         (send, recv): (SendStream, RecvStream),
+        span: Span,
     ) -> Self {
-        Self { endpoint, header, halves: Some((send, recv)), connection }
+        Self { endpoint, header, halves: Some((send, recv)), connection, span }
+    }
+
+    /// Returns the stream's span in the log.
+    pub(crate) fn span(&self) -> Span {
+        self.span.clone()
     }
 
     /// Accepts the stream and announces the service's protocol.

@@ -10,6 +10,7 @@ use homing_core::message::Refusal;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use tokio::sync::broadcast;
 use tokio::time::timeout;
+use tracing::debug;
 
 use super::doors::remote_of;
 use super::pool::{Streams, alive};
@@ -19,7 +20,7 @@ use super::stream::{
     read_frame, read_reply, write_frame,
 };
 use super::types::{ALPN_STREAM, TransportEvent};
-use super::{dial, lanes, limits, path};
+use super::{dial, lanes, limits, path, spans};
 use crate::primitives::task;
 
 impl Default for Streams {
@@ -68,7 +69,7 @@ async fn monitor(shared: Weak<Shared>, id: usize) {
             && !shared.streams.draining().contains(&endpoint);
         if restarted || silence >= limits::STREAM_OUTAGE_MAX {
             shared.streams.severed.send(endpoint).ok();
-            return connection.close(RESET_REFUSED, b"no response");
+            return spans::close(&connection, RESET_REFUSED, "no response");
         }
     }
 }
@@ -100,8 +101,8 @@ async fn open_pooled(
     match send_header(&connection, header).await {
         Err(StreamError::Broken(reason)) if pooled && is_dead(&connection, before) => {
             // The pooled connection was dead, so retry on a new one.
-            tracing::debug!(error = reason, "a pooled connection was replaced");
-            connection.close(RESET_REFUSED, b"replaced");
+            debug!(error = reason, "a pooled connection was replaced");
+            spans::close(&connection, RESET_REFUSED, "replaced");
             let (fresh, _) = self::connection(shared, target).await?;
             send_header(&fresh, header).await
         }
@@ -117,6 +118,7 @@ async fn connection(
         return Err(StreamError::NoAddress);
     };
     let slot = shared.streams.slot(*endpoint);
+    debug!("waiting for a connection to the host");
     let mut held = slot.lock().await;
     if let Some(connection) = held.as_ref().filter(|c| alive(c)) {
         return Ok((connection.clone(), true));
@@ -143,6 +145,7 @@ async fn send_header(
     connection: &Connection,
     header: &StreamHeader,
 ) -> Result<OpenedStream, StreamError> {
+    debug!("waiting for room on the connection");
     // At the peer's stream limit, this waits for another stream to end.
     let before = packets_received(connection);
     let opened = timeout(limits::STREAM_PLACE_TIMEOUT, connection.open_bi()).await;
@@ -151,6 +154,10 @@ async fn send_header(
         false => StreamError::Refused(Refusal::RateLimited),
     })?;
     let (mut send, mut recv) = opened.map_err(|e| StreamError::Broken(e.to_string()))?;
+    debug!(
+        stream = spans::stream_id(connection, send.id().into()),
+        "waiting for the host to accept"
+    );
     let asked = async {
         write_frame(&mut send, &homing_base::cbor::encode(header)).await?;
         let protocol = read_reply(&read_frame(&mut recv).await?)?;
@@ -170,12 +177,12 @@ async fn send_header(
 pub(super) async fn serve(shared: Arc<Shared>, connection: Connection) {
     if register(&shared, &connection) > limits::STREAM_CONNECTIONS_MAX {
         // Otherwise a peer could multiply the per-connection limits.
-        return connection.close(RESET_REFUSED, b"too many connections");
+        return spans::close(&connection, RESET_REFUSED, "too many connections");
     }
     let endpoint = remote_of(&connection);
     if !shared.admission.holds(endpoint) {
         // The endpoint was expelled before the connection was registered.
-        connection.close(CLOSE_SEVERED, b"trust ended");
+        spans::close(&connection, CLOSE_SEVERED, "trust ended");
     }
     while let Ok(halves) = connection.accept_bi().await {
         let (shared, connection) = (shared.clone(), connection.clone());
@@ -192,11 +199,18 @@ async fn read_header(
     let header = timeout(limits::HANDSHAKE_TIMEOUT, read_frame(&mut recv)).await;
     let bytes = header.ok().and_then(Result::ok).unwrap_or_default();
     if let Ok(header) = StreamHeader::decode(&bytes) {
-        let stream = IncomingStream::new(endpoint, header, connection, (send, recv));
+        let peer = || shared.admission.peer_of(endpoint);
+        let span = spans::stream(&connection, &send, peer, &header.service);
+        span.in_scope(|| debug!("waiting for the access decision"));
+        let stream = IncomingStream::new(endpoint, header, connection, (send, recv), span);
         shared.emit(TransportEvent::Stream(stream)).await;
     } else if let Some(offer) = lanes::Offer::decode(&bytes) {
-        Box::pin(lanes::answer(shared, &connection, offer, (send, recv))).await;
+        lanes::answer(shared, &connection, offer, (send, recv)).await;
     } else {
+        debug!(
+            stream = spans::stream_id(&connection, send.id().into()),
+            "reset a stream without a valid header"
+        );
         send.reset(RESET_REFUSED).ok();
         recv.stop(RESET_REFUSED).ok();
     }

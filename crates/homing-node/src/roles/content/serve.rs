@@ -29,7 +29,7 @@ impl Content {
         while let Some(mut stream) = listener.accept().await {
             let permit = shares.take(stream.peer()).zip(slots.clone().try_acquire_owned().ok());
             let role = self.clone();
-            task::spawn(async move {
+            task::spawn_in(stream.span(), async move {
                 let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
                 let served = tokio::select! {
                     served = serve(&role, &mut stream, permit.is_some()) => served,

@@ -16,6 +16,7 @@ use std::time::Duration;
 use homing_api::exposures::Mode;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
+use tracing::debug;
 
 use super::bridge::{self, Bridge};
 use super::context::StreamContext;
@@ -49,6 +50,7 @@ pub(super) async fn serve(bridge: &Bridge, stream: Stream, context: Arc<StreamCo
         (false, false) => SILENCE,
     };
     if undecided {
+        debug!("waiting for the caller's first bytes");
         let first = tokio::select! {
             first = timeout(silence, opening.read()) => first,
             () = context.ended() => return,
@@ -90,6 +92,7 @@ async fn serve_process(
     let (stdout, stdin) = tokio::io::split(&mut process.program);
     let mut stdout = BufReader::new(stdout);
     if undecided {
+        debug!("waiting for the first bytes of the caller or the process");
         let first = tokio::select! {
             first = opening.read() => first,
             _ = stdout.fill_buf() => Ok(0),

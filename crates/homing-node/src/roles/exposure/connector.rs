@@ -136,6 +136,7 @@ impl Connector {
         let full = |_| io::Error::other("too many connections to the target");
         let _permit = self.room.clone().try_acquire_owned().map_err(full)?;
         let local = self.place.connect().await?;
+        tracing::debug!("connected; waiting for the target's response");
         match (local, &self.tls) {
             (Local::Tcp(tcp), Some((connector, name))) => {
                 let secured = connector.connect(name.clone(), tcp);

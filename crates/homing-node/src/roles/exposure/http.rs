@@ -13,7 +13,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tracing::debug;
+use tracing::{Instrument, Span, debug};
 
 use super::context::{Content, StreamContext};
 use super::detect::DetectedProtocol;
@@ -32,6 +32,7 @@ pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
 
 /// Serves one connection until it closes, trust ends or the service is removed.
 pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {
+    debug!(protocol = ?first, "waiting for a request");
     let ended = context.ended();
     let stopped = io.stream.send.stopped();
     let activity = io.stream.activity();
@@ -45,7 +46,7 @@ pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Ar
         }
         () = ended => {}
         // The client has left, so cancel the request it was waiting for.
-        Ok(Some(_)) | Err(_) = stopped => {}
+        Ok(Some(_)) | Err(_) = stopped => debug!("the caller has stopped reading"),
     }
 }
 
@@ -119,7 +120,9 @@ async fn answer_counted(
     let mut record = Record::begin(&context.calls, &mut request);
     let (is_get, is_http1) =
         (request.method() == Method::GET, request.version() != Version::HTTP_2);
-    let mut response = answer(request, context, &mut record).await;
+    let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
+    let mut response = pin!(answer(request, context, &mut record)).instrument(span.clone()).await;
+    span.in_scope(|| debug!(status = response.status().as_u16(), "sending the response"));
     let kind = response.headers().get(CONTENT_TYPE);
     let is_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
     if is_get && is_events {

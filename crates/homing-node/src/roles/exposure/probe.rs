@@ -72,6 +72,7 @@ impl Upstream {
 
     /// Connects, and notes the result.
     pub(super) async fn connect(&self) -> io::Result<Local> {
+        tracing::debug!("waiting for a connection to the target");
         let connected = self.address.connect().await;
         // A shortage of descriptors, ports or room in the backlog does not mean a dead server.
         let number = connected.as_ref().err().and_then(io::Error::raw_os_error);

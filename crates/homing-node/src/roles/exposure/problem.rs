@@ -5,6 +5,7 @@ use hyper::body::Bytes;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Response, StatusCode};
 use serde_json::json;
+use tracing::debug;
 
 /// The extension that tells an error of this node from one of the target.
 #[derive(Clone, Debug)]
@@ -12,6 +13,7 @@ pub(super) struct ProblemCode(pub(super) String);
 
 /// Builds an error response with a stable code.
 pub(super) fn problem(status: StatusCode, code: &str, detail: &str) -> Response<Full<Bytes>> {
+    debug!(code, reason = detail, "answering with an error");
     let body = json!({
         "type": format!("urn:homing:error:{code}"),
         "title": status.canonical_reason().unwrap_or_default(),

@@ -12,7 +12,7 @@ use homing_base::{NodeId, Service};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{ChildStderr, Command};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tracing::{debug, info, warn};
+use tracing::{Span, debug, info, warn};
 
 use super::limits::{
     PROCESS_END_TIMEOUT, PROCESSES_MAX, PROCESSES_PER_PEER_MAX, STDERR_LINE_BYTES_MAX,
@@ -98,8 +98,9 @@ impl CommandLine {
         }
         let mut program = Program::spawn(&mut command)
             .map_err(|cause| SpawnError { program: self.argv[0].clone(), cause })?;
+        debug!(group = ?program.group(), "process started");
         if let Some(stderr) = program.take_stderr() {
-            task::spawn(log_lines(stderr, self.service.clone()));
+            task::spawn_in(Span::current(), log_lines(stderr, self.service.clone()));
         }
         Ok(Process { program, slot })
     }
@@ -111,6 +112,7 @@ impl Process {
         let Slot { peer, share, permit: _permit } = self.slot;
         // A process that is shutting down should not block the peer's next session.
         let _share = EXITING_PER_PEER.take(peer).unwrap_or(share);
+        debug!("waiting for the process to exit");
         let status = if is_complete {
             self.program.finish(PROCESS_END_TIMEOUT).await
         } else {

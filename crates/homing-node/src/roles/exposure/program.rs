@@ -126,7 +126,7 @@ impl ProgramListener {
             open: Arc::default(),
             phase: self.phase.subscribe(),
         };
-        task::spawn(serve::serve(Arc::new(host), stream, permits));
+        task::spawn_in(stream.span(), serve::serve(Arc::new(host), stream, permits));
     }
 
     /// Makes a caller that is given a rate connect again, so that its requests are counted.

@@ -187,7 +187,10 @@ impl Proxy {
                     }
                     sent
                 }
-                Ok(false) => self.http1.request(request).await,
+                Ok(false) => {
+                    debug!(reason = "the target has no HTTP/2", "falling back to HTTP/1.1");
+                    self.http1.request(request).await
+                }
                 Err(error) => return self.down(&error),
             },
             _ => self.http1.request(request).await,
@@ -301,7 +304,9 @@ impl Proxy {
         let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let theirs = switched.then(|| hyper::upgrade::on(&mut response));
         match (theirs, switch) {
-            (Some(theirs), Some(ours)) => drop(task::spawn(tunnel(ours, theirs, context.clone()))),
+            (Some(theirs), Some(ours)) => {
+                task::spawn_in(context.calls.span.clone(), tunnel(ours, theirs, context.clone()));
+            }
             (Some(_), None) => {
                 let why = "the target sent an unrequested protocol upgrade";
                 return error_response(StatusCode::BAD_GATEWAY, "target_broken", why);

@@ -132,7 +132,9 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
         };
         let Some((permit, stream)) = next else { return };
         match shares.take(stream.peer()) {
-            Some(share) => drop(task::spawn(serve(host.clone(), stream, (permit, share)))),
+            Some(share) => {
+                drop(task::spawn_in(stream.span(), serve(host.clone(), stream, (permit, share))))
+            }
             None => stream.refuse(ResetCause::Busy, "too many streams from this peer"),
         }
     }
@@ -169,6 +171,7 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
 
 /// Serves the stream as HTTP. Anything else gets a 400.
 async fn serve_http(mut opened: ReplayStream, context: Arc<StreamContext>) {
+    debug!("waiting for the caller's first bytes");
     match timeout(HEADER_TIMEOUT, opened.first()).await {
         Ok(Ok(DetectedProtocol::Http2)) => {
             http::serve(opened, DetectedProtocol::Http2, context).await
@@ -180,12 +183,14 @@ async fn serve_http(mut opened: ReplayStream, context: Arc<StreamContext>) {
 
 /// Detects the protocol from the first bytes that either side sends.
 async fn detect_protocol(mut opened: ReplayStream, context: Arc<StreamContext>) {
+    debug!("waiting for the caller's first bytes");
     let (first, local) = match timeout(SILENCE, opened.first()).await {
         Ok(first) => (first, None),
         Err(_) => {
             let Some(mut local) = reach(&context).await else {
                 return opened.stream.refuse(ResetCause::TargetDown, DOWN);
             };
+            debug!("waiting for the first bytes of the caller or the target");
             let first = tokio::select! {
                 first = opened.first() => first,
                 web = local.is_http_banner() => match web {

@@ -113,6 +113,7 @@ impl Acceptor {
         loop {
             let ((stream, _), permit) = acceptor.next(|| listener.accept().inspect_err(warn)).await;
             if shared.load.as_ref().is_some_and(|load| !load.admits()) {
+                tracing::debug!(reason = "the relay is overloaded", "connection refused");
                 continue;
             }
             let (shared, time) = (shared.clone(), limits.handshake_timeout);

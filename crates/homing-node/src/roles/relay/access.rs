@@ -147,23 +147,24 @@ fn allows(access: &RelayAccess, holder: Option<NodeId>) -> bool {
     }
 }
 
+fn deny(request: &ClientRequest, reason: String) -> Access {
+    let endpoint = request.endpoint_id();
+    tracing::debug!(endpoint = %endpoint.fmt_short(), error = reason, "a client was denied");
+    Access::Deny { reason: Some(reason) }
+}
+
 impl AccessControl for Gate {
     async fn on_connect(&self, request: &ClientRequest) -> Access {
         match self.decide(request).await {
             Ok(client) => {
                 let mut clients = self.clients();
                 if clients.len() >= self.clients_max {
-                    return Access::Deny {
-                        reason: Some("the relay has too many clients".to_owned()),
-                    };
+                    return deny(request, "the relay has too many clients".to_owned());
                 }
                 clients.insert(request.connection_id(), client);
                 Access::Allow
             }
-            Err(reason) => {
-                tracing::debug!(error = reason, "a client was denied");
-                Access::Deny { reason: Some(reason) }
-            }
+            Err(reason) => deny(request, reason),
         }
     }
 

@@ -9,10 +9,12 @@ use iroh::endpoint::{RecvStream, SendStream};
 use rustix::net::{RecvFlags, recv};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
+use tracing::debug;
 
 use super::Stopped;
 use super::flow::{Flow, Turn};
 use super::limits::{REASON_TIMEOUT, TICK};
+use super::reasons::Fallback;
 use super::switch::{Lane, Phase, Switch};
 use super::wire::{FRAME_BYTES, Kind};
 
@@ -103,6 +105,9 @@ impl Control {
     /// Keeps TCP supplied, and returns the next frames, or `None` once the lane is over.
     fn poll_frames(&self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
         let state = &mut *self.0.state.lock();
+        if let Some(reason) = state.lane.as_mut().and_then(|lane| lane.flow.fallback.take()) {
+            debug!(%reason, "falling back to QUIC");
+        }
         let lane = state.lane.as_mut().filter(|_| state.phase != Phase::Reset);
         let Some(lane) = lane.filter(|lane| !lane.flow.is_done()) else { return Poll::Ready(None) };
         while !lane.flush()
@@ -133,9 +138,10 @@ impl Control {
         let state = &mut *self.0.state.lock();
         let lane = state.lane.as_mut().expect("the lane lasts as long as its control");
         if socket.is_some() {
+            debug!("moving to a TCP lane");
             lane.flow.start(state.quic_sent);
         } else {
-            lane.flow.leave_tcp();
+            lane.flow.leave_tcp(Fallback::Unconnected);
         }
         lane.socket = socket;
         state.wake();

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::limits::{ACK_BYTES, IDLE, TICK, WINDOW_BYTES};
+use super::reasons::Fallback;
 use super::records::{Cipher, HEAD_BYTES, Invalid, Record, SEALED_BYTES_MAX};
 use super::wire::Kind;
 
@@ -60,6 +61,8 @@ pub(super) struct Flow {
     starved: Duration,
     /// Whether TCP has left anything undelivered.
     pub(super) has_failed: bool,
+    /// Why TCP was left, until that has been logged.
+    pub(super) fallback: Option<Fallback>,
 }
 
 impl Flow {
@@ -79,6 +82,7 @@ impl Flow {
             idle: Duration::ZERO,
             starved: Duration::ZERO,
             has_failed: false,
+            fallback: None,
         }
     }
 
@@ -163,7 +167,7 @@ impl Flow {
     pub(super) fn read(&mut self) -> Result<Option<BytesMut>, Invalid> {
         match self.open_next() {
             Err(Invalid) if self.uses_tcp() => {
-                self.leave_tcp();
+                self.leave_tcp(Fallback::InvalidRecord);
                 Ok(None)
             }
             opened => opened,
@@ -199,8 +203,9 @@ impl Flow {
     }
 
     /// Returns both directions to QUIC.
-    pub(super) fn leave_tcp(&mut self) {
+    pub(super) fn leave_tcp(&mut self, reason: Fallback) {
         if self.uses_tcp() {
+            self.fallback = Some(reason);
             self.end();
             self.inbox = BytesMut::new();
             self.ours.resume = Some(self.opened);
@@ -225,7 +230,7 @@ impl Flow {
             }
             Kind::Resume if is_in_flight && self.theirs.resume.is_none() => {
                 (self.theirs.resume, self.sent) = (Some(number), number);
-                self.leave_tcp();
+                self.leave_tcp(Fallback::PeerLeft);
             }
             Kind::Data if has_room && !self.uses_tcp() => {
                 self.has_failed = true;
@@ -293,8 +298,10 @@ impl Flow {
         let is_idle = is_waiting && progress == before && self.records.is_empty();
         self.starved = if is_starved { self.starved + TICK } else { Duration::ZERO };
         self.idle = if is_idle { self.idle + TICK } else { Duration::ZERO };
-        if self.starved > stall_max || self.idle >= IDLE {
-            self.leave_tcp();
+        if self.starved > stall_max {
+            self.leave_tcp(Fallback::Stalled);
+        } else if self.idle >= IDLE {
+            self.leave_tcp(Fallback::Idle);
         }
     }
 

@@ -14,6 +14,7 @@ mod control;
 mod flow;
 pub(crate) mod fuzzing;
 pub(crate) mod limits;
+mod reasons;
 mod records;
 mod sockets;
 mod switch;
@@ -30,21 +31,25 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{self, BoxFuture};
-use homing_base::cbor;
 use homing_base::limits::DIRECT_ADDRESSES_MAX;
+use homing_base::{Mono, cbor};
 use iroh::endpoint::{
     Connection, ConnectionError, Path, RecvStream, SendStream, StoppedError, VarInt,
 };
+use parking_lot::Mutex;
+use tracing::{Span, debug};
 
 use super::congestion::shortest_round_trip;
 use super::doors::remote_of;
 use super::path::{self, Via};
 use super::shared::Shared;
+use super::spans;
 use super::stream::{read_frame, write_frame};
 use crate::primitives::{clock, task};
 use control::Control;
 use flow::Flow;
 use limits::{LANES_MAX, PACKETS_PER_LOSS_MIN, PAUSE_FIRST, PAUSE_MAX, RTT_MAX, STALL};
+use reasons::NoLane;
 use records::{Cipher, Token};
 use sockets::{Listeners, Meeting};
 use switch::LaneSource;
@@ -67,6 +72,9 @@ struct Candidate {
     id: u64,
     is_hosted: bool,
     stopped: Stopped,
+    span: Span,
+    /// Why the stream last got no lane.
+    obstacle: Mutex<Option<NoLane>>,
 }
 
 impl LaneAccess {
@@ -77,6 +85,7 @@ impl LaneAccess {
         connection: &Connection,
         send: &SendStream,
         is_hosted: bool,
+        span: Span,
     ) {
         switch.source.get_or_init(|| {
             let (id, stopped) = (send.id().into(), send.stopped().boxed().shared());
@@ -85,7 +94,15 @@ impl LaneAccess {
                 shared.lanes.hosted.lock().insert(key, Arc::downgrade(switch));
             }
             let (shared, connection) = (self.0.clone(), connection.clone());
-            Box::new(Candidate { shared, connection, id, is_hosted, stopped })
+            Box::new(Candidate {
+                shared,
+                connection,
+                id,
+                is_hosted,
+                stopped,
+                span,
+                obstacle: Mutex::default(),
+            })
         });
     }
 }
@@ -102,13 +119,15 @@ impl LaneSource for Candidate {
     fn ask(&self, switch: &Arc<Switch>) -> bool {
         let Some(shared) = self.shared.upgrade().filter(|_| !self.is_hosted) else { return false };
         let Setback { is_reversed, until, .. } = shared.lanes.setback(remote_of(&self.connection));
-        if until > clock::since_boot() || shared.lanes.count() == LANES_MAX || !self.suits(&shared)
-        {
+        if let Err(reason) = self.check(&shared, until) {
+            self.log_obstacle(reason);
             return false;
         }
         let switch = switch.clone();
-        task::spawn(async move {
-            let is_refused = offer(&shared, &switch, is_reversed).await.is_none();
+        task::spawn_in(self.span.clone(), async move {
+            let stream = Candidate::of(&switch).expect("the switch has asked this candidate");
+            let offered = offer(&shared, stream, &switch, is_reversed).await;
+            let is_refused = offered.inspect_err(|reason| stream.log_obstacle(*reason)).is_err();
             let mut state = switch.state.lock();
             state.is_asking = false;
             state.refusals += u32::from(is_refused);
@@ -120,6 +139,26 @@ impl LaneSource for Candidate {
 impl Candidate {
     fn of(switch: &Switch) -> Option<&Self> {
         <dyn Any>::downcast_ref(switch.source.get()?.as_ref())
+    }
+
+    /// Checks that a lane is worth offering.
+    fn check(&self, shared: &Shared, paused_until: Mono) -> Result<(), NoLane> {
+        if paused_until > clock::since_boot() {
+            Err(NoLane::Paused)
+        } else if shared.lanes.count() == LANES_MAX {
+            Err(NoLane::NodeLimit)
+        } else if !self.suits(shared) {
+            Err(NoLane::Path)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Logs a reason when it changes, because a busy stream asks many times a second.
+    fn log_obstacle(&self, reason: NoLane) {
+        if self.obstacle.lock().replace(reason) != Some(reason) {
+            self.span.in_scope(|| debug!(%reason, "staying on QUIC"));
+        }
     }
 
     /// Returns whether TCP is likely to do better than the stream's path.
@@ -186,7 +225,7 @@ impl Candidate {
             ConnectionError::LocallyClosed = self.connection.closed() => false,
         };
         let (is_connected, now) = (is_connected.into_inner(), clock::since_boot());
-        tracing::debug!(is_connected, has_failed, "a TCP lane has ended");
+        debug!(is_connected, has_failed, "a TCP lane has ended");
         lanes.failed.fetch_add(has_failed.into(), Ordering::Relaxed);
         // A host pauses only its dialling, so that a peer cannot use it to scan ports.
         if self.is_hosted && (listens || is_connected) {
@@ -215,47 +254,72 @@ fn is_local(ip: IpAddr) -> bool {
     is_cloud || ip.is_loopback() || ip.is_unspecified()
 }
 
-/// Offers a lane for an outgoing stream and runs it. Returns `None` if the host refuses.
-async fn offer(shared: &Shared, switch: &Arc<Switch>, is_reversed: bool) -> Option<()> {
-    let (stream, _place) = (Candidate::of(switch)?, shared.lanes.room.try_acquire().ok()?);
-    let (mut send, mut recv) = stream.connection.open_bi().now_or_never()?.ok()?;
-    let [ours, theirs] = Cipher::pair(&stream.connection, send.id().into())?;
+/// Offers a lane for an outgoing stream and runs it.
+async fn offer(
+    shared: &Shared,
+    stream: &Candidate,
+    switch: &Arc<Switch>,
+    is_reversed: bool,
+) -> Result<(), NoLane> {
+    let _place = shared.lanes.room.try_acquire().map_err(|_| NoLane::NodeLimit)?;
+    let opened = stream.connection.open_bi().now_or_never().ok_or(NoLane::StreamLimit)?;
+    let (mut send, mut recv) = opened.map_err(|_| NoLane::ControlLost)?;
+    let [ours, theirs] =
+        Cipher::pair(&stream.connection, send.id().into()).ok_or(NoLane::NoKeys)?;
     let tokens = [ours.token(), theirs.token()];
     let (meeting, addresses) = is_reversed.then(|| listen(shared, tokens[1])).flatten().unzip();
     let offer = Offer { stream: stream.id, addresses: addresses.unwrap_or_default() };
-    write_frame(&mut send, &cbor::encode(&offer)).await.ok()?;
+    write_frame(&mut send, &cbor::encode(&offer)).await.map_err(|_| NoLane::ControlLost)?;
     // A host that has agreed expects frames, so this must not give up before the connection does.
-    let answer = Offer::decode(&read_frame(&mut recv).await.ok()?)?;
-    let control = Control::attach(switch, Flow::new(ours, theirs))?;
+    let answer = read_frame(&mut recv).await.map_err(|_| NoLane::Refused)?;
+    let answer = Offer::decode(&answer).ok_or(NoLane::InvalidAnswer)?;
+    let control = Control::attach(switch, Flow::new(ours, theirs)).ok_or(NoLane::Occupied)?;
     let meeting = meeting.unwrap_or_else(|| stream.dial(shared, answer.addresses));
     stream.run(shared, control, (send, recv), meeting, tokens).await;
-    Some(())
+    Ok(())
 }
 
 /// Runs the lane that a peer offers for one of its streams. Dropping the halves refuses it.
-pub(super) async fn answer(
+pub(super) async fn answer(shared: &Shared, connection: &Connection, offer: Offer, halves: Halves) {
+    let key = (connection.stable_id(), offer.stream);
+    let switch = shared.lanes.hosted.lock().get(&key).and_then(Weak::upgrade);
+    let Some((switch, stream)) = switch.as_ref().zip(switch.as_deref().and_then(Candidate::of))
+    else {
+        let reason = NoLane::UnknownStream;
+        return debug!(stream = spans::stream_id(connection, offer.stream), %reason, "staying on QUIC");
+    };
+    let accepting = accept(shared, stream, switch, offer, halves).boxed();
+    if let Err(reason) = task::in_span(stream.span.clone(), accepting).await {
+        stream.log_obstacle(reason);
+    }
+}
+
+async fn accept(
     shared: &Shared,
-    connection: &Connection,
+    stream: &Candidate,
+    switch: &Arc<Switch>,
     offer: Offer,
     (mut send, recv): Halves,
-) -> Option<()> {
-    let switch =
-        shared.lanes.hosted.lock().get(&(connection.stable_id(), offer.stream))?.upgrade()?;
-    let (stream, _place) = (Candidate::of(&switch)?, shared.lanes.room.try_acquire().ok()?);
-    let _share = shared.lanes.shares.take(shared.admission.peer_of(remote_of(connection))?)?;
-    let [theirs, ours] = Cipher::pair(connection, send.id().into())?;
+) -> Result<(), NoLane> {
+    let endpoint = remote_of(&stream.connection);
+    let _place = shared.lanes.room.try_acquire().map_err(|_| NoLane::NodeLimit)?;
+    let peer = shared.admission.peer_of(endpoint).ok_or(NoLane::NotAdmitted)?;
+    let _share = shared.lanes.shares.take(peer).ok_or(NoLane::PeerLimit)?;
+    let [theirs, ours] =
+        Cipher::pair(&stream.connection, send.id().into()).ok_or(NoLane::NoKeys)?;
     let tokens = [ours.token(), theirs.token()];
     let (meeting, addresses) = if offer.addresses.is_empty() {
-        listen(shared, tokens[1])?
-    } else if shared.lanes.setback(remote_of(connection)).until > clock::since_boot() {
-        return None;
+        listen(shared, tokens[1]).ok_or(NoLane::NoPort)?
+    } else if shared.lanes.setback(endpoint).until > clock::since_boot() {
+        return Err(NoLane::Paused);
     } else {
         (stream.dial(shared, offer.addresses), Vec::new())
     };
-    let control = Control::attach(&switch, Flow::new(ours, theirs))?;
-    write_frame(&mut send, &cbor::encode(&Offer { stream: stream.id, addresses })).await.ok()?;
+    let control = Control::attach(switch, Flow::new(ours, theirs)).ok_or(NoLane::Occupied)?;
+    let answer = cbor::encode(&Offer { stream: stream.id, addresses });
+    write_frame(&mut send, &answer).await.map_err(|_| NoLane::ControlLost)?;
     stream.run(shared, control, (send, recv), meeting, tokens).await;
-    Some(())
+    Ok(())
 }
 
 /// Listens for the peer's token, and lists the addresses at which it may reach this node.

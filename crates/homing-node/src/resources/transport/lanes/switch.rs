@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 
 use super::flow::{Flow, Turn};
 use super::limits::{BUSY_BYTES, OPERATION_BYTES, RECORD_BYTES_MAX};
+use super::reasons::Fallback;
 
 /// The parts of records that one system call writes.
 const SLICES_MAX: usize = 12;
@@ -272,7 +273,7 @@ impl Lane {
             match socket.try_write_vectored(&slices[..count]) {
                 Ok(sent @ 1..) => self.flow.on_sent(sent),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
-                _ => self.flow.leave_tcp(),
+                _ => self.flow.leave_tcp(Fallback::Closed),
             }
         }
         true
@@ -292,7 +293,7 @@ impl Lane {
             let mut space = inbox.limit(wanted);
             let read = ready!(pin!(socket.read_buf(&mut space)).poll(cx));
             if !matches!(read, Ok(1..)) {
-                self.flow.leave_tcp();
+                self.flow.leave_tcp(Fallback::Closed);
             }
         }
         Poll::Pending

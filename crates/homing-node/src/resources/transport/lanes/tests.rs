@@ -86,7 +86,7 @@ fn every_byte_arrives_once_whatever_happens_to_tcp() {
             }
             match dice[2] {
                 0 if seed % 4 == 1 => is_cut = true,
-                0 if seed % 4 == 2 => end.flow.leave_tcp(),
+                0 if seed % 4 == 2 => end.flow.leave_tcp(super::reasons::Fallback::Closed),
                 0..8 if seed % 4 == 3 && size / 8 < end.tcp.len() => end.tcp[size / 8] ^= 1,
                 0..16 => end.flow.tick(!other.tcp.is_empty(), STALL),
                 16..48 if step < 400 => end.write(&dice[size % 64..]),

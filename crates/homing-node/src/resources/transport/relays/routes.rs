@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use homing_base::{Mono, RelayRef};
 use iroh::EndpointId;
+use tracing::debug;
 
 use super::uplink::Uplink;
 use crate::resources::transport::limits::{
@@ -101,6 +102,17 @@ impl Routes {
         route.recent[0] = tag;
         if !stays {
             if route.via.as_ref().is_none_or(|via| !Arc::ptr_eq(via, uplink)) {
+                let reason = match &route.via {
+                    None => "it had no route",
+                    Some(via) if !via.is_up() => "its relay is down",
+                    Some(_) => "it is silent on its relay",
+                };
+                debug!(
+                    endpoint = %endpoint.fmt_short(),
+                    relay = uplink.relay.authority(),
+                    reason,
+                    "switching an endpoint to a relay"
+                );
                 route.via = Some(uplink.clone());
             }
             (route.heard, route.unanswered, route.waiting_since) = (now, 0, None);

@@ -24,7 +24,7 @@ use hyper::{HeaderMap, Method, Request, StatusCode};
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
-use tracing::warn;
+use tracing::{debug, warn};
 
 use self::limits::{BODY_BUDGET_BYTES, KEEP_ALIVE_PERIOD};
 use self::request::{Post, PostBody};
@@ -93,6 +93,7 @@ impl Bridge {
         }
         match head.method {
             Method::POST => {
+                debug!("waiting for the request's body");
                 let post = Post::read(headers, body, &self.budget).await?;
                 let id = post.single().and_then(Message::request_id).cloned().unwrap_or_default();
                 Ok(self.post(headers, post, caller).await.unwrap_or_else(|e| e.into_response(&id)))

@@ -9,6 +9,7 @@ use hyper::body::{Bytes, Frame};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use tracing::debug;
 
 use super::limits::KEEP_ALIVE_PERIOD;
 use super::session::Outlet;
@@ -43,6 +44,7 @@ impl Rejection {
 
     /// Builds the response for the request `id`, which is `null` if it is unknown.
     pub(super) fn into_response(self, id: &Value) -> Response {
+        debug!(reason = self.message, "answering with an error");
         let error = json!({ "code": self.code, "message": self.message });
         let mut response = json(self.status, Message::error_response(id, &error).line);
         if self.status == StatusCode::METHOD_NOT_ALLOWED {

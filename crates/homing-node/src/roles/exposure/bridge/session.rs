@@ -15,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{sleep, timeout};
-use tracing::debug;
+use tracing::{Span, debug};
 
 use super::limits::{CHECK_PERIOD, INPUT_QUEUE_MAX, OUTPUT_QUEUE_MAX, STALL_MAX};
 use super::routes::{Delivery, Route, Routes};
@@ -65,6 +65,7 @@ pub(crate) async fn reserve_slot(peer: NodeId) -> Result<Slot, ProcessLimit> {
     let candidates = Session::all(|key| limit == ProcessLimit::Total || key.peer == peer);
     let idle = candidates.iter().filter_map(|s| Some((s.routes().idle_since()?, s)));
     let (_, oldest) = idle.min_by_key(|(since, _)| *since).ok_or(limit)?;
+    debug!(reason = %limit, "waiting for an idle MCP session to end");
     oldest.close();
     oldest.running.clone().changed().await.ok();
     Slot::take(peer)
@@ -78,7 +79,8 @@ impl Session {
         let (next_route, closing) = (AtomicU64::new(0), Notify::new());
         let session = Arc::new(Self { key, agent, routes, next_route, input, closing, running });
         table().insert(session.key.clone(), session.clone());
-        task::spawn(session.clone().run(process, queue, exited));
+        // The session keeps the span of the call that has opened it.
+        task::spawn_in(Span::current(), session.clone().run(process, queue, exited));
         session
     }
 
@@ -112,6 +114,7 @@ impl Session {
         for message in &mut messages {
             self.routes().on_input(&route, message)?;
         }
+        debug!("waiting for the MCP server");
         let memory = Arc::new(memory);
         for message in messages {
             self.input.send((message.line, Some(memory.clone()))).await.map_err(|_| ended())?;
@@ -165,8 +168,12 @@ impl Session {
             }
             never = write(&mut queue, &mut stdin) => match never {},
             () = self.closing.notified() => ended(),
-            () = self.expiry() => ended(),
+            () = self.expiry() => {
+                debug!("the MCP session is idle, or its peer is no longer trusted");
+                ended()
+            }
         };
+        debug!(reason = %error, "closing an MCP session");
         stdin.shutdown().await.ok();
         self.close();
         // From here on `post` fails, so no request can be left without a response.
@@ -206,7 +213,10 @@ impl Session {
         match delivery {
             Some(Delivery::Client(route, message)) => {
                 let sent = timeout(STALL_MAX, route.output.send(message)).await;
-                sent.map_err(|_| self.release(route.number)).ok();
+                if sent.is_err() {
+                    debug!("dropped an MCP client that has stopped reading");
+                    self.release(route.number);
+                }
             }
             Some(Delivery::Server(reply)) => self.tell(reply),
             None => {}

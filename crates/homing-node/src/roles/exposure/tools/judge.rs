@@ -6,6 +6,7 @@ use std::time::Duration;
 use homing_api::Code;
 use homing_base::permit::{Ask, McpAsk, Permit};
 use serde_json::{Value, json};
+use tracing::debug;
 
 use super::limits::BATCH_MAX;
 use super::strict::{Batch, Doubt};
@@ -68,6 +69,7 @@ pub(super) fn judge<'a>(
 
 /// Refuses what cannot be judged, and returns the response. `seen` is what it seems to hold.
 pub(super) fn refuse(doubt: Doubt, mut seen: Vec<Seen>, origin: &mut Origin) -> (Denial, String) {
+    debug!(reason = %doubt, "refused a request that cannot be checked");
     let denial = Denial { rule: strictest_rule(&origin.source.permit()), retry_after: None };
     let mut error = error_of(&denial, "");
     error["code"] = INVALID_REQUEST.into();

@@ -13,6 +13,7 @@ use futures_util::future::BoxFuture;
 use hyper::body::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
+use tracing::debug;
 
 use super::judge::{self, joined, keep, visibility};
 use super::limits::REFUSALS_QUEUED_MAX;
@@ -129,6 +130,9 @@ impl Lines {
         if start.len() > MESSAGE_BYTES_MAX {
             self.drop_piece(Doubt::Size, Vec::new(), &start);
         } else {
+            if start.len() == piece.len() && !piece.ends_with(b"\n") {
+                debug!("waiting for the rest of the caller's line");
+            }
             self.line = Line::Held(start);
         }
     }
