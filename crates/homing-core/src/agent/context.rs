@@ -99,7 +99,12 @@ impl<'a, P> Context<'a, P> {
     }
 
     pub(crate) fn notify(&mut self, event: Event) {
-        tracing::debug!(?event, "event");
+        if let Event::Message(crate::io::MessageEvent::Arrived(message)) = &event {
+            // The event holds the message's body, which must stay out of the log.
+            tracing::debug!(peer = %message.from.fmt_short(), "a message arrived");
+        } else {
+            tracing::debug!(?event, "event");
+        }
         self.output(Output::Notify(event));
     }
 

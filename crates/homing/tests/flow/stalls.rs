@@ -63,13 +63,24 @@ fn a_refusal_a_reset_and_a_fallback_have_their_reasons() {
     assert!(reason.contains("not accepted the offer") || reason.contains("distant"), "{reason}");
 }
 
+#[test]
+fn the_body_of_a_message_stays_out_of_the_log() {
+    let (caller, host, _relay) = pair();
+    host.until_ok(&["send", "caller", "hunter2"]);
+    let text = until("the arrival is logged", || {
+        Some(caller.run(&["logs", "--since", "1h"]).stdout)
+            .filter(|text| text.contains("a message arrived"))
+    });
+    assert!(!text.contains("hunter2") && !text.contains(&format!("{:?}", b"hunter2")), "{text}");
+}
+
 /// Starts a caller, and a host that has no lanes and names `homing_node` in its filter.
 fn pair() -> (Home, Home, Home) {
     let (relay, url) = relay();
-    let start = |name, settings: &[&str]| {
+    let start = |name: &str, settings: &[&str]| {
         let mut home = Home::new();
         let common = ["--hostname", name, "--listen", "127.0.0.1:0", "--relay", &url];
-        home.start(&[&common, settings].concat());
+        home.start(&[&common[..], settings].concat());
         // A daemon in the foreground logs to its standard error.
         std::fs::hard_link(home.path("run.log"), home.path("daemon.log")).unwrap();
         home
