@@ -2,6 +2,8 @@
 //!
 //! The file is rotated at [`FILE_BYTES_MAX`], keeping `daemon.log.1` and `daemon.log.2`.
 
+mod directives;
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -54,7 +56,7 @@ pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
 
 /// Parses `log.level`.
 pub(crate) fn filter(level: &str) -> Result<EnvFilter, ParseError> {
-    EnvFilter::try_new(quiet_libraries(level))
+    EnvFilter::try_new(directives::of(level))
 }
 
 /// Escapes what strangers have put into a log line.
@@ -92,14 +94,6 @@ fn is_closing_noise(event: &tracing::Metadata<'_>) -> bool {
     ENDPOINTS_CLOSING.load(Ordering::Relaxed)
         && *event.level() == tracing::Level::ERROR
         && ["iroh::socket", "noq::endpoint"].iter().any(|name| event.target().starts_with(name))
-}
-
-/// Applies a bare level to our crates only, so that library output does not bury ours.
-fn quiet_libraries(level: &str) -> String {
-    if level.contains(['=', ',']) || matches!(level, "error" | "warn") {
-        return level.to_owned();
-    }
-    format!("error,homing={level},homing_node={level},homing_core={level},homing_base={level}")
 }
 
 /// A log file with size-based rotation.
@@ -226,12 +220,5 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "line number 9\n");
         let oldest = std::fs::read_to_string(dir.path().join("daemon.log.2")).unwrap();
         assert_eq!(oldest, "line number 7\n");
-    }
-
-    #[test]
-    fn a_bare_level_applies_only_to_our_crates() {
-        assert!(quiet_libraries("debug").starts_with("error,homing=debug"));
-        assert_eq!(quiet_libraries("info,iroh=debug"), "info,iroh=debug");
-        assert!(EnvFilter::try_new(quiet_libraries("trace")).is_ok());
     }
 }

@@ -176,7 +176,8 @@ impl Entry {
         match how {
             Ok(()) => debug!(received, sent, "stream closed"),
             Err(error) => {
-                debug!(code = %error.code, %error, reason = error.why, received, sent, "stream reset")
+                let reason = &error.why;
+                debug!(code = %error.code, %error, reason, received, sent, "stream reset");
             }
         }
     }

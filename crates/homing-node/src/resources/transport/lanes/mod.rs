@@ -286,7 +286,8 @@ pub(super) async fn answer(shared: &Shared, connection: &Connection, offer: Offe
     let Some((switch, stream)) = switch.as_ref().zip(switch.as_deref().and_then(Candidate::of))
     else {
         let reason = NoLane::UnknownStream;
-        return debug!(stream = spans::stream_id(connection, offer.stream), %reason, "staying on QUIC");
+        debug!(stream = spans::stream_id(connection, offer.stream), %reason, "staying on QUIC");
+        return;
     };
     let accepting = accept(shared, stream, switch, offer, halves).boxed();
     if let Err(reason) = task::in_span(stream.span.clone(), accepting).await {
