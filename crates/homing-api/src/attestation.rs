@@ -6,10 +6,11 @@ use homing_base::attestation::{Claims, EvidenceKind, Requirement};
 use homing_base::{InstanceId, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
-use crate::peers::{PeerSummary, Resolution};
+pub use crate::compat::peers::AttestedResolution;
+pub use crate::compat::trust::ConditionalApproval;
+use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
-use crate::trust::ApproveRequest;
 
 /// The value of [`ConditionalApproval::require`] that removes a requirement.
 pub const NO_REQUIREMENT: &str = "none";
@@ -192,34 +193,8 @@ pub struct AttestedPeer {
     pub bundle: Option<String>,
 }
 
-/// The request body of `POST /v1/approve`, including its attestation field.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ApproveRequest"))]
-#[serde(deny_unknown_fields)]
-pub struct ConditionalApproval {
-    /// The peer, services and lifetime.
-    #[serde(flatten)]
-    pub approval: ApproveRequest,
-    /// The evidence that the peer must present. `null` keeps the requirement; `none` removes it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub require: Option<String>,
-}
-
-/// The response to `POST /v1/resolve`, including its attestation field.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Resolution"))]
-pub struct AttestedResolution {
-    /// The record and how it was found.
-    #[serde(flatten)]
-    pub resolution: Resolution,
-    /// The digest of the evidence that the agent publishes. It has not been verified.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub attestation: Option<String>,
-}
-
 described! {
     AttestationStatus => "homing.attestation/v1",
     PublishedEvidence => "homing.evidence_published/v1",
     AttestedPeer => "homing.attestation_verdict/v1",
-    AttestedResolution => "homing.resolution/v1",
 }

@@ -5,7 +5,6 @@
 
 mod calls;
 mod content;
-mod fleets;
 mod rows;
 mod upgrade;
 

@@ -3,9 +3,10 @@
 use homing_base::{Name, Service};
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::peers::FullAgentDetails;
 use crate::events::Event;
 use crate::network::NetworkFacts;
-use crate::peers::{Path, PeerStatus, PeerSummary, WithPresence};
+use crate::peers::{Path, PeerStatus, PeerSummary};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::trust::TrustState;
@@ -131,9 +132,6 @@ pub struct AgentDetails<P = PeerStatus> {
     pub history: Vec<Event>,
 }
 
-/// [`AgentDetails`] with the agent's presence, as the daemon sends them.
-pub type FullAgentDetails = AgentDetails<WithPresence<PeerStatus>>;
-
 /// The response to `GET /v1/history`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -147,6 +145,5 @@ pub struct History {
 described! {
     AgentList => "homing.agents/v1",
     AgentDetails => "homing.agent/v1",
-    FullAgentDetails => "homing.agent/v1",
     History => "homing.history/v1",
 }

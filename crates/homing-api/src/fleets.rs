@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use homing_base::{Address, Name, NodeId, PublicKey, RelayRef, Service};
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::policy::{
+    ExplainedVerdict, FullFleetPolicy, FullPolicyRule, FullTestPolicy,
+};
+pub use crate::compat::streams::StreamArrival;
 use crate::peers::Path;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
-use crate::streams::IncomingStream;
-pub use policy::{
-    ExplainedVerdict, FleetPolicy, FullFleetPolicy, FullPolicyRule, FullTestPolicy, PolicyRule,
-    PolicyVerdict, SetPolicy, TestPolicy,
-};
+pub use policy::{FleetPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy};
 
 /// The response to `GET /v1/fleets`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -103,26 +103,6 @@ impl Membership {
             ("HOMING_PEER_TAGS", membership.map(|m| m.tags.join(","))),
         ]
         .map(|(name, value)| (name, value.unwrap_or_default()))
-    }
-}
-
-/// The `stream` event of `POST /v1/listen`: an incoming stream and its caller's memberships.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "IncomingStream"))]
-pub struct StreamArrival {
-    /// The stream.
-    #[serde(flatten)]
-    pub stream: IncomingStream,
-    /// The caller's memberships in the fleets that this agent is also in.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub fleets: Vec<Membership>,
-}
-
-impl std::ops::Deref for StreamArrival {
-    type Target = IncomingStream;
-
-    fn deref(&self) -> &IncomingStream {
-        &self.stream
     }
 }
 
@@ -412,7 +392,6 @@ pub struct ApplyUpdate {
 }
 
 described! {
-    StreamArrival => "homing.incoming_stream/v1",
     FleetList => "homing.fleets/v1",
     Fleet => "homing.fleet/v1",
     FleetMembers => "homing.fleet_members/v1",

@@ -5,7 +5,7 @@ use homing_base::statement::SignedStatement;
 use homing_base::{Certificate, Name, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::attestation::AttestedResolution;
+pub use crate::compat::peers::FullResolution;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -215,29 +215,7 @@ impl Retirement {
     }
 }
 
-/// The response to `POST /v1/resolve`, including its attestation and certificate fields.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Resolution"))]
-#[non_exhaustive]
-pub struct FullResolution {
-    /// The other fields.
-    #[serde(flatten)]
-    pub rest: AttestedResolution,
-    /// The certificate of the working key that signed the record; absent if the root did.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<KeyCertificate>,
-}
-
-impl FullResolution {
-    /// Adds the record's certificate to a resolution.
-    #[must_use]
-    pub fn new(rest: AttestedResolution, certificate: Option<&Certificate>) -> Self {
-        Self { rest, certificate: certificate.map(Into::into) }
-    }
-}
-
 described! {
-    FullResolution => "homing.resolution/v1",
     KeyConfirmation => "homing.key_confirmation/v1",
     KeyStatus => "homing.key_status/v1",
     KeySupport => "homing.key_support/v1",

@@ -19,6 +19,7 @@ pub mod call_map;
 pub mod calls;
 pub mod cards;
 pub mod client;
+mod compat;
 pub mod console;
 pub mod content;
 pub mod dht;

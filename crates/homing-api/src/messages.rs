@@ -14,7 +14,7 @@ use homing_base::{MessageId, NodeId, Topic};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::exact_json::WithExactJson;
+pub use crate::compat::messages::ExactInboxList;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -225,28 +225,6 @@ pub struct InboxList {
     /// regardless of size.
     #[serde(default)]
     pub fetching: u64,
-}
-
-/// An [`InboxList`] whose JSON bodies keep their numbers exact.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ExactInboxList {
-    /// The schema tag, `homing.inbox/v1`.
-    pub schema: Schema<InboxList>,
-    /// The messages.
-    pub messages: Vec<WithExactJson<InboxMessage>>,
-    /// The number of offered files not yet received.
-    #[serde(default)]
-    pub fetching: u64,
-}
-
-impl From<ExactInboxList> for InboxList {
-    fn from(ExactInboxList { schema, messages, fetching }: ExactInboxList) -> Self {
-        let rounded = |WithExactJson { rest, json }: WithExactJson<_>| InboxMessage {
-            json: json.map(|json| json.to_value()),
-            ..rest
-        };
-        Self { schema, messages: messages.into_iter().map(rounded).collect(), fetching }
-    }
 }
 
 /// The first event of a message stream; no later message is missed.

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::RelayLink;
-use crate::peers::{Path, PeerSummary, WithPresence};
+pub use crate::compat::peers::FullNetcheck;
+use crate::peers::{Path, PeerSummary};
 use crate::schema::{Schema, described};
 
 /// Measured properties of a node's network; `null` means unknown.
@@ -41,9 +42,6 @@ pub struct Netcheck<P = PeerDiagnosis> {
     /// The diagnosis of the path to one peer.
     pub peer: Option<P>,
 }
-
-/// A [`Netcheck`] with the peer's presence, as the daemon sends it.
-pub type FullNetcheck = Netcheck<WithPresence<PeerDiagnosis>>;
 
 /// The diagnosis of the path to one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -121,6 +119,5 @@ pub struct Doctor {
 
 described! {
     Netcheck => "homing.netcheck/v1",
-    FullNetcheck => "homing.netcheck/v1",
     Doctor => "homing.doctor/v1",
 }

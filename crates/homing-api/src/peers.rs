@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::{HealthItem, TunFacts};
 use crate::cards::CardFacts;
+pub use crate::compat::peers::{FullStatus, WithPresence};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::trust::{TrustFacts, TrustState};
@@ -139,42 +140,6 @@ impl From<PathKind> for Presence {
         }
     }
 }
-
-/// A description of a peer, including its `presence` field.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{T}", description = ""))]
-#[non_exhaustive]
-pub struct WithPresence<T> {
-    /// The other fields.
-    #[serde(flatten)]
-    pub rest: T,
-    /// Whether the peer is there, which `path` cannot tell without a link. Older daemons omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub presence: Option<Presence>,
-}
-
-impl<T> WithPresence<T> {
-    /// Adds the presence to a description.
-    pub fn new(rest: T, presence: Presence) -> Self {
-        Self { rest, presence: Some(presence) }
-    }
-
-    /// Converts the description, and keeps the presence.
-    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> WithPresence<U> {
-        WithPresence { rest: convert(self.rest), presence: self.presence }
-    }
-}
-
-impl<T> std::ops::Deref for WithPresence<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.rest
-    }
-}
-
-/// A [`Status`] with each peer's presence, as the daemon sends it.
-pub type FullStatus = Status<WithPresence<PeerStatus>>;
 
 /// The response to `GET /v1/status[?peer=]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -392,7 +357,6 @@ pub struct AliasRequest {
 
 described! {
     Status => "homing.status/v1",
-    FullStatus => "homing.status/v1",
     Pong => "homing.pong/v1",
     Resolution => "homing.resolution/v1",
     Aliases => "homing.aliases/v1",

@@ -15,6 +15,7 @@
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::streams::FullStreamOutcome;
 use crate::error::ApiError;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
@@ -111,19 +112,6 @@ pub enum StreamState {
     Broken,
 }
 
-/// The response to `GET /v1/streams/{id}`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "StreamOutcome"))]
-pub struct FullStreamOutcome {
-    /// The stream's state.
-    #[serde(flatten)]
-    pub outcome: StreamOutcome,
-    /// Whether the stream is open to an instance that drains or was replaced. New work should go on
-    /// a new stream.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub peer_is_leaving: bool,
-}
-
 /// The state of a stream, and how it ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -151,5 +139,4 @@ described! {
     ListenReady => "homing.listen_ready/v1",
     IncomingStream => "homing.incoming_stream/v1",
     StreamOutcome => "homing.stream/v1",
-    FullStreamOutcome => "homing.stream/v1",
 }

@@ -26,6 +26,7 @@ pub mod causes;
 pub mod cbor;
 pub mod certificate;
 pub mod cid;
+mod compat;
 pub mod content_id;
 pub mod derived;
 pub mod fleet;

@@ -264,12 +264,6 @@ impl UnverifiedRecord {
         self.content.public_key.node_id()
     }
 
-    /// Returns the unverified sequence.
-    #[must_use]
-    pub fn claimed_sequence(&self) -> Seq {
-        self.content.sequence
-    }
-
     /// Returns the unverified rank.
     #[must_use]
     pub fn claimed_rank(&self) -> Rank {

@@ -6,10 +6,12 @@ mod limits;
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
-pub use self::fleet::{
-    FleetStanding, FullApproval, FullHandshake, GrantEffect, NameHolder, WithFleet,
-};
+pub use self::fleet::{FleetStanding, GrantEffect, NameHolder};
 pub use self::limits::{RequestLimits, ServiceLimits};
+pub use crate::compat::trust::{
+    FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList, FullTrustShow,
+    WithFleet,
+};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -227,20 +229,7 @@ pub struct StatementFacts {
     pub reason: Option<String>,
 }
 
-/// A [`TrustChange`] with the peer's standing in the fleets, as the daemon sends it.
-pub type FullTrustChange = WithFleet<TrustChange>;
-/// [`Pending`] with each peer's standing in the fleets, as the daemon sends it.
-pub type FullPending = Pending<WithFleet<PendingRequest>>;
-/// A [`TrustList`] with each peer's standing in the fleets, as the daemon sends it.
-pub type FullTrustList = TrustList<WithFleet<TrustEntry>>;
-/// A [`TrustShow`] with the peer's standing in the fleets, as the daemon sends it.
-pub type FullTrustShow = WithFleet<TrustShow>;
-
 described! {
-    FullTrustChange => "homing.trust_change/v1",
-    FullPending => "homing.pending/v1",
-    FullTrustList => "homing.trust/v1",
-    FullTrustShow => "homing.trust_entry/v1",
     TrustChange => "homing.trust_change/v1",
     Pending => "homing.pending/v1",
     TrustList => "homing.trust/v1",
