@@ -1,5 +1,7 @@
 //! Verifies and produces attestation evidence.
 //!
+//! This crate is internal: its public items may change in any release.
+//!
 //! ```text
 //! device ──Producer──► Evidence ──verify(now, Roots, Collateral)──► Claims ──► policy
 //!                                                       ▲

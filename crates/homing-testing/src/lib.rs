@@ -1,4 +1,6 @@
 //! What the tests of several crates share. No product crate depends on this one.
+//!
+//! This crate is internal: its public items may change in any release.
 
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
