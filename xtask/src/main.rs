@@ -15,6 +15,7 @@ mod mac;
 mod output;
 mod package;
 mod platform;
+mod public_names;
 mod report;
 mod run;
 mod sdk;
@@ -51,6 +52,7 @@ usage: cargo xtask <command>
   sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
   generate           Regenerate the OpenAPI documents and the SDKs' models
   tidy               Check the repository's conventions
+  public-names       Add new public Rust names to the lists of promised ones
   screenshots [DIR]  Save every screen of the web console in light and dark
   texts [--seed N]   Print 60 random texts for a wording review
   package [KIND]     Build the packages, or one of: tar, deb, wheel, image
@@ -89,6 +91,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
         ("sdk", []) => sdk::all(&root),
         ("generate", []) => sdk::generate(&root),
         ("tidy", []) => tidy::all(&root),
+        ("public-names", []) => public_names::update(&root),
         ("screenshots", [] | [_]) => console::screenshots(&root, rest.first()),
         ("texts", []) => texts::print_sample(&root, None),
         ("texts", [flag, seed]) if flag == "--seed" => {
