@@ -10,8 +10,6 @@
 // The benchmark prints its results.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
-#[path = "../../../crates/homing-node/src/resources/transport/congestion/mod.rs"]
-mod congestion;
 #[path = "../../../crates/homing-node/tests/congestion/ends.rs"]
 mod ends;
 mod link;
@@ -20,7 +18,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use congestion::Congestion;
+use homing_congestion::Congestion;
 use link::{Bottleneck, Conditions, Link};
 use noq::{Connection, Endpoint};
 

@@ -54,12 +54,8 @@ impl FromStr for Peer {
     type Err = ApiError;
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
-        if let Some(tag) = TagRef::in_peer(text) {
-            return tag.map(Peer::Tag).map_err(|why| {
-                ApiError::new(Code::Usage, format!("{:?} is not a valid tag", cut(text)))
-                    .why(why.to_string())
-                    .hint("write tag:worker, or tag:worker.research to name the fleet")
-            });
+        if let Some(tag) = homing_system::spelling::tag_ref(text)? {
+            return Ok(Peer::Tag(tag));
         }
         let bare = text.strip_prefix('[').and_then(|t| t.strip_suffix(']')).unwrap_or(text);
         if let Ok(id) = bare.parse() {

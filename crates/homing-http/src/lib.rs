@@ -13,6 +13,7 @@
 //! Like the environment that they come from, the settings belong to the process: every client uses
 //! [`Outbound::current`]. See `docs/reference/paths.md`. Not here: relay pins, and saving the variables.
 
+pub mod address_range;
 mod authorities;
 pub mod client;
 pub mod metrics;

@@ -15,7 +15,6 @@
 //!
 //! Reading order: [`entity`], [`proof`], [`cards`], [`listing`], [`storage`], [`network`].
 
-mod address_range;
 pub mod cards;
 pub mod entity;
 pub mod http;

@@ -16,10 +16,7 @@ pub fn own_infrastructure(tree: &Tree) -> Vec<String> {
 }
 
 pub fn silent_libraries(tree: &Tree) -> Vec<String> {
-    let silent =
-        ["crates/homing-base/", "crates/homing-core/", "crates/homing-api/", "crates/homing-node/"];
-    let files = silent.iter().flat_map(|folder| tree.rust(folder));
-    let product = files.filter(|f| !f.is_test() && f.path.contains("/src/"));
+    let product = super::crates::shell_files(tree, &["api", "base", "core"]).into_iter();
     product.flat_map(|f| f.mentions(&["println!", "print!(", "eprint!("])).collect()
 }
 

@@ -4,52 +4,61 @@ use std::collections::BTreeSet;
 
 use super::{File, Tree};
 
-/// The workspace crates that each crate may depend on.
+/// The workspace crates that each crate may depend on, along with those that these may depend on.
+/// A crate follows all that it uses. The names lack their prefix `homing-`.
 const MAY_USE: &[(&str, &[&str])] = &[
-    ("homing-base", &[]),
-    ("homing-http", &[]),
-    ("homing-core", &["homing-base"]),
-    ("homing-api", &["homing-base"]),
-    ("homing-audit", &["homing-base", "homing-core"]),
-    ("homing-sim", &["homing-base", "homing-core"]),
-    ("homing-registry", &["homing-base", "homing-api", "homing-http"]),
-    ("homing-gateway", &["homing-base", "homing-api", "homing-http"]),
-    ("homing-anchor", &["homing-base", "homing-http"]),
-    ("homing-attest", &["homing-base", "homing-http"]),
-    ("homing-console", &["homing-base", "homing-api", "homing-http"]),
-    (
-        "homing-node",
-        &[
-            "homing-base",
-            "homing-core",
-            "homing-anchor",
-            "homing-api",
-            "homing-attest",
-            "homing-audit",
-            "homing-console",
-            "homing-registry",
-            "homing-gateway",
-            "homing-http",
-        ],
-    ),
-    (
-        "homing",
-        &[
-            "homing-base",
-            "homing-core",
-            "homing-anchor",
-            "homing-api",
-            "homing-attest",
-            "homing-audit",
-            "homing-console",
-            "homing-registry",
-            "homing-gateway",
-            "homing-http",
-            "homing-node",
-            "homing-sim",
-        ],
-    ),
+    ("base", &[]),
+    ("http", &[]),
+    ("congestion", &[]),
+    ("core", &["base"]),
+    ("api", &["base"]),
+    ("audit", &["core"]),
+    ("sim", &["core"]),
+    ("system", &["api"]),
+    ("mcp", &["api"]),
+    ("registry", &["api", "http"]),
+    ("gateway", &["http", "system"]),
+    ("anchor", &["base", "http"]),
+    ("attest", &["base", "http"]),
+    ("console", &["api", "http"]),
+    ("transport", &["congestion", "core", "http", "system"]),
+    ("home", &["audit", "congestion", "http", "system"]),
+    ("calls", &["home"]),
+    ("control", &["home", "transport"]),
+    ("streams", &["calls", "control", "mcp"]),
+    ("proxy", &["gateway", "streams"]),
+    ("transfer", &["streams"]),
+    ("fleet", &["streams"]),
+    ("proof", &["anchor", "attest", "streams"]),
+    ("discovery", &["registry", "streams"]),
+    ("relay", &["fleet"]),
+    ("monitoring", &["fleet"]),
+    ("node", &["console", "discovery", "monitoring", "proof", "proxy", "relay", "transfer"]),
+    ("homing", &["node", "sim"]),
 ];
+
+/// The crates that a daemon's shell consists of.
+const SHELL: [&str; 16] = [
+    "calls",
+    "congestion",
+    "control",
+    "discovery",
+    "fleet",
+    "home",
+    "mcp",
+    "monitoring",
+    "node",
+    "proof",
+    "proxy",
+    "relay",
+    "streams",
+    "system",
+    "transfer",
+    "transport",
+];
+
+/// A crate compiles on one core, so a large one holds up every build.
+const SHELL_CRATE_LINES_MAX: usize = 20_000;
 
 const ALLOWED: &[(&str, &[&str])] = &[
     (
@@ -86,17 +95,42 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// rule used by the DHT.
 const COMMON_GROUND: &[&str] = &["audit", "cluster", "ids", "io", "ip", "limits", "message"];
 
+/// Lists the source folders of the shell's crates, and of `others`.
+pub fn shell_sources(others: &[&str]) -> Vec<String> {
+    SHELL.iter().chain(others).map(|name| format!("crates/homing-{name}/src/")).collect()
+}
+
+/// Lists the files of those folders that are not tests.
+pub fn shell_files<'a>(tree: &'a Tree, others: &[&str]) -> Vec<&'a File> {
+    let folders = shell_sources(others);
+    folders.iter().flat_map(|folder| tree.rust(folder)).filter(|file| !file.is_test()).collect()
+}
+
 pub fn one_direction(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
-    for (name, may_use) in MAY_USE {
-        let Some(package) = tree.workspace.package(name) else { continue };
+    for (name, _) in MAY_USE {
+        let prefix = if *name == "homing" { "" } else { "homing-" };
+        let Some(package) = tree.workspace.package(&format!("{prefix}{name}")) else { continue };
         for used in package.ordinary().filter(|d| d.starts_with("homing")) {
-            if !may_use.contains(&used) {
-                findings.push(format!("{name} depends on {used}"));
+            if !may_use(name, used.trim_start_matches("homing-")) {
+                findings.push(format!("{} depends on {used}", package.name));
             }
         }
     }
     findings
+}
+
+fn may_use(user: &str, used: &str) -> bool {
+    let rows = MAY_USE.iter().filter(|(name, _)| *name == user);
+    rows.flat_map(|(_, below)| *below).any(|below| *below == used || may_use(below, used))
+}
+
+pub fn size(tree: &Tree) -> Vec<String> {
+    let too_large = |folder: &String| {
+        let lines: usize = tree.rust(folder).map(|file| file.text.lines().count()).sum();
+        (lines > SHELL_CRATE_LINES_MAX).then(|| format!("{folder}: {lines} lines"))
+    };
+    shell_sources(&[]).iter().filter_map(too_large).collect()
 }
 
 pub fn allow_list(tree: &Tree) -> Vec<String> {
@@ -138,15 +172,14 @@ pub fn siblings_apart(tree: &Tree) -> Vec<String> {
 }
 
 pub fn one_shell(tree: &Tree) -> Vec<String> {
-    let product = tree.rust("crates/homing-node/src/").filter(|f| !f.is_test());
+    let product = shell_files(tree, &[]).into_iter();
     let found: Vec<_> =
         product.map(|f| f.mentions(&["Output::Persist"])).filter(|m| !m.is_empty()).collect();
     if found.len() > 1 { found.concat() } else { Vec::new() }
 }
 
 pub fn one_clock(tree: &Tree) -> Vec<String> {
-    let folders = ["crates/homing-base/src/", "crates/homing-core/src/", "crates/homing-node/src/"];
-    let product = folders.iter().flat_map(|folder| tree.rust(folder)).filter(|f| !f.is_test());
-    let others = product.filter(|f| f.path != "crates/homing-node/src/primitives/clock.rs");
+    let product = shell_files(tree, &["base", "core"]).into_iter();
+    let others = product.filter(|f| f.path != "crates/homing-system/src/clock.rs");
     others.flat_map(|f| f.mentions(&["Instant::now", "SystemTime::now"])).collect()
 }

@@ -1,13 +1,12 @@
-//! Rules for the file-level import graphs of `homing-node` and `homing-core`.
+//! Rules for the file-level import graphs of the shell's crates and `homing-core`.
 //!
 //! An edge is a `use` or a qualified path in product code that names another file of the crate.
 //! A `mod` declaration is not an edge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{File, Tree};
+use super::{File, Tree, crates};
 
-const NODE: &str = "crates/homing-node/src/";
 const CORE: &str = "crates/homing-core/src/";
 /// The core's contract with the shell, and the formats below it.
 const CONTRACT: [&str; 6] = ["audit", "ids", "io", "ip", "limits", "message"];
@@ -17,53 +16,23 @@ const WITNESS: &str = "audit::witness";
 const PROTOCOL_LIST: (&str, &str) = ("message", "agent::protocols");
 /// The largest group of files that may import each other.
 const CYCLE_FILES_MAX: usize = 3;
-/// The folders of `homing-node`, from the bottom up.
-const LAYERS: [&str; 6] =
-    ["primitives", "resources", "handles", "roles", "composers", "front_ends"];
 
 /// The modules that each module imports, by path from the crate root.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 pub fn cycles(tree: &Tree) -> Vec<String> {
-    let graph = graph(tree, NODE);
+    crates::shell_sources(&[]).iter().flat_map(|src| cycles_in(tree, src)).collect()
+}
+
+fn cycles_in(tree: &Tree, src: &str) -> Vec<String> {
+    let graph = graph(tree, src);
     let reach: BTreeMap<_, _> = graph.keys().map(|m| (m.as_str(), reachable(&graph, m))).collect();
     let component = |module: &&str| -> Vec<&str> {
         reach[module].iter().copied().filter(|other| reach[other].contains(module)).collect()
     };
     let components: BTreeSet<_> = reach.keys().map(component).collect();
     let large = components.into_iter().filter(|files| files.len() > CYCLE_FILES_MAX);
-    large.map(|files| format!("{NODE}: these import each other: {}", files.join(", "))).collect()
-}
-
-pub fn layers(tree: &Tree) -> Vec<String> {
-    let layer = |module: &str| LAYERS.iter().position(|l| module.split("::").next() == Some(l));
-    let mut findings = Vec::new();
-    for (module, imports) in graph(tree, NODE) {
-        if layer(&module).is_none() {
-            findings.push(format!("{NODE}: {module} is in no layer"));
-            continue;
-        }
-        let above = imports.iter().filter(|import| layer(import) > layer(&module));
-        findings.extend(above.map(|import| format!("{NODE}: {module} imports {import}")));
-    }
-    let re_exports = re_exports(tree);
-    for file in tree.rust(NODE).filter(|file| !file.is_test()) {
-        let code: Vec<&str> = file.code().map(|(_, line)| line).collect();
-        for path in paths(&code.join("\n")) {
-            let first = path.strip_prefix("crate::").and_then(|rest| rest.split("::").next());
-            if first.is_some_and(|name| re_exports.contains(name)) {
-                findings.push(format!("{}: {path} hides its layer", file.path));
-            }
-        }
-    }
-    findings
-}
-
-/// Returns the names that the root of `homing-node` re-exports from its layers.
-fn re_exports(tree: &Tree) -> BTreeSet<String> {
-    let roots = tree.rust(NODE).filter(|file| file.path.ends_with("/lib.rs"));
-    let paths = roots.flat_map(|file| paths(&file.text));
-    paths.filter_map(|path| path.rsplit("::").next().map(str::to_owned)).collect()
+    large.map(|files| format!("{src}: these import each other: {}", files.join(", "))).collect()
 }
 
 pub fn contract(tree: &Tree) -> Vec<String> {
@@ -156,7 +125,7 @@ mod tests {
     fn a_cycle_of_four_files_is_reported_and_one_of_three_is_not() {
         let ring = |last| {
             tree(
-                NODE,
+                "crates/homing-proxy/src/",
                 &[
                     ("a/mod.rs", "mod b;\nuse b::B;"),
                     ("a/b.rs", "use crate::{c::{C, D}, VERSION};"),
@@ -168,25 +137,6 @@ mod tests {
         assert!(cycles(&ring("use crate::a::A;"))[0].ends_with("a, a::b, c, d"));
         assert_eq!(cycles(&ring("use crate::a::b::B;")), [""; 0]);
         assert_eq!(cycles(&ring("// see crate::a::A")), [""; 0]);
-    }
-
-    #[test]
-    fn a_layer_imports_only_from_below_and_names_the_layer() {
-        let files = [
-            ("lib.rs", "pub use composers::node::Node;"),
-            ("composers/mod.rs", ""),
-            ("composers/node.rs", ""),
-            ("front_ends/api.rs", "use crate::composers::node::Node;"),
-            ("roles/dns.rs", "use crate::composers::node::Node;"),
-            ("roles/tun.rs", "use crate::Node;"),
-            ("stray.rs", ""),
-        ];
-        let expected = [
-            ": roles::dns imports composers::node",
-            ": stray is in no layer",
-            "roles/tun.rs: crate::Node hides its layer",
-        ];
-        assert_eq!(layers(&tree(NODE, &files)), expected.map(|end| format!("{NODE}{end}")));
     }
 
     #[test]

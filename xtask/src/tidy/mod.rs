@@ -33,13 +33,13 @@ struct Rule {
 const RULES: &[Rule] = &[
     Rule {
         name: "import cycles",
-        reason: "files of homing-node that import each other cannot be understood separately",
+        reason: "files that import each other cannot be understood separately",
         check: imports::cycles,
     },
     Rule {
-        name: "layers",
-        reason: "each folder of homing-node imports only from the layers below it",
-        check: imports::layers,
+        name: "crate size",
+        reason: "a crate compiles on one core, so split one of the shell that exceeds 20,000 lines",
+        check: crates::size,
     },
     Rule {
         name: "small agent",
@@ -53,7 +53,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         name: "one direction",
-        reason: "dependencies only point down: base ← core ← node ← homing, base ← api ← homing, core ← sim",
+        reason: "dependencies only point down, as in ARCHITECTURE.md, so that crates compile side by side",
         check: crates::one_direction,
     },
     Rule {
@@ -73,7 +73,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         name: "one clock",
-        reason: "only one file in homing-node reads the clock; other code takes the time as an argument",
+        reason: "only one file of the shell reads the clock; other code takes the time as an argument",
         check: crates::one_clock,
     },
     Rule {

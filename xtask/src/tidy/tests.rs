@@ -17,6 +17,22 @@ fn with_dependency(name: &str, dependency: &str, kind: Option<&str>) -> Tree {
 }
 
 #[test]
+fn a_role_may_use_what_is_below_it_but_no_role_beside_it() {
+    let findings = |used| crates::one_direction(&with_dependency("homing-proxy", used, None));
+    assert_eq!(findings("homing-transport"), [""; 0]);
+    assert_eq!(findings("homing-fleet"), ["homing-proxy depends on homing-fleet"]);
+}
+
+#[test]
+fn a_crate_of_the_shell_has_at_most_20_000_lines() {
+    for (lines, findings) in [(20_000, 0), (20_001, 1)] {
+        let file = File { path: "crates/homing-proxy/src/lib.rs".into(), text: "\n".repeat(lines) };
+        let tree = Tree { files: vec![file], workspace: Default::default() };
+        assert_eq!(crates::size(&tree).len(), findings);
+    }
+}
+
+#[test]
 fn a_dependency_upwards_is_found() {
     assert_eq!(
         crates::one_direction(&with_dependency("homing-core", "homing-node", None)).len(),
@@ -53,7 +69,7 @@ fn a_second_shell_and_a_second_clock_are_found() {
     let shell = ("crates/homing-node/src/shell.rs", "Output::Persist(batch) => {}\n");
     let other =
         ("crates/homing-node/src/other.rs", "Output::Persist(batch) => {}\nInstant::now();\n");
-    let clock = ("crates/homing-node/src/primitives/clock.rs", "Instant::now();\n");
+    let clock = ("crates/homing-system/src/clock.rs", "Instant::now();\n");
     assert!(crates::one_shell(&tree(&[shell, clock])).is_empty());
     assert_eq!(crates::one_shell(&tree(&[shell, other])).len(), 2);
     assert!(crates::one_clock(&tree(&[shell, clock])).is_empty());
@@ -162,13 +178,11 @@ fn a_release_says_what_to_do() {
 
 #[test]
 fn a_code_that_the_reference_lacks_is_found() {
-    let health = (
-        "crates/homing-node/src/resources/health.rs",
-        "    \"udp_blocked\" Warning after 5, None,\n",
-    );
+    let health =
+        ("crates/homing-home/src/health.rs", "    \"udp_blocked\" Warning after 5, None,\n");
     let errors =
         ("crates/homing-api/src/error.rs", "    Usage \"usage\" 2 400 false \"No sense.\";\n");
-    let events = ("crates/homing-node/src/resources/events/mod.rs", "(\"peer_moved\", peer)\n");
+    let events = ("crates/homing-control/src/events/mod.rs", "(\"peer_moved\", peer)\n");
     let page = |text| ("docs/reference/events.md", text);
     let good = page("## x\n## Events\n| `peer_moved` | x |\n## Other\n`udp_blocked` `usage`\n");
     let bad = page("## x\n## Events\n| `peer_gone` | x |\n## Other\n`usage`\n");

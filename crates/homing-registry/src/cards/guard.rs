@@ -9,52 +9,9 @@
 //! The configuration can allow further networks or single ports. The caller resolves names and
 //! checks every resulting address.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::str::FromStr;
 
-use crate::address_range::AddressRange;
-
-/// A network that the configuration permits although it is not public.
-///
-/// Text: `10.0.0.0/8`, `fd00::/8`, one address, or one address and port: `127.0.0.1:8080`, `[::1]:80`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AllowedNetwork {
-    range: AddressRange,
-    port: Option<u16>,
-}
-
-impl AllowedNetwork {
-    fn covers(&self, addr: SocketAddr) -> bool {
-        self.range.contains(addr.ip()) && self.port.is_none_or(|port| port == addr.port())
-    }
-}
-
-impl FromStr for AllowedNetwork {
-    type Err = NetworkParseError;
-
-    fn from_str(text: &str) -> Result<Self, NetworkParseError> {
-        if let Ok(addr) = text.parse::<SocketAddr>() {
-            return Ok(Self { range: addr.ip().into(), port: Some(addr.port()) });
-        }
-        let range = text.parse().map_err(|_| NetworkParseError(text.chars().take(64).collect()))?;
-        Ok(Self { range, port: None })
-    }
-}
-
-impl fmt::Display for AllowedNetwork {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.port {
-            Some(port) => write!(f, "{}", SocketAddr::new(self.range.base, port)),
-            None => write!(f, "{}/{}", self.range.base, self.range.bits),
-        }
-    }
-}
-
-/// The error for an invalid network.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid network; use a form such as 10.0.0.0/8, 10.1.2.3 or 10.1.2.3:8080")]
-pub struct NetworkParseError(String);
+pub use homing_http::address_range::{AllowedNetwork, NetworkParseError};
 
 /// Checks whether a fetch may connect to an address.
 ///

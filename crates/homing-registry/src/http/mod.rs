@@ -56,10 +56,10 @@ use tokio::sync::Semaphore;
 pub use self::exchange::REGISTRY_SERVICE;
 pub use self::serve::{serve, serve_peer};
 pub use self::settings::{Caller, Settings};
-pub use crate::address_range::{AddressRange, AddressRangeError};
 use crate::cards::Fetcher;
 use crate::network::Network;
 use crate::storage::Storage;
+pub use homing_http::address_range::{AddressRange, AddressRangeError};
 
 /// Maximum concurrent network lookups and card fetches.
 const FLIGHTS_MAX: usize = 64;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use homing_base::rate::Rate;
 use url::Url;
 
-use crate::address_range::AddressRange;
+use homing_http::address_range::AddressRange;
 
 /// HTTP server settings. The defaults suit a registry exposed to the internet.
 #[derive(Clone, Debug)]

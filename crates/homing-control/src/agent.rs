@@ -1,0 +1,311 @@
+//! The handle through which roles send commands and queries to the agent's driver.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use homing_api::fleets::Membership;
+use homing_api::peers::PeerSummary;
+use homing_api::{ApiError, Code, HOMING, HomeFlag};
+use homing_base::fleet::MemberName;
+use homing_base::{NodeId, Now, Record};
+use homing_core::io::PeerRef;
+use homing_core::view::PeerView;
+use homing_core::{Agent, Answer, Command, Failure};
+use homing_system::clock::Clock;
+use homing_system::{boxed, task};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::problem;
+
+pub use homing_system::spelling::tag_ref;
+
+/// Requests queued for the driver before callers have to wait.
+const REQUESTS_MAX: usize = 256;
+/// The time allowed for looking up a member in one fleet.
+const MEMBER_LOOKUP_MAX: Duration = Duration::from_secs(1);
+/// The time that [`AgentHandle::before_stop`] may add to a stop.
+pub(crate) const STOP_WORK_MAX: Duration = Duration::from_secs(3);
+
+/// A request to the driver.
+pub enum Request {
+    /// Runs a command and sends back its result.
+    Command(Command, oneshot::Sender<Result<Answer, Failure>>),
+    /// Reads the agent's state.
+    Query(Box<dyn FnOnce(&Agent) + Send>),
+}
+
+/// The result of a command, once the driver has sent it.
+pub type Reply = oneshot::Receiver<Result<Answer, Failure>>;
+
+/// The agent's exit status; `None` while it is running.
+pub type ExitStatus = Option<Result<(), ApiError>>;
+
+/// A cheaply cloneable connection to the driver.
+#[derive(Clone, Debug)]
+pub struct AgentHandle {
+    /// The ID by which peers know this agent.
+    pub node_id: NodeId,
+    /// The source of the times that are passed to the core.
+    pub clock: Clock,
+    requests: mpsc::Sender<Request>,
+    status: watch::Receiver<ExitStatus>,
+    /// Starts the work that precedes a stop. Each piece holds a receiver until it is done.
+    stop_work: watch::Sender<bool>,
+}
+
+impl AgentHandle {
+    /// Creates a handle and the driver's ends of its two channels.
+    pub fn new(
+        node_id: NodeId,
+        clock: Clock,
+    ) -> (Self, mpsc::Receiver<Request>, watch::Sender<ExitStatus>) {
+        let (requests, queue) = mpsc::channel(REQUESTS_MAX);
+        let (report, status) = watch::channel(None);
+        (
+            Self { node_id, clock, requests, status, stop_work: watch::Sender::new(false) },
+            queue,
+            report,
+        )
+    }
+
+    /// Reads the monotonic and wall time from the agent's clock.
+    pub fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    /// Runs a command and turns its failure into an error about `subject`.
+    #[boxed]
+    pub async fn command(&self, subject: &str, command: Command) -> Result<Answer, ApiError> {
+        match self.raw_command(command).await? {
+            Ok(answer) => Ok(answer),
+            Err(failure) => Err(self.explain(subject, &failure).await),
+        }
+    }
+
+    /// Turns a failure into an error about `subject`.
+    #[boxed]
+    pub async fn explain(&self, subject: &str, failure: &Failure) -> ApiError {
+        let error = self.detailed_error(subject, failure).await;
+        error.unwrap_or_else(|| problem::of_failure(subject, failure, self.now().wall))
+    }
+
+    /// Describes a failure that the agent's state explains better: by a key of this agent or of the
+    /// peer, or by the records of a name's claimants.
+    #[boxed]
+    pub async fn detailed_error(&self, subject: &str, failure: &Failure) -> Option<ApiError> {
+        let now = self.now();
+        let view = match *failure {
+            Failure::Superseded { .. } => {
+                return Some(problem::keys::replaced(
+                    &self.query(Agent::key).await.ok()?.replaced_by?,
+                ));
+            }
+            Failure::Ambiguous { ref name, ref claimants } => {
+                let claimants = claimants.clone();
+                let dated = self.query(move |agent| {
+                    let issued = |id| agent.peer(now, id).record.map(|record| record.issued);
+                    claimants.into_iter().map(|id| (id, issued(id))).collect()
+                });
+                return Some(problem::ambiguous(name, dated.await.ok()?, now.wall));
+            }
+            Failure::Offline { peer, .. } => {
+                let key = self.query(Agent::key).await.ok()?;
+                let is_old = key.certificate.is_some() && key.readers.get(&peer) == Some(&false);
+                return is_old.then(|| problem::keys::too_old(subject));
+            }
+            Failure::NotTrusted { peer, .. } | Failure::Refused { peer, .. } => {
+                self.query(move |agent| agent.peer(now, peer)).await.ok()?
+            }
+            Failure::NotFound { .. } => self
+                .view(subject)
+                .await
+                .filter(|view| view.record.as_ref().is_some_and(Record::is_retirement))?,
+            _ => return None,
+        };
+        problem::keys::of_peer(subject, &view)
+    }
+
+    /// Runs a command; the outer error means that the agent has stopped.
+    pub async fn raw_command(&self, command: Command) -> Result<Result<Answer, Failure>, ApiError> {
+        self.call(|reply| Request::Command(command, reply)).await
+    }
+
+    /// Reads the agent's state on the driver's task, so `read` must be quick.
+    pub async fn query<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Agent) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        self.call(|reply| Request::Query(Box::new(move |agent| drop(reply.send(read(agent))))))
+            .await
+    }
+
+    /// Returns the agent that a name or address means now, without asking the network.
+    #[boxed]
+    pub async fn holder(&self, peer: &str) -> Option<NodeId> {
+        let (now, reference) = (self.now(), peer_ref(peer).ok()?);
+        self.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
+    }
+
+    /// Describes the agent that a name or address means now, without asking the network.
+    #[boxed]
+    pub async fn view(&self, peer: &str) -> Option<PeerView> {
+        let (now, reference) = (self.now(), peer_ref(peer).ok()?);
+        let view = self.query(move |agent| {
+            agent.resolve_locally(now, &reference).ok().map(|peer| agent.peer(now, peer))
+        });
+        view.await.ok()?
+    }
+
+    /// Returns whether `peer` is draining or has just drained, so that a successor may follow.
+    #[boxed]
+    pub async fn expects_successor(&self, peer: &str) -> bool {
+        let (now, Ok(reference)) = (self.now(), peer_ref(peer)) else { return false };
+        self.query(move |agent| agent.expects_successor(now, &reference)).await.unwrap_or(false)
+    }
+
+    /// Looks for a member. A bare name gets each fleet's suffix, so that no stranger is pinned to it.
+    #[boxed]
+    pub async fn ask_fleets(&self, reference: &PeerRef) -> Result<(), ApiError> {
+        let now = self.now();
+        let fleets = self.query(move |agent| agent.fleets(now)).await?;
+        let fleets = fleets.into_iter().map(|fleet| fleet.ledger.name().clone());
+        let candidates = match reference {
+            PeerRef::Name(name) => fleets
+                .map(|fleet| PeerRef::Member(MemberName { member: name.clone(), fleet }))
+                .collect(),
+            PeerRef::NodeId(_) | PeerRef::Address(_) if fleets.len() == 0 => Vec::new(),
+            other => vec![other.clone()],
+        };
+        for peer in candidates {
+            let lookup = Command::Resolve { peer, timeout: MEMBER_LOOKUP_MAX };
+            let _ = self.raw_command(lookup).await?;
+        }
+        Ok(())
+    }
+
+    /// Looks up a peer's name and address.
+    #[boxed]
+    pub async fn summary(&self, peer: NodeId) -> Result<PeerSummary, ApiError> {
+        let now = self.now();
+        self.query(move |agent| crate::events::summary(agent, peer, now)).await
+    }
+
+    /// Looks up a caller's name and address, and its memberships in this agent's fleets.
+    #[boxed]
+    pub async fn caller(&self, peer: NodeId) -> Result<(PeerSummary, Vec<Membership>), ApiError> {
+        let now = self.now();
+        self.query(move |agent| {
+            (
+                crate::events::summary(agent, peer, now),
+                crate::memberships::shared_memberships(agent, now, peer),
+            )
+        })
+        .await
+    }
+
+    /// Adds work to a planned stop. It starts once the running requests have ended, while the agent
+    /// is draining and still connected. All such work runs concurrently for up to
+    /// [`STOP_WORK_MAX`]. A stop without a grace period skips it.
+    pub fn before_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let mut is_due = self.stop_work.subscribe();
+        self.spawn(async move {
+            if is_due.wait_for(|is_due| *is_due).await.is_ok() {
+                work.await;
+            }
+            drop(is_due);
+        });
+    }
+
+    /// Runs the work that was added with [`Self::before_stop`].
+    #[boxed]
+    pub async fn run_stop_work(&self) {
+        self.stop_work.send_replace(true);
+        let _ = tokio::time::timeout(STOP_WORK_MAX, self.stop_work.closed()).await;
+    }
+
+    /// Asks the agent to stop, without waiting for it.
+    pub async fn request_stop(&self) {
+        let _ = self.requests.send(Request::Command(Command::Stop, oneshot::channel().0)).await;
+    }
+
+    /// Returns a future that completes when the agent has stopped.
+    pub fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut status = self.status.clone();
+        async move { drop(status.wait_for(Option::is_some).await) }
+    }
+
+    /// Runs a background task until it completes or the agent stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
+        let ended = self.ended();
+        task::spawn(async move {
+            tokio::select! { () = task => {}, () = ended => {} }
+        });
+    }
+
+    /// Returns the error that stopped the agent, if any.
+    pub fn failure(&self) -> Option<ApiError> {
+        self.status.borrow().clone()?.err()
+    }
+
+    async fn call<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> Request,
+    ) -> Result<T, ApiError> {
+        let (reply, answer) = oneshot::channel();
+        // A request that cannot be queued is dropped, which also closes `reply`.
+        let _ = self.requests.send(request(reply)).await;
+        self.receive(answer).await
+    }
+
+    /// Awaits a reply from the driver; the error means that the agent has stopped.
+    pub async fn receive<T>(&self, reply: oneshot::Receiver<T>) -> Result<T, ApiError> {
+        reply.await.map_err(|_| self.failure().unwrap_or_else(problem::stopping))
+    }
+}
+
+/// Parses a peer reference typed by a user. Callers that accept a tag check for one first.
+pub fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
+    if let Some(tag) = tag_ref(text)? {
+        let fleet = tag.fleet.as_ref().map(|fleet| format!(" {fleet}")).unwrap_or_default();
+        return Err(ApiError::new(
+            Code::Usage,
+            format!("this needs one agent, but {tag} is a tag"),
+        )
+        .why("a tag stands for a different member from one call to the next")
+        .hint(format!(
+            "name one of its members: {HOMING} fleet members{fleet} --tag {}",
+            tag.tag
+        )));
+    }
+    homing_system::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
+        let shown: String = text.chars().take(80).collect();
+        ApiError::new(Code::Usage, format!("{shown:?} is not a valid name, address or node ID"))
+            .why(e.to_string())
+            .hint("use a name such as my-agent, an address beginning with fd, or 64 hex digits")
+    })
+}
+
+/// Binds the fields of the answer that a command gives, and returns an error for any other answer.
+#[macro_export]
+macro_rules! expect_answer {
+    ($expected:pat = $answer:expr) => {
+        let answer = $answer;
+        let $expected = answer else {
+            let message = format!("unexpected answer: {answer:?}");
+            return Err(homing_api::ApiError::new(homing_api::Code::Internal, message));
+        };
+    };
+}
+pub use expect_answer;
+
+/// Runs blocking work off the async threads.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let work = HomeFlag::current().scope_blocking(work);
+    tokio::task::spawn_blocking(work).await.map_err(|_| problem::stopping())
+}

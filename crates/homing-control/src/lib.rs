@@ -1,0 +1,14 @@
+//! Commands and queries to a running agent, and its events and failures as users see them.
+//!
+//! Start with [`agent::AgentHandle`]. The driver at its other end is in `homing-node`.
+//!
+//! This crate is internal: its public items may change in any release.
+
+pub mod agent;
+pub mod events;
+pub mod key_watch;
+pub mod memberships;
+pub mod network_health;
+pub mod own_record;
+pub mod problem;
+pub mod reference_watch;

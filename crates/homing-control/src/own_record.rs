@@ -1,0 +1,29 @@
+//! Waits for a change to appear in the agent's own record, which is re-signed at most once a second.
+
+use std::time::Duration;
+
+use homing_base::Record;
+use homing_core::limits::PUBLISH_INTERVAL;
+
+use crate::agent::AgentHandle;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Bounds the wait, because a record that is too large omits some of its content.
+const POLLS_MAX: u128 = 2 * PUBLISH_INTERVAL.as_millis() / POLL_INTERVAL.as_millis();
+
+/// Waits until the published record satisfies `done`. Returns at once if this instance is not publishing.
+pub async fn wait_until(
+    agent: &AgentHandle,
+    done: impl Fn(&Record) -> bool + Clone + Send + 'static,
+) {
+    for _ in 0..POLLS_MAX {
+        let done = done.clone();
+        let finished = agent.query(move |agent| {
+            agent.superseded_by().is_some() || agent.own_record().is_none_or(done)
+        });
+        if finished.await.unwrap_or(true) {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,11 @@
+//! How a daemon helps others find agents: its registry, its DNS server and the upkeep of the DHT.
+//!
+//! The protocols are in the core. `absent/` stands in for the registry without its feature.
+//!
+//! This crate is internal: its public items may change in any release.
+
+pub mod dht;
+pub mod dns;
+pub mod gossip_restore;
+#[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]
+pub mod registry;

@@ -1,0 +1,217 @@
+//! Implements the registry's `Network` trait on top of the agent.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use homing_api::{ApiError, Code};
+use homing_base::fleet::Membership;
+use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
+use homing_core::audit::Hash;
+use homing_core::audit::witness::{self, CosignError};
+use homing_core::io::{self, PeerRef};
+use homing_core::view::PeerView;
+use homing_core::{Agent, Answer, Command, Failure};
+use homing_registry::entity::EntityKey;
+use homing_registry::http::REGISTRY_SERVICE;
+use homing_registry::network::{
+    Cosigning, Found, Layer, Network, NetworkError, NetworkPeer, NetworkStats, Submission, Tunnel,
+};
+use homing_streams::dialer::Dialer;
+
+use super::announcer::Announcer;
+
+/// How long a stream to a peer may take to open.
+const OPEN_MAX: Duration = Duration::from_secs(5);
+
+/// Gives a registry access to the network through this node's agent.
+pub struct NodeNetwork {
+    dialer: Dialer,
+    /// Absent for the temporary index of `find`, which accepts no registrations.
+    announcer: Option<Announcer>,
+}
+
+impl NodeNetwork {
+    /// Creates network access for an index that accepts no registrations.
+    pub fn new(dialer: &Dialer) -> Self {
+        Self { dialer: dialer.clone(), announcer: None }
+    }
+
+    pub(super) fn with_announcer(self, announcer: Announcer) -> Self {
+        Self { announcer: Some(announcer), ..self }
+    }
+
+    /// Queries the agent, returning the default value if the node is stopping.
+    async fn look<T: Default + Send + 'static>(
+        &self,
+        look: impl FnOnce(&Agent) -> T + Send + 'static,
+    ) -> T {
+        self.dialer.agent.query(look).await.unwrap_or_default()
+    }
+
+    async fn views(&self) -> Vec<PeerView> {
+        let now = self.dialer.agent.now();
+        self.look(move |agent| agent.peers(now)).await
+    }
+
+    /// Returns the known records of the given claimants.
+    async fn claims(&self, claimants: Vec<NodeId>) -> Vec<Record> {
+        let known = self.views().await.into_iter();
+        known.filter(|p| claimants.contains(&p.node_id)).filter_map(|p| p.record).collect()
+    }
+}
+
+#[async_trait]
+impl Network for NodeNetwork {
+    async fn valid_memberships(&self, mut claimed: Vec<Membership>) -> Vec<Membership> {
+        let now = self.dialer.agent.now().wall;
+        self.look(move |agent| {
+            claimed
+                .retain(|m| agent.fleet_ledger(m.fleet()).is_some_and(|l| l.check(now, m).is_ok()));
+            claimed
+        })
+        .await
+    }
+
+    async fn announce(&self, record: Record) {
+        if let Some(announcer) = &self.announcer {
+            announcer.announce(record);
+        }
+    }
+
+    async fn resolve(&self, key: &EntityKey, timeout: Duration) -> Result<Found, NetworkError> {
+        let peer = match key {
+            EntityKey::NodeId(id) => PeerRef::NodeId(*id),
+            EntityKey::Address(address) => PeerRef::Address(*address),
+            EntityKey::Name(name) => PeerRef::Name(name.clone()),
+        };
+        let command = Command::Resolve { peer, timeout };
+        match self.dialer.agent.raw_command(command).await.map_err(|_| stopping())? {
+            Ok(Answer::Resolved(found)) => Ok(Found {
+                spent: found.spent.iter().map(|(layer, time)| (layer_of(*layer), *time)).collect(),
+                layer: layer_of(found.layer),
+                records: vec![found.record],
+            }),
+            Err(Failure::Ambiguous { claimants, .. }) => {
+                let records = self.claims(claimants).await;
+                Ok(Found { records, layer: Layer::Gossip, spent: Vec::new() })
+            }
+            Err(Failure::NotFound { .. }) => {
+                Err(NetworkError::NotFound { asked: 4, spent: Vec::new() })
+            }
+            other => Err(NetworkError::Unreachable(format!("{other:?}"))),
+        }
+    }
+
+    async fn open(&self, peer: NodeId, service: &Service) -> Result<Box<dyn Tunnel>, NetworkError> {
+        let opened = self.dialer.connect(&peer.to_string(), service, OPEN_MAX).await;
+        match opened {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err(error) => Err(refusal(peer, service, &error)),
+        }
+    }
+
+    async fn registries(&self) -> Vec<NodeId> {
+        let trusted = self.views().await.into_iter();
+        let serving = trusted.filter(|p| p.trust.relation.is_trusted() && serves(p));
+        serving.map(|p| p.node_id).collect()
+    }
+
+    async fn peers(&self) -> Vec<NetworkPeer> {
+        let connected = self.views().await.into_iter().filter(|p| !p.links.is_empty());
+        connected.map(|p| summary(&p)).collect()
+    }
+
+    async fn reference(&self, name: &IpnsName, timeout: Duration) -> Option<IpnsRecord> {
+        let key = io::ReferenceKey::Ipns(*name);
+        let command = Command::ResolveReference { key, timeout };
+        match self.dialer.agent.raw_command(command).await {
+            Ok(Ok(Answer::ReferenceResolved(found))) => Some(found.reference.record),
+            _ => None,
+        }
+    }
+
+    async fn offer_reference(&self, record: IpnsRecord) -> bool {
+        let reference = Reference { record, binding: None };
+        let offer = Command::Reference(io::ReferenceCommand::Offer(Box::new(reference)));
+        self.dialer.agent.command("the record", offer).await.is_ok()
+    }
+
+    async fn witness_key(&self) -> Option<String> {
+        self.look(|agent| Some(agent.witness_key().to_string())).await
+    }
+
+    async fn cosign(&self, asked: Submission) -> Cosigning {
+        let Submission { delegation, note, old, proof } = asked;
+        let proof = proof.into_iter().map(Hash).collect();
+        let submission = witness::Submission { delegation, note, old, proof };
+        match self.dialer.agent.raw_command(Command::Cosign(Box::new(submission))).await {
+            Ok(Ok(Answer::Cosigned(Ok(cosigned)))) => Cosigning::Line(cosigned.line),
+            Ok(Ok(Answer::Cosigned(Err(why)))) => match why {
+                CosignError::Unknown => Cosigning::Unknown,
+                CosignError::Signature => Cosigning::Signature,
+                CosignError::Malformed => Cosigning::Malformed,
+                CosignError::Conflict { held } => Cosigning::Conflict(held),
+                CosignError::Proof => Cosigning::Proof,
+                CosignError::Full => Cosigning::Busy,
+            },
+            _ => Cosigning::Busy,
+        }
+    }
+
+    async fn stats(&self) -> NetworkStats {
+        let now = self.dialer.agent.now();
+        self.look(move |agent| {
+            let dht = agent.dht_view(now);
+            NetworkStats {
+                peers: agent.peers(now).iter().filter(|p| !p.links.is_empty()).count() as u64,
+                gossip_entries: agent.gossip_view().map_or(0, |view| view.entries as u64),
+                dht_contacts: dht.as_ref().map(|view| view.contacts.len() as u64),
+                dht_values: dht.as_ref().map(|view| view.values as u64),
+            }
+        })
+        .await
+    }
+
+    fn node_id(&self) -> NodeId {
+        self.dialer.agent.node_id
+    }
+}
+
+/// Returns whether the peer advertises the registry service.
+fn serves(peer: &PeerView) -> bool {
+    let services = peer.record.as_ref().map(|record| record.services.as_slice());
+    services.unwrap_or_default().iter().any(|service| service.as_str() == REGISTRY_SERVICE)
+}
+
+/// Returns the public description of a peer, which omits its addresses.
+fn summary(peer: &PeerView) -> NetworkPeer {
+    let roles = [("public", peer.neighbour), ("registry", serves(peer))];
+    NetworkPeer {
+        node_id: peer.node_id,
+        name: peer.record.as_ref().and_then(|r| r.name.as_ref()).map(ToString::to_string),
+        roles: roles.iter().filter(|(_, has)| *has).map(|(role, _)| (*role).to_owned()).collect(),
+        path: "connected".to_owned(),
+    }
+}
+
+fn layer_of(layer: io::Layer) -> Layer {
+    match layer {
+        io::Layer::Local => Layer::Local,
+        io::Layer::Neighbours => Layer::Neighbours,
+        io::Layer::Gossip => Layer::Gossip,
+        io::Layer::Dht => Layer::Dht,
+    }
+}
+
+fn refusal(peer: NodeId, service: &Service, error: &ApiError) -> NetworkError {
+    match error.code {
+        code if code.denies_access() || code == Code::NoSuchService => {
+            NetworkError::Refused { peer, service: service.clone() }
+        }
+        _ => NetworkError::Unreachable(error.to_string()),
+    }
+}
+
+fn stopping() -> NetworkError {
+    NetworkError::Unreachable("this node is stopping".to_owned())
+}

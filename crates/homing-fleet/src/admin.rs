@@ -1,0 +1,326 @@
+//! Creates fleets, finds their ledgers and members, and publishes signed changes.
+
+use std::time::Duration;
+
+use homing_api::fleet_admin::{CheckUpdate, FullFleetMembers};
+use homing_api::fleets::{
+    ApplyUpdate, CreateFleet, Fleet, FleetChange, FleetList, FleetMember, FleetMembers, JoinFleet,
+};
+use homing_api::peers::AliasKind;
+use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
+use homing_base::{Name, NodeId, RelayRef};
+use homing_control::agent::peer_ref;
+use homing_control::problem::fleet as problem;
+use homing_core::io::PeerRef;
+use homing_core::limits::PREFIX_DIGITS_MIN;
+use homing_home::config::keys::nearest;
+use homing_home::identity_file;
+use homing_system::{boxed, clock};
+
+use crate::connection::Daemon;
+use crate::keyring::{self, FIRST_TOKEN, Keyring, POLICY};
+use crate::{policy_file, update, view};
+
+/// The join window of the creator's invitation.
+const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
+/// Labels that have another meaning under `agent.internal`.
+const RESERVED_NAMES: [&str; 2] = ["address", "id"];
+
+/// Signs changes to fleets, and publishes them if a daemon is running.
+///
+/// Methods that take a `fleet` accept its name or ID, or `None` if only one fleet is known. They
+/// fail with `not_found` for an unknown fleet, and with `permission_denied` if they need a key that
+/// the keyring lacks.
+pub struct Admin<'a> {
+    pub(crate) keyring: Keyring,
+    pub(crate) daemon: Option<&'a dyn Daemon>,
+    /// The agent's relays while no daemon is running.
+    pub(crate) configured_relays: Vec<RelayRef>,
+}
+
+impl<'a> Admin<'a> {
+    /// Signs with the keys in `keyring`. Without a daemon, changes are only stored there.
+    #[must_use]
+    pub fn new(keyring: Keyring, daemon: Option<&'a dyn Daemon>) -> Self {
+        Self { keyring, daemon, configured_relays: Vec::new() }
+    }
+
+    /// Sets the relays that a fleet without a list gets while no daemon is running.
+    #[must_use]
+    pub fn with_relays(self, configured_relays: Vec<RelayRef>) -> Self {
+        Self { configured_relays, ..self }
+    }
+
+    /// Returns the keyring.
+    #[must_use]
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// Creates a fleet that lists this agent's relays. With `join`, the agent joins it now or at
+    /// its next start, tagged `admin`.
+    #[boxed]
+    pub async fn create(&self, request: &CreateFleet, join: bool) -> Result<Fleet, ApiError> {
+        let name = &request.name;
+        if RESERVED_NAMES.contains(&name.as_str()) {
+            return Err(ApiError::new(Code::Usage, format!("{name} is a reserved name"))
+                .hint("choose another name for the fleet"));
+        }
+        if self.ledgers().await?.iter().any(|ledger| ledger.name() == name) {
+            return Err(ApiError::new(Code::AlreadyExists, format!("fleet {name} already exists"))
+                .hint(format!("choose another name, or see it: {HOMING} fleet show {name}")));
+        }
+        let text = request.policy.as_deref().unwrap_or(policy_file::TEMPLATE);
+        let policy = policy_file::accept(text, Some(name), &[])?;
+        let key = identity_file::generate();
+        let mut ledger = Ledger::new(FleetId(key.public()), name.clone());
+        let signed = ledger.sign(clock::wall(), &key, ledger.next_policy(policy));
+        signed.map_err(|e| problem::of_signing(name, &e))?;
+        let relays = self.relays_of(&ledger).await?;
+        if !relays.is_empty() {
+            let signed = ledger.sign(clock::wall(), &key, ledger.relay_change(&relays, &[]));
+            signed.map_err(|e| problem::of_signing(name, &e))?;
+        }
+        self.keyring.add(&key, &ledger)?;
+        keyring::write(&self.keyring.file(name, POLICY), text)?;
+        let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;
+        self.publish(&ledger).await?;
+        match (token, self.daemon) {
+            (Some(token), Some(daemon)) => {
+                let fleet = daemon.join(&JoinFleet { token, ephemeral: false }).await?;
+                return Ok(Fleet { can_sign: true, ..fleet });
+            }
+            (Some(token), None) => keyring::write(&self.keyring.file(name, FIRST_TOKEN), &token)?,
+            (None, _) => {}
+        }
+        Ok(view::of_ledger(&ledger, &self.keyring))
+    }
+
+    fn invite_creator(&self, ledger: &mut Ledger) -> Result<String, ApiError> {
+        let secret = identity_file::generate();
+        let mut invitation =
+            Invitation::new(secret.public(), clock::wall().after(CREATOR_LIFETIME));
+        invitation.lasting = Some(true);
+        invitation.tags = vec!["admin".parse().expect("a valid tag")];
+        self.keyring.sign(ledger, |_| Body::Invitation(invitation))?;
+        let token =
+            Token::new(ledger, secret).map_err(|e| problem::of_signing(ledger.name(), &e))?;
+        Ok(token.to_string())
+    }
+
+    /// Adds the fleets in the keyring to a daemon's list.
+    pub fn list(&self, mut fleets: Vec<Fleet>) -> Result<FleetList, ApiError> {
+        for ledger in self.keyring.ledgers()? {
+            let stored = view::of_ledger(&ledger, &self.keyring);
+            match fleets.iter_mut().find(|fleet| fleet.id == stored.id) {
+                Some(fleet) => fleet.can_sign |= stored.can_sign,
+                None => fleets.push(stored),
+            }
+        }
+        fleets.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(FleetList { schema: Schema::new(), fleets })
+    }
+
+    /// Fails unless the keyring has a key for the fleet.
+    #[boxed]
+    pub async fn require_key(&self, fleet: Option<&str>) -> Result<(), ApiError> {
+        self.keyring.merge(&mut self.ledger(fleet).await?)
+    }
+
+    /// Returns everything that the fleet has signed, from the keyring and the daemon.
+    #[boxed]
+    pub async fn ledger(&self, fleet: Option<&str>) -> Result<Ledger, ApiError> {
+        select(self.ledgers().await?, |ledger| ledger, fleet).map_err(|error| {
+            match (self.daemon, error.code) {
+                (None, Code::NotFound) => error
+                    .why("the daemon is not running, so only fleets with a local key are known")
+                    .hint(format!("{HOMING} up, or create a fleet: {HOMING} fleet create NAME")),
+                _ => error,
+            }
+        })
+    }
+
+    /// Works like [`Admin::ledger`], but a `NAME.FLEET` among `members` also selects the fleet.
+    pub(crate) async fn ledger_for(
+        &self,
+        fleet: Option<&str>,
+        members: &[String],
+    ) -> Result<Ledger, ApiError> {
+        let named = members.iter().find_map(|text| match peer_ref(text) {
+            Ok(PeerRef::Member(name)) => Some(name.fleet),
+            _ => None,
+        });
+        self.ledger(fleet.or(named.as_ref().map(Name::as_str))).await
+    }
+
+    pub(crate) async fn ledgers(&self) -> Result<Vec<Ledger>, ApiError> {
+        let mut ledgers = self.keyring.ledgers()?;
+        let Some(daemon) = self.daemon else { return Ok(ledgers) };
+        for text in daemon.ledgers().await?.updates {
+            let now = clock::wall();
+            let live = update::ledger(&text)?;
+            match ledgers.iter_mut().find(|ledger| ledger.id() == live.id()) {
+                Some(stored) => drop(stored.merge(now, live.notices().cloned().collect())),
+                None => ledgers.push(live),
+            }
+        }
+        Ok(ledgers)
+    }
+
+    /// Lists the members. The list is empty unless a running daemon follows the fleet.
+    pub(crate) async fn members(&self, ledger: &Ledger) -> Result<Vec<FleetMember>, ApiError> {
+        Ok(FleetMembers::from(self.roster(ledger).await?).members)
+    }
+
+    /// Works like [`Admin::members`], and adds their confirmations.
+    pub(crate) async fn roster(&self, ledger: &Ledger) -> Result<FullFleetMembers, ApiError> {
+        let fleet = ledger.name().clone();
+        let empty = FleetMembers { schema: Schema::new(), fleet, members: Vec::new() };
+        Ok(self.known_roster(ledger).await?.unwrap_or(empty.into()))
+    }
+
+    /// Lists the members if a running daemon follows the fleet.
+    pub(crate) async fn known_roster(
+        &self,
+        ledger: &Ledger,
+    ) -> Result<Option<FullFleetMembers>, ApiError> {
+        let Some(daemon) = self.daemon else { return Ok(None) };
+        match daemon.roster(&ledger.id().to_string()).await {
+            Err(error) if error.code == Code::NotFound => Ok(None),
+            listed => listed.map(Some),
+        }
+    }
+
+    /// Finds a member by its name, alias, address, node ID or a unique prefix of the node ID.
+    pub(crate) async fn find<'m>(
+        &self,
+        fleet: &Name,
+        members: &'m [FleetMember],
+        text: &str,
+    ) -> Result<&'m FleetMember, ApiError> {
+        let named = |name: &Name| members.iter().find(|m| m.membership.name.as_ref() == Some(name));
+        let has_prefix = |id: NodeId, prefix: &Name| is_prefix(prefix.as_str(), &id.to_string());
+        let found = match peer_ref(text)? {
+            PeerRef::NodeId(id) => members.iter().find(|m| m.node_id == id),
+            PeerRef::Address(address) => members.iter().find(|m| m.address == address),
+            PeerRef::Member(name) => named(&name.member).filter(|_| name.fleet == *fleet),
+            PeerRef::Name(name) => {
+                let by_prefix = only(members.iter().filter(|m| has_prefix(m.node_id, &name)));
+                match (by_prefix.or_else(|| named(&name)), self.alias(&name).await?) {
+                    // What is signed cannot be taken back, so the alias does not win silently.
+                    (Some(member), Some(id)) if member.node_id != id => {
+                        let message = format!("{name} is both a member and another agent's alias");
+                        return Err(ApiError::new(Code::AmbiguousName, message)
+                            .hint(format!("use {name}.{fleet} or a node ID")));
+                    }
+                    (member, id) => member.or(members.iter().find(|m| Some(m.node_id) == id)),
+                }
+            }
+        };
+        found.ok_or_else(|| {
+            let error =
+                ApiError::new(Code::NotFound, format!("fleet {fleet} has no known member {text}"));
+            let names = members.iter().filter_map(|m| m.membership.name.as_ref());
+            let similar = nearest(text, names.map(Name::as_str));
+            let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
+            match self.daemon {
+                Some(_) => error
+                    .why("it has not joined, was removed or has expired, or its relay is unreachable")
+                    .hint(format!(
+                        "{similar}{HOMING} fleet members {fleet}; a full node ID always works"
+                    )),
+                None => error
+                    .why("the daemon is not running, so names cannot be looked up")
+                    .hint(format!("use the full node ID, or start the daemon: {HOMING} up")),
+            }
+        })
+    }
+
+    /// Returns the agent that has this alias in the running daemon.
+    async fn alias(&self, name: &Name) -> Result<Option<NodeId>, ApiError> {
+        let Some(daemon) = self.daemon else { return Ok(None) };
+        let mut names = daemon.names().await?.into_iter();
+        let found = names.find(|entry| entry.kind == AliasKind::Alias && entry.name == *name);
+        Ok(found.map(|entry| entry.peer.node_id))
+    }
+
+    /// Publishes the keyring's ledger. If that ended a key while it lacked the key's latest changes,
+    /// they are signed again, as if the daemon had been running then.
+    pub(crate) async fn publish(&self, ledger: &Ledger) -> Result<FleetChange, ApiError> {
+        let daemon = match (self.send(ledger, false).await, self.daemon) {
+            (Err(error), Some(daemon)) if error.code == Code::WouldUndo => daemon,
+            (sent, _) => return sent,
+        };
+        let losses =
+            daemon.check(&CheckUpdate { update: update::encode(ledger.notices()) }).await?;
+        let mut repaired = ledger.clone();
+        for text in daemon.ledgers().await?.updates {
+            let live = update::ledger(&text)?;
+            if live.id() == ledger.id() {
+                self.keyring.edit(&mut repaired, |s| s.repair(&live, &losses.confirmations))?;
+            }
+        }
+        self.send(&repaired, true).await
+    }
+
+    /// Hands a ledger to the daemon, which refuses to undo anything without `force`.
+    pub(crate) async fn send(&self, ledger: &Ledger, force: bool) -> Result<FleetChange, ApiError> {
+        let change = view::change(ledger);
+        let Some(daemon) = self.daemon else { return Ok(change) };
+        let request = ApplyUpdate { update: change.update };
+        // A daemon that never refuses does not know the field either.
+        match daemon.apply(&request).await {
+            Err(error) if force && error.code == Code::WouldUndo => daemon.force(&request).await,
+            applied => applied,
+        }
+    }
+}
+
+/// Picks the fleet specified by `wanted`, or the only one.
+pub fn select<T>(
+    fleets: Vec<T>,
+    ledger_of: fn(&T) -> &Ledger,
+    wanted: Option<&str>,
+) -> Result<T, ApiError> {
+    let label = |ledger: &Ledger| format!("{} ({})", ledger.name(), ledger.id().fmt_short());
+    let known = fleets.iter().map(|fleet| label(ledger_of(fleet))).collect::<Vec<_>>().join(", ");
+    let wanted = wanted.map(|text| text.trim().to_ascii_lowercase());
+    let mut matching = fleets.into_iter().filter(|fleet| {
+        let (name, id) = (ledger_of(fleet).name(), ledger_of(fleet).id().to_string());
+        wanted.as_deref().is_none_or(|text| name.as_str() == text || is_prefix(text, &id))
+    });
+    match (matching.next(), matching.next()) {
+        (Some(fleet), None) => Ok(fleet),
+        (Some(_), Some(_)) => {
+            Err(ApiError::new(Code::Usage, "this agent knows more than one fleet")
+                .why(known)
+                .hint("select one by name or ID with --fleet"))
+        }
+        (None, _) if known.is_empty() => Err(problem::unknown(wanted.as_deref())),
+        (None, _) => Err(problem::unknown(wanted.as_deref()).why(format!("known fleets: {known}"))),
+    }
+}
+
+/// Checks that a fleet named by a token, a file or an argument is also the `wanted` one.
+///
+/// # Errors
+/// `usage` if `wanted` is the name or ID of another fleet.
+pub fn expect_fleet(ledger: &Ledger, wanted: Option<&str>) -> Result<(), ApiError> {
+    let Some(wanted) = wanted else { return Ok(()) };
+    select(vec![ledger], |ledger| *ledger, Some(wanted)).map(drop).map_err(|_| {
+        let name = ledger.name();
+        ApiError::new(Code::Usage, format!("the argument is for fleet {name}, not {wanted}"))
+            .hint("correct the argument, or omit --fleet")
+    })
+}
+
+/// Returns whether `text` is a long enough prefix of a hexadecimal ID.
+pub(crate) fn is_prefix(text: &str, id: &str) -> bool {
+    text.len() >= PREFIX_DIGITS_MIN && id.starts_with(text)
+}
+
+/// Returns the item of an iterator that has exactly one.
+pub(crate) fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    items.next().filter(|_| items.next().is_none())
+}

@@ -1,0 +1,132 @@
+//! Confirms members with the signing keys in this home, and has workloads admitted with them.
+//!
+//! The key is read for each pass, so moving it offline takes effect at once.
+
+use std::collections::BTreeMap;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::time::Duration;
+
+use data_encoding::BASE64URL_NOPAD;
+use homing_api::ApiError;
+use homing_base::Name;
+use homing_base::fleet::{Invitation, Ledger, Notice, NoticeId};
+use homing_control::agent::blocking;
+use homing_control::problem::fleet as problem;
+use homing_core::Command;
+use homing_core::io::FleetCommand;
+use homing_streams::dialer::Dialer;
+
+use crate::keyring::Keyring;
+use crate::oidc::verifier::Verifiers;
+
+/// Lists this key's confirmations, one per line, so that a rotation can retain them offline.
+const FILE: &str = "confirmations";
+/// The shortest interval between passes; short, because an administrator may be online only briefly.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs until the agent stops.
+pub(crate) async fn run(dialer: Dialer, keyring: Keyring) {
+    let mut activity = dialer.fleet_activity.subscribe();
+    let mut verifiers = Verifiers::default();
+    loop {
+        activity.mark_unchanged();
+        let mut names = dialer.fleet_names.read().clone();
+        names.retain(|name| keyring.key_file(name).exists());
+        let (has_key, mut problems) = (!names.is_empty(), Vec::new());
+        verifiers.update(&dialer, &keyring, names.clone()).await;
+        for name in names {
+            if let Err(error) = confirm(&dialer, &keyring, name.clone()).await {
+                problems.push(format!("{name}: {error}"));
+            }
+        }
+        let has_failed = !problems.is_empty();
+        dialer.health.set_all("fleet_confirmation_failed", problems.into_iter());
+        let news = async {
+            tokio::time::sleep(INTERVAL).await;
+            if !has_failed {
+                let _ = activity.changed().await;
+            }
+        };
+        // The monitor's updates cover new keys, and confirmations that fall due with time.
+        tokio::select! {
+            () = dialer.fleets_refreshed.notified() => {}
+            () = news, if has_key => {}
+        }
+    }
+}
+
+async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), ApiError> {
+    let read_signer = {
+        let keyring = keyring.clone();
+        let name = name.clone();
+        move || keyring.key(&name).map(|key| key.public())
+    };
+    let signer = blocking(read_signer).await??;
+    let now = dialer.agent.now();
+    let due = dialer.agent.query(move |agent| agent.unconfirmed(now, &name, &signer)).await?;
+    let Some((ledger, members)) = due else { return Ok(()) };
+    let keyring = keyring.clone();
+    let sign = move || {
+        // A rotation must see every confirmation of the key that it replaces.
+        let _lock = keyring.lock_directory(ledger.name())?;
+        let key = keyring.key(ledger.name())?;
+        let signed =
+            members.iter().filter_map(|member| ledger.confirm(now.wall, &key, member).ok());
+        let notices: Vec<_> = signed.collect();
+        keyring.record_confirmations(ledger.name(), &notices).map(|()| notices)
+    };
+    let notices = blocking(sign).await??;
+    dialer
+        .agent
+        .command("the fleet", Command::Fleet(FleetCommand::Confirm(notices)))
+        .await
+        .map(drop)
+}
+
+impl Keyring {
+    /// Appends confirmations, except those of ephemeral members, which are too many to retain.
+    pub(crate) fn record_confirmations(
+        &self,
+        fleet: &Name,
+        notices: &[Notice],
+    ) -> Result<(), ApiError> {
+        let permanent =
+            notices.iter().filter(|n| n.invitation().is_some_and(|i| i.ends().is_none()));
+        // Each entry starts a line, so that one torn by a crash does not damage the next.
+        let text = permanent
+            .fold(String::new(), |text, n| text + "\n" + &BASE64URL_NOPAD.encode(n.bytes()));
+        let path = self.file(fleet, FILE);
+        let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path);
+        file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_data()))
+            .map_err(|error| problem::of_file(&path, &error))
+    }
+
+    /// Empties the list after a rotation, when each entry is either retained by the ledger or void.
+    pub(crate) fn forget_confirmations(&self, fleet: &Name) {
+        // Stale entries do no harm, so a failure must not keep the rotation from being published.
+        let _ = fs::remove_file(self.file(fleet, FILE));
+    }
+
+    /// Lists the confirmations that were signed with this keyring since its last rotation, and may
+    /// still be in use.
+    pub fn confirmations(&self, ledger: &Ledger) -> Result<Vec<NoticeId>, ApiError> {
+        let path = self.file(ledger.name(), FILE);
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            text => text.map_err(|error| problem::of_file(&path, &error))?,
+        };
+        let parse = |line: &str| Notice::parse(&BASE64URL_NOPAD.decode(line.as_bytes()).ok()?).ok();
+        let mut by_member = BTreeMap::<_, Vec<NoticeId>>::new();
+        for notice in text.lines().filter_map(parse) {
+            let member =
+                notice.invitation().and_then(Invitation::confirmed).map(|key| key.node_id());
+            if let Some(member) = member.filter(|id| ledger.check_standing(*id, &notice).is_ok()) {
+                by_member.entry(member).or_default().push(notice.id());
+            }
+        }
+        // A member that is away has not received its latest confirmation.
+        Ok(by_member.into_values().flat_map(|ids| ids.into_iter().rev().take(2)).collect())
+    }
+}

@@ -1,0 +1,87 @@
+//! The operations that [`crate::Admin`] needs from a running agent.
+
+use async_trait::async_trait;
+use homing_api::agent::Info;
+use homing_api::fleet_admin::{CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMembers};
+use homing_api::fleets::{ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetMembers, JoinFleet};
+use homing_api::peers::AliasEntry;
+use homing_api::{ApiError, Client};
+
+/// A running agent, in this process or behind the local API.
+#[async_trait]
+pub trait Daemon: Sync {
+    /// Describes the agent.
+    async fn describe(&self) -> Result<Info, ApiError>;
+    /// Exports the ledgers of its fleets.
+    async fn ledgers(&self) -> Result<FleetLedgers, ApiError>;
+    /// Lists the members of a fleet.
+    async fn members(&self, fleet: &str) -> Result<FleetMembers, ApiError>;
+    /// Publishes signed changes.
+    async fn apply(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError>;
+    /// Joins a fleet.
+    async fn join(&self, request: &JoinFleet) -> Result<Fleet, ApiError>;
+    /// Lists its local names for peers.
+    async fn names(&self) -> Result<Vec<AliasEntry>, ApiError> {
+        Ok(Vec::new())
+    }
+    /// Lists the members of a fleet with their confirmations.
+    async fn roster(&self, fleet: &str) -> Result<FullFleetMembers, ApiError> {
+        self.members(fleet).await.map(Into::into)
+    }
+    /// Lists what publishing signed changes would undo.
+    async fn check(&self, _request: &CheckUpdate) -> Result<FleetLosses, ApiError> {
+        Ok(FleetLosses::default())
+    }
+    /// Publishes signed changes even if they undo something.
+    async fn force(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
+        self.apply(request).await
+    }
+}
+
+/// Implements [`Daemon`] for a type that has the methods of the local API.
+#[macro_export]
+macro_rules! implement_daemon {
+    ($type:ty) => {
+        #[async_trait]
+        impl Daemon for $type {
+            async fn describe(&self) -> Result<Info, ApiError> {
+                self.info().await
+            }
+
+            async fn ledgers(&self) -> Result<FleetLedgers, ApiError> {
+                self.export_fleets().await
+            }
+
+            async fn members(&self, fleet: &str) -> Result<FleetMembers, ApiError> {
+                self.fleet_members(Some(fleet)).await
+            }
+
+            async fn apply(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
+                self.apply_fleet_update(request).await
+            }
+
+            async fn join(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
+                self.join_fleet(request).await
+            }
+
+            async fn names(&self) -> Result<Vec<homing_api::peers::AliasEntry>, ApiError> {
+                Ok(self.aliases().await?.names)
+            }
+
+            async fn roster(&self, fleet: &str) -> Result<FullFleetMembers, ApiError> {
+                self.full_fleet_members(Some(fleet)).await
+            }
+
+            async fn check(&self, request: &CheckUpdate) -> Result<FleetLosses, ApiError> {
+                self.check_fleet_update(request).await
+            }
+
+            async fn force(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
+                let request = FullApplyUpdate { update: request.update.clone(), force: true };
+                self.full_apply_fleet_update(&request).await
+            }
+        }
+    };
+}
+
+implement_daemon!(Client);

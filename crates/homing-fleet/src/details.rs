@@ -1,0 +1,93 @@
+//! Summarises what a fleet's keys have signed.
+
+use std::collections::BTreeMap;
+
+use homing_api::fleet_admin::{
+    FullFleetDelegate, FullFleetDetails, FullInvitationStatus, LedgerUsage,
+};
+use homing_api::fleets::{FleetDelegate, FleetDetails, FleetRemoval, InvitationStatus};
+use homing_api::{ApiError, Schema, Stamp};
+use homing_base::fleet::{Invitation, Ledger};
+use homing_base::{Name, PublicKey};
+use homing_system::boxed;
+
+use crate::admin::Admin;
+use crate::view;
+
+impl Admin<'_> {
+    /// Lists a fleet's keys, invitations and removals.
+    #[boxed]
+    pub async fn details(&self, fleet: Option<&str>) -> Result<FleetDetails, ApiError> {
+        self.full_details(fleet).await.map(Into::into)
+    }
+
+    /// Works like [`Admin::details`], and adds the members of each invitation and the ledger's size.
+    #[boxed]
+    pub async fn full_details(&self, fleet: Option<&str>) -> Result<FullFleetDetails, ApiError> {
+        let ledger = self.ledger(fleet).await?;
+        let uses = match self.daemon {
+            Some(daemon) => daemon.ledgers().await?.uses,
+            None => BTreeMap::new(),
+        };
+        let roster = self.known_roster(&ledger).await?;
+        let mut counts = BTreeMap::<String, (u32, u32)>::new();
+        for member in roster.iter().flat_map(|roster| &roster.members) {
+            let Some(id) = member.membership.invitation.clone() else { continue };
+            let (members, unconfirmed) = counts.entry(id).or_default();
+            *members += 1;
+            *unconfirmed += u32::from(member.confirmed != Some(true));
+        }
+        let mut status = |invitation: &Invitation| {
+            let id = invitation.key.to_string();
+            let count = roster.is_some().then(|| counts.remove(&id).unwrap_or_default());
+            FullInvitationStatus {
+                status: InvitationStatus {
+                    invitation: view::invitation(&ledger, invitation),
+                    revoked: ledger.is_revoked(&invitation.key),
+                    used: uses.get(&id).copied(),
+                },
+                lasting: invitation.is_lasting(),
+                closed: ledger.is_closed(&invitation.key),
+                members: count.map(|(members, _)| members),
+                unconfirmed: count.filter(|_| invitation.is_lasting()).map(|(_, count)| count),
+            }
+        };
+        let invitations = ledger.invitations().map(|(_, invitation)| status(invitation)).collect();
+        let removals =
+            ledger.removals().map(|(node_id, at)| FleetRemoval { node_id, at: Stamp(at) });
+        Ok(FullFleetDetails {
+            schema: Schema::new(),
+            name: ledger.name().clone(),
+            id: ledger.id().to_string(),
+            key: ledger.root(),
+            relays: ledger.relays(),
+            delegates: ledger
+                .delegates()
+                .map(|(key, name)| delegate(&ledger, *key, name))
+                .collect(),
+            invitations,
+            earlier_invitations: counts.into_iter().map(|(id, (count, _))| (id, count)).collect(),
+            removals: removals.collect(),
+            ledger: Some(usage(&ledger)),
+        })
+    }
+}
+
+fn delegate(ledger: &Ledger, key: PublicKey, name: &Name) -> FullFleetDelegate {
+    let tags = ledger.confirmer_tags(&key);
+    FullFleetDelegate {
+        delegate: FleetDelegate { key, name: name.clone() },
+        confirm_only: tags.is_some(),
+        tags: tags.into_iter().flatten().map(ToString::to_string).collect(),
+    }
+}
+
+fn usage(ledger: &Ledger) -> LedgerUsage {
+    let usage = ledger.usage();
+    LedgerUsage {
+        notices: usage.notices as u64,
+        size_bytes: usage.bytes as u64,
+        folded: usage.folded as u64,
+        percent: usage.percent as u64,
+    }
+}

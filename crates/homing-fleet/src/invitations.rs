@@ -1,0 +1,313 @@
+//! Creates, extends and closes invitations, and finds the one that a user names.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use homing_api::agent::Info;
+use homing_api::fleet_admin::{
+    CloseInvitation, ExtendInvitation, ExtendedInvitation, FullFleetMember, FullFleetMembers,
+    FullInviteRequest, FullInvited,
+};
+use homing_api::fleets::{FleetChange, InviteRequest, Invited};
+use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_base::fleet::limits::{NEVER, TOKEN_PEERS_MAX};
+use homing_base::fleet::{
+    Body, Invitation, Ledger, NamePattern, Notice, Token, UseLimit, short_key,
+};
+use homing_base::limits::RELAYS_MAX;
+use homing_base::{Name, NodeId, PublicKey, Ticket, Wall};
+use homing_control::problem::fleet as problem;
+use homing_home::identity_file;
+use homing_system::{boxed, clock, spelling};
+
+use crate::admin::{Admin, expect_fleet, is_prefix, only};
+use crate::relays::for_token;
+use crate::startup::parse_token;
+use crate::view;
+
+/// The join window of an invitation unless another period is requested.
+const WINDOW_DEFAULT_S: u64 = 30 * 86_400;
+const LIFETIME_MAX_S: u64 = 3_650 * 86_400;
+
+/// The invitation or delegate that a user has named, with the state of its fleet.
+pub(crate) struct Named {
+    pub(crate) ledger: Ledger,
+    pub(crate) roster: FullFleetMembers,
+    pub(crate) key: PublicKey,
+    token: Option<Token>,
+}
+
+/// How long an invitation admits agents.
+struct Period {
+    expires: Wall,
+    /// The time until then, but at most [`LIFETIME_MAX_S`].
+    seconds: u64,
+    /// Whether its members stay afterwards.
+    lasting: bool,
+}
+
+impl Admin<'_> {
+    /// Signs an invitation and returns its token, which is not stored anywhere.
+    #[boxed]
+    pub async fn invite(&self, request: &InviteRequest) -> Result<Invited, ApiError> {
+        Ok(self.full_invite(&request.clone().into()).await?.invited)
+    }
+
+    /// Works like [`Admin::invite`], with a choice of the join window.
+    #[boxed]
+    pub async fn full_invite(&self, full: &FullInviteRequest) -> Result<FullInvited, ApiError> {
+        let request = &full.limits;
+        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
+        let period = Period::new(request.lifetime_s, full.window_s, full.never_expires)?;
+        let agent = match self.daemon {
+            Some(daemon) => Some(daemon.describe().await?),
+            None => None,
+        };
+        let secret = identity_file::generate();
+        let invitation = invitation(request, &period, secret.public(), agent.as_ref())?;
+        let (mut relays, mut tickets) = (request.relays.clone(), request.peers.clone());
+        if relays.is_empty() {
+            relays = for_token(&ledger, &secret.public());
+        }
+        if relays.is_empty() {
+            relays = self.relays_of(&ledger).await?;
+        }
+        // With a relay, members need not know or stay connected to this agent.
+        if relays.is_empty() && tickets.is_empty() {
+            tickets.extend(agent.and_then(|agent| agent.ticket));
+        }
+        if relays.len() > RELAYS_MAX || tickets.len() > TOKEN_PEERS_MAX {
+            let message =
+                format!("a token holds at most {RELAYS_MAX} relays and {TOKEN_PEERS_MAX} peers");
+            return Err(ApiError::new(Code::Usage, message));
+        }
+        let peers = tickets.iter().map(|text| ticket(text)).collect::<Result<Vec<_>, _>>()?;
+        let described = view::invitation(&ledger, &invitation);
+        // Members on a relay that is not listed would be cut off from the others. Only `add_relay`
+        // changes a pin, because a script may pass an old one.
+        let (mut new, listed) = (request.relays.clone(), ledger.relays());
+        new.retain(|relay| !listed.iter().any(|other| other.is_same_relay(relay)));
+        let added_relays = if new.is_empty() { new } else { self.additions(&ledger, &new).await? };
+        self.keyring.edit(&mut ledger, |signer| {
+            if !added_relays.is_empty() {
+                signer.sign(|ledger| ledger.relay_change(&added_relays, &[]))?;
+            }
+            signer.sign(|_| Body::Invitation(invitation))
+        })?;
+        let invalid = |error| problem::of_signing(ledger.name(), &error);
+        let mut token = Token::new(&ledger, secret).map_err(invalid)?;
+        (token.relays, token.peers) = (relays, peers);
+        let token = token.to_string();
+        self.publish(&ledger).await?;
+        let invited = Invited { schema: Schema::new(), token, invitation: described };
+        Ok(FullInvited { invited, lasting: period.lasting, added_relays })
+    }
+
+    /// Makes an invitation last longer, or its members stay. It never shortens one.
+    #[boxed]
+    pub async fn extend(&self, request: &ExtendInvitation) -> Result<ExtendedInvitation, ApiError> {
+        let ExtendInvitation { lifetime_s, window_s, never_expires, .. } = *request;
+        if lifetime_s.or(window_s).is_none() && !never_expires {
+            return Err(ApiError::new(Code::Usage, "an extension needs a period")
+                .hint("set window_s, lifetime_s or never_expires"));
+        }
+        let period = Period::new(lifetime_s, window_s, never_expires)?;
+        let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
+        let (notice, mut invitation) = named.invitation()?;
+        let mut ledger = named.ledger;
+        let changed =
+            period.expires > invitation.expires || (period.lasting && !invitation.is_lasting());
+        if changed {
+            let extended = self.keyring.edit(&mut ledger, |signer| {
+                signer.extend(&notice, period.expires, period.lasting)
+            })?;
+            invitation = extended.invitation().expect("a copy is an invitation").clone();
+        }
+        let refresh = |old: Token| {
+            // An unchanged invitation may be missing from the ledger.
+            let Ok(mut new) = Token::new(&ledger, old.secret().clone()) else { return old };
+            let listed = for_token(&ledger, &new.invitation().key);
+            new.relays = if listed.is_empty() { old.relays } else { listed };
+            new.peers = old.peers;
+            new
+        };
+        Ok(ExtendedInvitation {
+            schema: Schema::new(),
+            invitation: view::invitation(&ledger, &invitation),
+            lasting: invitation.is_lasting(),
+            token: named.token.map(|old| refresh(old).to_string()),
+            change: FleetChange { changed, ..self.publish(&ledger).await? },
+        })
+    }
+
+    /// Closes an invitation to new members for good. The members that it has stay.
+    #[boxed]
+    pub async fn close(&self, request: &CloseInvitation) -> Result<FleetChange, ApiError> {
+        let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
+        let (notice, _) = named.invitation()?;
+        let Named { mut ledger, roster, key, .. } = named;
+        let changed = !ledger.is_closed(&key);
+        if changed && !roster.complete {
+            return Err(problem::members_unknown(ledger.name(), self.daemon.is_some()));
+        }
+        if changed {
+            let bodies = closure(&notice, &roster, &[]);
+            self.keyring.edit(&mut ledger, |signer| signer.sign_all(bodies))?;
+        }
+        Ok(FleetChange { changed, ..self.publish(&ledger).await? })
+    }
+
+    /// Finds an invitation by its token or a prefix of its ID, or a delegate by its name or key.
+    pub(crate) async fn named(&self, fleet: Option<&str>, text: &str) -> Result<Named, ApiError> {
+        let token = text.contains(Token::PREFIX).then(|| parse_token(text)).transpose()?;
+        token.iter().try_for_each(|token| expect_fleet(token.ledger(), fleet))?;
+        let id = token.as_ref().map(|token| token.ledger().id().to_string());
+        let mut ledger = self.ledger(id.as_deref().or(fleet)).await?;
+        self.keyring.merge(&mut ledger)?;
+        let roster = self.roster(&ledger).await?;
+        let key = match &token {
+            Some(token) => token.invitation().key,
+            None => find(&ledger, &roster, &text.trim().to_ascii_lowercase())?,
+        };
+        Ok(Named { ledger, roster, key, token })
+    }
+}
+
+impl Named {
+    /// Returns the latest version of the invitation, unless it was revoked or is not known.
+    fn invitation(&self) -> Result<(Notice, Invitation), ApiError> {
+        let (fleet, id) = (self.ledger.name(), short_key(&self.key));
+        if self.ledger.is_revoked(&self.key) {
+            return Err(ApiError::new(
+                Code::InvitationInvalid,
+                format!("invitation {id} was revoked"),
+            )
+            .hint(format!("create a new one: {HOMING} fleet invite {fleet}")));
+        }
+        let notice = self.ledger.invitation(&self.key).or(self.token.as_ref().map(Token::notice));
+        notice.and_then(|n| Some((n.clone(), n.invitation()?.clone()))).ok_or_else(|| {
+            ApiError::new(Code::NotFound, format!("fleet {fleet} does not list invitation {id}"))
+                .why("it was signed elsewhere, has been dropped by compaction, or is a delegate")
+                .hint("pass the invitation's token instead of its ID")
+        })
+    }
+}
+
+fn find(ledger: &Ledger, roster: &FullFleetMembers, text: &str) -> Result<PublicKey, ApiError> {
+    let used = roster.members.iter().filter_map(|m| m.membership.invitation.as_ref()?.parse().ok());
+    let keys = (ledger.invitations().map(|(_, invitation)| invitation.key))
+        .chain(used)
+        .chain(ledger.delegates().map(|(key, _)| *key));
+    let by_name = ledger.delegates().filter(|(_, name)| name.as_str() == text).map(|(key, _)| *key);
+    let all: BTreeSet<_> =
+        keys.filter(|key| is_prefix(text, &key.to_string())).chain(by_name).collect();
+    // A full ID may belong to an invitation that was signed elsewhere and is not known yet.
+    only(all.into_iter()).or_else(|| text.parse().ok()).ok_or_else(|| {
+        let fleet = ledger.name();
+        ApiError::new(
+            Code::NotFound,
+            format!("fleet {fleet} has no invitation or delegate {text:.64}"),
+        )
+        .hint(format!(
+            "{HOMING} fleet show {fleet}; to remove one member: {HOMING} fleet remove AGENT"
+        ))
+    })
+}
+
+/// Lists the members that joined with an invitation.
+pub(crate) fn members_of<'r>(
+    roster: &'r FullFleetMembers,
+    invitation: &PublicKey,
+) -> impl Iterator<Item = &'r FullFleetMember> + use<'r> {
+    let id = Some(invitation.to_string());
+    roster.members.iter().filter(move |member| member.membership.invitation == id)
+}
+
+/// Prepares the notices that close an invitation and keep its members, except the `leaving` ones.
+pub(crate) fn closure(notice: &Notice, roster: &FullFleetMembers, leaving: &[NodeId]) -> Vec<Body> {
+    let members = notice.invitation().into_iter().flat_map(|it| members_of(roster, &it.key));
+    // A member that holds its confirmation no longer uses the invitation.
+    let staying = members.filter(|m| m.confirmer.is_none() && !leaving.contains(&m.node_id));
+    Ledger::closure(notice, staying.map(|member| member.node_id))
+}
+
+impl Period {
+    fn new(lifetime_s: Option<u64>, window_s: Option<u64>, never: bool) -> Result<Self, ApiError> {
+        let (seconds, lasting) = match (lifetime_s, window_s, never) {
+            (None, window_s, false) => (window_s.unwrap_or(WINDOW_DEFAULT_S), true),
+            (Some(seconds), None, false) => (seconds, false),
+            (None, None, true) => {
+                return Ok(Self { expires: NEVER, seconds: LIFETIME_MAX_S, lasting: false });
+            }
+            _ => {
+                return Err(ApiError::new(Code::Usage, "an invitation has only one period")
+                    .hint("set only one of window_s, lifetime_s and never_expires"));
+            }
+        };
+        if !(1..=LIFETIME_MAX_S).contains(&seconds) {
+            return Err(ApiError::new(Code::Usage, "an invitation must last between 1s and 3650d")
+                .hint("for one without an end: --expires never (in the API: never_expires)"));
+        }
+        Ok(Self { expires: clock::wall().after(Duration::from_secs(seconds)), seconds, lasting })
+    }
+}
+
+fn invitation(
+    request: &InviteRequest,
+    period: &Period,
+    key: PublicKey,
+    agent: Option<&Info>,
+) -> Result<Invitation, ApiError> {
+    if request.counter.is_some() && request.uses.is_none() {
+        return Err(ApiError::new(Code::Usage, "counter requires uses")
+            .hint("set uses to the number of agents that may join, or omit counter"));
+    }
+    let mut invitation = Invitation::new(key, period.expires);
+    invitation.lasting = period.lasting.then_some(true);
+    invitation.tags = tags(&request.tags)?;
+    invitation.uses = request.may_use.clone();
+    invitation.offers = request.may_offer.clone();
+    invitation.ephemeral = request.ephemeral.then_some(true);
+    invitation.names = request.name.as_deref().map(name_pattern).transpose()?;
+    if let Some(count) = request.uses {
+        let counter = request.counter.or(agent.map(|agent| agent.public_key)).ok_or_else(|| {
+            ApiError::new(Code::DaemonNotRunning, "a use limit requires an agent to count the uses")
+                .hint(format!(
+                    "pass a member's public key to --counter, or start this agent: {HOMING} up"
+                ))
+        })?;
+        invitation.limit = Some(UseLimit { count, counter });
+        // The counter also signs renewals, and members should outlive it.
+        invitation.lifetime_ms = invitation.lifetime_ms.max(period.seconds * 1_000);
+    }
+    if let Some(seconds) = request.membership_lifetime_s {
+        invitation.lifetime_ms = seconds.saturating_mul(1_000);
+    }
+    Ok(invitation)
+}
+
+pub(crate) fn name_pattern(text: &str) -> Result<NamePattern, ApiError> {
+    text.parse().map_err(|error| {
+        ApiError::new(Code::Usage, format!("the name pattern is invalid: {error}"))
+            .hint("use a name such as db-1, or a prefix such as 'db-*'")
+    })
+}
+
+/// Parses tags, and sorts them without repeats.
+pub(crate) fn tags(texts: &[String]) -> Result<Vec<Name>, ApiError> {
+    let tags: BTreeSet<_> = texts.iter().map(|text| tag(text)).collect::<Result<_, _>>()?;
+    Ok(tags.into_iter().collect())
+}
+
+/// Parses a tag, with or without the `tag:` prefix that policies use.
+pub(crate) fn tag(text: &str) -> Result<Name, ApiError> {
+    spelling::name(text.strip_prefix("tag:").unwrap_or(text))
+        .map_err(|why| ApiError::new(Code::Usage, format!("{text:?} is not a valid tag")).why(why))
+}
+
+fn ticket(text: &str) -> Result<Ticket, ApiError> {
+    text.parse().map_err(|error| {
+        ApiError::new(Code::Usage, format!("the peer is not a valid ticket: {error}"))
+            .hint("on a member: homing info --ticket")
+    })
+}

@@ -1,0 +1,56 @@
+//! Fleets in the shell: key files, signing, joining and relay admission.
+//!
+//! ```text
+//! CLI or local API ──► Admin ──signs with──► Keyring (fleets/NAME/)
+//!                        └──publishes through──► Daemon (a Client or a Node), if one is running
+//! ```
+//! The formats are in [`homing_base::fleet`] and the protocol is in the core.
+//!
+//! This crate is internal: its public items may change in any release.
+
+#![allow(clippy::missing_errors_doc, reason = "`Admin` documents the errors of its methods once")]
+
+mod admin;
+mod compaction;
+mod confirmations;
+mod connection;
+mod credential;
+mod details;
+pub mod fleet_pass;
+mod imports;
+mod invitations;
+pub mod key_proof;
+mod keyring;
+mod keys;
+pub mod losses;
+pub mod member_cache;
+pub mod monitor;
+pub mod oidc;
+mod policy;
+mod policy_conflict;
+pub mod policy_file;
+mod policy_review;
+mod policy_tests;
+mod preview;
+mod relays;
+mod removals;
+pub mod roster;
+mod routes;
+pub mod services;
+mod signer;
+pub mod startup;
+pub mod token_files;
+pub mod update;
+pub mod view;
+mod warnings;
+
+pub use admin::select;
+pub use admin::{Admin, expect_fleet};
+pub use connection::Daemon;
+pub use imports::Import;
+pub use keyring::Keyring;
+pub use policy::example_of;
+pub use policy_conflict::describe_conflict;
+pub use policy_review::PolicyReview;
+pub use policy_review::SOFTWARE_MARK;
+pub use removals::Plan;

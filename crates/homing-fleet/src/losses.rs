@@ -1,0 +1,235 @@
+//! Finds what an update would undo, and signs it again.
+//!
+//! A dismissal or rotation keeps only the notices that its signer knew, so one that was signed
+//! offline voids whatever the outgoing key has signed since.
+
+use homing_api::fleet_admin::FleetLosses;
+use homing_api::{ApiError, Schema, words};
+use homing_base::fleet::{Body, FleetError, Ledger, Membership, Notice, short_key};
+use homing_base::{NodeId, PublicKey};
+use homing_control::agent::AgentHandle;
+use homing_control::problem::fleet as problem;
+use homing_core::io::RosterEntry;
+use homing_system::{boxed, clock};
+use tracing::warn;
+
+use crate::keyring::{Keyring, may_administer};
+use crate::roster;
+use crate::signer::Signer;
+
+/// The number of IDs that a description names.
+const NAMED_MAX: usize = 5;
+
+/// Compares two states of a ledger. `roster` holds the members of the first.
+pub(crate) fn between(before: &Ledger, after: &Ledger, roster: &[RosterEntry]) -> FleetLosses {
+    let counts = before.losses(after);
+    let (mut removed, mut revoked, mut closed) = (Vec::new(), Vec::new(), Vec::new());
+    for body in lost_bodies(before, after) {
+        match body {
+            Body::Exclusion { members } => removed.extend(members.iter().map(NodeId::fmt_short)),
+            Body::Revocation { invitation } => revoked.push(short_key(&invitation)),
+            Body::Closure(closure) => closed.push(short_key(&closure.invitation)),
+            _ => {}
+        }
+    }
+    let (mut members, mut confirmations) = (Vec::new(), Vec::new());
+    for RosterEntry { membership, .. } in roster {
+        match after.check_standing(membership.node_id(), membership.notice()) {
+            Err(FleetError::Outdated { .. }) => members.push(membership.node_id()),
+            Err(FleetError::Unauthorized { .. }) if only_lacks_confirmation(after, membership) => {
+                members.push(membership.node_id());
+                confirmations.push(roster::encode_id(membership.notice().id()));
+            }
+            _ => {}
+        }
+    }
+    let ended = members.iter().map(NodeId::fmt_short).collect();
+    let kinds = [
+        ("the removal of", counts.removals, "member", removed),
+        ("the revocation of", counts.revocations, "invitation", revoked),
+        ("the closure of", counts.closures, "invitation", closed),
+        ("the membership of", members.len(), "agent", ended),
+    ];
+    let mut descriptions: Vec<_> = (kinds.into_iter().filter(|(_, count, ..)| *count > 0))
+        .map(|(what, count, noun, ids)| {
+            format!("{what} {}{}", words::count(count, noun), named(ids, count))
+        })
+        .collect();
+    let policy = before.policy().filter(|_| counts.policy);
+    descriptions.extend(policy.map(|(version, _)| format!("version {version} of the policy")));
+    descriptions.extend(counts.relays.then(|| "changes to the list of relays".to_owned()));
+    FleetLosses {
+        schema: Schema::new(),
+        descriptions,
+        removals: counts.removals as u64,
+        revocations: counts.revocations as u64,
+        closures: counts.closures as u64,
+        policy: counts.policy,
+        members,
+        confirmations,
+    }
+}
+
+/// Describes the notices of `update` that `after` has rejected because of their signer.
+pub(crate) fn left_out(update: &Ledger, after: &Ledger) -> FleetLosses {
+    // Notices that only lack room are not lost, because the import compacts the ledger.
+    if void_notices(update, after).is_empty() {
+        return FleetLosses::default();
+    }
+    between(update, after, &[])
+}
+
+/// Returns the notices of `before` whose signers have no authority in `after`.
+fn void_notices<'a>(before: &'a Ledger, after: &Ledger) -> Vec<&'a Notice> {
+    let mut scratch = after.clone();
+    let is_void = |notice: &&Notice| {
+        let inserted = scratch.insert(clock::wall(), (*notice).clone());
+        matches!(inserted, Err(FleetError::Unauthorized { .. }))
+    };
+    before.notices().filter(is_void).collect()
+}
+
+/// Lists the first few of `count` IDs in parentheses. Snapshots do not keep whole IDs.
+fn named(mut ids: Vec<String>, count: usize) -> String {
+    ids.dedup();
+    ids.truncate(NAMED_MAX);
+    if ids.is_empty() {
+        return String::new();
+    }
+    format!(" ({}{})", ids.join(", "), if count > ids.len() { ", …" } else { "" })
+}
+
+/// Returns whether a member would stay if its confirmation were retained.
+fn only_lacks_confirmation(after: &Ledger, membership: &Membership) -> bool {
+    membership.is_confirmed()
+        && after.removal(membership.node_id()).is_none()
+        && !after.is_revoked(&membership.invitation().key)
+        && !membership.notice().inviter().is_some_and(|key| is_dismissed(after, key))
+}
+
+pub(crate) fn is_dismissed(ledger: &Ledger, delegate: PublicKey) -> bool {
+    let ends = |body: &Body| matches!(body, Body::Dismissal { key, .. } if *key == delegate);
+    ledger.authority().map(Notice::body).any(ends)
+}
+
+/// Returns the notices that give `after` back what it has lost, except for the policy and relays.
+fn lost_bodies(before: &Ledger, after: &Ledger) -> Vec<Body> {
+    if before.losses(after).is_empty() {
+        return Vec::new();
+    }
+    let lost = |notice: &Notice| match notice.body() {
+        Body::Removal { members } | Body::Exclusion { members } => {
+            let later = after.notices().filter(|other| other.issued() > notice.issued());
+            let readmitted: Vec<_> = later.flat_map(readmitted).collect();
+            let is_lost = |id: &&NodeId| {
+                before.removal(**id).is_some()
+                    && after.removal(**id).is_none()
+                    && !readmitted.contains(id)
+            };
+            let members: Vec<_> = members.iter().filter(is_lost).copied().collect();
+            (!members.is_empty()).then_some(Body::Exclusion { members })
+        }
+        body @ Body::Revocation { invitation } if !after.is_revoked(invitation) => {
+            Some(body.clone())
+        }
+        body @ Body::Closure(closure) if !after.is_closed(&closure.invitation) => {
+            Some(body.clone())
+        }
+        body @ Body::Snapshot(_) => Some(body.clone()),
+        _ => None,
+    };
+    void_notices(before, after).into_iter().filter_map(lost).collect()
+}
+
+fn readmitted(notice: &Notice) -> &[NodeId] {
+    if let Body::Readmission { members } = notice.body() { members } else { &[] }
+}
+
+impl Signer<'_> {
+    /// Signs again what `before` had and the ledger has lost, as far as the key may. Only the
+    /// fleet key can also retain the `confirmations`.
+    pub(crate) fn repair(
+        &mut self,
+        before: &Ledger,
+        confirmations: &[String],
+    ) -> Result<(), FleetError> {
+        if !may_administer(self.ledger, self.key.public()) {
+            return Ok(());
+        }
+        if self.key.public() == self.ledger.root() {
+            let ids = confirmations.iter().filter_map(|text| roster::decode_id(text));
+            self.sign_all(self.ledger.retention(ids))?;
+        }
+        self.sign_all(lost_bodies(before, self.ledger))?;
+        if before.losses(self.ledger).relays {
+            self.sign_all(before.relay_history())?;
+        }
+        match before.policy().filter(|_| before.losses(self.ledger).policy) {
+            Some((_, policy)) => self.sign(|ledger| ledger.next_policy(policy.clone())),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Works out what publishing `update` would undo at a running agent.
+///
+/// # Errors
+/// `limit_reached` if the agent's ledger has no room for all of it.
+#[boxed]
+pub async fn of_update(agent: &AgentHandle, update: &Ledger) -> Result<FleetLosses, ApiError> {
+    let Some(before) = held(agent, update).await? else { return Ok(FleetLosses::default()) };
+    let (now, mut after) = (clock::wall(), before.clone());
+    after.merge(now, update.notices().cloned().collect());
+    if update.notices().any(|notice| after.insert(now, notice.clone()) == Err(FleetError::Full)) {
+        return Err(problem::of_signing(update.name(), &FleetError::Full));
+    }
+    with_roster(agent, &before, &after).await
+}
+
+/// Prepares a stored ledger for publishing at the start. If it ends a key, what the daemon knows of
+/// that key's changes is kept, as if the daemon had been running then.
+pub(crate) async fn reconcile(
+    agent: &AgentHandle,
+    keyring: &Keyring,
+    mut stored: Ledger,
+) -> Result<Ledger, ApiError> {
+    let Some(before) = held(agent, &stored).await? else { return Ok(stored) };
+    let mut after = before.clone();
+    after.merge(clock::wall(), stored.notices().cloned().collect());
+    let losses = with_roster(agent, &before, &after).await?;
+    if !losses.descriptions.is_empty() {
+        keyring.edit(&mut stored, |signer| {
+            signer.merge(&before)?;
+            signer.repair(&before, &losses.confirmations)
+        })?;
+        let what = losses.descriptions.join("; ");
+        warn!(fleet = %stored.name(), "an offline change would undo {what}; keeping what can be kept");
+    }
+    Ok(stored)
+}
+
+async fn held(agent: &AgentHandle, fleet: &Ledger) -> Result<Option<Ledger>, ApiError> {
+    let now = agent.now();
+    let fleets = agent.query(move |agent| agent.fleets(now)).await?;
+    Ok(fleets.into_iter().map(|view| view.ledger).find(|ledger| ledger.id() == fleet.id()))
+}
+
+/// Works like [`between`], and asks for the members only if the new notices can end any.
+async fn with_roster(
+    agent: &AgentHandle,
+    before: &Ledger,
+    after: &Ledger,
+) -> Result<FleetLosses, ApiError> {
+    let can_end = |notice: &Notice| {
+        !before.contains(notice.id())
+            && matches!(
+                notice.body(),
+                Body::Rotation { .. } | Body::Dismissal { .. } | Body::Snapshot(_)
+            )
+    };
+    let mut members = Vec::new();
+    if after.notices().any(can_end) {
+        (members, _) = roster::all(agent, before.id()).await?;
+    }
+    Ok(between(before, after, &members))
+}

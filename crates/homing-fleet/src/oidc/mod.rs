@@ -1,0 +1,25 @@
+//! Joining a fleet with an OIDC token instead of a shared secret. See `spec/25-oidc.md`.
+//!
+//! ```text
+//! workload ──sealed token──► relay ◄──polls── signer ──fetches keys──► issuer
+//!          ◄─confirmation───       ◄─answers─
+//! ```
+//! `workload` and `verifier` are the two ends, and the relay's part is in `homing-relay`. The
+//! confirmation becomes a personal token, and the agent joins with that as with any other.
+
+mod admin;
+pub(crate) mod application;
+mod claims;
+pub(crate) mod code;
+pub mod jwt;
+mod keys;
+pub mod limits;
+mod probe;
+mod uses;
+pub(crate) mod verifier;
+pub mod wire;
+pub mod workload;
+
+pub use admin::{IssuerRule, TrustIssuer, Trusted};
+pub use application::{Application, TOKEN_FILE_VARIABLE, TOKEN_VARIABLE};
+pub use code::JoinCode;

@@ -1,0 +1,256 @@
+//! Shows, signs and tests a fleet's policy.
+
+use homing_api::fleets::{
+    ExplainedVerdict, FleetChange, FleetMember, FleetPolicy, FullFleetPolicy, FullPolicyRule,
+    FullTestPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy,
+};
+use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_base::fleet::{Action, Ledger, Policy, Rule, Selector};
+use homing_base::permit::ExampleRequest;
+use homing_base::{Name, NodeId, Service};
+use homing_home::identity_file;
+use homing_system::boxed;
+
+use crate::admin::Admin;
+use crate::invitations::tag;
+use crate::keyring::{self, POLICY};
+use crate::policy_review::PolicyReview;
+use crate::policy_tests::Subject;
+use crate::{policy_conflict, policy_file};
+
+impl Admin<'_> {
+    /// Returns the current policy. Its text keeps the comments if it was written here.
+    #[boxed]
+    pub async fn policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
+        Ok(self.full_policy(fleet).await?.into())
+    }
+
+    /// Works like [`Admin::policy`], and adds the limits of each rule.
+    #[boxed]
+    pub async fn full_policy(&self, fleet: Option<&str>) -> Result<FullFleetPolicy, ApiError> {
+        let ledger = self.ledger(fleet).await?;
+        let (version, policy) = current(&ledger)?;
+        Ok(self.document(ledger.name(), version, policy))
+    }
+
+    /// Lists the policies that lost a conflict with the current one, oldest first.
+    #[boxed]
+    pub async fn overridden_policies(
+        &self,
+        fleet: Option<&str>,
+    ) -> Result<Vec<FleetPolicy>, ApiError> {
+        let ledger = self.ledger(fleet).await?;
+        let lost = ledger.overridden_policies().filter_map(|notice| notice.policy());
+        Ok(lost
+            .map(|(version, policy)| self.document(ledger.name(), version, policy).into())
+            .collect())
+    }
+
+    fn document(&self, fleet: &Name, version: u32, policy: &Policy) -> FullFleetPolicy {
+        let path = self.keyring.file(fleet, POLICY);
+        let source = homing_system::text_file::read(&path, policy_file::BYTES_MAX).ok();
+        let source = source.filter(|text| policy_file::parse(text).is_ok_and(|p| p == *policy));
+        let full = |(number, rule): (usize, &Rule)| {
+            let mut full = FullPolicyRule::new(describe(policy, number), rule.limits().into());
+            if full.services.is_none() {
+                let named = rule.services.iter().filter(|service| !is_wildcard(service));
+                full.also_services = named.cloned().collect();
+            }
+            full
+        };
+        FleetPolicy {
+            schema: Schema::new(),
+            fleet: fleet.clone(),
+            version: version.into(),
+            default: policy.default.to_string(),
+            rules: (1..).zip(&policy.rules).map(full).collect(),
+            text: source.unwrap_or_else(|| policy_file::print(policy)),
+        }
+    }
+
+    /// Validates a policy, runs its tests and reviews it, against `ledger`'s fleet if there is one.
+    /// A policy that `is_draft` is also reviewed for what signing it would take away.
+    #[boxed]
+    pub async fn review_policy(
+        &self,
+        ledger: Option<&Ledger>,
+        text: &str,
+        is_draft: bool,
+    ) -> Result<(Policy, PolicyReview), ApiError> {
+        let members = match ledger {
+            Some(ledger) => self.members(ledger).await?,
+            None => Vec::new(),
+        };
+        let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
+        let policy = policy_file::accept(text, ledger.map(Ledger::name), &subjects)?;
+        let mut review = PolicyReview::of(&policy, ledger, &members);
+        if let Some(ledger) = ledger.filter(|_| is_draft) {
+            review.check_administrators(&policy, &members);
+            if let Ok(key) = identity_file::load(&self.keyring.key_file(ledger.name())) {
+                review.warnings.extend(policy_conflict::discarded(ledger, key.public(), &policy));
+            }
+        }
+        Ok((policy, review))
+    }
+
+    /// Signs and publishes a policy whose tests hold, unless it is in force without a conflict.
+    #[boxed]
+    pub async fn set_policy(&self, request: &SetPolicy) -> Result<FleetChange, ApiError> {
+        let has_tests = !policy_file::parse(&request.policy)?.tests.is_empty();
+        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
+        self.keyring.merge(&mut ledger)?;
+        let members = if has_tests { self.members(&ledger).await? } else { Vec::new() };
+        let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
+        let policy = policy_file::accept(&request.policy, Some(ledger.name()), &subjects)?;
+        let changed = !ledger.has_settled_on(&policy);
+        keyring::write(&self.keyring.file(ledger.name(), POLICY), &request.policy)?;
+        if changed {
+            self.keyring.sign(&mut ledger, |ledger| ledger.next_policy(policy))?;
+        }
+        Ok(FleetChange { changed, ..self.publish(&ledger).await? })
+    }
+
+    /// Explains the policy's verdict, assuming that any required attestation succeeds.
+    #[boxed]
+    pub async fn test_policy(&self, request: &TestPolicy) -> Result<PolicyVerdict, ApiError> {
+        Ok(self.explain_policy(request, None).await?.verdict)
+    }
+
+    /// Works like [`Admin::test_policy`], and says what decided. `exposed` names one agent and the
+    /// ports that it exposes as the service; those of any other target are unknown.
+    #[boxed]
+    pub async fn explain_policy(
+        &self,
+        request: &TestPolicy,
+        exposed: Option<(NodeId, &[u16])>,
+    ) -> Result<ExplainedVerdict, ApiError> {
+        self.explain_request(&request.clone().into(), exposed).await
+    }
+
+    /// Works like [`Admin::explain_policy`], and can test one tool, method or path.
+    #[boxed]
+    pub async fn explain_request(
+        &self,
+        request: &FullTestPolicy,
+        exposed: Option<(NodeId, &[u16])>,
+    ) -> Result<ExplainedVerdict, ApiError> {
+        let example = example_of(request)?;
+        let TestPolicy { fleet, from, to, service, policy } = &request.test;
+        let ledger = self.ledger_for(fleet.as_deref(), &[from.clone(), to.clone()]).await?;
+        let policy = match policy {
+            Some(text) => policy_file::parse_for(text, Some(ledger.name()))?,
+            None => current(&ledger)?.1.clone(),
+        };
+        if service
+            .as_str()
+            .split_once('-')
+            .is_some_and(|(a, b)| [a, b].iter().all(|n| n.parse::<u16>().is_ok()))
+        {
+            return Err(ApiError::new(
+                Code::Usage,
+                format!("{service} is a range, and a call goes to one port"),
+            )
+            .hint("test one port, or put the range in a [[test]] of the policy"));
+        }
+        let members = self.members(&ledger).await?;
+        let caller = self.subject(ledger.name(), &members, from).await?;
+        let target = self.subject(ledger.name(), &members, to).await?;
+        let ports = exposed.filter(|(id, _)| *id == target.node_id).map(|(_, ports)| ports);
+        let (from_party, to_party) = (caller.party(), target.party());
+        let decided = policy.decide_exposed(from_party, to_party, service, ports.unwrap_or(&[]));
+        let partly = (decided.has_limits() && example.is_none())
+            .then_some("; rules limit its requests, so test one with --tool, --method or --path");
+        let decided = match &example {
+            Some(example) => decided.for_example(example),
+            None => decided,
+        };
+        let doubt = port_doubt(&policy, &caller, &target, service);
+        let doubt = doubt.filter(|_| ports.is_none() && decided.allowed).unwrap_or_default();
+        let verdict = PolicyVerdict {
+            schema: Schema::new(),
+            fleet: ledger.name().clone(),
+            from: from.clone(),
+            to: to.clone(),
+            service: service.clone(),
+            allowed: decided.allowed,
+            rule: decided.reason.rule().map(|number| describe(&policy, number)),
+            reason: format!("{}{}{doubt}", decided.reason, partly.unwrap_or_default()),
+        };
+        Ok(ExplainedVerdict::new(verdict, decided.reason.label()))
+    }
+
+    async fn subject(
+        &self,
+        fleet: &Name,
+        members: &[FleetMember],
+        text: &str,
+    ) -> Result<Subject, ApiError> {
+        if text.starts_with("tag:") {
+            let tags = text.split(',').map(tag).collect::<Result<_, _>>()?;
+            return Ok(Subject::tagged(text.to_owned(), tags));
+        }
+        let member = self.find(fleet, members, text).await.map_err(|error| {
+            error.hint(format!(
+                "test a tag instead, such as tag:worker, or list the members: {HOMING} fleet \
+                 members {fleet}"
+            ))
+        })?;
+        Ok(Subject::of_member(member))
+    }
+}
+
+/// Returns the request that a test names, if it names one.
+pub fn example_of(test: &FullTestPolicy) -> Result<Option<ExampleRequest>, ApiError> {
+    ExampleRequest::new(test.tool.as_deref(), test.method.as_deref(), test.path.as_deref())
+        .map_err(|problem| ApiError::new(Code::Usage, problem))
+}
+
+/// Names the first rule that would deny an allowed service if a certain port were behind its name.
+fn port_doubt(policy: &Policy, from: &Subject, to: &Subject, service: &Service) -> Option<String> {
+    let is_port = service.as_str().parse::<u16>().is_ok();
+    let is_built_in = service.is_reserved() || service.as_str() == Service::PING;
+    if is_port || is_built_in || !policy.decide(from.party(), to.party(), service).allowed {
+        return None;
+    }
+    let ranges = policy.rules.iter().flat_map(Rule::ports);
+    let edges = ranges.flat_map(|range| [*range.start(), range.end().saturating_add(1)]);
+    let verdicts =
+        edges.map(|p| (policy.decide_exposed(from.party(), to.party(), service, &[p]), p));
+    let denials = verdicts.filter(|(verdict, _)| !verdict.allowed);
+    let (number, port) = denials.filter_map(|(v, port)| Some((v.reason.rule()?, port))).min()?;
+    Some(format!(
+        "; but rule {number} denies it if {} exposes a port such as {port} under this name, which \
+         only a test on that member can tell",
+        to.label
+    ))
+}
+
+fn current(ledger: &Ledger) -> Result<(u32, &Policy), ApiError> {
+    ledger.policy().ok_or_else(|| {
+        ApiError::new(
+            Code::NotFound,
+            format!("the policy of fleet {} has not arrived yet", ledger.name()),
+        )
+        .why("until it does, all access is denied")
+        .hint(format!("check the connection to the fleet: {HOMING} status"))
+    })
+}
+
+fn is_wildcard(service: &Service) -> bool {
+    service.as_str() == "all"
+}
+
+/// Describes the rule at a position, with its groups spelled out.
+fn describe(policy: &Policy, number: usize) -> PolicyRule {
+    let rule = &policy.rules[number - 1];
+    let items = |set: &Selector| policy.expand(set).map(Selector::to_string).collect();
+    let covers_all = rule.services.iter().any(is_wildcard);
+    PolicyRule {
+        number: number as u32,
+        action: rule.action.unwrap_or(Action::Allow).to_string(),
+        from: items(&rule.from),
+        to: items(&rule.to),
+        services: (!covers_all).then(|| rule.services.clone()),
+        require: rule.require.clone(),
+    }
+}

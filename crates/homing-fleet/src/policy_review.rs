@@ -1,0 +1,194 @@
+//! Finds what is valid in a policy but probably not what its author meant.
+
+use homing_api::fleets::FleetMember;
+use homing_base::fleet::{Ledger, Policy, PolicyPart, Rule, Selector};
+use homing_base::{NodeId, Service};
+use serde::Serialize;
+
+use crate::policy_tests::Subject;
+
+/// Ends the software string of this daemon, and says which policies and keys it reads. The version
+/// number cannot tell, because builds on both sides of each change share one.
+pub const SOFTWARE_MARK: &str = "+fleets2+limits+keys";
+/// The part of the mark that stands for the full form.
+const FULL_FORM_MARK: &str = "+fleets2";
+/// The part of the mark that stands for tools, methods, paths and rates.
+const LIMITS_MARK: &str = "+limits";
+
+/// What the author of a valid policy should know.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct PolicyReview {
+    /// Likely mistakes.
+    pub warnings: Vec<String>,
+    /// Limits of the policy's effect.
+    pub notes: Vec<String>,
+    /// The members that are not known to read the full form of a policy, or the limits in this one.
+    pub outdated_members: Vec<NodeId>,
+}
+
+impl PolicyReview {
+    /// Reviews a policy. `members` is empty if they are not known.
+    pub(crate) fn of(policy: &Policy, ledger: Option<&Ledger>, members: &[FleetMember]) -> Self {
+        let mut review = Self::default();
+        for (number, rule) in (1..).zip(&policy.rules) {
+            review.check_rule(policy, number, rule);
+        }
+        let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
+        for (part, set) in policy.selectors() {
+            for item in set.items() {
+                let problem = ledger.and_then(|ledger| unmatched(item, ledger, &subjects));
+                review.warnings.extend(problem.map(|text| format!("{part} uses {item}, {text}")));
+            }
+            if let PolicyPart::Group(name) = part {
+                let group = Selector::Group(name.clone());
+                if !policy.selectors().any(|(_, set)| set.items().contains(&group)) {
+                    review.warnings.push(format!("group {name} is not used"));
+                }
+            }
+        }
+        review.warnings.dedup();
+        if policy.rules.iter().any(|rule| !rule.denies() && rule.ports().next().is_some()) {
+            review.notes.push(
+                "allowing a port does not allow another name under which it is exposed (expose \
+                 --name), so list such names too; denying a port does cover them"
+                    .to_owned(),
+            );
+        }
+        review.check_versions(policy, members);
+        review.check_limits(policy, members);
+        review
+    }
+
+    fn check_rule(&mut self, policy: &Policy, number: usize, rule: &Rule) {
+        match &policy.shadows_of(number)[..] {
+            [] => {}
+            [one] => self.warnings.push(format!("rule {one} shadows rule {number}")),
+            several => {
+                let list = several.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+                self.warnings.push(format!("rules {list} together shadow rule {number}"));
+            }
+        }
+        for service in &rule.services {
+            let remark = match service.as_str() {
+                _ if service.is_for_all_trusted() => "which is open to all members anyway",
+                "any" | "everything" => "which is only a name; \"*\" stands for every service",
+                _ => continue,
+            };
+            self.warnings.push(format!("rule {number} lists {service}, {remark}"));
+        }
+    }
+
+    fn check_versions(&mut self, policy: &Policy, members: &[FleetMember]) {
+        let is_current = |software: &str| software.contains(FULL_FORM_MARK);
+        let mut labels = Vec::new();
+        for member in members.iter().filter(|m| !m.software.as_deref().is_some_and(is_current)) {
+            let software = member.software.as_deref().unwrap_or("version unknown");
+            labels.push(format!("{} ({software})", Subject::of_member(member).label));
+            self.outdated_members.push(member.node_id);
+        }
+        let labels = labels.join(", ");
+        match (policy.has_basic_form(), self.outdated_members.is_empty()) {
+            (false, false) => self.warnings.push(format!(
+                "members with an older version cannot read this policy, and deny everything until \
+                 they are upgraded: {labels}"
+            )),
+            (false, true) if members.is_empty() => self.notes.push(
+                "members with an older version cannot read this policy and deny everything; only \
+                 a running member can list them"
+                    .to_owned(),
+            ),
+            (true, false) => self.notes.push(format!(
+                "members with an older version apply this policy, but not to other names under \
+                 which they expose a port: {labels}"
+            )),
+            (_, true) => {}
+        }
+    }
+
+    /// Says what rules with limits take away besides, and which members cannot apply them.
+    fn check_limits(&mut self, policy: &Policy, members: &[FleetMember]) {
+        let limited: Vec<_> = policy.rules.iter().filter(|rule| rule.has_limits()).collect();
+        let is_readable = policy.has_form_without_limits();
+        let is_target = |member: &Subject| {
+            !is_readable || limited.iter().any(|rule| policy.selects(&rule.to, member.party()))
+        };
+        let mut labels = Vec::new();
+        for member in members {
+            let subject = Subject::of_member(member);
+            let is_current = member.software.as_deref().is_some_and(|s| s.contains(LIMITS_MARK));
+            if !is_current && is_target(&subject) {
+                labels.push(subject.label);
+                if !self.outdated_members.contains(&member.node_id) {
+                    self.outdated_members.push(member.node_id);
+                }
+            }
+        }
+        let effect =
+            if is_readable { "refuse the callers of such rules" } else { "deny everything" };
+        let problem = format!(
+            "members with an older version cannot apply tools, methods, paths and rates, and \
+             {effect} until they are upgraded"
+        );
+        if !labels.is_empty() {
+            self.warnings.push(format!("{problem}: {}", labels.join(", ")));
+        } else if members.is_empty() && !limited.is_empty() {
+            self.notes.push(format!("{problem}; only a running member can list them"));
+        }
+        let mut allowed = policy.rules.iter().filter(|r| !r.denies()).flat_map(|r| &r.services);
+        if !limited.is_empty() && allowed.any(|service| service.as_str() == Service::TUN) {
+            self.notes.push("a caller whom a rule limits gets no tun at that member".to_owned());
+        }
+        if !limited.is_empty() && policy.rules.iter().any(|rule| rule.require.is_some()) {
+            self.notes.push(
+                "attestation is checked when a stream opens, so one rule's `require` holds for all \
+                 of a caller's requests to that service"
+                    .to_owned(),
+            );
+        }
+    }
+
+    /// Warns of each administrator that could use nothing on any other member.
+    pub(crate) fn check_administrators(&mut self, policy: &Policy, members: &[FleetMember]) {
+        let listed = policy.rules.iter().flat_map(|rule| &rule.services);
+        let wildcard = "all".parse().expect("a valid name");
+        let mut services = policy.samples(&wildcard);
+        services.extend(listed.filter(|s| s.is_console() || s.as_str() == "tun").cloned());
+        let is_admin = |m: &&FleetMember| m.membership.tags.iter().any(|tag| tag == "admin");
+        for admin in members.iter().filter(is_admin).map(Subject::of_member) {
+            let others = members.iter().filter(|member| member.node_id != admin.node_id);
+            let mut targets: Vec<_> = others.map(Subject::of_member).collect();
+            if targets.is_empty() {
+                let named = policy.rules.iter().flat_map(|rule| policy.expand(&rule.to));
+                targets.extend(named.chain([&Selector::Any]).map(Subject::matching));
+            }
+            let reaches = |to: &Subject| {
+                services.iter().any(|s| policy.decide(admin.party(), to.party(), s).allowed)
+            };
+            if !targets.iter().any(reaches) {
+                self.warnings.push(format!(
+                    "the policy locks out the administrator {}, which may use no service of any \
+                     other member; to prevent that, add a rule with from = \"tag:admin\"",
+                    admin.label
+                ));
+            }
+        }
+    }
+}
+
+/// Explains why an item matches nobody today, as far as that is known.
+fn unmatched(item: &Selector, ledger: &Ledger, members: &[Subject]) -> Option<String> {
+    if members.iter().any(|member| item.matches(member.party())) {
+        return None;
+    }
+    let is_given = |tag| ledger.invitations().any(|(_, invitation)| invitation.tags.contains(tag));
+    match item {
+        Selector::Any | Selector::Group(_) => None,
+        Selector::Tag(tag) if !is_given(tag) => Some("which no invitation gives".to_owned()),
+        Selector::Name(name) if is_given(name) => {
+            Some(format!("which names no known member; did you mean tag:{name}?"))
+        }
+        _ if members.is_empty() => None,
+        _ => Some("which matches no known member".to_owned()),
+    }
+}

@@ -1,0 +1,44 @@
+//! Works out what a policy, a removal or a revocation would do, without signing it.
+
+use homing_api::fleet_preview::{FleetPreview, PreviewFleetChange};
+use homing_api::fleets::RevokeInvitation;
+use homing_api::{ApiError, Code};
+use homing_system::boxed;
+
+use crate::admin::Admin;
+
+impl Admin<'_> {
+    /// Describes the effects of one change, and signs nothing.
+    #[boxed]
+    pub async fn preview(&self, request: &PreviewFleetChange) -> Result<FleetPreview, ApiError> {
+        let (fleet, mut preview) = (request.fleet.as_deref(), FleetPreview::default());
+        let plan = match (&request.policy, &request.remove, &request.revoke) {
+            (Some(text), None, None) => {
+                let ledger = self.ledger(fleet).await?;
+                let (policy, review) = self.review_policy(Some(&ledger), text, true).await?;
+                preview.tests = policy.tests.len() as u64;
+                (preview.warnings, preview.notes) = (review.warnings, review.notes);
+                return Ok(preview);
+            }
+            (None, Some(member), None) => {
+                self.plan_removal(fleet, std::slice::from_ref(member)).await?
+            }
+            (None, None, Some(invitation)) => {
+                let (fleet, invitation) = (request.fleet.clone(), invitation.clone());
+                self.plan_revocation(&RevokeInvitation { fleet, invitation }).await?
+            }
+            _ => {
+                return Err(ApiError::new(Code::Usage, "a preview needs exactly one change")
+                    .hint("set one of policy, remove and revoke"));
+            }
+        };
+        if !plan.knows_members {
+            let note = "this agent may not know all members, so others can be affected too";
+            preview.notes.push(note.to_owned());
+        }
+        let stays_open = |id: &String| plan.closed.iter().all(|key| key.to_string() != *id);
+        preview.invitation = plan.invitation.clone().filter(stays_open);
+        (preview.removed, preview.warnings) = (plan.removed, plan.warnings);
+        Ok(preview)
+    }
+}

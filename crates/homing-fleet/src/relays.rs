@@ -1,0 +1,171 @@
+//! Shows and changes a fleet's signed list of relays.
+
+use homing_api::agent::RelayLink;
+use homing_api::fleet_relays::{AddFleetRelay, FleetRelay, FleetRelays, RemoveFleetRelay};
+use homing_api::fleets::FleetChange;
+use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_base::fleet::limits::FLEET_RELAYS_MAX;
+use homing_base::fleet::{Ledger, rank_relays};
+use homing_base::limits::RELAYS_MAX;
+use homing_base::{PublicKey, RelayRef};
+use homing_system::boxed;
+use homing_transport::relay_node;
+
+use crate::admin::Admin;
+
+impl Admin<'_> {
+    /// Lists a fleet's relays with their state at this agent.
+    #[boxed]
+    pub async fn relays(&self, fleet: Option<&str>) -> Result<FleetRelays, ApiError> {
+        let ledger = self.ledger(fleet).await?;
+        let links = self.relay_links().await?;
+        let relays = self.relays_of(&ledger).await?.into_iter();
+        Ok(FleetRelays {
+            schema: Schema::new(),
+            fleet: ledger.name().clone(),
+            signed: !ledger.relays().is_empty(),
+            relays: relays.map(|relay| describe(relay, links.as_deref())).collect(),
+        })
+    }
+
+    /// Adds a relay to the list, or replaces the one with the same host and port.
+    ///
+    /// It fails with `relay_unavailable` if the relay does not answer, unless `no_check` is set.
+    #[boxed]
+    pub async fn add_relay(&self, request: &AddFleetRelay) -> Result<FleetChange, ApiError> {
+        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
+        self.keyring.merge(&mut ledger)?;
+        let relay = &request.relay;
+        let changed = !ledger.relays().contains(relay);
+        if changed {
+            let added = self.additions(&ledger, std::slice::from_ref(relay)).await?;
+            if !request.no_check {
+                check(relay).await?;
+            }
+            self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&added, &[]))?;
+        }
+        Ok(FleetChange { changed, ..self.publish(&ledger).await? })
+    }
+
+    /// Removes a relay from the list, unless it is the last one, or the last one that works.
+    #[boxed]
+    pub async fn remove_relay(&self, request: &RemoveFleetRelay) -> Result<FleetChange, ApiError> {
+        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
+        self.keyring.merge(&mut ledger)?;
+        let (fleet, text) = (ledger.name().clone(), request.relay.trim());
+        let (removed, mut others): (Vec<_>, Vec<_>) =
+            self.relays_of(&ledger).await?.into_iter().partition(|relay| is_named(relay, text));
+        if removed.is_empty() {
+            let message = format!("fleet {fleet} has no relay {text:.128}");
+            return Err(ApiError::new(Code::NotFound, message)
+                .hint(format!("{HOMING} fleet relay list {fleet}")));
+        }
+        if others.is_empty() {
+            let message = format!("{} is the last relay of fleet {fleet}", removed[0].authority());
+            return Err(ApiError::new(Code::Usage, message)
+                .why("members would have no way to reach each other")
+                .hint(format!("add its replacement first: {HOMING} fleet relay add URL")));
+        }
+        let links = self.relay_links().await?;
+        let is = |relay: &RelayRef, state: &str| {
+            describe(relay.clone(), links.as_deref()).state == state
+        };
+        if is(&removed[0], "connected") && others.iter().all(|relay| is(relay, "down")) {
+            let label = removed[0].authority();
+            let message = format!("{label} is the only relay of fleet {fleet} that works");
+            return Err(ApiError::new(Code::Usage, message)
+                .why("members would have no way to reach each other, or to hear of a new relay")
+                .hint(format!("repair or replace the others first: {HOMING} fleet relay list")));
+        }
+        let listed = ledger.relays();
+        others.retain(|relay| !listed.contains(relay));
+        self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&others, &removed))?;
+        self.publish(&ledger).await
+    }
+
+    /// Returns the signed list or, without one, the relays that this agent uses.
+    pub(crate) async fn relays_of(&self, ledger: &Ledger) -> Result<Vec<RelayRef>, ApiError> {
+        let listed = ledger.relays();
+        if !listed.is_empty() {
+            return Ok(listed);
+        }
+        let own = match self.relay_links().await? {
+            Some(links) => links.into_iter().map(|link| link.relay).collect(),
+            None => self.configured_relays.clone(),
+        };
+        Ok(own.into_iter().take(RELAYS_MAX).collect())
+    }
+
+    /// Returns the state of the daemon's relays, if one is running.
+    async fn relay_links(&self) -> Result<Option<Vec<RelayLink>>, ApiError> {
+        let Some(daemon) = self.daemon else { return Ok(None) };
+        Ok(Some(daemon.describe().await?.relays))
+    }
+
+    /// Returns what to sign to add `new`. A first list also has the relays in use so far.
+    pub(crate) async fn additions(
+        &self,
+        ledger: &Ledger,
+        new: &[RelayRef],
+    ) -> Result<Vec<RelayRef>, ApiError> {
+        let mut all = self.relays_of(ledger).await?;
+        for relay in new {
+            all.retain(|other| !other.is_same_relay(relay));
+            all.push(relay.clone());
+        }
+        if all.len() > FLEET_RELAYS_MAX {
+            let message = format!("a fleet has at most {FLEET_RELAYS_MAX} relays");
+            return Err(ApiError::new(Code::LimitReached, message)
+                .hint(format!("remove one first: {HOMING} fleet relay remove HOST:PORT")));
+        }
+        let listed = ledger.relays();
+        all.retain(|relay| !listed.contains(relay));
+        Ok(all)
+    }
+}
+
+/// Picks the listed relays for a token. Different invitations start at different relays.
+pub(crate) fn for_token(ledger: &Ledger, invitation: &PublicKey) -> Vec<RelayRef> {
+    let mut relays = ledger.relays();
+    rank_relays(&invitation.0, &mut relays);
+    relays.truncate(RELAYS_MAX);
+    relays
+}
+
+async fn check(relay: &RelayRef) -> Result<(), ApiError> {
+    relay_node::fetch(relay).await.map(drop).map_err(|cause| {
+        let message = format!("relay {} cannot be used", relay.authority());
+        ApiError::new(Code::RelayUnavailable, message).why(cause).hint(
+            "use the URL that `homing relay serve` prints; if only this machine cannot reach it, \
+             add --no-check (in the API: no_check)",
+        )
+    })
+}
+
+/// Returns whether `text` is the relay's URL, or its host and port.
+fn is_named(relay: &RelayRef, text: &str) -> bool {
+    let parsed = text.parse::<RelayRef>();
+    let given = parsed.as_ref().map_or(text, |parsed| parsed.authority());
+    let default_port = if relay.url.starts_with("https:") { 443 } else { 80 };
+    given.eq_ignore_ascii_case(relay.authority())
+        || given.eq_ignore_ascii_case(&format!("{}:{default_port}", relay.authority()))
+}
+
+fn describe(relay: RelayRef, links: Option<&[RelayLink]>) -> FleetRelay {
+    let label = relay.authority().to_owned();
+    let link = links.into_iter().flatten().find(|link| link.label == label);
+    let state = match link {
+        Some(link) if link.connected => "connected",
+        Some(link) if link.error.is_none() => "connecting",
+        Some(_) => "down",
+        None if links.is_some() => "unused",
+        None => "unknown",
+    };
+    FleetRelay {
+        relay,
+        label,
+        state: state.to_owned(),
+        latency_ms: link.and_then(|link| link.latency_ms),
+        error: link.and_then(|link| link.error.clone()),
+    }
+}

@@ -1,0 +1,313 @@
+//! Removes and readmits members, and revokes invitations and delegates.
+//!
+//! A change that ends memberships is planned first, so that a user can be asked.
+
+use std::collections::BTreeSet;
+
+use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers, ReadmitMember};
+use homing_api::fleets::{FleetChange, RemoveMember, RevokeInvitation};
+use homing_api::{ApiError, Code, HOMING, words};
+use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
+use homing_base::fleet::{Body, Invitation, Ledger, NoticeId, short_key};
+use homing_base::{NodeId, PublicKey};
+use homing_control::agent::peer_ref;
+use homing_core::io::PeerRef;
+use homing_system::{boxed, clock};
+
+use crate::admin::{Admin, is_prefix, only};
+use crate::invitations::{Named, closure, members_of};
+use crate::losses::is_dismissed;
+use crate::roster;
+
+/// A change that has been worked out, and that [`Admin::carry_out`] signs.
+#[derive(Debug)]
+pub struct Plan {
+    /// The known members that lose their membership.
+    pub removed: Vec<NodeId>,
+    /// The invitations that are closed because one of those members counts their uses.
+    pub closed: Vec<PublicKey>,
+    /// Whether a running daemon has heard from the fleet, so that the members are known.
+    pub knows_members: bool,
+    /// What else the change does or fails to do, one sentence each.
+    pub warnings: Vec<String>,
+    pub(crate) ledger: Ledger,
+    pub(crate) retained: Vec<NoticeId>,
+    pub(crate) retires: Option<Retired>,
+    bodies: Vec<Body>,
+    pub(crate) invitation: Option<String>,
+}
+
+/// A key that stops signing.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Retired {
+    Delegate(PublicKey),
+    FleetKey,
+}
+
+impl Admin<'_> {
+    /// Removes a member for good. Without a daemon, the member must be specified by node ID.
+    #[boxed]
+    pub async fn remove(&self, request: &RemoveMember) -> Result<FleetChange, ApiError> {
+        self.remove_all(request.fleet.as_deref(), std::slice::from_ref(&request.member)).await
+    }
+
+    /// Removes several members at once, or none if one of them is unknown.
+    #[boxed]
+    pub async fn remove_all(
+        &self,
+        fleet: Option<&str>,
+        agents: &[String],
+    ) -> Result<FleetChange, ApiError> {
+        self.carry_out(&self.plan_removal(fleet, agents).await?).await
+    }
+
+    /// Works out what [`Admin::remove_all`] does.
+    #[boxed]
+    pub async fn plan_removal(
+        &self,
+        fleet: Option<&str>,
+        agents: &[String],
+    ) -> Result<Plan, ApiError> {
+        let mut ledger = self.ledger_for(fleet, agents).await?;
+        self.keyring.merge(&mut ledger)?;
+        let roster = self.roster(&ledger).await?;
+        let members: Vec<_> = roster.members.iter().map(|full| full.member.clone()).collect();
+        let (mut plan, mut seen) = (Plan::new(ledger, &roster), BTreeSet::new());
+        for agent in agents {
+            let id = match peer_ref(agent)? {
+                PeerRef::NodeId(id) => id,
+                _ => self.find(plan.ledger.name(), &members, agent).await?.node_id,
+            };
+            plan.removed.extend(seen.insert(id).then_some(id));
+        }
+        // An earlier removal may have been cancelled elsewhere, so this one is always signed.
+        let exclusion = |chunk: &[NodeId]| Body::Exclusion { members: chunk.to_vec() };
+        plan.bodies = plan.removed.chunks(REMOVAL_MEMBERS_MAX).map(exclusion).collect();
+        let unknown = seen.len() - members.iter().filter(|m| seen.contains(&m.node_id)).count();
+        if roster.complete && unknown > 0 {
+            let count = words::count(unknown, "node ID");
+            plan.warnings.push(format!("this bars {count} that no current member has"));
+        }
+        let first = members.into_iter().find(|member| seen.contains(&member.node_id));
+        let key = first.and_then(|member| member.membership.invitation?.parse().ok());
+        let open = key.filter(|key| admits(&plan.ledger, key));
+        plan.invitation = open.map(|key| key.to_string());
+        plan.end_counted_members(&roster);
+        plan.end_roles(&roster, None);
+        Ok(plan)
+    }
+
+    /// Revokes an invitation or a delegate key, with every membership that depends on it.
+    #[boxed]
+    pub async fn revoke(&self, request: &RevokeInvitation) -> Result<FleetChange, ApiError> {
+        self.carry_out(&self.plan_revocation(request).await?).await
+    }
+
+    /// Works out what [`Admin::revoke`] does.
+    #[boxed]
+    pub async fn plan_revocation(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
+        let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
+        let Named { ledger, roster, key, .. } = named;
+        let mut plan = Plan::new(ledger, &roster);
+        if plan.ledger.delegates().any(|(delegate, _)| *delegate == key) {
+            plan.dismiss(&roster, key);
+        } else if !plan.ledger.is_revoked(&key) {
+            plan.removed = members_of(&roster, &key).map(|member| member.node_id).collect();
+            plan.bodies.push(Body::Revocation { invitation: key });
+        }
+        plan.end_roles(&roster, Some(key));
+        if !roster.complete {
+            plan.warn_of_unknown_counters(key);
+        }
+        Ok(plan)
+    }
+
+    /// Signs and publishes a planned change.
+    #[boxed]
+    pub async fn carry_out(&self, plan: &Plan) -> Result<FleetChange, ApiError> {
+        let mut ledger = plan.ledger.clone();
+        let retention = ledger.retention(plan.retained.iter().copied());
+        if !retention.is_empty() {
+            // Members must have this before the notice that would void their confirmations.
+            self.keyring.edit(&mut ledger, |signer| signer.sign_all(retention))?;
+            self.publish(&ledger).await?;
+        }
+        match plan.retires {
+            Some(Retired::FleetKey) => self.keyring.rotate(&mut ledger)?,
+            Some(Retired::Delegate(key)) => self.keyring.edit(&mut ledger, |signer| {
+                signer.sign_all(plan.bodies.clone())?;
+                signer.sign(|ledger| ledger.dismissal(key))
+            })?,
+            None => {
+                self.keyring.edit(&mut ledger, |signer| signer.sign_all(plan.bodies.clone()))?
+            }
+        }
+        Ok(FleetChange {
+            changed: plan.retires.is_some() || !plan.bodies.is_empty(),
+            removed: plan.removed.clone(),
+            invitation: plan.invitation.clone(),
+            ..self.publish(&ledger).await?
+        })
+    }
+
+    /// Cancels a removal. The member returns by itself if its membership can still be renewed.
+    #[boxed]
+    pub async fn readmit(&self, request: &ReadmitMember) -> Result<FleetChange, ApiError> {
+        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
+        let text = request.member.trim().to_ascii_lowercase();
+        let member = match text.parse::<NodeId>() {
+            Ok(id) => ledger.removal(id).map(|_| id),
+            Err(_) => only(
+                ledger.removals().map(|(id, _)| id).filter(|id| is_prefix(&text, &id.to_string())),
+            ),
+        };
+        let member = member.ok_or_else(|| {
+            let fleet = ledger.name();
+            ApiError::new(Code::NotFound, format!("fleet {fleet} has no removed member {text:.64}"))
+                .why("a removed member has no name, and an old removal needs the full node ID")
+                .hint(format!("{HOMING} fleet show {fleet}; or on that host: homing info"))
+        })?;
+        self.keyring.sign(&mut ledger, |_| Body::Readmission { members: vec![member] })?;
+        Ok(FleetChange { changed: true, ..self.publish(&ledger).await? })
+    }
+}
+
+impl Plan {
+    pub(crate) fn new(ledger: Ledger, roster: &FullFleetMembers) -> Self {
+        Self {
+            removed: Vec::new(),
+            closed: Vec::new(),
+            knows_members: roster.complete,
+            warnings: Vec::new(),
+            ledger,
+            retained: Vec::new(),
+            retires: None,
+            bodies: Vec::new(),
+            invitation: None,
+        }
+    }
+
+    /// Returns the fleet's ledger before the change.
+    #[must_use]
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    /// Keeps the confirmations that `signer` may have signed for the members that stay.
+    pub(crate) fn retain(&mut self, roster: &FullFleetMembers, signer: PublicKey) {
+        let removed: BTreeSet<_> = self.removed.iter().collect();
+        let kept = roster.members.iter().filter(|member| {
+            member.confirmer.is_none_or(|key| key == signer) && !removed.contains(&member.node_id)
+        });
+        self.retained.extend(kept.filter_map(|m| roster::decode_id(m.confirmation.as_ref()?)));
+    }
+
+    fn dismiss(&mut self, roster: &FullFleetMembers, key: PublicKey) {
+        let invitations = self.ledger.invitations().filter(|(n, _)| n.inviter() == Some(key));
+        let ids: BTreeSet<_> = invitations.map(|(_, it)| it.key.to_string()).collect();
+        let is_its = |member: &&FullFleetMember| {
+            member.inviter == Some(key)
+                || member.membership.invitation.as_ref().is_some_and(|id| ids.contains(id))
+        };
+        self.removed = roster.members.iter().filter(is_its).map(|member| member.node_id).collect();
+        self.retires = Some(Retired::Delegate(key));
+        self.retain(roster, key);
+        let fleet = self.ledger.name();
+        let confirmed = roster.members.iter().filter(|m| m.confirmer == Some(key) && !is_its(m));
+        if let count @ 1.. = confirmed.count() {
+            self.warnings.push(format!(
+                "this keeps {} that the delegate confirmed; if its key was stolen, review them: \
+                 {HOMING} fleet members {fleet}",
+                words::count(count, "member")
+            ));
+        }
+        if !roster.complete {
+            self.warnings.push(
+                "no daemon here has heard from the fleet, so this undoes the delegate's changes \
+                 and confirmations that are not known here; importing it on a member says which"
+                    .to_owned(),
+            );
+        }
+        let policy = self.ledger.policy_notice();
+        if policy.is_some_and(|n| n.signer() == key || is_dismissed(&self.ledger, n.signer())) {
+            self.warnings.push(format!(
+                "a revoked delegate signed the current policy, which stays in force; review it: \
+                 {HOMING} fleet policy show {fleet}"
+            ));
+        }
+    }
+
+    /// Adds the unconfirmed members whose counter is removed, because they end with it.
+    fn end_counted_members(&mut self, roster: &FullFleetMembers) {
+        let mut removed: BTreeSet<_> = self.removed.iter().copied().collect();
+        for (_, invitation) in self.ledger.invitations() {
+            if !is_counted_by(invitation, &self.removed) {
+                continue;
+            }
+            let members = members_of(roster, &invitation.key).filter(|m| m.confirmer.is_none());
+            let ended: Vec<_> = members.map(|m| m.node_id).collect();
+            let known = words::count(ended.len(), "known member");
+            self.warnings.push(format!(
+                "a removed host counted the uses of invitation {}, so everyone who joined with it \
+                 and is not confirmed is removed too ({known})",
+                short_key(&invitation.key)
+            ));
+            self.removed.extend(ended.into_iter().filter(|id| removed.insert(*id)));
+        }
+    }
+
+    /// Closes the invitations that a leaving host counts, so that it can admit nobody.
+    fn end_roles(&mut self, roster: &FullFleetMembers, revoked: Option<PublicKey>) {
+        for (notice, invitation) in self.ledger.invitations() {
+            let key = invitation.key;
+            if is_counted_by(invitation, &self.removed)
+                && admits(&self.ledger, &key)
+                && Some(key) != revoked
+            {
+                self.bodies.extend(closure(notice, roster, &self.removed));
+                self.closed.push(key);
+                self.warnings.push(format!(
+                    "this also closes invitation {} to new members, because an affected host \
+                     counted its uses",
+                    short_key(&key)
+                ));
+            }
+        }
+        let delegates = self.ledger.delegates().filter(|(key, _)| Some(**key) != revoked);
+        let names: Vec<_> = delegates.map(|(_, name)| name.as_str()).collect();
+        if !names.is_empty() && !self.bodies.is_empty() {
+            self.warnings.push(format!(
+                "a host that holds a delegate key ({}) can still sign with it; to end that: \
+                 {HOMING} fleet revoke NAME",
+                names.join(", ")
+            ));
+        }
+    }
+
+    fn warn_of_unknown_counters(&mut self, revoked: PublicKey) {
+        for (_, invitation) in self.ledger.invitations() {
+            let key = invitation.key;
+            let is_open =
+                key != revoked && !self.closed.contains(&key) && admits(&self.ledger, &key);
+            if let Some(limit) = invitation.use_limit().filter(|_| is_open) {
+                let (id, counter) = (short_key(&key), limit.counter.node_id().fmt_short());
+                self.warnings.push(format!(
+                    "{counter} counts the uses of invitation {id} and can still admit agents; if it \
+                     is one of the revoked hosts: {HOMING} fleet revoke {id}"
+                ));
+            }
+        }
+    }
+}
+
+fn is_counted_by(invitation: &Invitation, hosts: &[NodeId]) -> bool {
+    invitation.use_limit().is_some_and(|limit| hosts.contains(&limit.counter.node_id()))
+}
+
+/// Returns whether new agents may still be able to join with an invitation.
+fn admits(ledger: &Ledger, key: &PublicKey) -> bool {
+    let invitation = ledger.invitation(key).and_then(|notice| notice.invitation());
+    !ledger.is_revoked(key)
+        && !ledger.is_closed(key)
+        && invitation.is_none_or(|invitation| invitation.expires > clock::wall())
+}

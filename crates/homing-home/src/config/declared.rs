@@ -1,0 +1,100 @@
+//! The settings `expose` and `card`, which declare what the agent offers from its start.
+
+use std::path::{Path, PathBuf};
+
+use super::declaration::{CARD, Declaration, EXPOSE};
+use super::error::ConfigError;
+use super::layers::Layers;
+use super::value::Origin;
+
+impl Layers {
+    /// Returns the declared services.
+    #[doc(hidden)]
+    pub fn declared_services(&self) -> Result<Vec<Declaration>, ConfigError> {
+        // A path that is still relative could not be resolved, and is refused.
+        let all = self.list(EXPOSE, |text| Declaration::parse(text, Path::new("")))?;
+        for (at, Declaration { name, .. }) in all.iter().enumerate() {
+            if all[..at].iter().any(|earlier| earlier.name == *name) {
+                return Err(self.refuse(EXPOSE, format!("{name} is declared twice")));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the file of the declared card.
+    #[doc(hidden)]
+    pub fn declared_card(&self) -> Result<Option<PathBuf>, ConfigError> {
+        self.optional(CARD)
+    }
+
+    /// Says how to change the declarations of `key`, depending on where they come from.
+    #[doc(hidden)]
+    pub fn how_to_redeclare(&self, key: &str) -> String {
+        match self.values.get(key).map(|(_, origin)| origin) {
+            Some(Origin::Environment(variable)) => format!("change {variable} and restart"),
+            Some(Origin::Flag) => format!("restart with other --{key} flags, or with --{key} ''"),
+            _ => format!("change {key} in config.toml and restart"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::declaration::resolve_services;
+    use super::super::value::{Value, from_file};
+    use super::*;
+
+    fn resolved(text: &str) -> Vec<String> {
+        resolve_services(text, Path::new("/srv"), false)
+    }
+
+    #[test]
+    fn declarations_get_absolute_paths_and_survive_being_joined_and_read_again() {
+        let text = "web=8080 --http,site=./public\r\n db=unix:db.sock --require tpm --max-age=1m; \
+                    cut=--tcp -- cut -d, \"a b\" '' x,y=/etc; sh=--cwd app -- sh -c 'a; b'";
+        let list = resolved(text);
+        let expected = [
+            "web=8080 --http",
+            "site=/srv/public",
+            "db=unix:/srv/db.sock --require tpm --max-age 1m",
+            "cut=--tcp --cwd /srv -- cut '-d,' 'a b' '' 'x,y=/etc'",
+            "sh=--cwd /srv/app -- sh -c 'a; b'",
+        ];
+        assert_eq!(list, expected);
+        let joined = Value::List(list).to_string();
+        assert_eq!(resolve_services(&joined, Path::new("/elsewhere"), false), expected);
+    }
+
+    #[test]
+    fn a_bad_declaration_is_refused_with_the_reason() {
+        for (text, why) in [
+            ("8080", "expected NAME=TARGET"),
+            ("web=", "expected NAME=TARGET"),
+            ("web=0", "not a valid port"),
+            ("web=etc", "not a valid target"),
+            ("web=1 api=2", "semicolon"),
+            ("web=1,web=2", "declared twice"),
+            ("card=1", "reserved"),
+            ("web=1 --htp", "unknown option"),
+            ("web=1 --http --tcp", "cannot be used"),
+            ("web=1 --require ''", "needs a value"),
+            ("web=1 --max-age 1m", "need --require"),
+            ("web=--", "must not be empty"),
+            ("web=-- echo 'a", "not closed"),
+        ] {
+            let mut layers = Layers::default();
+            layers.flag(EXPOSE, text).unwrap();
+            let error = layers.resolve().unwrap_err().to_string();
+            assert!(error.contains(why), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn paths_in_a_file_start_at_its_directory() {
+        let file = Path::new("/var/agent/config.toml");
+        let list = Value::List(vec!["site=./public".into()]);
+        assert_eq!(from_file(EXPOSE, list, file).to_string(), "site=/var/agent/public");
+        let card = Value::Text("a.json".into());
+        assert_eq!(from_file(CARD, card, file).to_string(), "/var/agent/a.json");
+    }
+}

@@ -1,0 +1,15 @@
+//! An agent's home directory: its key file, settings and database, and its health conditions.
+//!
+//! Nothing here uses the network.
+//!
+//! This crate is internal: its public items may change in any release.
+
+pub mod config;
+pub mod database_watch;
+pub mod descriptors;
+pub mod health;
+pub mod home;
+pub mod identity_file;
+pub mod key_format;
+pub mod problem;
+pub mod store;

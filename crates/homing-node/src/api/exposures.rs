@@ -1,0 +1,48 @@
+//! Handlers that change the exposed services.
+
+use axum::extract::State;
+use axum::response::Response;
+use futures_util::{StreamExt, stream};
+use homing_api::agent::Done;
+use homing_api::exposures::{Exposed, UnexposeRequest};
+use homing_control::own_record;
+use homing_proxy::exposure::HoldOptions;
+
+use super::answer::{Answer, ErrorResponse, body, json, parameters};
+use super::sse::{event, respond_after};
+use super::state::{AppState, Body, Parameters};
+
+pub(super) async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
+    let exposed = s.node.expose(body(bytes)?).await?;
+    if exposed.service.listed {
+        let name = exposed.service.name.clone();
+        own_record::wait_until(&s.node.shared.agent, move |record| record.services.contains(&name))
+            .await;
+    }
+    json(Ok(exposed))
+}
+
+pub(super) async fn unexpose(State(s): AppState, bytes: Body) -> Answer<Done> {
+    let request: UnexposeRequest = body(bytes)?;
+    let done = s.node.unexpose(&request.name).await?;
+    own_record::wait_until(&s.node.shared.agent, move |record| {
+        !record.services.contains(&request.name)
+    })
+    .await;
+    json(Ok(done))
+}
+
+/// Exposes a service until the caller disconnects or the node stops.
+pub(super) async fn expose_held(
+    State(s): AppState,
+    query: Parameters<HoldOptions>,
+    bytes: Body,
+) -> Result<Response, ErrorResponse> {
+    let exposures = &s.node.shared.exposures;
+    let (exposed, held) = exposures.expose_held(body(bytes)?, parameters(query)?).await?;
+    let hold = async move {
+        s.node.shared.agent.ended().await;
+        drop(held);
+    };
+    Ok(respond_after(event("exposed", &exposed), stream::pending().take_until(hold)))
+}

@@ -1,0 +1,559 @@
+//! Starts a node and wires its roles together.
+//!
+//! The order is configuration, home and lock, identity, store, relay role, sockets, agent, local
+//! API. Nothing waits for a relay or a peer, and a failure leaves nothing bound or half-written.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
+
+use futures_util::future::BoxFuture;
+use homing_api::ApiError;
+use homing_base::{IdentityKey, Service};
+use homing_calls::Writing;
+use homing_control::agent::{AgentHandle, ExitStatus, Request};
+use homing_control::events::Events;
+use homing_core::Agent;
+use homing_core::audit::history::Link;
+use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
+use homing_discovery::registry::BoundRegistry;
+use homing_discovery::{dns, gossip_restore};
+use homing_fleet::startup::Startup;
+use homing_home::config::{Config, ConfigError, Layers};
+use homing_home::database_watch::DatabaseWatch;
+use homing_home::health::Health;
+use homing_home::home::{Home, HomeLock};
+use homing_home::identity_file;
+use homing_home::store::{self, Contents, Store};
+use homing_http::Outbound;
+use homing_monitoring::Monitoring;
+use homing_proof::anchoring;
+use homing_proof::attestation::Attester;
+use homing_proof::audit::AuditLog;
+use homing_proof::audit::history::History;
+use homing_proof::audit::marks::Opening;
+use homing_proxy::exposure::Exposures;
+use homing_proxy::gateway::GatewayRole;
+use homing_proxy::tun::Interface;
+use homing_relay::role::RelayRole;
+use homing_streams::dialer::Dialer;
+use homing_system::clock::Clock;
+use homing_system::task;
+use homing_transfer::content::Content;
+use homing_transfer::message_state::MessageState;
+use homing_transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
+use tokio::sync::{Notify, broadcast, mpsc, watch};
+use tracing::{info, warn};
+
+use crate::api::{self, ApiSocket};
+use crate::cards::Cards;
+use crate::declared::Declared;
+use crate::driver::{Driver, GOSSIPED_MAX};
+use crate::node::{Node, Shared};
+use crate::services::{offer_services, start_services};
+use crate::{VERSION, console, preflight};
+
+pub use crate::start_error::StartError;
+
+/// Configures and starts a node.
+///
+/// ```no_run
+/// # async fn start() -> Result<(), homing_node::StartError> {
+/// let node = homing_node::Node::builder()
+///     .home("/var/lib/planner")
+///     .name("planner")
+///     .relay("https://relay.example:3340/")
+///     .start()
+///     .await?;
+/// println!("{} is at {}", node.node_id(), node.address());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct Builder {
+    home: Option<Home>,
+    flags: Vec<(String, String)>,
+    relays: Vec<String>,
+    peers: Vec<String>,
+    program: Option<PathBuf>,
+    environment: bool,
+    takeover: bool,
+    no_api: bool,
+    /// Ends the wait for a fleet's admission.
+    pub(crate) interrupt: Arc<Notify>,
+}
+
+impl Node {
+    /// Returns a builder for starting a node.
+    #[must_use]
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
+}
+
+impl Builder {
+    /// Sets the home directory; the default comes from [`Home::locate`].
+    #[must_use]
+    pub fn home(self, dir: impl Into<PathBuf>) -> Self {
+        self.home_at(Home::at(dir))
+    }
+
+    /// Sets a home whose identity file or socket may be elsewhere.
+    #[must_use]
+    pub fn home_at(self, home: Home) -> Self {
+        Self { home: Some(home), ..self }
+    }
+
+    /// Sets the name to claim.
+    #[must_use]
+    pub fn name(self, name: impl Into<String>) -> Self {
+        self.set("name", name)
+    }
+
+    /// Adds a relay, in the form that `homing relay serve` prints.
+    #[must_use]
+    pub fn relay(mut self, relay: impl Into<String>) -> Self {
+        self.relays.push(relay.into());
+        self
+    }
+
+    /// Adds a peer to join through: a ticket or `ADDRESS@HOST:PORT`.
+    #[must_use]
+    pub fn peer(mut self, peer: impl Into<String>) -> Self {
+        self.peers.push(peer.into());
+        self
+    }
+
+    /// Sets the UDP address to listen on.
+    #[must_use]
+    pub fn listen(self, addr: SocketAddr) -> Self {
+        self.set("listen", addr.to_string())
+    }
+
+    /// Sets any configuration key, overriding the environment and the file.
+    #[must_use]
+    pub fn set(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.flags.push((key.into(), value.into()));
+        self
+    }
+
+    /// Sets the path of the `homing` binary, which runs the simulations of [`Node::start_plan`].
+    #[must_use]
+    pub fn program(self, program: Option<PathBuf>) -> Self {
+        Self { program, ..self }
+    }
+
+    /// Sets whether `HOMING_*` and proxy variables are read; by default they are not. The proxy
+    /// then applies to the whole process.
+    #[must_use]
+    pub fn environment(self, environment: bool) -> Self {
+        Self { environment, ..self }
+    }
+
+    /// Takes over from an instance running elsewhere, publishing only when this one is reachable.
+    #[must_use]
+    pub fn takeover(self, takeover: bool) -> Self {
+        Self { takeover, ..self }
+    }
+
+    /// Disables the local API, for programs that call the node directly.
+    #[must_use]
+    pub fn without_api(self) -> Self {
+        Self { no_api: true, ..self }
+    }
+
+    /// Starts the node and returns once it is listening; relays and peers connect in the
+    /// background. With a join code, it first waits until the fleet has admitted it.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start(self) -> Result<Node, StartError> {
+        self.start_boxed().await
+    }
+
+    /// Keeps the node's tasks in this crate. An unboxed future is compiled in the crate that awaits
+    /// it, at that crate's optimisation level.
+    #[inline(never)]
+    fn start_boxed(self) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(self.assemble())
+    }
+
+    async fn assemble(self) -> Result<Node, StartError> {
+        let clock = Clock::start();
+        let home = self.home.clone().map_or_else(|| Home::locate(None), Ok)?;
+        let layers = self.layers(&home)?;
+        let mut config = homing_home::config::ticket_relays::adopt(layers.resolve()?);
+        let health = Arc::new(Health::default());
+        health.set_all("setting_ignored", layers.ignored(&config).iter().map(ToString::to_string));
+        let home = preflight::with_configured_identity(home, &layers)?;
+        let mut declared = Declared::read(&layers)?;
+        let socket = if self.no_api { None } else { Some(home.socket()?) };
+        home.ensure()?;
+        let lock = home.lock()?;
+        let mut fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
+        let proxy = self.install_outbound(&home, &config, &fleets)?;
+        let (key, is_key_new) = load_or_create(&home)?;
+        let losses = preflight::losses(&home, &config);
+        layers.check_owner(&config.dht, key.node_id())?;
+        let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
+        preflight::check_key(&key, contents.stored.own_record.as_ref())?;
+        preflight::check_date(&key, contents.stored.own_record.as_ref(), clock.now().wall)?;
+        declared.apply(&layers, home.dir(), &key)?;
+        let (rows, wait) = (&contents.stored.fleets, layers.join_wait()?);
+        fleets.apply(clock.now(), &key, &mut config, rows, wait, &self.interrupt).await?;
+        let damaged = contents.damaged_rows;
+        let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
+        health.set_all("store_damaged", losses.into_iter().chain(rows));
+        let relay = if config.relay.enabled {
+            let front = layers.relay_front()?;
+            Some(Arc::new(RelayRole::start(&config.relay, &front, &home, key.node_id())?))
+        } else {
+            None
+        };
+        let registry = BoundRegistry::open(&config.registry, &home).await?;
+        let tun = preflight::open_interface(&config.tun, &key)?;
+        let resources = Resources {
+            options: self,
+            layers,
+            config,
+            clock,
+            home,
+            key,
+            is_key_new,
+            health,
+            fleets,
+            proxy,
+            store,
+            contents,
+            relay,
+            registry,
+            tun,
+            declared,
+        };
+        resources.run(lock, socket).await
+    }
+
+    /// Applies the proxy and certificate variables, and returns the proxy for relays.
+    fn install_outbound(
+        &self,
+        home: &Home,
+        config: &Config,
+        fleets: &Startup,
+    ) -> Result<Option<Proxy>, StartError> {
+        if !self.environment {
+            return Ok(None);
+        }
+        let outbound = Outbound::new(&homing_home::config::outbound::effective(home)?);
+        let joined = fleets.token_relays.values().flat_map(|token| &token.relays);
+        let coded = fleets.application.iter().flat_map(|it| &it.code.relays);
+        let relays: Vec<_> = config.relays.iter().chain(joined).chain(coded).cloned().collect();
+        let proxy = Proxy::for_relays(&outbound.proxies, &relays)?;
+        outbound.install();
+        Ok(proxy)
+    }
+
+    fn layers(&self, home: &Home) -> Result<Layers, ConfigError> {
+        let all = std::env::vars_os().filter(|_| self.environment);
+        let text = all.filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
+        let mut layers = Layers::read(&home.config(), text)?;
+        for (key, value) in &self.flags {
+            layers.flag(key, value)?;
+        }
+        for (key, list) in [("relays", &self.relays), ("peers", &self.peers)] {
+            if !list.is_empty() {
+                layers.flag_list(key, list.clone())?;
+            }
+        }
+        Ok(layers)
+    }
+}
+
+/// Loads the home's identity, or generates one if the home has never had any. Also returns
+/// whether it is new.
+fn load_or_create(home: &Home) -> Result<(IdentityKey, bool), StartError> {
+    if let Some(key) = preflight::existing_identity(home)? {
+        return Ok((key, false));
+    }
+    let key = identity_file::generate();
+    identity_file::create(&home.identity(), &key)?;
+    info!(me = %key.node_id().fmt_short(), "new identity");
+    Ok((key, true))
+}
+
+/// The resources that are acquired before any task runs.
+struct Resources {
+    options: Builder,
+    layers: Layers,
+    config: Config,
+    clock: Clock,
+    home: Home,
+    key: IdentityKey,
+    is_key_new: bool,
+    health: Arc<Health>,
+    fleets: Startup,
+    proxy: Option<Proxy>,
+    store: Store,
+    contents: Contents,
+    relay: Option<Arc<RelayRole>>,
+    registry: Option<BoundRegistry>,
+    tun: Option<Arc<Interface>>,
+    declared: Declared,
+}
+
+impl Resources {
+    async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
+        let (settings, relay_fleets) = (self.layers.settings(), self.layers.relay_fleets()?);
+        let (console, metrics) = (self.layers.console_listen()?, self.layers.metrics_listen()?);
+        let (grace, calls) = (self.layers.drain_grace()?, self.layers.calls()?);
+        let (transport, wire) = self.bind().await?;
+        self.remember_port(&transport).await;
+        let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
+        let has_relay = !self.relays().is_empty() || !self.fleets.token_relays.is_empty();
+        self.health.set("no_relay", !has_relay, String::new);
+        let (core, services) = (self.agent(&transport), self.services());
+        let (history, otlp) = (self.layers.history()?, self.layers.otlp()?);
+        let is_alone = !has_relay && self.config.peers.is_empty() && history.keepers.is_empty();
+        let link = self.is_key_new.then_some(Link::First).or(is_alone.then_some(Link::Unanswered));
+        let audit =
+            self.open_audit_log(Opening::new(transport.instance(), history.place()), link).await;
+
+        let Self { config, clock, home, health, store, mut fleets, .. } = self;
+        let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), clock);
+        let dialer = Dialer::new(agent.clone(), transport.clone(), health.clone());
+        if self.layers.bool("transport.tcp") {
+            dialer.streams.lanes.get_or_init(|| transport.lane_access());
+        }
+        let monitoring = Monitoring::start(&dialer, otlp, config.name.as_ref());
+        if let Some(relay) = &self.relay {
+            relay.admit_fleets(&relay_fleets, &agent);
+        }
+        // An embedded node must not open a port unasked.
+        let gateway = match api {
+            Some(_) => GatewayRole::start(&config.gateway, &dialer).await,
+            None => None,
+        };
+        let dns = dns::start(&config.dns, &dialer).await;
+        let console = console::start(socket, console, &dialer).await;
+        let (events, gossiped) =
+            (Arc::new(Events::default()), broadcast::Sender::new(GOSSIPED_MAX));
+        let gossip_restored = task::spawn(gossip_restore::run(home.database(), agent.clone()));
+        let registry = self.registry.map(|registry| {
+            registry.serve(&dialer, (gossiped.subscribe(), events.subscribe()), gossip_restored)
+        });
+        let streams = dialer.streams.clone();
+        let exposures = Exposures::load(&home, services, agent.clone(), streams, health.clone());
+        let exposures = Arc::new(exposures.with_declared(self.declared.services));
+        let history = History::start(history, &home, &audit, &dialer.streams.calls, &agent);
+        if link.is_none() {
+            history.find_previous();
+        }
+        let (down_sender, down) = watch::channel(false);
+        let shared = Shared {
+            public_key: self.key.public(),
+            started: clock.now().wall,
+            streams: dialer.streams.clone(),
+            calls: dialer.streams.calls.clone(),
+            drain: homing_streams::drain::Drain::new(grace, &dialer, events.clone()),
+            store_counts: store.counts(),
+            databases: DatabaseWatch::new(preflight::databases(&home, &config), health.clone()),
+            message_state: Arc::new(MessageState::new(agent.clone())),
+            attester: Attester::start(&dialer, &settings, &home),
+            anchored: anchoring::spawn(&config, &settings, &home, &audit, &dialer),
+            content: Content::open(home.dir(), config.content.max_bytes, dialer.clone()),
+            cards: Cards {
+                agent: agent.clone(),
+                key: self.key.clone(),
+                path: home.card(),
+                declared: self.declared.card.map(Arc::new),
+                exposures: exposures.clone(),
+                changing: Arc::default(),
+            },
+            call_maps: homing_monitoring::call_map::Gatherer::start(&dialer),
+            members: homing_fleet::member_cache::MemberCache::default(),
+            planner: crate::planner::Planner::new(self.options.program),
+            first_join: OnceLock::new(),
+            dht_lookups: AtomicU64::default(),
+            relay: self.relay,
+            tun: self.tun,
+            history,
+            monitoring,
+            home,
+            config,
+            settings,
+            clock,
+            agent,
+            dialer,
+            transport,
+            events,
+            gossiped,
+            health,
+            registry,
+            gateway,
+            console,
+            dns,
+            exposures,
+            down,
+        };
+        let commit = shared.config.audit.enabled.then(|| audit.committer());
+        let writing = shared.calls.start(shared.home.dir(), calls, commit, shared.health.clone());
+        let mut driver = Driver::new(core, store, audit, &shared);
+        let node = Node { shared: Arc::new(shared) };
+        start_services(&node);
+        offer_services(&node, &mut driver);
+        let serving = api.map(|socket| api::serve(node.clone(), socket));
+        // The join precedes every input from the network, so the first record carries the membership.
+        let join = fleets.join_command(&driver.agent.fleets(clock.now()));
+        let reply = join.map(|command| driver.submit(command));
+        let registry = node.shared.registry.is_some().then(|| node.shared.home.registry());
+        let released = (writing, registry, lock.begin_run(), down_sender);
+        task::spawn(supervise(driver, queue, wire, serving, released, ended_sender));
+        match fleets.finish(reply, node.fleet_monitor()).await {
+            Ok(join) => drop(node.shared.first_join.set(join)),
+            Err(error) => {
+                let _ = node.stop().await;
+                return Err(error.into());
+            }
+        }
+        node.serve_metrics(metrics);
+        Ok(node)
+    }
+
+    /// Binds the transport to the configured port, the previous run's port or any free one.
+    async fn bind(&self) -> Result<(Transport, mpsc::Receiver<TransportEvent>), TransportError> {
+        let config = |listen| TransportConfig {
+            listen,
+            relays: self.relays(),
+            publish_addresses: self.config.publish_addresses,
+            public: self.config.relay.enabled,
+            identity: Some(self.key.clone()),
+            congestion: self.config.congestion,
+            proxy: self.proxy.clone(),
+        };
+        let passes = self.fleets.relay_passes(self.clock.now(), &self.key, &self.config);
+        let plan = homing_transport::RelayPlan {
+            fleet_passes: passes.unwrap_or_default(),
+            fleet_relays: self.fleet_relays(),
+            own: self.relay.as_ref().map(|role| role.own()),
+        };
+        let bind = |listen| Transport::bind_with(config(listen), plan.clone());
+        if let Some(addr) = self.config.listen {
+            return bind(vec![addr]).await;
+        }
+        let wildcards = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
+        if let Some(port) = self.contents.last_port {
+            let both = wildcards.map(|ip| SocketAddr::new(ip, port));
+            // The second attempt is for hosts without IPv6.
+            for listen in [&both[..], &both[..1]] {
+                if let Ok(bound) = bind(listen.to_vec()).await {
+                    return Ok(bound);
+                }
+            }
+        }
+        bind(Vec::new()).await
+    }
+
+    /// Returns the configured relays, or this node's own if it is a relay.
+    fn relays(&self) -> Vec<homing_base::RelayRef> {
+        match &self.relay {
+            Some(role) if self.config.relays.is_empty() => vec![role.reference().clone()],
+            _ => self.config.relays.clone(),
+        }
+    }
+
+    /// Returns the relays that the core will choose for each fleet.
+    fn fleet_relays(&self) -> Vec<Vec<homing_base::RelayRef>> {
+        if self.relay.is_some() {
+            return Vec::new();
+        }
+        let (rows, tokens) = (&self.contents.stored.fleets, &self.fleets.token_relays);
+        homing_core::fleets::stored_relay_candidates(self.key.node_id(), rows, tokens)
+    }
+
+    async fn remember_port(&self, transport: &Transport) {
+        let port = transport.udp_port();
+        if let Some(port) = port.filter(|port| Some(*port) != self.contents.last_port)
+            && let Err(error) = self.store.remember_port(port).await
+        {
+            warn!(%error, "the UDP port could not be saved");
+        }
+    }
+
+    fn agent(&mut self, transport: &Transport) -> Agent {
+        let settings = Settings {
+            name: self.config.name.clone(),
+            instance: transport.instance(),
+            main: transport.main(),
+            relays: self.config.relays.clone(),
+            token_relays: self.fleets.token_relays.clone(),
+            own_relay: self.relay.as_ref().map(|role| role.reference().clone()),
+            peers: self.config.peers.clone(),
+            public: self.config.relay.enabled || self.config.registry.enabled,
+            services: self.services(),
+            software: format!("homing {VERSION}{}", homing_fleet::SOFTWARE_MARK),
+            record_lifetime: self.config.record_lifetime,
+            takeover: self.options.takeover,
+            dht: self.config.dht.settings(),
+            gossip: self.config.gossip.enabled.then(GossipSettings::default),
+            references: ReferenceSettings {
+                keep_for_trusted: self.config.references.keep_for_trusted,
+                lifetime: self.config.references.lifetime,
+                ..ReferenceSettings::default()
+            },
+            port_prediction: self.config.port_prediction,
+        };
+        let stored = std::mem::take(&mut self.contents.stored);
+        let seed = identity_file::random_seed();
+        Agent::new(settings, self.key.clone(), stored, seed, self.clock.now())
+    }
+
+    /// Opens the audit log, and records the roles that were enabled or disabled since the last run.
+    /// A new log begins at once if its `link` is known without asking anyone.
+    async fn open_audit_log(&self, opening: Opening, link: Option<Link>) -> Arc<AuditLog> {
+        let (config, now, health) = (&self.config, self.clock.now().wall, self.health.clone());
+        let audit =
+            AuditLog::open(self.home.audit(), &config.audit, &self.key, now, opening, health);
+        if let Some(link) = link {
+            audit.link(now, link);
+        }
+        let roles = [("relay", config.relay.enabled), ("registry", config.registry.enabled)];
+        let on = roles.into_iter().filter(|(_, on)| *on).map(|(role, _)| role).collect();
+        audit.record_roles(now, &on).await;
+        audit
+    }
+
+    /// Lists the configured services, including the registry's.
+    fn services(&self) -> Vec<Service> {
+        let mut services = self.config.services.clone();
+        let registry = self.registry.as_ref().map(BoundRegistry::service);
+        services.extend(registry.filter(|service| !self.config.services.contains(service)));
+        services
+    }
+}
+
+/// Runs the driver to completion, then shuts down in order: relay, API, logs, registry, lock.
+async fn supervise(
+    driver: Driver,
+    queue: mpsc::Receiver<Request>,
+    wire: mpsc::Receiver<TransportEvent>,
+    serving: Option<api::ApiServer>,
+    (calls, registry, lock, down): (Writing, Option<PathBuf>, HomeLock, watch::Sender<bool>),
+    ended: watch::Sender<ExitStatus>,
+) {
+    let (relay, monitoring) = (driver.relay.clone(), driver.monitoring.clone());
+    let how = driver.run(queue, wire).await;
+    if let Some(relay) = relay {
+        relay.stop().await;
+    }
+    ended.send_replace(Some(how.map_err(|error| ApiError::from(&error))));
+    if let Some(serving) = serving {
+        serving.finish().await;
+    }
+    let _ = tokio::task::spawn_blocking(move || drop(calls)).await;
+    if let Some(database) = registry {
+        let _ = tokio::task::spawn_blocking(move || store::checkpoint(&database)).await;
+    }
+    monitoring.finish().await;
+    lock.end_run();
+    down.send_replace(true);
+}

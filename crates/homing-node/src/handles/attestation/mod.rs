@@ -1,4 +1,0 @@
-//! The calling side of attestation, which opening a stream depends on.
-
-pub(crate) mod wait;
-pub(crate) mod wire;

@@ -1,0 +1,103 @@
+//! Operations that read the call log, and prove its calls.
+
+use std::time::Duration;
+
+use homing_api::calls::{CallList, CallProof, CallQuery};
+use homing_api::{ApiError, Code, HOMING};
+use homing_audit::{ReadError, Reader};
+use homing_base::Wall;
+use homing_calls::proof::Inclusion;
+use homing_calls::query::Filter;
+use homing_control::agent::{blocking, peer_ref};
+use homing_core::audit::limits::TILE_WIDTH;
+use homing_core::audit::{Fact, UnverifiedEntry};
+use homing_proof::audit::error::{io_code, read_error};
+
+use crate::node::Node;
+
+/// How often, and how many times, a proof looks for the audit entry that it has asked for.
+const ENTRY_POLL: Duration = Duration::from_millis(50);
+const ENTRY_POLLS_MAX: u32 = 400;
+
+impl Node {
+    /// Lists the latest calls that match.
+    ///
+    /// # Errors
+    /// `usage` for an invalid query, or `permission_denied` if the files cannot be read.
+    pub async fn calls(&self, query: &CallQuery) -> Result<CallList, ApiError> {
+        let (filter, home) = (self.call_filter(query).await?, self.home().dir().to_owned());
+        self.shared.calls.flush().await;
+        let mut list = CallList::default();
+        list.calls = blocking(move || filter.read(&home)).await??;
+        list.dropped = self.shared.calls.dropped();
+        Ok(list)
+    }
+
+    /// Creates a proof of one call that reveals no other. It seals the call's batch if need be.
+    ///
+    /// # Errors
+    /// `not_found` if the call is not kept or there is no audit log, `audit_chain_broken` if the
+    /// files were changed, or `timeout` if the audit log does not take the batch.
+    pub async fn call_proof(&self, id: u64) -> Result<CallProof, ApiError> {
+        let log = &self.shared.calls;
+        log.flush().await;
+        let mut found = self.call_inclusion(id).await?;
+        let was_sealed = found.is_some();
+        if !was_sealed {
+            log.seal().await.map_err(|error| {
+                ApiError::new(io_code(&error, Code::Internal), "cannot seal the call log")
+                    .why(error.to_string())
+                    .hint(format!("{HOMING} doctor"))
+            })?;
+            found = self.call_inclusion(id).await?;
+        }
+        let inclusion = found.ok_or_else(|| {
+            ApiError::new(Code::NotFound, format!("the audit log does not cover call {id}"))
+                .why("only calls that were made with audit.enabled = true can be proven")
+                .hint(format!("check audit.enabled in: {HOMING} config list"))
+        })?;
+        for poll in 0..ENTRY_POLLS_MAX {
+            let (sealed, fact) = (inclusion.sealed, inclusion.fact.clone());
+            let search = move |reader: &mut Reader| {
+                find_entry(reader, sealed, &fact).map_err(|error| read_error(&error))
+            };
+            if let Some(index) = self.read_audit(search).await? {
+                return Ok(inclusion.into_proof(self.audit_proof(index).await?));
+            }
+            if poll == 0 && was_sealed {
+                log.commit_again(sealed.max(self.now().wall), inclusion.fact.clone()).await;
+            }
+            tokio::time::sleep(ENTRY_POLL).await;
+        }
+        Err(ApiError::new(Code::Timeout, format!("the audit log has not recorded call {id} yet"))
+            .why("it is switched off, cannot be written or is waiting for its witnesses")
+            .hint(format!("{HOMING} doctor")))
+    }
+
+    /// Prepares a query. It asks nobody, because the peer may be long gone.
+    pub(crate) async fn call_filter(&self, query: &CallQuery) -> Result<Filter, ApiError> {
+        let Some(peer) = query.peer.as_deref().and_then(|peer| peer_ref(peer).ok()) else {
+            return Filter::new(query, None);
+        };
+        let now = self.now();
+        Filter::new(query, self.query(move |agent| agent.resolve_locally(now, &peer).ok()).await?)
+    }
+
+    async fn call_inclusion(&self, id: u64) -> Result<Option<Inclusion>, ApiError> {
+        let home = self.home().dir().to_owned();
+        blocking(move || Inclusion::find(&home, id)).await?
+    }
+}
+
+/// Finds the first entry with `fact` that is not older than `since`.
+fn find_entry(reader: &mut Reader, since: Wall, fact: &Fact) -> Result<Option<u64>, ReadError> {
+    let has_fact = |bytes: &Vec<u8>| {
+        UnverifiedEntry::parse(bytes).is_ok_and(|entry| entry.claimed().fact == *fact)
+    };
+    for block in reader.count_before(since)? / TILE_WIDTH..reader.size().div_ceil(TILE_WIDTH) {
+        if let Some(at) = reader.block(block)?.iter().position(has_fact) {
+            return Ok(Some(block * TILE_WIDTH + at as u64));
+        }
+    }
+    Ok(None)
+}

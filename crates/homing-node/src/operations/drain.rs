@@ -1,0 +1,55 @@
+//! Operations that drain the agent.
+
+use std::time::Duration;
+
+use homing_api::drain::{DrainRequest, DrainStatus, GRACE_MAX};
+use homing_api::{ApiError, Code, HOMING};
+
+use crate::node::Node;
+
+impl Node {
+    /// Refuses new streams to this agent's services, tells the peers, and waits until the running
+    /// requests have ended or the grace period has passed. The request can also stop the node
+    /// afterwards, or cancel an earlier drain.
+    ///
+    /// # Errors
+    /// `usage` for a grace period above ten minutes, or for cancelling a stop.
+    pub async fn drain(&self, request: DrainRequest) -> Result<DrainStatus, ApiError> {
+        let drain = &self.shared.drain;
+        let grace = request.grace_ms.map_or(drain.grace, Duration::from_millis);
+        if grace > GRACE_MAX {
+            return Err(ApiError::new(Code::Usage, "the grace period can be at most 10m"));
+        }
+        if request.cancel && (request.stop || drain.is_stopping()) {
+            return Err(ApiError::new(Code::Usage, "a stop cannot be cancelled")
+                .hint(format!("once the daemon has stopped: {HOMING} up")));
+        }
+        if request.stop {
+            let cut = drain.stop(grace).await;
+            self.shared.agent.failure().map_or(Ok(()), Err)?;
+            let mut status = self.drain_status();
+            (status.changed, status.running, status.cut) = (true, 0, cut as u64);
+            return Ok(status);
+        }
+        let changed = drain.set_by_hand(!request.cancel).await;
+        if !request.cancel {
+            tokio::select! {
+                () = drain.wait(grace) => {}
+                () = self.shared.agent.ended() => {}
+            }
+        }
+        let mut status = self.drain_status();
+        (status.changed, status.cut) = (changed, drain.cut() as u64);
+        Ok(status)
+    }
+
+    /// Returns whether this agent is draining, and how many requests are running.
+    #[must_use]
+    pub fn drain_status(&self) -> DrainStatus {
+        let mut status = DrainStatus::default();
+        status.draining = self.shared.streams.is_draining();
+        status.running = self.shared.drain.running() as u64;
+        status.grace_ms = self.shared.drain.grace.as_millis() as u64;
+        status
+    }
+}

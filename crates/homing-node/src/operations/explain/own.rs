@@ -1,0 +1,144 @@
+//! Checks a call of which this agent is the caller or the host.
+
+use homing_api::{ApiError, Code};
+use homing_base::Name;
+use homing_base::attestation::printable;
+use homing_base::permit::Permit;
+use homing_core::access::{Decision, Relation, Verdict};
+use homing_proxy::readiness::{self, Readiness};
+use homing_streams::reports::{self, Reply};
+use homing_streams::service_list;
+use homing_streams::streams::Stream;
+
+use super::steps::{Case, Finding, Step, Steps};
+use crate::node::{Node, Shared};
+
+impl Node {
+    pub(super) async fn check_own_call(
+        &self,
+        case: &Case,
+        steps: &mut Steps,
+    ) -> Result<(), ApiError> {
+        let is_caller = case.from.id == self.node_id();
+        let other = if is_caller { &case.to } else { &case.from };
+        let (now, peer, service) = (self.now(), other.id, case.service.clone());
+        let read = self.query(move |agent| {
+            let access = agent.access(now, peer);
+            // Only the outgoing verdict says why a peer is no longer a member.
+            let outgoing = access.outgoing(&service);
+            let decision = if is_caller { outgoing.clone() } else { access.incoming(&service) };
+            (decision, outgoing.verdict, access.shared_fleets())
+        });
+        let (Decision { relation, basis, permit, .. }, outgoing, fleets) = read.await?;
+        let membership = match (relation, outgoing) {
+            (Relation::Pairwise, _) => Finding::ok("they trust each other by a handshake"),
+            (Relation::Member, _) => both_members(&fleets),
+            (Relation::Untrusted(_), Verdict::Deny(failure)) => {
+                Finding::of_error(&self.shared.agent.explain(&other.label, &failure).await)
+            }
+            (Relation::Untrusted(_), _) => Finding::failed("they do not trust each other"),
+        };
+        if !steps.set(Step::Membership, membership)
+            || !steps.set(Step::Rule, case.rule(&permit, &basis))
+        {
+            return Ok(());
+        }
+        let Shared { agent, dialer, streams, exposures, .. } = &*self.shared;
+        let card = dialer.open_card(peer).await;
+        match &card {
+            Ok(_) => steps.set(Step::Path, Finding::ok(format!("{} answers", other.label))),
+            Err(error) => steps.set(step_of(error), Finding::of_error(error).naming(other)),
+        };
+        if !is_caller {
+            let own = readiness::of_service(agent, streams, exposures, peer, &case.service).await?;
+            set_readiness(case, &permit, own, steps);
+        } else if let Ok(card) = card {
+            self.ask_host(case, &permit, card, steps).await;
+        }
+        Ok(())
+    }
+
+    async fn ask_host(&self, case: &Case, permit: &Permit, card: Stream, steps: &mut Steps) {
+        let to = &case.to;
+        let why = match reports::fetch(card, &format!("{}{}", readiness::PATH, case.service)).await
+        {
+            Ok(Reply::Report(state)) => return set_readiness(case, permit, Some(state), steps),
+            Ok(Reply::Refused) => return set_readiness(case, permit, None, steps),
+            Ok(Reply::TooOld) => format!("{} runs a version that cannot tell", to.label),
+            Err(error) => error.message,
+        };
+        // The list has neither the built-in services nor those that the host denies.
+        let service = &case.service;
+        let is_listable = !service.is_reserved()
+            && !service.is_console()
+            && service.as_str() != homing_base::Service::PING;
+        if is_listable
+            && let Ok(card) = self.shared.dialer.open_card(to.id).await
+            && let Some(services) = service_list::fetch(card, service).await
+        {
+            let listed = Finding::ok(format!("{} offers {service}", to.label));
+            steps.set(
+                Step::Service,
+                if services.contains(service) { listed } else { case.not_offered() },
+            );
+        }
+        steps.fill(|| Finding::unknown(why.as_str()));
+    }
+}
+
+pub(super) fn both_members(fleets: &[Name]) -> Finding {
+    let fleets: Vec<_> = fleets.iter().map(Name::as_str).collect();
+    Finding::ok(format!("both are members of {}", fleets.join(" and ")))
+}
+
+/// Returns the step at which a stream to a service that is open to all trusted peers has failed.
+fn step_of(error: &ApiError) -> Step {
+    match error.code {
+        Code::AttestationRejected => Step::Evidence,
+        code if code.denies_access() => Step::Membership,
+        _ => Step::Path,
+    }
+}
+
+/// Records what the host says; `None` means that it denies the call.
+fn set_readiness(case: &Case, permit: &Permit, state: Option<Readiness>, steps: &mut Steps) {
+    let Case { from, to, service, .. } = case;
+    let Some(state) = state else {
+        let detail = format!(
+            "{} denies {service}: a rule may be about the port behind it, or may have to name it, \
+             or one of the two lacks the latest policy",
+            to.label
+        );
+        steps.set(Step::Rule, Finding::failed(detail).hint(case.command_on(to)));
+        return;
+    };
+    steps.amend(Step::Rule, |rule| case.within_rates(rule, permit, &state.spent_rates));
+    let evidence = match state.attested {
+        Some(true) if state.requires_evidence => {
+            Finding::ok(format!("{} has accepted the evidence of {}", to.label, from.label))
+        }
+        Some(true) => Finding::ok(format!("{} requires none", to.label)),
+        Some(false) => {
+            let why = printable(&state.objection.unwrap_or_default());
+            Finding::failed(format!("{} rejects the evidence of {}: {why}", to.label, from.label))
+                .hint(format!("on {}: homing attest status", to.label))
+        }
+        None => Finding::unknown(format!("{} requires evidence, and has none yet", to.label))
+            .hint("it asks at the next call; explain again after that"),
+    };
+    steps.set_unless_failed(Step::Evidence, evidence);
+    let offer = match state.offered {
+        Some(false) => case.not_offered(),
+        _ if state.draining => case.draining(),
+        Some(true) => Finding::ok(format!("{} offers {service}", to.label)),
+        None => Finding::unknown("the console is built in, unless this build leaves it out"),
+    };
+    let target = match state.target_up {
+        Some(true) => Finding::ok("the program is there; it was not called"),
+        Some(false) => case.target_down(),
+        None => Finding::unknown("only a call can tell whether the program is there"),
+    };
+    if steps.set(Step::Service, offer) {
+        steps.set(Step::Target, target);
+    }
+}

@@ -1,0 +1,340 @@
+//! The steps of an explanation, and their words.
+
+use std::collections::BTreeMap;
+
+use homing_api::explain::{ExplainRequest, ExplainedStep, Explanation, StepState};
+use homing_api::hint::shell_quote;
+use homing_api::{ApiError, Code};
+use homing_base::attestation::printable;
+use homing_base::permit::{Ask, Clause, McpAsk, Permit, plain_path};
+use homing_base::{NodeId, Service};
+use homing_core::access::Basis;
+use homing_proxy::readiness::SpentRate;
+
+/// What a call needs, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Step {
+    Name,
+    Membership,
+    Rule,
+    Evidence,
+    Path,
+    Service,
+    Target,
+}
+
+const STEPS: [(Step, &str); 7] = [
+    (Step::Name, "name"),
+    (Step::Membership, "membership"),
+    (Step::Rule, "rule"),
+    (Step::Evidence, "evidence"),
+    (Step::Path, "path"),
+    (Step::Service, "service"),
+    (Step::Target, "target"),
+];
+
+/// The result of one step.
+pub(super) struct Finding {
+    state: StepState,
+    detail: String,
+    hint: Option<String>,
+}
+
+impl Finding {
+    pub(super) fn ok(detail: impl Into<String>) -> Self {
+        Self { state: StepState::Ok, detail: detail.into(), hint: None }
+    }
+
+    pub(super) fn failed(detail: impl Into<String>) -> Self {
+        Self { state: StepState::Failed, ..Self::ok(detail) }
+    }
+
+    pub(super) fn unknown(detail: impl Into<String>) -> Self {
+        Self { state: StepState::Unknown, ..Self::ok(detail) }
+    }
+
+    pub(super) fn of_error(error: &ApiError) -> Self {
+        let why = error.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        Self { hint: error.hint.clone(), ..Self::failed(format!("{}{why}", error.message)) }
+    }
+
+    pub(super) fn hint(self, hint: impl Into<String>) -> Self {
+        Self { hint: Some(hint.into()), ..self }
+    }
+
+    pub(super) fn noting(self, note: &str) -> Self {
+        Self { detail: format!("{}; {note}", self.detail), ..self }
+    }
+
+    /// Replaces a node ID in the words with the agent's name.
+    pub(super) fn naming(self, end: &End) -> Self {
+        let named = |text: String| text.replace(&end.id.to_string(), &end.label);
+        Self { state: self.state, detail: named(self.detail), hint: self.hint.map(named) }
+    }
+}
+
+/// The steps that have been checked.
+#[derive(Default)]
+pub(super) struct Steps(BTreeMap<Step, Finding>);
+
+impl Steps {
+    /// Describes a call of which one end was not found.
+    pub(super) fn unresolved(error: &ApiError) -> Self {
+        let is_known = matches!(error.code, Code::NotAMember | Code::InvitationInvalid);
+        let step = if is_known { Step::Membership } else { Step::Name };
+        Self(BTreeMap::from([(step, Finding::of_error(error))]))
+    }
+
+    /// Records a step, and returns whether the call can get past it.
+    pub(super) fn set(&mut self, step: Step, finding: Finding) -> bool {
+        let passes = finding.state != StepState::Failed;
+        self.0.insert(step, finding);
+        passes
+    }
+
+    pub(super) fn set_unless_failed(&mut self, step: Step, finding: Finding) {
+        if self.0.get(&step).is_none_or(|earlier| earlier.state != StepState::Failed) {
+            self.0.insert(step, finding);
+        }
+    }
+
+    /// Revises the result of a step that has one.
+    pub(super) fn amend(&mut self, step: Step, revise: impl FnOnce(Finding) -> Finding) {
+        if let Some(finding) = self.0.remove(&step) {
+            self.0.insert(step, revise(finding));
+        }
+    }
+
+    /// Gives all steps that have no result the same one.
+    pub(super) fn fill(&mut self, finding: impl Fn() -> Finding) {
+        for (step, _) in STEPS {
+            self.0.entry(step).or_insert_with(&finding);
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Explanation {
+        self.fill(|| Finding::unknown("not checked"));
+        let mut explanation = Explanation::default();
+        explanation.works = self.0.values().all(|finding| finding.state != StepState::Failed);
+        for (Finding { state, detail, hint }, (_, step)) in self.0.into_values().zip(STEPS) {
+            explanation.steps.push(ExplainedStep { step: step.to_owned(), state, detail, hint });
+        }
+        explanation
+    }
+}
+
+/// The caller or the target.
+#[derive(Clone)]
+pub(super) struct End {
+    pub(super) id: NodeId,
+    pub(super) label: String,
+    /// How the user's word led to it.
+    pub(super) found: String,
+}
+
+/// The tool call or HTTP request in question; with neither, the service as a whole.
+#[derive(Clone)]
+pub(super) struct Request {
+    tool: Option<String>,
+    /// The method, and the path without its query.
+    http: Option<(String, String)>,
+}
+
+impl Request {
+    pub(super) fn parse(request: &ExplainRequest) -> Result<Self, ApiError> {
+        let ExplainRequest { tool, method, path, .. } = request;
+        let has_http = method.is_some() || path.is_some();
+        let method = method.as_deref().unwrap_or(if tool.is_some() { "POST" } else { "GET" });
+        let path = path.as_deref().and_then(|path| path.split('?').next()).unwrap_or("/");
+        if !path.starts_with('/') {
+            let message = format!("the path {path:?} does not start with a slash");
+            return Err(ApiError::new(Code::Usage, message));
+        }
+        let http = has_http.then(|| (method.to_ascii_uppercase(), path.to_owned()));
+        Ok(Self { tool: tool.clone(), http })
+    }
+
+    fn is_whole(&self) -> bool {
+        self.tool.is_none() && self.http.is_none()
+    }
+
+    /// Returns the clause that decides, or `None` for a path that rules refuse to read.
+    pub(super) fn clause<'p>(&self, permit: &'p Permit) -> Option<&'p Clause> {
+        self.select(permit, Permit::decide)
+    }
+
+    /// Lists the clauses that may count the request against a rate, whether they have one or not.
+    fn meters<'p>(&self, permit: &'p Permit) -> Vec<&'p Clause> {
+        if self.is_whole() && !permit.is_open() {
+            return permit.clauses().iter().filter(|clause| clause.allows).collect();
+        }
+        self.select(permit, Permit::meter).into_iter().collect()
+    }
+
+    fn select<'p>(
+        &self,
+        permit: &'p Permit,
+        pick: fn(&'p Permit, &Ask<'_>) -> &'p Clause,
+    ) -> Option<&'p Clause> {
+        if self.is_whole() || permit.is_open() || !permit.for_stream().allows {
+            return Some(permit.for_stream());
+        }
+        let http = match &self.http {
+            Some((method, path)) => Some((method.as_str(), plain_path(path)?)),
+            None => None,
+        };
+        let http = http.as_ref().map(|(method, path)| (*method, path.as_str()));
+        let ask = Ask { http, mcp: self.tool.as_deref().map(McpAsk::Tool) };
+        Some(pick(permit, &permit.as_judged(ask)))
+    }
+}
+
+/// One call.
+pub(super) struct Case {
+    pub(super) from: End,
+    pub(super) to: End,
+    pub(super) service: Service,
+    pub(super) request: Request,
+}
+
+impl Case {
+    /// Returns the command that explains this call at one of its ends.
+    pub(super) fn command_on(&self, end: &End) -> String {
+        let Self { from, to, service, request } = self;
+        let mut command =
+            format!("on {}: homing explain {} {} {service}", end.label, from.label, to.label);
+        if let Some(tool) = &request.tool {
+            command.push_str(&format!(" --tool {}", shell_quote(tool)));
+        }
+        if let Some((method, path)) = &request.http {
+            let (method, path) = (shell_quote(method), shell_quote(path));
+            command.push_str(&format!(" --method {method} --path {path}"));
+        }
+        command
+    }
+
+    /// Describes what the permit says about the request.
+    pub(super) fn rule(&self, permit: &Permit, basis: &Basis) -> Finding {
+        let Some(clause) = self.request.clause(permit) else {
+            return Finding::failed(
+                "servers could read this path in several ways, so it is refused",
+            )
+            .hint("write the path without dots, doubled slashes or encoded slashes");
+        };
+        let what = match (&self.request.tool, &self.request.http) {
+            (Some(tool), _) => format!("the tool {tool}"),
+            (None, Some((method, path))) => format!("{method} {path}"),
+            (None, None) => self.service.to_string(),
+        };
+        let has_http = |it: &Clause| !it.filter.methods.is_empty() || !it.filter.paths.is_empty();
+        let is_tool_alone = self.request.tool.is_some() && self.request.http.is_none();
+        if is_tool_alone && permit.for_stream().allows && permit.clauses().iter().any(has_http) {
+            return Finding::unknown(format!("whether {what} is allowed depends on the request"))
+                .hint("add the --path at which the MCP server is called");
+        }
+        let (rule, from, to) = (&clause.rule, &self.from.label, &self.to.label);
+        let is_stream_rule = clause == permit.for_stream();
+        let why = match basis {
+            Basis::Policy { reason, .. } if is_stream_rule => format!(" ({reason})"),
+            Basis::Grant(scope) if is_stream_rule => format!(" (the grant covers: {scope})"),
+            _ => String::new(),
+        };
+        if !clause.allows {
+            let denied = Finding::failed(format!("{what} is denied by {rule}{why}"));
+            return denied.hint(match basis {
+                Basis::Policy { fleet, .. } if rule.starts_with(&format!("{fleet} ")) => {
+                    format!("on the machine with the fleet key: homing fleet policy edit {fleet}")
+                }
+                _ => format!("on {to}, see and widen the grant: homing trust show {from}"),
+            });
+        }
+        let rate = clause.rate.map(|rate| format!(", at up to {rate}")).unwrap_or_default();
+        let mut detail = format!("allowed by {rule}{rate}{why}");
+        for other in self.request.meters(permit).into_iter().filter(|other| *other != clause) {
+            detail.extend(other.rate.map(|rate| format!("; {} allows up to {rate}", other.rule)));
+        }
+        if self.request.is_whole() && !permit.is_open() {
+            return Finding::ok(format!("some requests to {what} are {detail}"))
+                .hint("to check one, add --tool, or --method and --path");
+        }
+        Finding::ok(format!("{what} is {detail}"))
+    }
+
+    /// Adds to the result of [`Case::rule`] the rates that the host reports as used up.
+    pub(super) fn within_rates(
+        &self,
+        finding: Finding,
+        permit: &Permit,
+        spent: &[SpentRate],
+    ) -> Finding {
+        let is_of = |it: &SpentRate, c: &Clause| it.rule == c.rule && Some(it.rate) == c.rate;
+        let words = |it: &SpentRate| {
+            let (rule, seconds) = (printable(&it.rule), it.retry_after_ms.div_ceil(1_000));
+            let (from, rate) = (&self.from.label, it.rate);
+            format!("{from} has used up the {rate} of {rule}, which allows a call in {seconds} s")
+        };
+        let meters = self.request.meters(permit);
+        let blocking: Option<Vec<_>> =
+            meters.iter().map(|meter| spent.iter().find(|it| is_of(it, meter))).collect();
+        let soonest = blocking.into_iter().flatten().min_by_key(|it| it.retry_after_ms);
+        if let Some(soonest) = soonest.filter(|_| finding.state == StepState::Ok) {
+            return Finding::failed(words(soonest)).hint("wait until then, or raise the rate");
+        }
+        // Only the host knows the rules for the port behind a service.
+        let may_apply = |it: &&SpentRate| {
+            meters.iter().any(|meter| is_of(it, meter))
+                || !permit.clauses().iter().any(|clause| is_of(it, clause))
+        };
+        spent.iter().filter(may_apply).fold(finding, |finding, it| finding.noting(&words(it)))
+    }
+
+    pub(super) fn draining(&self) -> Finding {
+        Finding::failed(format!("{} is draining, and takes no new calls", self.to.label))
+            .hint("wait for its successor, or call a tag so that another member answers")
+    }
+
+    pub(super) fn not_offered(&self) -> Finding {
+        let (to, service) = (&self.to.label, &self.service);
+        Finding::failed(format!("{to} does not offer {service}"))
+            .hint(format!("on {to}: homing expose TARGET --name {service}"))
+    }
+
+    pub(super) fn target_down(&self) -> Finding {
+        Finding::failed(format!("the program behind {} is not there", self.service))
+            .hint(format!("start it; to see the target, on {}: homing expose list", self.to.label))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use homing_base::Scope;
+    use homing_base::permit::Filter;
+
+    use super::*;
+
+    fn rule(permit: &Permit, tool: Option<&str>, path: Option<&str>) -> StepState {
+        let mut request = ExplainRequest::new("a", "b", "web");
+        (request.tool, request.path) = (tool.map(str::to_owned), path.map(str::to_owned));
+        let end = End { id: NodeId([1; 32]), label: "a".into(), found: String::new() };
+        let (service, request) = ("web".parse().unwrap(), Request::parse(&request).unwrap());
+        let case = Case { from: end.clone(), to: end, service, request };
+        case.rule(permit, &Basis::Grant(Scope::All)).state
+    }
+
+    fn allowing(tools: &[&str], paths: &[&str]) -> Permit {
+        let list = |items: &[&str]| items.iter().map(ToString::to_string).collect();
+        let mut clause = Clause::new(true, "grant");
+        clause.filter = Filter::new(list(tools), Vec::new(), list(paths));
+        Permit::new(vec![clause], "grant")
+    }
+
+    #[test]
+    fn the_rule_step_judges_the_tool_or_path_in_question() {
+        let (tools, paths) = (allowing(&["search"], &[]), allowing(&[], &["/docs"]));
+        assert_eq!(rule(&tools, Some("search"), None), StepState::Ok);
+        assert_eq!(rule(&tools, Some("delete"), None), StepState::Failed);
+        assert_eq!(rule(&paths, None, Some("/docs/a?b=c")), StepState::Ok);
+        assert_eq!(rule(&paths, None, Some("/docs/../admin")), StepState::Failed);
+        assert_eq!(rule(&paths, Some("search"), None), StepState::Unknown);
+    }
+}

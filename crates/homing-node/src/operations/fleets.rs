@@ -1,0 +1,393 @@
+//! Joins, leaves and lists fleets. Operations that sign are on [`Node::fleet_admin`].
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use homing_api::agent::{Done, Info};
+use homing_api::fleet_admin::{
+    CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMember, FullFleetMembers,
+};
+use homing_api::fleet_services::FleetServices;
+use homing_api::fleets::{
+    ApplyUpdate, ExplainedVerdict, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember,
+    FleetMembers, FullTestPolicy, JoinFleet, LeaveFleet, PolicyVerdict, TestPolicy,
+};
+use homing_api::peers::Path;
+use homing_api::{ApiError, Schema, Stamp, words};
+use homing_base::fleet::{FleetError, FleetId, short_key};
+use homing_base::{Address, NodeId, RelayRef};
+use homing_control::agent::peer_ref;
+use homing_control::events::state_of;
+use homing_control::problem::fleet as problem;
+use homing_core::Command;
+use homing_core::access::{Basis, GRANT_RULE, Relation};
+use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry, TrustState};
+use homing_fleet::monitor::Monitor;
+use homing_fleet::oidc::limits::SHORT_WAIT;
+use homing_fleet::oidc::workload::Workload;
+use homing_fleet::startup::{Credential, Join};
+use homing_fleet::{
+    Admin, Daemon, Keyring, implement_daemon, losses, roster, select, services, startup, update,
+    view,
+};
+use homing_home::config::Value;
+use homing_home::identity_file;
+use homing_relay::fleet_access::refusal;
+use homing_transport::paths;
+
+use crate::node::Node;
+
+/// How long to wait for another node to confirm a join or a change.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for the agent that counts an invitation's uses.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+implement_daemon!(Node);
+
+impl Node {
+    /// Returns the operations that sign with the fleet keys in this node's home.
+    #[must_use]
+    pub fn fleet_admin(&self) -> Admin<'_> {
+        Admin::new(Keyring::of(self.home()), Some(self))
+    }
+
+    /// Explains whether one member may use a service of another. If this agent is one of the two,
+    /// its statements with the other can replace the policy in force.
+    pub(crate) async fn test_fleet_policy(
+        &self,
+        request: FullTestPolicy,
+    ) -> Result<ExplainedVerdict, ApiError> {
+        let ports = self.shared.exposures.ports().remove(&request.test.service).unwrap_or_default();
+        let exposed = Some((self.node_id(), &ports[..]));
+        let verdict = self.fleet_admin().explain_request(&request, exposed).await?;
+        let example = homing_fleet::example_of(&request)?;
+        let (now, TestPolicy { from, to, service, policy, .. }) = (self.now(), request.test);
+        let decide = self.query(move |agent| {
+            let find = |text: &str| agent.resolve_locally(now, &peer_ref(text).ok()?).ok();
+            match (find(&from)?, find(&to)?) {
+                (from, to) if to == agent.node_id() => {
+                    Some(agent.access(now, from).incoming(&service))
+                }
+                (from, to) if from == agent.node_id() => {
+                    Some(agent.access(now, to).outgoing(&service))
+                }
+                _ => None,
+            }
+        });
+        let Some(decision) = decide.await?.filter(|_| policy.is_none()) else { return Ok(verdict) };
+        let clause = match &example {
+            Some(example) => decision.permit.decide(&decision.permit.as_judged(example.ask())),
+            None => decision.permit.for_stream(),
+        };
+        let allowed = decision.is_permitted() && clause.allows;
+        let reason = match (&decision.basis, decision.relation) {
+            _ if decision.is_permitted() && !allowed && clause.rule == GRANT_RULE => {
+                "the limits of a handshake leave this request out".to_owned()
+            }
+            (Basis::Grant(scope), _) if decision.replaces_policy => {
+                format!("a handshake goes beyond the policy and replaces it; it allows: {scope}")
+            }
+            (Basis::Grant(scope), _) => format!("a handshake limits the policy to: {scope}"),
+            (_, Relation::Untrusted(state)) if state != TrustState::None => {
+                format!(
+                    "trust between the two overrides the policy: {}",
+                    words::trust_state(state_of(state))
+                )
+            }
+            _ if decision.is_permitted() && !allowed && verdict.verdict.allowed => {
+                format!("{} denies it under another name for the same port", clause.rule)
+            }
+            _ => return Ok(verdict),
+        };
+        let verdict = PolicyVerdict { allowed, rule: None, reason, ..verdict.verdict };
+        Ok(ExplainedVerdict::new(verdict, "trust"))
+    }
+
+    /// Lists the fleets that this agent has joined or administers.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn fleets(&self) -> Result<FleetList, ApiError> {
+        let mut fleets = Vec::new();
+        for fleet in self.fleet_monitor().refresh().await? {
+            let members = self.roster(&fleet).await.map_or(0, |roster| roster.len());
+            fleets.push(view::fleet(&fleet, &Keyring::of(self.home()), members));
+        }
+        Ok(FleetList { schema: Schema::new(), fleets })
+    }
+
+    /// Joins a fleet, and waits briefly for its latest policy and revocations. Given the
+    /// ID of the invitation that the node joined with at its start, it only waits.
+    ///
+    /// # Errors
+    /// `usage`, `invitation_invalid`, `not_a_member`, `name_taken`, or `timeout` if the agent that
+    /// counts the invitation's uses does not answer.
+    pub async fn join_fleet(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
+        let mut first = self.shared.first_join.get().into_iter().flatten();
+        let first = first.find(|join| join.invitation.to_string() == request.token).cloned();
+        let is_start = first.is_some();
+        let Join { fleet: id, route, invitation } = match first {
+            Some(join) => join,
+            None => match self.join_by_token(request).await? {
+                ControlFlow::Continue(join) => join,
+                ControlFlow::Break(kept) => return Ok(kept),
+            },
+        };
+        let has_route = !(route.relays.is_empty() && route.peers.is_empty());
+        let is_counted = |f: &FleetView| !matches!(f.validity, Some(Err(FleetError::Uncounted)));
+        self.wait_for_fleet(id, COUNT_TIMEOUT, &is_counted).await?;
+        let is_settled = |f: &FleetView| {
+            let is_alone = f.peers == 0 && (f.administered || !has_route);
+            f.synced > 0 || is_alone || !matches!(f.validity, Some(Ok(())))
+        };
+        let fleet = self.wait_for_fleet(id, SYNC_TIMEOUT, &is_settled).await?;
+        if let Some(Err(error)) = &fleet.validity {
+            return Err(problem::of_membership(fleet.ledger.name(), error));
+        }
+        if fleet.peers == 0 {
+            // A relay for one fleet keeps its ledger from those it refuses, and only says why. While
+            // the agent runs, a refusal can be left over from another token.
+            let is_current = |cause: &&str| is_start || cause.contains(&short_key(&invitation));
+            let relays = self.shared.transport.relays();
+            let denials = relays.iter().filter_map(|relay| relay.error.as_deref());
+            if let Some(cause) = denials.filter_map(|text| refusal(text, id)).find(is_current) {
+                return Err(problem::refused_by_relay(fleet.ledger.name(), cause));
+            }
+        }
+        // Fetching the roster at every join would cost a large fleet quadratic traffic.
+        Ok(view::fleet(&fleet, &Keyring::of(self.home()), 1))
+    }
+
+    /// Breaks with the fleet if a join code is older than the membership.
+    async fn join_by_token(
+        &self,
+        request: &JoinFleet,
+    ) -> Result<ControlFlow<Fleet, Join>, ApiError> {
+        let mut settings = self.shared.settings.iter();
+        let ephemeral = request.ephemeral
+            || settings.any(|s| s.key == "ephemeral" && s.value == Some(Value::Bool(true)));
+        let token = match Credential::parse(&request.token)? {
+            Credential::Token(token) => *token,
+            Credential::Code(application) => {
+                let id = application.code.ledger().id().to_string();
+                let key =
+                    identity_file::load(&self.home().identity()).map_err(|e| ApiError::from(&e))?;
+                let (held, name) =
+                    (self.fleet(Some(&id)).await.ok(), self.shared.config.name.as_ref());
+                let workload = Workload { application: &application, key: &key, name, ephemeral };
+                match workload.token(held.as_ref(), SHORT_WAIT).await? {
+                    Some(token) => token,
+                    None => {
+                        let kept = self.fleet(Some(&id)).await?;
+                        return Ok(ControlFlow::Break(view::fleet(
+                            &kept,
+                            &Keyring::of(self.home()),
+                            1,
+                        )));
+                    }
+                }
+            }
+        };
+        startup::join(&self.shared.agent, self.home(), &token, ephemeral)
+            .await
+            .map(ControlFlow::Continue)
+    }
+
+    /// Leaves a fleet and closes the streams that depend on it.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet.
+    pub async fn leave_fleet(&self, request: &LeaveFleet) -> Result<Done, ApiError> {
+        let id = match self.fleet(request.fleet.as_deref()).await {
+            Ok(fleet) => fleet.ledger.id(),
+            Err(error) => self.withheld_fleet(request.fleet.as_deref()).await?.ok_or(error)?,
+        };
+        let done = self.done("the fleet", Command::Fleet(FleetCommand::Leave(id))).await?;
+        startup::mark_left(self.home(), id)?;
+        self.fleet_monitor().refresh().await?;
+        Ok(done)
+    }
+
+    /// Lists the members that this agent and its neighbours know.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet.
+    pub async fn fleet_members(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
+        self.full_fleet_members(fleet).await.map(Into::into)
+    }
+
+    /// Works like [`Node::fleet_members`], and adds their confirmations.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet.
+    pub async fn full_fleet_members(
+        &self,
+        fleet: Option<&str>,
+    ) -> Result<FullFleetMembers, ApiError> {
+        let FleetView { ledger, .. } = self.fleet(fleet).await?;
+        let (roster, complete) = roster::all(&self.shared.agent, ledger.id()).await?;
+        let mut paths = BTreeMap::new();
+        for peer in self.views().await? {
+            let best = paths::best(&peer, &self.shared.transport);
+            paths.extend(best.link.map(|_| (peer.node_id, best.path)));
+        }
+        let describe = |entry: &RosterEntry| {
+            let member = self.member(entry, paths.remove(&entry.membership.node_id()));
+            view::member(&ledger, entry, member)
+        };
+        let mut members: Vec<FullFleetMember> = roster.iter().map(describe).collect();
+        members.sort_by(|a, b| a.membership.name.cmp(&b.membership.name));
+        Ok(FullFleetMembers {
+            schema: Schema::new(),
+            fleet: ledger.name().clone(),
+            members,
+            complete,
+        })
+    }
+
+    /// Lists the services that members offer, in one fleet or in all of this agent's.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet, or in none.
+    pub async fn fleet_services(&self, fleet: Option<&str>) -> Result<FleetServices, ApiError> {
+        let mut fleets = self.fleet_monitor().refresh().await?;
+        if fleet.is_some() || fleets.is_empty() {
+            fleets = vec![select(fleets, |fleet| &fleet.ledger, fleet)?];
+        }
+        let (mut all, mut complete) = (Vec::new(), true);
+        for FleetView { ledger, .. } in fleets {
+            let (roster, is_whole) = roster::all(&self.shared.agent, ledger.id()).await?;
+            all.extend(services::of_roster(ledger.name(), &roster, self.node_id()));
+            complete &= is_whole;
+        }
+        Ok(FleetServices { schema: Schema::new(), services: all, complete })
+    }
+
+    /// Exports everything that this agent's fleets have signed.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn export_fleets(&self) -> Result<FleetLedgers, ApiError> {
+        let fleets = self.fleet_monitor().refresh().await?;
+        let uses = fleets.iter().flat_map(|fleet| &fleet.uses);
+        Ok(FleetLedgers {
+            schema: Schema::new(),
+            updates: fleets.iter().map(|fleet| update::encode(fleet.ledger.notices())).collect(),
+            uses: uses.map(|(invitation, count)| (invitation.to_string(), *count)).collect(),
+        })
+    }
+
+    /// Publishes signed changes, and waits briefly for another node to confirm them.
+    ///
+    /// # Errors
+    /// `usage` or `signature_invalid` for a damaged update, `limit_reached` if the ledger has no
+    /// room for it, or `would_undo` if [`Node::check_fleet_update`] finds anything.
+    pub async fn apply_fleet_update(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
+        let request = FullApplyUpdate { update: request.update.clone(), force: false };
+        self.full_apply_fleet_update(&request).await
+    }
+
+    /// Lists the removals, policy and members that publishing an update would undo.
+    ///
+    /// # Errors
+    /// As [`Node::apply_fleet_update`], except for `would_undo`.
+    pub async fn check_fleet_update(&self, request: &CheckUpdate) -> Result<FleetLosses, ApiError> {
+        losses::of_update(&self.shared.agent, &update::ledger(&request.update)?).await
+    }
+
+    /// Works like [`Node::apply_fleet_update`], but can be forced to undo something.
+    ///
+    /// # Errors
+    /// As [`Node::apply_fleet_update`].
+    pub async fn full_apply_fleet_update(
+        &self,
+        request: &FullApplyUpdate,
+    ) -> Result<FleetChange, ApiError> {
+        let ledger = update::ledger(&request.update)?;
+        let losses = losses::of_update(&self.shared.agent, &ledger).await?;
+        if !request.force && !losses.descriptions.is_empty() {
+            return Err(problem::would_undo(ledger.name(), &losses, false));
+        }
+        let publish = Command::Fleet(FleetCommand::Publish(ledger.notices().cloned().collect()));
+        let earlier = self.query(|agent| agent.unaware_relays()).await?;
+        let published = self.done(ledger.name().as_str(), publish).await;
+        let changed = published.map_err(|error| problem::of_update(ledger.name(), error))?.changed;
+        self.wait_for_new_relays(&earlier).await?;
+        let is_settled = |fleet: &FleetView| fleet.synced > 0 || fleet.peers == 0;
+        let fleet = self.wait_for_fleet(ledger.id(), SYNC_TIMEOUT, &is_settled).await?;
+        let confirmed_by = fleet.synced as u64;
+        Ok(FleetChange { changed, published: true, confirmed_by, ..view::change(&fleet.ledger) })
+    }
+
+    pub(crate) fn fleet_monitor(&self) -> Monitor {
+        let (dialer, events) = (self.shared.dialer.clone(), self.shared.events.clone());
+        Monitor { dialer, home: self.home().clone(), events }
+    }
+
+    pub(super) async fn fleet(&self, wanted: Option<&str>) -> Result<FleetView, ApiError> {
+        select(self.fleet_monitor().refresh().await?, |fleet| &fleet.ledger, wanted)
+    }
+
+    /// Waits briefly until the newly listed relays have their ledger, except the `earlier` ones.
+    async fn wait_for_new_relays(&self, earlier: &[RelayRef]) -> Result<(), ApiError> {
+        let deadline = self.now().mono.after(SYNC_TIMEOUT);
+        loop {
+            let unaware = self.query(|agent| agent.unaware_relays()).await?;
+            if unaware.iter().all(|relay| earlier.contains(relay)) || self.now().mono >= deadline {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the fleet once `done` holds or the timeout has passed.
+    async fn wait_for_fleet(
+        &self,
+        id: FleetId,
+        timeout: Duration,
+        done: &(dyn Fn(&FleetView) -> bool + Sync),
+    ) -> Result<FleetView, ApiError> {
+        let deadline = self.now().mono.after(timeout);
+        loop {
+            let fleet = self.fleet(Some(&id.to_string())).await?;
+            if done(&fleet) || self.now().mono >= deadline {
+                return Ok(fleet);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) async fn roster(&self, fleet: &FleetView) -> Result<Vec<RosterEntry>, ApiError> {
+        Ok(roster::all(&self.shared.agent, fleet.ledger.id()).await?.0)
+    }
+
+    pub(super) async fn roster_page(
+        &self,
+        fleet: FleetId,
+        after: Option<NodeId>,
+    ) -> Result<Roster, ApiError> {
+        roster::page(&self.shared.agent, fleet, after).await
+    }
+
+    pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {
+        let RosterEntry { membership, record, presence, holds_name, .. } = entry;
+        let relays =
+            record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
+        let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);
+        FleetMember {
+            node_id: membership.node_id(),
+            address: Address::of(&membership.node_id()),
+            membership: homing_control::memberships::membership(membership, *holds_name),
+            is_self: membership.node_id() == self.node_id(),
+            online: presence.online,
+            last_seen: presence.last_seen.map(Stamp),
+            path,
+            locations: direct.chain(relays).collect(),
+            software: presence.software.as_ref().map(|text| text.replace(char::is_control, " ")),
+            moved: presence.moved.map(Stamp),
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! `key confirm`, and what `key protect` and `key retire` need from a daemon.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use data_encoding::BASE64;
+use homing_api::keys::{
+    ConfirmKey, KeyConfirmation, KeyStatus, KeySupport, OutdatedNode, Retirement,
+    UnconfirmedStatement, WithheldMembership,
+};
+use homing_api::peers::PeerSummary;
+use homing_api::{ApiError, Code, HOMING};
+use homing_base::fleet::FleetId;
+use homing_base::{NodeId, UnverifiedRecord};
+use homing_control::agent::expect_answer;
+use homing_control::events::summary_of;
+use homing_control::key_watch;
+use homing_core::io::{FleetCommand, RosterEntry, TrustState};
+use homing_core::{Agent, Answer, Command};
+use homing_fleet::roster;
+
+use super::trust::statement_facts;
+use crate::node::Node;
+
+/// The part of a software string that stands for key certificates.
+const KEYS_MARK: &str = "+keys";
+/// The length of an ID as lists show it.
+const PREFIX_DIGITS_MIN: usize = 10;
+
+impl Node {
+    /// Describes the running key, and lists what an earlier one has left to confirm.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn key_status(&self) -> Result<KeyStatus, ApiError> {
+        let (view, mut status) = (self.query(Agent::key).await?, KeyStatus::default());
+        status.certificate = view.certificate.as_ref().map(Into::into);
+        status.replaced_by = view.replaced_by.as_ref().map(Into::into);
+        status.missed_epoch = key_watch::missed_epoch(&view, self.home()).map(|epoch| epoch.0);
+        status.fleets = view.memberships.iter().map(Into::into).collect();
+        for signed in &view.statements {
+            let peer = self.summary(signed.to).await?;
+            status.statements.push(UnconfirmedStatement::new(
+                peer,
+                statement_facts(signed),
+                signed,
+            ));
+        }
+        Ok(status)
+    }
+
+    /// Puts statements and memberships of an earlier key back into force.
+    ///
+    /// # Errors
+    /// `not_found` or `ambiguous_name`, in which case nothing is confirmed.
+    pub async fn confirm_key(&self, request: &ConfirmKey) -> Result<KeyConfirmation, ApiError> {
+        if request.all != request.names.is_empty() {
+            return Err(ApiError::new(Code::Usage, "give either `names` or `all`"));
+        }
+        let KeyStatus { mut statements, mut fleets, .. } = self.key_status().await?;
+        let names: Vec<_> = request.names.iter().map(|it| it.trim().to_ascii_lowercase()).collect();
+        for name in &names {
+            let peers = statements.iter().filter(|it| means_peer(name, &it.peer)).count();
+            expect_one(name, peers + fleets.iter().filter(|it| means_fleet(name, it)).count())?;
+        }
+        if !request.all {
+            statements.retain(|it| names.iter().any(|name| means_peer(name, &it.peer)));
+            fleets.retain(|it| names.iter().any(|name| means_fleet(name, it)));
+        }
+        // An agent can be in only one fleet of a name, and the other may be a thief's.
+        for WithheldMembership { fleet, .. } in &fleets {
+            expect_one(fleet.as_str(), fleets.iter().filter(|it| it.fleet == *fleet).count())?;
+        }
+        let mut done = KeyConfirmation::default();
+        for id in fleets.iter().filter_map(|fleet| fleet.id.parse().ok()) {
+            done.changed |=
+                self.done("the fleet", Command::Fleet(FleetCommand::Reclaim(id))).await?.changed;
+            self.fleet_monitor().refresh().await?;
+        }
+        let peers = statements.iter().map(|it| it.peer.node_id).collect();
+        done.changed |= self.done("the grant", Command::ConfirmStatements(peers)).await?.changed;
+        (done.statements, done.fleets) = (statements, fleets);
+        Ok(done)
+    }
+
+    /// Finds the fleet of a withheld membership by its name or ID.
+    pub(super) async fn withheld_fleet(
+        &self,
+        name: Option<&str>,
+    ) -> Result<Option<FleetId>, ApiError> {
+        let Some(name) = name.map(|it| it.trim().to_ascii_lowercase()) else { return Ok(None) };
+        let mut withheld = self.query(Agent::key).await?.memberships;
+        withheld.retain(|membership| means_fleet(&name, &membership.into()));
+        let Some(first) = withheld.first() else { return Ok(None) };
+        expect_one(&name, withheld.len()).map(|()| Some(first.fleet()))
+    }
+
+    /// Lists the peers, relays and fellow members that are not known to accept a working key.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn key_support(&self) -> Result<KeySupport, ApiError> {
+        let mut readers: BTreeMap<NodeId, bool> = self.query(Agent::key).await?.readers;
+        let (mut nodes, mut has_neighbour) = (Vec::new(), false);
+        for fleet in self.fleet_monitor().refresh().await? {
+            let (entries, is_complete) = roster::all(&self.shared.agent, fleet.ledger.id()).await?;
+            let fleet = fleet.ledger.name();
+            nodes.extend(
+                (!is_complete).then(|| OutdatedNode::unknown("fleet", fleet.as_str(), None)),
+            );
+            for RosterEntry { membership, presence, .. } in entries {
+                let id = membership.node_id();
+                if let Some(software) = presence.software {
+                    readers.entry(id).or_insert(software.contains(KEYS_MARK));
+                }
+                let name = membership.name.as_ref().map(|name| format!("{name}.{fleet}"));
+                nodes.push(OutdatedNode::unknown(
+                    "member",
+                    name.unwrap_or_else(|| id.fmt_short()),
+                    Some(id),
+                ));
+            }
+        }
+        for view in self.views().await? {
+            use TrustState::{Mutual, Requested};
+            let is_client = self.shared.relay.is_some() && !view.links.is_empty();
+            if view.neighbour || is_client || matches!(view.trust.state, Mutual | Requested) {
+                let role = if view.neighbour { "relay" } else { "peer" };
+                nodes.push(OutdatedNode::unknown(
+                    role,
+                    summary_of(&view).label(),
+                    Some(view.node_id),
+                ));
+            }
+            if view.record.is_some_and(|record| record.certificate().is_some()) {
+                readers.insert(view.node_id, true);
+            }
+            has_neighbour |= view.neighbour;
+        }
+        let has_answer = has_neighbour || self.shared.relay.is_some();
+        let silent = self.relay_links().into_iter().filter(|link| !link.connected || !has_answer);
+        nodes.extend(silent.map(|link| OutdatedNode::unknown("relay", link.label, None)));
+        let (mut support, mut seen) = (KeySupport::default(), BTreeSet::from([self.node_id()]));
+        for mut node in nodes {
+            let reads = node.node_id.and_then(|id| readers.get(&id).copied());
+            if reads != Some(true) && node.node_id.is_none_or(|id| seen.insert(id)) {
+                node.too_old = reads.is_some();
+                support.nodes.push(node);
+            }
+        }
+        Ok(support)
+    }
+
+    /// Sends a retirement, given in base64, to every connected node that can read it.
+    ///
+    /// # Errors
+    /// `signature_invalid`, `usage` for another kind of record, or `no_route` if nobody was told.
+    pub async fn publish_retirement(&self, record: &str) -> Result<Retirement, ApiError> {
+        let invalid = |why: String| {
+            ApiError::new(Code::SignatureInvalid, "the retirement does not verify")
+                .why(why)
+                .hint(format!("sign it again: {HOMING} key retire --root FILE --to FILE"))
+        };
+        let bytes = BASE64.decode(record.trim().as_bytes()).map_err(|e| invalid(e.to_string()))?;
+        let record = UnverifiedRecord::parse(&bytes).and_then(UnverifiedRecord::verify_signature);
+        let record = Box::new(record.map_err(|error| invalid(error.to_string()))?);
+        let node_id = record.node_id();
+        expect_answer!(
+            Answer::Published { peers } =
+                self.command("the retirement", Command::Retire(record)).await?
+        );
+        if peers == 0 {
+            return Err(ApiError::new(Code::NoRoute, "no other node was told of the retirement")
+                .why("this daemon is not connected to a node that can read it")
+                .hint(format!("check the connection with `{HOMING} status`, or run the command with the --home of \
+                 another agent")));
+        }
+        Ok(Retirement::new(node_id, peers))
+    }
+
+    /// Brings the health items about the key up to date.
+    pub(crate) async fn check_key(&self) -> Result<(), ApiError> {
+        key_watch::check(&self.shared.agent, &self.shared.health, self.home()).await
+    }
+}
+
+fn means_peer(text: &str, peer: &PeerSummary) -> bool {
+    peer.label() == text
+        || peer.address.to_string() == text
+        || is_prefix(text, &peer.node_id.to_string())
+}
+
+fn means_fleet(text: &str, membership: &WithheldMembership) -> bool {
+    membership.fleet.as_str() == text || is_prefix(text, &membership.id)
+}
+
+fn is_prefix(text: &str, id: &str) -> bool {
+    text.len() >= PREFIX_DIGITS_MIN && id.starts_with(text)
+}
+
+fn expect_one(name: &str, matches: usize) -> Result<(), ApiError> {
+    match matches {
+        1 => Ok(()),
+        0 => Err(ApiError::new(Code::NotFound, format!("nothing about {name} is unconfirmed"))
+            .why("it is confirmed already, or no peer has returned it yet")
+            .hint(format!("see the list: {HOMING} key confirm"))),
+        _ => Err(ApiError::new(Code::AmbiguousName, format!("several entries are called {name}"))
+            .why("anyone can claim a name, so one of them may be a thief's")
+            .hint(format!("use an ID from the list: {HOMING} key confirm"))),
+    }
+}

@@ -1,0 +1,321 @@
+//! The operations behind `send`, `outbox`, `recv` and `topic`.
+
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+use homing_api::agent::Done;
+use homing_api::calls::CallKind;
+use homing_api::exact_json::WithExactJson;
+use homing_api::messages::{
+    AckRequest, BodyKind, DeliveryState, ExactInboxList, InboxList, InboxMessage, KeepRequest,
+    OutboxList, OutboxMessage, PublishRequest, Published, ReceivedFile, SendRequest, Sent,
+    TopicList, TopicSubscription,
+};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
+use homing_base::{MessageId, NodeId, Topic};
+use homing_control::agent::{expect_answer, peer_ref, tag_ref};
+use homing_core::io::{
+    Draft, Incoming, MessageCommand, MessageKind, Outgoing, OutgoingState, PeerRef, Subscription,
+};
+use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
+use homing_core::messages::wire::file_offer;
+use homing_core::{Agent, Answer, Command};
+use homing_transfer::message_state::{Follower, InboxFilter};
+use homing_transfer::tag_messages::choose_recipient;
+
+use crate::node::Node;
+
+/// The maximum number of messages per acknowledgement.
+const ACK_MAX: usize = 1_024;
+
+impl Node {
+    /// Queues a message for a trusted peer, or for one member with a tag, and returns once it is on
+    /// disk.
+    ///
+    /// # Errors
+    /// `usage` for an oversized body or unreadable file, `peer_not_trusted`, `scope_denied`,
+    /// `disk_full`, or `limit_reached` if the outbox is full. A tag fails if no replica runs.
+    pub async fn send_message(&self, mut request: SendRequest) -> Result<Sent, ApiError> {
+        let json = request.json.take().map(|json| json.to_string().parse()).transpose();
+        let json = json.map_err(|error: serde_json::Error| {
+            ApiError::new(Code::Usage, "the JSON body cannot be sent").why(error.to_string())
+        })?;
+        self.send_exact(WithExactJson { rest: request, json }).await
+    }
+
+    /// Works like [`Node::send_message`], and keeps the numbers in a JSON body exact.
+    ///
+    /// # Errors
+    /// Those of [`Node::send_message`].
+    pub async fn send_exact(&self, request: WithExactJson<SendRequest>) -> Result<Sent, ApiError> {
+        let SendRequest { peer, text, file, lifetime_ms, .. } = request.rest;
+        // Some clients write `null` for the members that they do not use.
+        let has_other_body = text.is_some() || file.is_some();
+        let json = request.json.filter(|json| !(has_other_body && json.to_value().is_null()));
+        let lifetime = lifetime_ms.map_or(LIFETIME, Duration::from_millis);
+        if lifetime.is_zero() || lifetime > LIFETIME_MAX {
+            let message = "the expiry must be greater than zero and at most 30 days";
+            return Err(ApiError::new(Code::Usage, message));
+        }
+        let tag = tag_ref(&peer)?;
+        if tag.is_none() {
+            // A mistake in the name is reported before a large file is hashed.
+            peer_ref(&peer)?;
+        }
+        let (kind, body, source) = match (text, json, file) {
+            (Some(text), None, None) => (MessageKind::Text, text.into_bytes(), None),
+            (None, Some(json), None) => (MessageKind::Json, json.to_string().into_bytes(), None),
+            (None, None, Some(path)) => {
+                let (offer, source) = homing_transfer::files::offer(&path).await?;
+                (MessageKind::File, offer, Some(source))
+            }
+            _ => {
+                return Err(ApiError::new(Code::Usage, "a message needs text, JSON or a file")
+                    .why("exactly one of them must be given"));
+            }
+        };
+        let has_tag = tag.is_some();
+        let sending = async {
+            let reference = match &tag {
+                Some(tag) => {
+                    PeerRef::NodeId(choose_recipient(&self.shared.dialer, tag, None).await?)
+                }
+                None => peer_ref(&peer)?,
+            };
+            let draft = Draft { kind, body, source, lifetime, tag };
+            self.command(&peer, Command::Send { peer: reference, draft }).await
+        };
+        let service = homing_base::Service::MESSAGE.parse().expect("a valid service name");
+        let answer = self
+            .shared
+            .dialer
+            .recording_failure(CallKind::Message, &peer, &service, sending)
+            .await?;
+        expect_answer!(Answer::Sent { peer, id } = answer);
+        if has_tag {
+            self.shared.message_state.sent_to_tag.notify_one();
+        }
+        Ok(Sent { schema: Schema::new(), id, to: self.summary(peer).await? })
+    }
+
+    /// Lists undelivered messages.
+    ///
+    /// # Errors
+    /// If the agent has stopped.
+    pub async fn outbox(&self) -> Result<OutboxList, ApiError> {
+        let held = |agent: &Agent| -> Vec<_> {
+            agent.outbox().map(|(message, state)| (message.clone(), state)).collect()
+        };
+        let mut messages = Vec::new();
+        for (message, state) in self.query(held).await? {
+            messages.push(self.outbox_entry(&message, state).await?);
+        }
+        Ok(OutboxList { schema: Schema::new(), messages })
+    }
+
+    /// Returns the delivery state of a message.
+    ///
+    /// # Errors
+    /// `not_found` if the message is neither queued nor among the recent outcomes.
+    pub async fn outbox_message(&self, id: MessageId) -> Result<OutboxMessage, ApiError> {
+        let held = move |agent: &Agent| agent.outgoing(id).map(|(m, state)| (m.clone(), state));
+        if let Some((message, state)) = self.query(held).await? {
+            return self.outbox_entry(&message, state).await;
+        }
+        let outcome = self.shared.message_state.outcome(id).ok_or_else(|| {
+            ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
+                .why("its outcome is no longer recorded, or this agent never sent it")
+                .hint(format!("list undelivered messages: {HOMING} outbox"))
+        })?;
+        let state = match outcome.failed {
+            None => DeliveryState::Delivered,
+            Some(_) => DeliveryState::Failed,
+        };
+        Ok(OutboxMessage {
+            schema: Schema::new(),
+            id,
+            to: self.summary(outcome.to).await?,
+            state,
+            why: outcome.failed.map(str::to_owned),
+            kind: None,
+            topic: None,
+            created: None,
+            expires: None,
+            size_bytes: 0,
+            fetched_bytes: 0,
+        })
+    }
+
+    async fn outbox_entry(
+        &self,
+        message: &Outgoing,
+        state: OutgoingState,
+    ) -> Result<OutboxMessage, ApiError> {
+        let parcel = &message.parcel;
+        let (state, why) = match state {
+            OutgoingState::Waiting => (DeliveryState::Waiting, None),
+            OutgoingState::Sending => (DeliveryState::Sending, None),
+            OutgoingState::Refused(verdict) => (DeliveryState::Refused, Some(verdict.label())),
+            OutgoingState::Draining => (DeliveryState::Waiting, Some("draining")),
+            OutgoingState::Fetching => (DeliveryState::Fetching, None),
+            OutgoingState::NoSpace => (DeliveryState::Refused, Some("disk_full")),
+        };
+        let offer = file_offer(&parcel.body).filter(|_| parcel.kind == MessageKind::File);
+        Ok(OutboxMessage {
+            schema: Schema::new(),
+            id: parcel.id,
+            to: self.summary(message.to).await?,
+            state,
+            why: why.map(str::to_owned),
+            kind: Some(kind_of(parcel.kind)),
+            topic: parcel.topic.clone(),
+            created: Some(Stamp(parcel.created)),
+            expires: Some(Stamp(message.expires)),
+            size_bytes: offer.map_or(parcel.body.len() as u64, |offer| offer.size),
+            fetched_bytes: self.shared.message_state.fetched(parcel.id),
+        })
+    }
+
+    /// Cancels an undelivered message. One that is in transit may still arrive.
+    ///
+    /// # Errors
+    /// `not_found` if it is not in the outbox.
+    pub async fn cancel_message(&self, id: MessageId) -> Result<Done, ApiError> {
+        let command = Command::Messages(MessageCommand::Cancel(id));
+        match self.command("the message", command).await? {
+            Answer::Done { changed: true } => Ok(Done { schema: Schema::new(), changed: true }),
+            _ => Err(ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
+                .hint(format!("list undelivered messages: {HOMING} outbox"))),
+        }
+    }
+
+    /// Lists unread messages except events, oldest first, and starts downloading any offered files.
+    ///
+    /// # Errors
+    /// If `from` is not a known peer.
+    pub async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
+        self.exact_inbox(from).await.map(Into::into)
+    }
+
+    /// Works like [`Node::inbox`], and keeps the numbers in JSON bodies exact.
+    ///
+    /// # Errors
+    /// Those of [`Node::inbox`].
+    pub async fn exact_inbox(&self, from: Option<&str>) -> Result<ExactInboxList, ApiError> {
+        let filter = InboxFilter { from: self.sender(from).await?, topic: None };
+        let select = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
+        let (unread, offered) = self.query(select).await?;
+        let fetching = offered.len() as u64;
+        self.shared.message_state.ask_for(offered);
+        let mut messages = Vec::new();
+        for message in unread {
+            messages.push(self.inbox_message(message).await?);
+        }
+        Ok(ExactInboxList { schema: Schema::new(), messages, fetching })
+    }
+
+    /// Removes read messages from the inbox.
+    ///
+    /// # Errors
+    /// `usage` for more than 1,024 messages.
+    pub async fn acknowledge(&self, request: &AckRequest) -> Result<Done, ApiError> {
+        if request.messages.len() > ACK_MAX {
+            let message = format!("at most {ACK_MAX} messages can be acknowledged at once");
+            return Err(ApiError::new(Code::Usage, message));
+        }
+        let list = request.messages.iter().map(|message| (message.from, message.id)).collect();
+        self.done("the inbox", Command::Messages(MessageCommand::Consume(list))).await
+    }
+
+    /// Streams the current inbox, then new messages.
+    pub(crate) async fn follow(
+        &self,
+        from: Option<&str>,
+        topic: Option<Topic>,
+    ) -> Result<Follower, ApiError> {
+        let from = self.sender(from).await?;
+        Follower::begin(&self.shared.message_state, InboxFilter { from, topic }).await
+    }
+
+    /// Publishes an event to a topic's subscribers.
+    ///
+    /// # Errors
+    /// `usage` if the text is too long.
+    pub async fn publish(&self, request: PublishRequest) -> Result<Published, ApiError> {
+        let PublishRequest { topic, text } = request;
+        let command = MessageCommand::Publish { topic, body: text.into_bytes() };
+        let answer = self.command("the event", Command::Messages(command)).await?;
+        expect_answer!(Answer::Published { peers } = answer);
+        Ok(Published { schema: Schema::new(), peers: peers as u64 })
+    }
+
+    /// Starts or ends a persistent subscription.
+    ///
+    /// # Errors
+    /// `limit_reached` for too many topics.
+    pub async fn keep_topic(&self, request: KeepRequest) -> Result<Done, ApiError> {
+        let command = MessageCommand::Keep(request.topic, request.keep);
+        self.done("the topic", Command::Messages(command)).await
+    }
+
+    /// Lists this agent's subscriptions and subscribers.
+    ///
+    /// # Errors
+    /// If the agent has stopped.
+    pub async fn topics(&self) -> Result<TopicList, ApiError> {
+        let select = |agent: &Agent| (agent.subscriptions(), agent.subscribers());
+        let (own, others) = self.query(select).await?;
+        let of = |Subscription { topic, keep }, peer| TopicSubscription { topic, keep, peer };
+        let mut subscribers = Vec::new();
+        for (peer, subscription) in others {
+            subscribers.push(of(subscription, Some(self.summary(peer).await?)));
+        }
+        let subscriptions = own.into_iter().map(|subscription| of(subscription, None)).collect();
+        Ok(TopicList { schema: Schema::new(), subscriptions, subscribers })
+    }
+
+    pub(crate) async fn inbox_message(
+        &self,
+        message: Incoming,
+    ) -> Result<WithExactJson<InboxMessage>, ApiError> {
+        let Incoming { from, parcel, received, file, .. } = message;
+        let text = String::from_utf8(parcel.body.clone()).ok();
+        let json = text.as_deref().filter(|_| parcel.kind == MessageKind::Json);
+        let json = json.and_then(|text| text.parse().ok());
+        let is_file = parcel.kind == MessageKind::File;
+        let offer = file_offer(&parcel.body).filter(|_| is_file);
+        let rest = InboxMessage {
+            schema: Schema::new(),
+            id: parcel.id,
+            from: self.summary(from).await?,
+            kind: kind_of(parcel.kind),
+            topic: parcel.topic,
+            created: Stamp(parcel.created),
+            received: Stamp(received),
+            text: text.filter(|_| json.is_none() && !is_file),
+            json: None,
+            file: offer.zip(file).map(|(offer, path)| ReceivedFile {
+                name: offer.name,
+                size_bytes: offer.size,
+                sha256: HEXLOWER.encode(&offer.sha256),
+                path: homing_transfer::files::current_path(self.home().dir(), &path),
+            }),
+        };
+        Ok(WithExactJson { rest, json })
+    }
+
+    /// Resolves `--from`.
+    async fn sender(&self, from: Option<&str>) -> Result<Option<NodeId>, ApiError> {
+        let Some(text) = from else { return Ok(None) };
+        self.identify(text).await.map(Some)
+    }
+}
+
+fn kind_of(kind: MessageKind) -> BodyKind {
+    match kind {
+        MessageKind::Text => BodyKind::Text,
+        MessageKind::Json => BodyKind::Json,
+        MessageKind::File => BodyKind::File,
+        MessageKind::Event => BodyKind::Event,
+    }
+}

@@ -1,0 +1,264 @@
+//! `status`, `ping`, `resolve`, `peers`, aliases.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+use homing_api::agent::Done;
+use homing_api::attestation::AttestedResolution;
+use homing_api::cards::CardFacts;
+use homing_api::keys::FullResolution;
+use homing_api::peers::{
+    AddPeerRequest, AliasEntry, AliasKind, AliasRequest, Aliases, LayerTime, Path, PathKind,
+    PeerStatus, PingRequest, Pong, Resolution, ResolveRequest, Status, WithPresence,
+};
+use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_base::{Address, Name, NodeId, Service};
+use homing_control::agent::{expect_answer, peer_ref};
+use homing_control::events::{summary, summary_of};
+use homing_core::io::{Layer, Resolution as Resolved};
+use homing_core::view::{DhtView, PeerView};
+use homing_core::{Answer, Command};
+use homing_home::config::peer_hint;
+use homing_streams::call_limit::{CallLimit, Delay, EXTENSION, is_timeout};
+use homing_transport::paths;
+
+use super::{explained, millis, reason, status_of};
+use crate::node::Node;
+
+/// The maximum timeout of a request.
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
+impl Node {
+    /// Returns the peers of this agent, or one of them, or the members that have a tag.
+    ///
+    /// # Errors
+    /// `not_found`, `ambiguous_name`.
+    pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
+        self.status_as(peer, |status| status.rest).await
+    }
+
+    /// Works like [`Node::status`], and lets `select` keep or drop each peer's presence.
+    pub(crate) async fn status_as<P>(
+        &self,
+        peer: Option<&str>,
+        select: fn(WithPresence<PeerStatus>) -> P,
+    ) -> Result<Status<P>, ApiError> {
+        self.fleet_monitor().refresh().await?;
+        let views = match peer {
+            Some(peer) => self.views_of(peer).await?,
+            None => self.views().await?,
+        };
+        let idle = self.idle(&views).await?;
+        let (now, shared) = (self.now(), &self.shared);
+        let in_table: BTreeSet<NodeId> =
+            self.query(move |agent| agent.dht_view(now).map(ids)).await?.unwrap_or_default();
+        let status = |view: &PeerView| {
+            let mut status = status_of(shared, view, now, idle.contains(&view.node_id));
+            status.rest.dht = in_table.contains(&view.node_id);
+            select(status)
+        };
+        Ok(Status {
+            schema: Schema::new(),
+            agent: self.myself(),
+            online: shared.transport.facts().online,
+            peers: views.iter().map(status).collect(),
+            health: self.check_key().await.map(|()| self.health())?,
+            tun: shared.tun.as_ref().map(|tun| tun.facts()),
+        })
+    }
+
+    /// Measures one round trip to a trusted peer.
+    ///
+    /// # Errors
+    /// `peer_not_trusted`, `trust_expired`, `peer_offline`, `no_route`, `not_found`, `timeout`.
+    pub async fn ping(&self, request: PingRequest) -> Result<Pong, ApiError> {
+        self.ping_within(request, false).await
+    }
+
+    /// Works like [`Node::ping`]. If the timeout is `extensible`, attestation may add to it.
+    pub(crate) async fn ping_within(
+        &self,
+        request: PingRequest,
+        extensible: bool,
+    ) -> Result<Pong, ApiError> {
+        let limit = CallLimit { timeout: within(request.timeout_ms)?, extensible };
+        let name = &self.one_agent(&request.peer, Service::PING, limit.timeout).await?;
+        let peer = peer_ref(name)?;
+        let send = |timeout| self.command(name, Command::Ping { peer: peer.clone(), timeout });
+        let mut answer = send(limit.timeout).await;
+        if is_timeout(&answer) && self.shared.dialer.exchanges.delay(name).await {
+            answer = limit.extend(name, Delay::Attestation, send(EXTENSION)).await;
+        }
+        let ping = Service::PING.parse().expect("a service name");
+        let answer = self.shared.dialer.with_evidence_reason(name, &ping, answer).await?;
+        expect_answer!(Answer::Pinged { peer, rtt, link } = answer);
+        let now = self.now();
+        let view = self.query(move |agent| agent.peer(now, peer)).await?;
+        // When both sides have dialled, the link of the answer may have been closed as a duplicate.
+        let mut links = [link].into_iter().chain(view.links.iter().map(|other| other.link));
+        let path = links.find_map(|link| self.shared.transport.path(link));
+        let path = path.map_or(Path::new(PathKind::Connecting, None), |path| paths::of_view(&path));
+        let path = explained(path, reason(&self.shared, &view, now, false));
+        Ok(Pong { schema: Schema::new(), peer: summary_of(&view), rtt_ms: millis(rtt), path })
+    }
+
+    /// Resolves an agent's current, verified record.
+    ///
+    /// # Errors
+    /// `not_found`, `ambiguous_name`, `name_taken`, `timeout`.
+    pub async fn resolve(&self, request: ResolveRequest) -> Result<Resolution, ApiError> {
+        Ok(self.resolve_with_evidence(request).await?.resolution)
+    }
+
+    /// Works like [`Node::resolve`] and includes the record's evidence digest.
+    ///
+    /// # Errors
+    /// The same as [`Node::resolve`].
+    pub async fn resolve_with_evidence(
+        &self,
+        request: ResolveRequest,
+    ) -> Result<AttestedResolution, ApiError> {
+        Ok(self.full_resolve(request).await?.rest)
+    }
+
+    pub(crate) async fn full_resolve(
+        &self,
+        request: ResolveRequest,
+    ) -> Result<FullResolution, ApiError> {
+        let timeout = within(request.timeout_ms)?;
+        // Every policy allows the card service.
+        let what = self.one_agent(&request.what, Service::CARD, timeout).await?;
+        let command = Command::Resolve { peer: peer_ref(&what)?, timeout };
+        expect_answer!(Answer::Resolved(resolved) = self.command(&request.what, command).await?);
+        let rest = AttestedResolution {
+            resolution: self.resolution(&resolved).await?,
+            attestation: resolved.record.attestation.map(|digest| HEXLOWER.encode(&digest)),
+        };
+        Ok(FullResolution::new(rest, resolved.record.certificate()))
+    }
+
+    async fn resolution(&self, resolved: &Resolved) -> Result<Resolution, ApiError> {
+        let record = &resolved.record;
+        let mut peer = self.summary(record.node_id()).await?;
+        peer.name = peer.name.or_else(|| record.name.clone());
+        let answered_by = self.maybe_summary(resolved.from).await?;
+        let spent = resolved.spent.iter().map(|(layer, elapsed)| LayerTime {
+            layer: layer_name(*layer).to_owned(),
+            elapsed_ms: millis(*elapsed),
+        });
+        Ok(Resolution {
+            schema: Schema::new(),
+            peer,
+            public_key: record.public_key,
+            instance: record.instance,
+            sequence: record.sequence.0,
+            issued: Stamp(record.issued),
+            expires: Stamp(record.expires),
+            relays: record.relays.clone(),
+            direct: record.direct.clone(),
+            services: record.services.clone(),
+            layer: layer_name(resolved.layer).to_owned(),
+            answered_by,
+            age_ms: u64::try_from(resolved.age.as_millis()).unwrap_or(u64::MAX),
+            spent: spent.collect(),
+            card: record.card.as_ref().map(|card| CardFacts {
+                url: card.url.clone(),
+                sha256: HEXLOWER.encode(&card.sha256),
+            }),
+            replicas: resolved.replicas,
+        })
+    }
+
+    /// Adds a peer to join through.
+    ///
+    /// # Errors
+    /// `usage` if the text is neither a ticket nor an address.
+    pub async fn add_peer(&self, request: AddPeerRequest) -> Result<Done, ApiError> {
+        let text = request.peer.trim().to_owned();
+        // Resolving a host name blocks.
+        let parsed = tokio::task::spawn_blocking(move || peer_hint(&text)).await;
+        let hint = parsed.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
+        let hint = hint.map_err(|why| {
+            ApiError::new(Code::Usage, "the peer is neither a ticket nor an address")
+                .why(why)
+                .hint("use a ticket or ADDRESS@HOST:PORT; on the peer, `homing info --ticket` prints a ticket")
+        })?;
+        self.done("the peer", Command::AddPeer(hint)).await
+    }
+
+    /// Lists aliases, pins and the names of trusted peers.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn aliases(&self) -> Result<Aliases, ApiError> {
+        let now = self.now();
+        let names = self
+            .query(move |agent| {
+                let (mut names, mut taken) = (Vec::new(), BTreeSet::new());
+                let mut note = |name: Name, peer: NodeId, kind| {
+                    if taken.insert(name.clone()) {
+                        names.push(AliasEntry { name, peer: summary(agent, peer, now), kind });
+                    }
+                };
+                agent.aliases().into_iter().for_each(|(n, p)| note(n, p, AliasKind::Alias));
+                for view in agent.peers(now) {
+                    if let Some(name) = view.name.filter(|_| view.trust.relation.is_trusted()) {
+                        note(name, view.node_id, AliasKind::Claim);
+                    }
+                }
+                agent.pins().into_iter().for_each(|(n, p)| note(n, p, AliasKind::Pin));
+                names
+            })
+            .await?;
+        Ok(Aliases { schema: Schema::new(), names })
+    }
+
+    /// Sets or removes a local name for a peer.
+    ///
+    /// # Errors
+    /// `not_found`, `ambiguous_name`.
+    pub async fn set_alias(&self, request: AliasRequest) -> Result<Done, ApiError> {
+        let AliasRequest { name, peer } = request;
+        let what = peer.clone().unwrap_or_else(|| name.to_string());
+        let peer = peer.as_deref().map(peer_ref).transpose()?;
+        self.done(&what, Command::Alias { name, peer }).await
+    }
+
+    pub(super) async fn done(&self, what: &str, command: Command) -> Result<Done, ApiError> {
+        expect_answer!(Answer::Done { changed } = self.command(what, command).await?);
+        Ok(Done { schema: Schema::new(), changed })
+    }
+
+    pub(super) fn myself(&self) -> homing_api::peers::PeerSummary {
+        let node_id = self.node_id();
+        let name = self.shared.config.name.clone();
+        homing_api::peers::PeerSummary { name, address: Address::of(&node_id), node_id }
+    }
+}
+
+pub(super) fn within(timeout_ms: u64) -> Result<Duration, ApiError> {
+    match Duration::from_millis(timeout_ms) {
+        Duration::ZERO => Err(ApiError::new(Code::Usage, "the timeout must be greater than zero")),
+        timeout if timeout > TIMEOUT_MAX => Err(ApiError::new(
+            Code::Usage,
+            format!("the timeout must be at most {} ms", TIMEOUT_MAX.as_millis()),
+        )
+        .hint("use a shorter --timeout, and repeat the request if necessary")),
+        timeout => Ok(timeout),
+    }
+}
+
+/// Collects the node IDs in the routing table.
+fn ids(view: DhtView) -> BTreeSet<NodeId> {
+    view.contacts.iter().map(|entry| entry.contact.id).collect()
+}
+
+pub(super) fn layer_name(layer: Layer) -> &'static str {
+    match layer {
+        Layer::Local => "local",
+        Layer::Neighbours => "neighbours",
+        Layer::Gossip => "gossip",
+        Layer::Dht => "dht",
+    }
+}

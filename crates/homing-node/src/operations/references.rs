@@ -1,0 +1,436 @@
+//! The operations behind `publish`, `ref` and `resolve REF`.
+
+use std::time::Duration;
+
+use data_encoding::BASE64;
+use homing_api::agent::Done;
+use homing_api::references::{
+    KeepReference, Keeper, PublishReference, Reference as ApiReference, ReferenceHistory,
+    ReferenceList, ReferenceRecord, ReferenceResolution, ReferenceVersion, ResolveReference,
+    TakeReference,
+};
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
+use homing_base::reference::content_path;
+use homing_base::{IpnsName, NodeId, Reference, ReferenceName};
+use homing_control::agent::{expect_answer, peer_ref};
+use homing_control::reference_watch::state_of;
+use homing_core::dht::Mode;
+use homing_core::dht::mode::SETTING_NAME;
+use homing_core::io::{ReferenceCommand, ReferenceKey, ReferenceView};
+use homing_core::{Answer, Command};
+
+use super::millis;
+use super::peers::{layer_name, within};
+use crate::node::Node;
+
+/// The timeout for looking up a reference's owner by name.
+const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bounds the lookups for one request. The core limits the distinct keepers further.
+const KEEPER_NAMES_MAX: usize = 64;
+/// The retry interval for `references.keep` entries whose owner is not found yet.
+const KEEP_RETRY: Duration = Duration::from_secs(30);
+/// Time allowed for checking the IPNS name after resolving `OWNER/NAME`.
+const IPNS_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Sets the value of a reference, saves it and announces it.
+    ///
+    /// # Errors
+    /// `usage` for an invalid name, value or duration; `limit_reached`; `disk_full`.
+    pub async fn publish_reference(
+        &self,
+        request: PublishReference,
+    ) -> Result<ApiReference, ApiError> {
+        let name = reference_name(&request.name)?;
+        let value = content_path(request.value.trim()).map_err(|e| {
+            ApiError::new(Code::Usage, e.to_string()).hint(format!(
+                "publish a CID or a path; for a file, use: {HOMING} publish NAME --file PATH"
+            ))
+        })?;
+        if name.as_str() == SETTING_NAME && Mode::from_setting(&value).is_none() {
+            return Err(ApiError::new(Code::Usage, format!("{value} is not a valid DHT mode"))
+                .why(format!("{SETTING_NAME} sets the mode when dht.network_key is this agent"))
+                .hint("use /homing/dht/kademlia or /homing/dht/cluster/64"));
+        }
+        let keepers = match request.keepers {
+            Some(peers) => Some(self.owners(&peers).await?),
+            None => None,
+        };
+        let command = ReferenceCommand::Publish {
+            name,
+            value,
+            lifetime: request.lifetime_s.map(Duration::from_secs),
+            ttl: request.ttl_s.map(Duration::from_secs),
+            keepers,
+        };
+        self.reference_command(&request.name, command).await
+    }
+
+    /// Renews and announces a reference.
+    ///
+    /// # Errors
+    /// `not_found`, `withdrawn`.
+    pub async fn renew_reference(&self, name: &str) -> Result<ApiReference, ApiError> {
+        let command = ReferenceCommand::Renew(reference_name(name)?);
+        self.reference_command(name, command).await
+    }
+
+    /// Withdraws a reference and retires its key.
+    ///
+    /// # Errors
+    /// `not_found`.
+    pub async fn withdraw_reference(&self, name: &str) -> Result<ApiReference, ApiError> {
+        let command = ReferenceCommand::Withdraw(reference_name(name)?);
+        self.reference_command(name, command).await
+    }
+
+    /// Starts or stops keeping another agent's reference available.
+    ///
+    /// # Errors
+    /// `usage`, `limit_reached`, or `not_found` if its owner is unknown.
+    pub async fn keep_reference(&self, request: &KeepReference) -> Result<Done, ApiError> {
+        let key = self.reference_key(&request.reference).await?;
+        if request.keep {
+            self.expect_reference(&request.reference, &key).await?;
+        }
+        let command = ReferenceCommand::Keep { key, keep: request.keep };
+        let answer = self.command(&request.reference, Command::Reference(command)).await?;
+        let changed = !matches!(answer, Answer::Done { changed: false });
+        Ok(Done { schema: Schema::new(), changed })
+    }
+
+    /// Checks that the reference exists, to catch typos.
+    async fn expect_reference(&self, what: &str, key: &ReferenceKey) -> Result<(), ApiError> {
+        let wanted = key.clone();
+        let is_known = move |agent: &homing_core::Agent| agent.known_reference(&wanted).is_some();
+        if self.query(is_known).await? {
+            return Ok(());
+        }
+        match self.newest_reference(what, key.clone(), OWNER_LOOKUP_TIMEOUT).await {
+            Err(error) if error.code == Code::NotFound => {
+                Err(error.hint("check the name by running homing ref list on its owner"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Caches a verified external record and stores it in the DHT.
+    ///
+    /// # Errors
+    /// If the agent has stopped or cannot write its store.
+    pub async fn offer_reference(&self, reference: Reference) -> Result<bool, ApiError> {
+        let command = Command::Reference(ReferenceCommand::Offer(Box::new(reference)));
+        expect_answer!(Answer::Done { changed } = self.command("the record", command).await?);
+        Ok(changed)
+    }
+
+    /// Announces and keeps a bound reference signed by a delegate.
+    ///
+    /// # Errors
+    /// `signature_invalid`, `limit_reached`, or `stale_sequence` if a newer version is known.
+    pub async fn take_reference(&self, request: &TakeReference) -> Result<Done, ApiError> {
+        let refused =
+            |why: String| ApiError::new(Code::SignatureInvalid, "invalid reference").why(why);
+        let bytes = BASE64.decode(request.signed.as_bytes()).map_err(|e| refused(e.to_string()))?;
+        let reference =
+            Reference::verify(&bytes, self.now()).map_err(|e| refused(e.to_string()))?;
+        let Some((owner, name)) = reference.owner().map(|(owner, name)| (owner, name.clone()))
+        else {
+            return Err(refused("it has no binding to an owner".into()));
+        };
+        let key = ReferenceKey::Bound { owner, name };
+        let changed = self.offer_reference(reference.clone()).await?;
+        let wanted = key.clone();
+        let newest = self.query(move |agent| agent.known_reference(&wanted)).await?;
+        if newest.as_ref() != Some(&reference) {
+            return Err(ApiError::new(Code::StaleSequence, "a newer version is known").hint(
+                format!("view it with {HOMING} resolve NAME, or publish again to replace it"),
+            ));
+        }
+        if owner != self.node_id() {
+            let command = ReferenceCommand::Keep { key, keep: true };
+            self.command("the reference", Command::Reference(command)).await?;
+        }
+        Ok(Done { schema: Schema::new(), changed })
+    }
+
+    async fn reference_command(
+        &self,
+        what: &str,
+        command: ReferenceCommand,
+    ) -> Result<ApiReference, ApiError> {
+        let answer = self.command(what, Command::Reference(command)).await;
+        let hinted = |error: ApiError| match error.code {
+            Code::NotFound => {
+                error.hint(format!("{HOMING} ref list shows the references of this agent"))
+            }
+            _ => error,
+        };
+        expect_answer!(Answer::Reference(view) = answer.map_err(hinted)?);
+        self.reference_of(&view).await
+    }
+
+    /// Lists this agent's references and those it keeps for others.
+    ///
+    /// # Errors
+    /// If the agent has stopped.
+    pub async fn references(&self) -> Result<ReferenceList, ApiError> {
+        let now = self.now();
+        let mut references = Vec::new();
+        for view in self.query(move |agent| agent.references(now)).await? {
+            references.push(self.reference_of(&view).await?);
+        }
+        Ok(ReferenceList { schema: Schema::new(), references })
+    }
+
+    /// Returns the version history of one of this agent's references.
+    ///
+    /// # Errors
+    /// `not_found`.
+    pub async fn reference_history(&self, text: &str) -> Result<ReferenceHistory, ApiError> {
+        let (name, now) = (reference_name(text)?, self.now());
+        let views = self.query(move |agent| agent.references(now)).await?;
+        let is_it = |v: &&ReferenceView| {
+            v.own && matches!(&v.key, ReferenceKey::Bound { name: n, .. } if *n == name)
+        };
+        let view = views.iter().find(is_it).ok_or_else(|| {
+            ApiError::new(Code::NotFound, format!("this agent has no reference {name}"))
+                .hint(format!("{HOMING} ref list"))
+        })?;
+        let version = |v: &homing_core::io::Version| ReferenceVersion {
+            sequence: v.sequence,
+            value: v.value.clone(),
+            previous: v.previous.clone(),
+            published: Stamp(v.at),
+            ipns: v.ipns.to_string(),
+            withdrawn: v.withdrawn,
+        };
+        let versions = view.history.iter().map(version).collect();
+        Ok(ReferenceHistory { schema: Schema::new(), name: name.to_string(), versions })
+    }
+
+    /// Returns the signed record of a locally known reference.
+    ///
+    /// # Errors
+    /// `not_found`, `usage`.
+    pub async fn export_reference(&self, text: &str) -> Result<ReferenceRecord, ApiError> {
+        let key = self.reference_key(text).await?;
+        let known = self.query(move |agent| agent.known_reference(&key)).await?;
+        let reference = known.ok_or_else(|| {
+            ApiError::new(Code::NotFound, format!("no record of {text} is known here"))
+                .hint(format!("look it up first: {HOMING} resolve {text}"))
+        })?;
+        Ok(ReferenceRecord {
+            schema: Schema::new(),
+            reference: text.to_owned(),
+            ipns: reference.record.name().to_string(),
+            record: BASE64.encode(reference.record.bytes()),
+            binding: reference.binding.as_ref().map(|b| BASE64.encode(b.bytes())),
+        })
+    }
+
+    /// Looks up and verifies the latest version of a reference.
+    ///
+    /// # Errors
+    /// `not_found` (also if it has expired), `withdrawn`, `usage`.
+    pub async fn resolve_reference(
+        &self,
+        request: ResolveReference,
+    ) -> Result<ReferenceResolution, ApiError> {
+        let (timeout, text) = (within(request.timeout_ms)?, request.reference.trim().to_owned());
+        let key = self.reference_key(&text).await?;
+        let found = self.newest_reference(&text, key, timeout).await?;
+        let (record, bound) = (&found.reference.record, found.reference.owner());
+        let name = bound.map(|(_, name)| name.to_string());
+        let owner = self.maybe_summary(bound.map(|(owner, _)| owner)).await?;
+        let peers = self.summaries(&found.peers).await?;
+        Ok(ReferenceResolution {
+            schema: Schema::new(),
+            reference: text,
+            value: record.value_text(),
+            sequence: record.sequence,
+            ipns: record.name().to_string(),
+            owner,
+            name,
+            expires: Stamp(record.ends()),
+            ttl_s: record.ttl.as_secs(),
+            layer: layer_name(found.layer).to_owned(),
+            replicas: found.replicas.into(),
+            agreed: found.agreed.into(),
+            peers,
+            elapsed_ms: millis(found.elapsed),
+            record: BASE64.encode(record.bytes()),
+            binding: found.reference.binding.as_ref().map(|b| BASE64.encode(b.bytes())),
+        })
+    }
+
+    /// Like [`Node::resolve_reference`], but takes a parsed key and returns the core's result.
+    ///
+    /// # Errors
+    /// `not_found` (also if it has expired), `withdrawn`.
+    pub async fn newest_reference(
+        &self,
+        what: &str,
+        key: ReferenceKey,
+        timeout: Duration,
+    ) -> Result<homing_core::io::ReferenceResolution, ApiError> {
+        let started = self.now().mono;
+        let by_name = self.look_up_reference(what, key.clone(), timeout).await;
+        let known = |key: ReferenceKey| self.query(move |agent| agent.known_reference(&key));
+        let bound = known(key.clone()).await?.filter(|r| r.binding.is_some() && !r.is_withdrawn());
+        let Some(bound) = bound else { return by_name };
+        // A delegate may have published under the IPNS name only. The core merges what this finds.
+        let left = timeout.saturating_sub(self.now().mono.since(started)).min(IPNS_CHECK_TIMEOUT);
+        let ipns = ReferenceKey::Ipns(*bound.record.name());
+        match (self.look_up_reference(what, ipns, left).await, known(key).await?) {
+            (Ok(mut found), Some(merged))
+                if merged.record != bound.record
+                    && merged.record == found.reference.record
+                    && !merged.is_withdrawn() =>
+            {
+                (found.reference, found.elapsed) = (merged, self.now().mono.since(started));
+                Ok(found)
+            }
+            _ => by_name,
+        }
+    }
+
+    async fn look_up_reference(
+        &self,
+        what: &str,
+        key: ReferenceKey,
+        timeout: Duration,
+    ) -> Result<homing_core::io::ReferenceResolution, ApiError> {
+        let answer = self.command(what, Command::ResolveReference { key, timeout }).await?;
+        expect_answer!(Answer::ReferenceResolved(found) = answer);
+        Ok(*found)
+    }
+
+    /// Parses an IPNS name, a local reference name or `AGENT/NAME`.
+    ///
+    /// # Errors
+    /// `usage` for invalid syntax; `not_found` or `ambiguous_name` for the agent.
+    pub async fn reference_key(&self, text: &str) -> Result<ReferenceKey, ApiError> {
+        let text = text.trim();
+        if let Ok(name) = text.parse::<IpnsName>() {
+            return Ok(ReferenceKey::Ipns(name));
+        }
+        if let Ok(name) = text.parse::<ReferenceName>() {
+            let me = self.node_id();
+            let key = ReferenceKey::Bound { owner: me, name };
+            let wanted = key.clone();
+            if self.query(move |agent| agent.known_reference(&wanted).is_some()).await? {
+                return Ok(key);
+            }
+        }
+        let Some((owner, name)) = text.split_once('/') else {
+            let message = format!("this agent has no reference {text}");
+            return Err(ApiError::new(Code::NotFound, message)
+                .hint("for another agent's reference, use AGENT/NAME or its IPNS name (k51…)"));
+        };
+        let name = reference_name(name)?;
+        Ok(ReferenceKey::Bound { owner: self.owner_id(owner).await?, name })
+    }
+
+    async fn owner_id(&self, text: &str) -> Result<NodeId, ApiError> {
+        let peer = peer_ref(text)?;
+        if let homing_core::io::PeerRef::NodeId(id) = peer {
+            return Ok(id);
+        }
+        if let Some(id) = self.shared.agent.holder(text).await {
+            return Ok(id);
+        }
+        let command = Command::Resolve { peer, timeout: OWNER_LOOKUP_TIMEOUT };
+        expect_answer!(Answer::Resolved(found) = self.command(text, command).await?);
+        Ok(found.record.node_id())
+    }
+
+    async fn owners(&self, peers: &[String]) -> Result<Vec<NodeId>, ApiError> {
+        if peers.len() > KEEPER_NAMES_MAX {
+            let message = format!("at most {KEEPER_NAMES_MAX} keepers can be named");
+            return Err(ApiError::new(Code::LimitReached, message).hint("name fewer keepers"));
+        }
+        let mut owners = Vec::new();
+        for peer in peers {
+            owners.push(self.owner_id(peer).await?);
+        }
+        Ok(owners)
+    }
+
+    async fn reference_of(&self, view: &ReferenceView) -> Result<ApiReference, ApiError> {
+        let now = self.now();
+        let (owner, name) = match &view.key {
+            ReferenceKey::Bound { owner, name } => {
+                (Some(self.summary(*owner).await?), Some(name.to_string()))
+            }
+            ReferenceKey::Ipns(_) => (None, None),
+        };
+        let mut keepers = Vec::new();
+        for (peer, until) in &view.keepers {
+            let (holds_until, id) = (until.map(Stamp), *peer);
+            let trusted =
+                self.query(move |agent| agent.access(now, id).relation().is_trusted()).await?;
+            keepers.push(Keeper { peer: self.summary(id).await?, holds_until, trusted });
+        }
+        let shown = match (&owner, &name) {
+            (Some(_), Some(name)) if view.own => name.clone(),
+            (Some(owner), Some(name)) => format!("{}/{name}", owner.label()),
+            _ => view.key.to_string(),
+        };
+        let record = view.reference.as_ref().map(|r| &r.record);
+        Ok(ApiReference {
+            schema: Schema::new(),
+            reference: shown,
+            own: view.own,
+            state: state_of(view, now.wall),
+            owner,
+            name,
+            ipns: record.map(|r| r.name().to_string()),
+            value: record.map(|r| r.value_text()),
+            sequence: record.map(|r| r.sequence),
+            expires: record.map(|r| Stamp(r.ends())),
+            remaining_s: view.remaining(now.wall).as_secs(),
+            lifetime_s: view.lifetime.as_secs(),
+            ttl_s: record.map(|r| r.ttl.as_secs()),
+            keepers,
+            replicas: view.replicas.map(|(kept, _)| kept as u64),
+            replicas_asked: view.replicas.map(|(_, asked)| asked as u64),
+            next: view.next.map(Stamp),
+        })
+    }
+
+    /// Starts keeping each entry of `references.keep` once its owner is found.
+    pub(crate) async fn keep_configured(self) {
+        let mut open = self.shared.config.references.keep.clone();
+        while !open.is_empty() {
+            let mut left = Vec::new();
+            for reference in open {
+                let request = KeepReference { reference: reference.clone(), keep: true };
+                match self.keep_reference(&request).await {
+                    Ok(_) => {}
+                    Err(error) if error.code == Code::Usage => {
+                        tracing::warn!(%reference, %error, "invalid entry in references.keep");
+                    }
+                    Err(error) => {
+                        tracing::debug!(%reference, %error, "cannot keep the reference yet");
+                        left.push(reference);
+                    }
+                }
+            }
+            open = left;
+            tokio::select! {
+                () = self.shared.agent.ended() => return,
+                () = tokio::time::sleep(KEEP_RETRY) => {}
+            }
+        }
+    }
+}
+
+fn reference_name(text: &str) -> Result<ReferenceName, ApiError> {
+    text.trim().parse().map_err(|e: homing_base::reference::ReferenceNameError| {
+        let shown: String = text.chars().take(80).collect();
+        ApiError::new(Code::Usage, format!("{shown:?} is not a valid reference name"))
+            .why(e.to_string())
+            .hint("use lowercase segments separated by /, such as planner/checkpoint")
+    })
+}

@@ -1,0 +1,95 @@
+//! Tells the user what fleets mean for trust with a peer, and who claims a member's name.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use homing_api::trust::{FleetStanding, GrantEffect, NameHolder};
+use homing_api::{ApiError, Code, HOMING, words};
+use homing_base::Now;
+use homing_base::statement::{Deference, SignedStatement};
+use homing_control::agent::peer_ref;
+use homing_core::Agent;
+use homing_core::io::{PeerRef, TrustState};
+use homing_core::view::{Namesake, PeerView};
+
+use crate::node::Node;
+
+/// The most names that one listing looks up, and how long it waits for them. The core has already
+/// looked up each name when its request arrived.
+const NAME_LOOKUPS_MAX: usize = 16;
+const NAME_LOOKUPS_WAIT: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Asks this agent's fleets who holds the names that requesters claim.
+    pub(super) async fn look_up_claimed_names(&self) -> Result<(), ApiError> {
+        let views = self.views().await?;
+        let asking = views.into_iter().filter(|view| view.trust.state == TrustState::Pending);
+        let names: BTreeSet<_> = asking.filter_map(|view| view.name).collect();
+        let names: Vec<_> = names.into_iter().take(NAME_LOOKUPS_MAX).map(PeerRef::Name).collect();
+        let lookups = join_all(names.iter().map(|name| self.shared.agent.ask_fleets(name)));
+        let _ = tokio::time::timeout(NAME_LOOKUPS_WAIT, lookups).await;
+        Ok(())
+    }
+
+    /// Refuses a bare name that belongs to a member while another identity asks for trust under it.
+    pub(super) async fn check_requester(&self, what: &str) -> Result<(), ApiError> {
+        let reference = peer_ref(what)?;
+        let PeerRef::Name(name) = reference.clone() else {
+            // This makes a membership known, which decides what a grant means.
+            let _ = self.identify(what).await;
+            return Ok(());
+        };
+        self.shared.agent.ask_fleets(&reference).await?;
+        let now = self.now();
+        let claim = self.query(move |agent| {
+            if agent.aliases().iter().any(|(alias, _)| *alias == name) {
+                return None;
+            }
+            let asking = agent.peers(now).into_iter().filter(|view| {
+                view.trust.state == TrustState::Pending && view.name.as_ref() == Some(&name)
+            });
+            asking
+                .map(|view| view.node_id)
+                .find_map(|peer| Some((peer, agent.namesake(now, peer)?)))
+        });
+        let Some((peer, Namesake { name, fleet, holder })) = claim.await? else { return Ok(()) };
+        let id = peer.fmt_short();
+        Err(ApiError::new(Code::AmbiguousName, format!("{id} asks for trust under the name of a member"))
+            .why(words::name_claimed(&name, &fleet, holder))
+            .hint(format!(
+                "write {name}.{fleet} for the member or {id} for the requester, as in: {HOMING} reject {id}"
+            )))
+    }
+}
+
+/// Describes how fleets bear on trust with a peer, or returns `None` if they do not.
+pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<FleetStanding> {
+    let access = agent.access(now, view.node_id);
+    let effect = |statement: &Option<SignedStatement>| {
+        Some(match statement.as_ref().filter(|s| s.consents(now))?.deference() {
+            None => GrantEffect::BeyondPolicy,
+            Some(Deference::Reset) => GrantEffect::Reset,
+            Some(_) => GrantEffect::WithinPolicy,
+        })
+    };
+    let mut standing = FleetStanding::default();
+    standing.member_of = access.shared_fleets();
+    (standing.ours, standing.theirs) = (effect(&view.trust.ours), effect(&view.trust.theirs));
+    if let Some(Namesake { name, fleet, holder }) = agent.namesake(now, view.node_id) {
+        standing.warnings.push(words::name_claimed(&name, &fleet, holder));
+        standing.name_holder = Some(NameHolder::new(fleet, holder));
+    }
+    let effects = [standing.ours, standing.theirs];
+    if standing.member_of.is_empty() {
+        if let Some((fleet, error)) = access.former_fleet() {
+            standing.warnings.push(format!("it is no longer a member of fleet {fleet}: {error}"));
+        }
+        if standing.ours == Some(GrantEffect::WithinPolicy) {
+            let text = "it gets nothing here while it shares no fleet with this agent";
+            standing.warnings.push(text.to_owned());
+        }
+    }
+    let defers = effects.into_iter().flatten().any(|effect| effect != GrantEffect::BeyondPolicy);
+    (defers || !standing.member_of.is_empty() || !standing.warnings.is_empty()).then_some(standing)
+}

@@ -1,0 +1,101 @@
+//! Pairs requests to keepers with their replies, and queues the requests of other agents.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use homing_base::NodeId;
+use homing_control::agent::AgentHandle;
+use homing_core::audit::history::wire::{Holdings, KeeperMessage, Reply, Request};
+use homing_core::io::LinkId;
+use homing_core::{Answer, Command};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+/// The requests that may wait. Further ones are dropped, and their senders try again.
+const REQUESTS_WAITING_MAX: usize = 256;
+
+/// A request from another agent.
+pub(super) struct Incoming {
+    pub(super) peer: NodeId,
+    pub(super) link: LinkId,
+    pub(super) number: u64,
+    pub(super) request: Request,
+}
+
+/// Pairs requests to keepers with their replies, and queues the requests of other agents.
+pub struct Exchange {
+    agent: AgentHandle,
+    next_number: AtomicU64,
+    waiting: Mutex<BTreeMap<(NodeId, u64), oneshot::Sender<Reply>>>,
+    requests: mpsc::Sender<Incoming>,
+}
+
+impl Exchange {
+    pub(super) fn new(agent: AgentHandle) -> (Self, mpsc::Receiver<Incoming>) {
+        let (requests, queue) = mpsc::channel(REQUESTS_WAITING_MAX);
+        let (next_number, waiting) = Default::default();
+        (Self { agent, next_number, waiting, requests }, queue)
+    }
+
+    /// Takes a message from the driver, without blocking it.
+    pub fn on_message(&self, link: LinkId, peer: NodeId, message: KeeperMessage) {
+        match message {
+            KeeperMessage::Request(number, request) => {
+                let _ = self.requests.try_send(Incoming { peer, link, number, request });
+            }
+            KeeperMessage::Reply(number, reply) => {
+                if let Some(asker) = self.waiting.lock().remove(&(peer, number)) {
+                    let _ = asker.send(reply);
+                }
+            }
+        }
+    }
+
+    /// Sends a request to a linked peer and waits for the reply.
+    pub(super) async fn ask(
+        &self,
+        peer: NodeId,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Reply, String> {
+        let (number, (asker, reply)) =
+            (self.next_number.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+        self.waiting.lock().retain(|_, asker| !asker.is_closed());
+        self.waiting.lock().insert((peer, number), asker);
+        if !self.send(peer, None, KeeperMessage::Request(number, request)).await {
+            return Err("the link to it is down, or its version is too old to keep logs".into());
+        }
+        match tokio::time::timeout(timeout, reply).await {
+            Ok(Ok(reply)) => Ok(reply),
+            _ => Err("it does not answer".into()),
+        }
+    }
+
+    /// Asks a peer which logs of this agent it keeps or witnesses.
+    pub(super) async fn list(&self, peer: NodeId, timeout: Duration) -> Result<Holdings, String> {
+        match self.ask(peer, Request::List, timeout).await? {
+            Reply::Logs(holdings) => Ok(holdings),
+            other => Err(objection(&other)),
+        }
+    }
+
+    /// Returns whether there was a link to send the message on.
+    pub(super) async fn send(
+        &self,
+        peer: NodeId,
+        link: Option<LinkId>,
+        message: KeeperMessage,
+    ) -> bool {
+        let command = Command::Keeper { peer, link, message: Box::new(message) };
+        matches!(self.agent.raw_command(command).await, Ok(Ok(Answer::Done { changed: true })))
+    }
+}
+
+/// Describes a reply that is not the expected one.
+pub(super) fn objection(reply: &Reply) -> String {
+    match reply {
+        Reply::Refused(refusal) => refusal.to_string(),
+        _ => "it gave an unexpected answer".into(),
+    }
+}

@@ -1,0 +1,211 @@
+//! One history across moves: copies of logs at keepers, and the link from a new log to the last.
+//!
+//! `upload` is the owner's side and `keeper` the other. `gather` collects a history for a user.
+//! Nothing here runs while the log is unchanged, and nothing holds up the agent.
+
+pub mod exchange;
+pub mod gather;
+mod keeper;
+mod upload;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use homing_audit::{Copies, Reader};
+use homing_base::{IdentityKey, NodeId, Service, Wall};
+use homing_calls::CallLog;
+use homing_control::agent::{AgentHandle, blocking};
+use homing_core::audit::history::wire::Holdings;
+use homing_core::audit::history::{Link, Mark};
+use homing_core::audit::{Checkpoint, begun};
+use homing_core::{Answer, Command};
+use homing_home::config::{HistoryConfig, Keeper};
+use homing_home::health::Health;
+use homing_home::home::Home;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use self::exchange::Exchange;
+use super::AuditLog;
+
+/// How long a new log waits for an answer before it writes its first entry.
+const FIRST_ENTRY_WAIT: Duration = Duration::from_secs(3);
+/// The time allowed for linking to a keeper.
+const REACH_TIMEOUT: Duration = Duration::from_secs(4);
+/// How soon a new link is noticed while one is expected.
+const LINK_POLL: Duration = Duration::from_millis(100);
+/// A new log asks every witness that links within this time.
+const WITNESS_SEARCH_MIN: Duration = Duration::from_secs(10);
+/// Until one of them knows a log, it goes on for this long, looking less and less often.
+const WITNESS_SEARCH_MAX: Duration = Duration::from_secs(3_600);
+/// The time allowed for a witness's answer.
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The witnesses that are asked at once.
+const WITNESSES_ASKED_MAX: usize = 16;
+
+/// Both sides of keeping logs, for one node.
+pub struct History {
+    /// Carries requests and replies between agents and keepers.
+    pub exchange: Arc<Exchange>,
+    agent: AgentHandle,
+    health: Arc<Health>,
+    config: HistoryConfig,
+    key: IdentityKey,
+    home: Home,
+    /// Weak, so that the log closes when the node stops.
+    audit: Weak<AuditLog>,
+    copies: Arc<Mutex<Copies>>,
+    /// For each keeper that has been tried, the entries that it has or why it is behind.
+    progress: watch::Sender<BTreeMap<String, Result<u64, String>>>,
+    /// Ends the pauses between uploads when the daemon is about to stop.
+    hurry: watch::Sender<()>,
+}
+
+impl History {
+    /// Starts answering other agents, and uploading to this agent's keepers.
+    pub fn start(
+        config: HistoryConfig,
+        home: &Home,
+        audit: &Arc<AuditLog>,
+        calls: &Arc<CallLog>,
+        agent: &AgentHandle,
+    ) -> Arc<Self> {
+        let (exchange, requests) = Exchange::new(agent.clone());
+        let history = Arc::new(Self {
+            exchange: Arc::new(exchange),
+            agent: agent.clone(),
+            health: audit.backlog.health.clone(),
+            key: audit.identity.clone(),
+            home: home.clone(),
+            audit: Arc::downgrade(audit),
+            copies: Arc::new(Mutex::new(Copies::new(home.audit_copies(), config.quota))),
+            progress: watch::Sender::default(),
+            hurry: watch::Sender::default(),
+            config,
+        });
+        agent.spawn(history.clone().serve(requests));
+        if !history.config.keepers.is_empty() {
+            agent.spawn(history.clone().upload(audit.head()));
+            let (calls, history) = (calls.clone(), history.clone());
+            agent.before_stop(async move {
+                // The stop counts only as the last entry.
+                calls.seal_last().await;
+                history.close().await;
+            });
+        }
+        history
+    }
+
+    /// Looks for the previous log of a new one. The keepers' uploads report what they find.
+    pub fn find_previous(self: &Arc<Self>) {
+        if !self.audit.upgrade().is_some_and(|audit| audit.is_new()) {
+            return;
+        }
+        let history = self.clone();
+        self.agent.spawn(async move {
+            let give_up = async {
+                sleep(FIRST_ENTRY_WAIT).await;
+                history.link(Link::Unanswered);
+            };
+            tokio::join!(give_up, history.ask_witnesses());
+        });
+    }
+
+    async fn ask_witnesses(&self) {
+        // A keeper's checkpoint is usually newer, so it gets the first word.
+        let mut pause = if self.config.keepers.is_empty() { LINK_POLL } else { FIRST_ENTRY_WAIT };
+        let (mut waited, mut limit, mut asked) =
+            (Duration::ZERO, WITNESS_SEARCH_MAX, BTreeSet::new());
+        while waited < limit {
+            sleep(pause).await;
+            waited += pause;
+            pause += pause / 4;
+            let new = self.witnesses().await.into_iter().filter(|peer| asked.insert(*peer));
+            let new: Vec<NodeId> = new.take(WITNESSES_ASKED_MAX).collect();
+            let found = self.holdings_of(new).await;
+            let links = found.iter().filter_map(|(_, holdings)| self.previous_in(holdings));
+            if let Some(link) = links.max() {
+                self.link(link);
+                limit = WITNESS_SEARCH_MIN;
+            }
+        }
+    }
+
+    async fn witnesses(&self) -> Vec<NodeId> {
+        self.agent.query(|agent| agent.witnesses()).await.unwrap_or_default()
+    }
+
+    /// Asks witnesses what they hold, and leaves out those that do not answer.
+    async fn holdings_of(&self, witnesses: Vec<NodeId>) -> Vec<(NodeId, Holdings)> {
+        let asking = witnesses.iter().map(|peer| self.exchange.list(*peer, WITNESS_TIMEOUT));
+        let answers = join_all(asking).await;
+        witnesses.into_iter().zip(answers).filter_map(|(id, list)| Some((id, list.ok()?))).collect()
+    }
+
+    /// Returns the link to the latest checkpoint before this run's log.
+    fn previous_in(&self, holdings: &Holdings) -> Option<Link> {
+        let audit = self.audit.upgrade()?;
+        let head = audit.head.borrow().clone()?;
+        let own: Wall = begun(&Checkpoint::parse(&head.text).ok()?.origin)?;
+        let known = holdings.kept.iter().chain(&holdings.witnessed);
+        let known = known.filter_map(|log| audit.continuable(log));
+        known.filter(|previous| previous.begun < own).max().map(Link::Continues)
+    }
+
+    fn link(&self, link: Link) {
+        if let Some(audit) = self.audit.upgrade() {
+            audit.link(self.agent.now().wall, link);
+        }
+    }
+
+    /// Tells the log which link it already has, so that a restart does not repeat it.
+    async fn restore_link(&self) {
+        let dir = self.home.audit();
+        let marks = blocking(move || Reader::open(&dir)?.links()).await;
+        if let (Ok(Ok(marks)), Some(audit)) = (marks, self.audit.upgrade()) {
+            audit.restore_link(marks.iter().filter_map(Mark::link).max());
+        }
+    }
+
+    /// Links to a keeper. A name must belong to a seed or a trusted peer, since anyone can claim one.
+    async fn reach(&self, keeper: &Keeper) -> Result<NodeId, String> {
+        if let Some(seed) = self.linked_seed(keeper).await {
+            return Ok(seed);
+        }
+        let seed = async {
+            loop {
+                sleep(LINK_POLL).await;
+                if let Some(seed) = self.linked_seed(keeper).await {
+                    return seed;
+                }
+            }
+        };
+        tokio::select! {
+            seed = seed => Ok(seed),
+            trusted = self.connect(keeper) => trusted,
+        }
+    }
+
+    async fn linked_seed(&self, keeper: &Keeper) -> Option<NodeId> {
+        let (now, name) = (self.agent.now(), keeper.peer.clone());
+        self.agent.query(move |agent| agent.linked_seed(now, name.as_ref())).await.ok()?
+    }
+
+    async fn connect(&self, keeper: &Keeper) -> Result<NodeId, String> {
+        let Some(peer) = keeper.peer.clone() else {
+            sleep(REACH_TIMEOUT).await;
+            return Err("this agent is not linked to any relay".into());
+        };
+        // No grant or policy excludes this service, and only the link is used.
+        let service = Service::CARD.parse().expect("a service name");
+        let command = Command::Connect { peer, service, timeout: REACH_TIMEOUT };
+        match self.agent.command(&keeper.name, command).await {
+            Ok(Answer::Connected { peer, .. }) => Ok(peer),
+            Ok(other) => Err(format!("unexpected answer: {other:?}")),
+            Err(error) => Err(error.message.clone()),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Sends new entries of this agent's log to each of its keepers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use homing_audit::{LogKeys, Reader};
+use homing_base::NodeId;
+use homing_control::agent::blocking;
+use homing_core::audit::history::Link;
+use homing_core::audit::history::wire::{Refusal, Reply, Request};
+use homing_core::audit::{Checkpoint, SignedNote, begun};
+use homing_home::config::Keeper;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::History;
+use super::exchange::objection;
+
+/// The pause after an upload, which batches entries, and after each of the first failures.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The failures after which the pause doubles. At a start, the keeper may not know the agent yet.
+const QUICK_RETRIES: u32 = 25;
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Head = watch::Receiver<Option<SignedNote>>;
+
+impl History {
+    pub(super) async fn upload(self: Arc<Self>, head: Head) {
+        self.restore_link().await;
+        join_all(self.config.keepers.iter().map(|keeper| self.follow(keeper, head.clone()))).await;
+    }
+
+    /// Logs the stop, and waits until every keeper has the whole log.
+    pub(super) async fn close(self: Arc<Self>) {
+        let Some(audit) = self.audit.upgrade() else { return };
+        audit.record_stop(self.agent.now().wall).await;
+        drop(audit);
+        // An instance that has been taken over has no links left.
+        if self.agent.query(|agent| agent.superseded_by().is_some()).await.unwrap_or(true) {
+            return;
+        }
+        let dir = self.home.audit();
+        let Ok(Ok(size)) = blocking(move || Reader::open(&dir).map(|log| log.size())).await else {
+            return;
+        };
+        self.hurry.send_replace(());
+        let mut progress = self.progress.subscribe();
+        let all_stored = progress.wait_for(|progress| {
+            let has_all = |keeper: &Keeper| {
+                matches!(progress.get(&keeper.name), Some(Ok(stored)) if *stored >= size)
+            };
+            self.config.keepers.iter().all(has_all)
+        });
+        let _ = all_stored.await;
+    }
+
+    async fn follow(&self, keeper: &Keeper, mut head: Head) {
+        let (mut hurry, mut stored, mut failures) = (self.hurry.subscribe(), None, 0_u32);
+        while failures > 0 || head.changed().await.is_ok() {
+            let note = head.borrow_and_update().clone();
+            let Some(Ok(latest)) = note.map(|note| Checkpoint::parse(&note.text)) else { continue };
+            let result = self.sync(keeper, &latest, stored).await;
+            stored = result.as_ref().ok().map(|peer| (*peer, latest.size));
+            failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
+            self.report(keeper, result.map(|_| latest.size));
+            let pause = PAUSE * (1 << failures.saturating_sub(QUICK_RETRIES).min(16));
+            let _ = timeout(pause.min(PAUSE_MAX), hurry.changed()).await;
+        }
+    }
+
+    fn report(&self, keeper: &Keeper, result: Result<u64, String>) {
+        self.progress.send_modify(|progress| {
+            progress.insert(keeper.name.clone(), result);
+            let causes = progress
+                .iter()
+                .filter_map(|(name, result)| Some(format!("{name}: {}", result.as_ref().err()?)));
+            self.health.set_all("audit_keeper_behind", causes);
+        });
+    }
+
+    /// Brings a keeper's copy up to `head`. `known` is the node and size of the last success.
+    async fn sync(
+        &self,
+        keeper: &Keeper,
+        head: &Checkpoint,
+        known: Option<(NodeId, u64)>,
+    ) -> Result<NodeId, String> {
+        let peer = self.reach(keeper).await?;
+        let mut stored = match known {
+            Some((same, stored)) if same == peer => stored,
+            _ => self.meet(peer, head).await?,
+        };
+        while stored < head.size {
+            match self.store(peer, head, stored, head.size).await? {
+                Reply::Stored(size) if size > stored => stored = size,
+                Reply::Stored(_) => return Err("it has lost entries of its copy".into()),
+                other => {
+                    if other == Reply::Refused(Refusal::Diverged) {
+                        // A checkpoint of the copy's size lets the keeper prove the fork.
+                        self.store(peer, head, stored, stored).await?;
+                    }
+                    return Err(objection(&other));
+                }
+            }
+        }
+        if stored > head.size {
+            let size = head.size;
+            return Err(format!(
+                "it has {stored} entries but this log has {size}; was it restored?"
+            ));
+        }
+        Ok(peer)
+    }
+
+    /// Asks a keeper for the previous log, and for the size of its copy of this one.
+    async fn meet(&self, peer: NodeId, head: &Checkpoint) -> Result<u64, String> {
+        if let Some(link) = self.previous_in(&self.exchange.list(peer, REPLY_TIMEOUT).await?) {
+            self.link(link);
+        }
+        match self.store(peer, head, head.size, head.size).await? {
+            Reply::Stored(stored) => {
+                // Only the silence of a node that does keep logs means anything.
+                self.link(Link::NoneFound);
+                Ok(stored)
+            }
+            other => Err(objection(&other)),
+        }
+    }
+
+    /// Sends the next few entries in `first..end`.
+    async fn store(
+        &self,
+        peer: NodeId,
+        head: &Checkpoint,
+        first: u64,
+        end: u64,
+    ) -> Result<Reply, String> {
+        let keys = LogKeys::new(&self.key, begun(&head.origin).ok_or("invalid origin")?);
+        let dir = self.home.audit();
+        let upload = blocking(move || Reader::open(&dir)?.upload(&keys, first, end)).await;
+        let upload = upload.map_err(|error| error.message.clone())?.map_err(|e| e.to_string())?;
+        self.exchange.ask(peer, Request::Store(upload), REPLY_TIMEOUT).await
+    }
+}

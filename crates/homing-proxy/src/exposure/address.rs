@@ -1,0 +1,88 @@
+//! The socket address of a server behind a service.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_base::NodeId;
+use homing_streams::local::Local;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::limits::CONNECT_TIMEOUT;
+
+/// The socket address behind a service.
+#[derive(Clone, Debug)]
+pub(super) enum TargetAddress {
+    /// A TCP address. `localhost` always means loopback and bypasses the resolver.
+    Tcp {
+        host: Arc<str>,
+        port: u16,
+    },
+    Unix {
+        path: Arc<PathBuf>,
+    },
+    /// A program that accepts connections through the local API.
+    Program(Arc<ProgramAddress>),
+}
+
+impl TargetAddress {
+    /// Connects within [`CONNECT_TIMEOUT`].
+    pub(super) async fn connect(&self) -> io::Result<Local> {
+        let connecting = async {
+            match self {
+                TargetAddress::Tcp { host, port } => tcp(host, *port).await.map(Local::Tcp),
+                TargetAddress::Unix { path } => UnixStream::connect(&**path).await.map(Local::Unix),
+                TargetAddress::Program(program) => program.connect().await,
+            }
+        };
+        timeout(CONNECT_TIMEOUT, connecting).await?
+    }
+}
+
+/// A connection that the proxy of a stream is waiting for.
+#[derive(Debug)]
+pub struct ProxyConnection {
+    /// The ID of the stream.
+    pub id: u64,
+    /// The agent that opened the stream.
+    pub peer: NodeId,
+    /// Takes the socket that leads to the program. It is closed once the proxy has given up.
+    pub socket: oneshot::Sender<Local>,
+}
+
+/// Asks a program for connections on behalf of one stream.
+#[derive(Debug)]
+pub(super) struct ProgramAddress {
+    id: u64,
+    peer: NodeId,
+    /// Locked until the program has accepted, because an ID can wait only once at a time.
+    program: Mutex<mpsc::Sender<ProxyConnection>>,
+}
+
+impl ProgramAddress {
+    pub(super) fn new(id: u64, peer: NodeId, program: mpsc::Sender<ProxyConnection>) -> Self {
+        Self { id, peer, program: Mutex::new(program) }
+    }
+
+    async fn connect(&self) -> io::Result<Local> {
+        let (socket, accepted) = oneshot::channel();
+        let program = self.program.lock().await;
+        let connection = ProxyConnection { id: self.id, peer: self.peer, socket };
+        program.send(connection).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        Ok(accepted.await.map_err(|_| io::ErrorKind::ConnectionAborted)?)
+    }
+}
+
+async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
+    let stream = match host {
+        "localhost" => match TcpStream::connect(("127.0.0.1", port)).await {
+            Err(error) => TcpStream::connect(("::1", port)).await.map_err(|_| error)?,
+            Ok(stream) => stream,
+        },
+        host => TcpStream::connect((host, port)).await?,
+    };
+    stream.set_nodelay(true).ok();
+    Ok(stream)
+}

@@ -1,0 +1,81 @@
+//! Checks that a target and its options can be exposed.
+
+use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::{ApiError, Code};
+use homing_home::config::declaration::{Declaration, find_program, reason};
+
+use super::limits::SERVICES_MAX;
+use super::proxy::Proxy;
+
+pub(super) fn check(request: &ExposeRequest) -> Result<(), ApiError> {
+    check_keep_host(request)?;
+    request.target.check()?;
+    exists(&request.target)?;
+    fits(&request.target, request.mode)
+}
+
+/// Checks that every declared service can be started.
+pub(super) fn check_declared(all: &[Declaration]) -> Result<(), String> {
+    if all.len() > SERVICES_MAX {
+        return Err(format!("at most {SERVICES_MAX} services can be exposed"));
+    }
+    for Declaration { name, request, .. } in all {
+        let refuse = |error| format!("{name}: {}", reason(error));
+        check(request).map_err(refuse)?;
+        // Only this finds a host name that a request could not carry.
+        if matches!(request.target, Target::Tcp { .. }) {
+            Proxy::new(&request.target, request.keep_host).map_err(refuse)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a directory or program exists. A server may be started later.
+fn exists(target: &Target) -> Result<(), ApiError> {
+    match target {
+        Target::Directory { path } if !path.is_dir() => {
+            let message = format!("{} is not a directory", path.display());
+            Err(ApiError::new(Code::Usage, message)
+                .hint("use PORT, HOST:PORT, a URL, unix:/PATH, a directory, or -- CMD ARGS"))
+        }
+        Target::Command { cwd: Some(cwd), .. } if !cwd.is_dir() => {
+            Err(ApiError::new(Code::Usage, format!("{} is not a directory", cwd.display())))
+        }
+        Target::Command { argv, cwd } if argv[0].contains('/') => {
+            // A relative path is resolved against the working directory.
+            let from = cwd.clone().unwrap_or_default().join(&argv[0]);
+            let missing =
+                || ApiError::new(Code::Usage, format!("cannot find the program {}", argv[0]));
+            from.is_file().then_some(()).ok_or_else(missing)
+        }
+        Target::Command { argv, .. } if find_program(&argv[0]).is_none() => {
+            let message = format!("cannot find the program {} on the daemon's PATH", argv[0]);
+            Err(ApiError::new(Code::Usage, message).hint("use its full path"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses `keep_host` for a service that does not pass HTTP requests on to a server.
+fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
+    let other = match (&request.target, request.mode) {
+        _ if !request.keep_host => return Ok(()),
+        (Target::Command { .. }, _) => "a command",
+        (Target::Directory { .. }, _) => "a directory",
+        (_, Mode::Tcp) => "--tcp",
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("--keep-host cannot be used with {other}"))
+        .why("it only applies to requests that are passed on to a web server")
+        .hint("omit --keep-host"))
+}
+
+fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {
+    let wrong = |what| Err(ApiError::new(Code::Usage, what));
+    match (target, mode) {
+        (Target::Command { .. }, Mode::Http) => wrong("--http cannot be used with a command"),
+        (Target::Url { .. }, Mode::Tcp) => wrong("--tcp requires HOST:PORT, not a URL"),
+        (Target::Directory { .. }, Mode::Tcp) => wrong("--tcp cannot be used with a directory"),
+        _ => Ok(()),
+    }
+}

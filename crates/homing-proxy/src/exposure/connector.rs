@@ -1,0 +1,168 @@
+//! Connects to an exposed target over TCP, TLS or a Unix socket.
+
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use homing_http::{Outbound, Stream, tls};
+use homing_streams::local::Local;
+use hyper::Uri;
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::detect::is_http_banner;
+use super::limits::{CONNECT_TIMEOUT, SILENCE};
+use super::probe::Upstream;
+
+/// A connection to a target, with any banner already read from it.
+#[derive(Debug)]
+pub(super) struct TargetConnection {
+    pub(super) local: Local,
+    pub(super) received: Vec<u8>,
+}
+
+impl TargetConnection {
+    /// Waits for the target to send data or close, and returns whether it is HTTP. Cancel-safe.
+    pub(super) async fn is_http_banner(&mut self) -> bool {
+        loop {
+            let answer = is_http_banner(&self.received).filter(|_| !self.received.is_empty());
+            if let Some(answer) = answer {
+                return answer;
+            }
+            let mut chunk = [0; 256];
+            let (first, reading) = (self.received.is_empty(), self.local.read(&mut chunk));
+            // A partial match that stalls is not HTTP.
+            let read = if first { Ok(reading.await) } else { timeout(SILENCE, reading).await };
+            match read {
+                Ok(Ok(count)) if count > 0 => self.received.extend_from_slice(&chunk[..count]),
+                _ => return false,
+            }
+        }
+    }
+}
+
+/// A plain or TLS connection for HTTP.
+pub(super) struct Wire {
+    io: Box<dyn Stream>,
+    /// Whether ALPN selected HTTP/2.
+    pub(super) http2: bool,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Connection for Wire {
+    fn connected(&self) -> Connected {
+        let connected = Connected::new();
+        if self.http2 { connected.negotiated_h2() } else { connected }
+    }
+}
+
+impl AsyncRead for Wire {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Wire {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.io.is_write_vectored()
+    }
+}
+
+/// Connects to a fixed address, regardless of the request URI.
+#[derive(Clone)]
+pub(super) struct Connector {
+    place: Upstream,
+    room: Arc<Semaphore>,
+    tls: Option<(TlsConnector, ServerName<'static>)>,
+}
+
+impl Connector {
+    /// Creates a plaintext connector. `room` limits its connections.
+    pub(super) fn plain(place: Upstream, room: Arc<Semaphore>) -> Self {
+        Self { place, room, tls: None }
+    }
+
+    /// Creates a TLS connector that trusts the usual authorities and offers `protocols` through ALPN.
+    ///
+    /// # Errors
+    /// If `host` is not a valid TLS server name.
+    pub(super) fn tls(
+        place: Upstream,
+        room: Arc<Semaphore>,
+        host: &str,
+        protocols: &[&[u8]],
+    ) -> Result<Self, String> {
+        let config = tls::client_config(Outbound::current().authorities, protocols);
+        let name = ServerName::try_from(host.to_owned()).map_err(|e| e.to_string())?;
+        Ok(Self { place, room, tls: Some((TlsConnector::from(Arc::new(config)), name)) })
+    }
+
+    pub(super) async fn connect(&self) -> io::Result<Wire> {
+        let full = |_| io::Error::other("too many connections to the target");
+        let _permit = self.room.clone().try_acquire_owned().map_err(full)?;
+        let local = self.place.connect().await?;
+        tracing::debug!("connected; waiting for the target's response");
+        match (local, &self.tls) {
+            (Local::Tcp(tcp), Some((connector, name))) => {
+                let secured = connector.connect(name.clone(), tcp);
+                let secured = timeout(CONNECT_TIMEOUT, secured).await??;
+                let http2 = secured.get_ref().1.alpn_protocol() == Some(b"h2");
+                Ok(Wire { io: Box::new(secured), http2, _permit })
+            }
+            (Local::Tcp(tcp), None) => Ok(Wire { io: Box::new(tcp), http2: false, _permit }),
+            (Local::Unix(unix) | Local::Pair { socket: unix, .. }, _) => {
+                Ok(Wire { io: Box::new(unix), http2: false, _permit })
+            }
+        }
+    }
+}
+
+impl tower_service::Service<Uri> for Connector {
+    type Response = TokioIo<Wire>;
+    type Error = io::Error;
+    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let connector = self.clone();
+        Box::pin(async move { connector.connect().await.map(TokioIo::new) })
+    }
+}

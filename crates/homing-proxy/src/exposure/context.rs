@@ -1,0 +1,107 @@
+//! The state shared by the handlers of an exposed service and of one of its streams.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_api::ApiError;
+use homing_api::peers::PeerSummary;
+use homing_base::NodeId;
+use homing_control::agent::AgentHandle;
+use homing_streams::calls::CallSource;
+use homing_streams::streams::Streams;
+use homing_system::shares::Share;
+use homing_transport::reset::ResetCause;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+
+use super::bridge::Bridge;
+use super::file::Entry;
+use super::headers::Identity;
+use super::process::Caller;
+use super::proxy::{Proxy, ShutdownSignal};
+
+/// The backend of a service.
+pub(super) enum Content {
+    Proxy(Box<Proxy>),
+    Directory(PathBuf),
+    Command(Bridge),
+}
+
+impl fmt::Debug for Content {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Content::Proxy(_) => "Proxy",
+            Content::Directory(_) => "Directory",
+            Content::Command(_) => "Command",
+        })
+    }
+}
+
+/// A stream's permits under the per-service and per-peer limits.
+pub(super) type Permits = (OwnedSemaphorePermit, Share);
+
+/// The context of one incoming stream, held while it is served.
+pub(super) struct StreamContext {
+    pub(super) host: Arc<Host>,
+    pub(super) peer: NodeId,
+    pub(super) summary: PeerSummary,
+    pub(super) membership: Option<homing_api::fleets::Membership>,
+    pub(super) identity: Identity,
+    pub(super) ended: ShutdownSignal,
+    pub(super) id: u64,
+    pub(super) calls: Arc<CallSource>,
+    pub(super) _permit: Permits,
+}
+
+impl StreamContext {
+    /// Resolves when trust ends or the service is removed.
+    pub(super) fn ended(&self) -> ShutdownSignal {
+        self.ended.clone()
+    }
+
+    /// Resolves when the service asks its connections to end after their running requests.
+    pub(super) async fn draining(&self) {
+        let is_draining = self.host.phase.clone().wait_for(|p| *p == Phase::Draining).await.is_ok();
+        if !is_draining {
+            std::future::pending().await
+        }
+    }
+
+    pub(super) fn caller(&self) -> Caller<'_> {
+        Caller { summary: &self.summary, membership: self.membership.as_ref() }
+    }
+
+    /// Aborts the stream.
+    pub(super) fn cut(&self, why: ApiError) {
+        self.host.streams.cut(self.id, ResetCause::Aborted, why);
+    }
+}
+
+impl Drop for StreamContext {
+    fn drop(&mut self) {
+        self.host.open.lock().remove(&self.id);
+    }
+}
+
+/// Where a service is in its life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Serving,
+    /// It takes no new streams or requests, and running ones may finish.
+    Draining,
+    Stopped,
+}
+
+/// The state shared by all streams of a service.
+#[derive(Debug)]
+pub(super) struct Host {
+    pub(super) agent: AgentHandle,
+    pub(super) streams: Arc<Streams>,
+    pub(super) entry: Entry,
+    pub(super) content: Content,
+    pub(super) tools: Arc<super::tools::ServiceState>,
+    /// The IDs of the open streams.
+    pub(super) open: Arc<Mutex<std::collections::BTreeSet<u64>>>,
+    pub(super) phase: watch::Receiver<Phase>,
+}

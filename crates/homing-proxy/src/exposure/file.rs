@@ -1,0 +1,150 @@
+//! Stores exposed services in `services.json`.
+//!
+//! ```json
+//! {"schema":"homing.services_file/v1","services":[{"name":"mcp","target":{"kind":"tcp","host":"localhost",
+//!  "port":8080},"mode":"auto","keep_host":false,"unlisted":false,"since":"2026-08-01T00:00:00Z"}]}
+//! ```
+//! The file has mode 0600, since commands may contain secrets, and is replaced atomically. An
+//! unreadable file is left untouched and blocks changes until it is repaired.
+
+use std::io;
+use std::path::Path;
+
+use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
+use homing_base::Service;
+use serde::{Deserialize, Serialize};
+
+use super::limits::{FILE_BYTES_MAX, SERVICES_MAX};
+
+/// A stored service.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Entry {
+    pub(super) name: Service,
+    pub(super) target: Target,
+    pub(super) mode: Mode,
+    pub(super) keep_host: bool,
+    pub(super) unlisted: bool,
+    pub(super) since: Stamp,
+}
+
+impl Entry {
+    pub(super) fn new(name: Service, request: ExposeRequest, since: Stamp) -> Self {
+        let ExposeRequest { target, mode, keep_host, unlisted, .. } = request;
+        Self { name, target, mode, keep_host, unlisted, since }
+    }
+
+    /// Returns the protocol announced to peers. For a plain port it is not known in advance.
+    pub(super) fn protocol(&self) -> Protocol {
+        match (&self.target, self.mode) {
+            (Target::Url { .. } | Target::Directory { .. }, _) | (_, Mode::Http) => Protocol::Http,
+            _ => Protocol::Bytes,
+        }
+    }
+
+    /// Returns whether both entries have the same target and options.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let how = |e: &Self| (e.mode, e.keep_host, e.unlisted);
+        self.name == other.name && self.target == other.target && how(self) == how(other)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Document {
+    schema: Schema<Document>,
+    services: Vec<Entry>,
+}
+
+impl Described for Document {
+    const SCHEMA: &'static str = "homing.services_file/v1";
+}
+
+/// Reads the stored services. A missing file counts as empty.
+///
+/// # Errors
+/// `config_invalid` if the file is damaged, too large or unreadable.
+pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
+    let damaged = |why: String| {
+        ApiError::new(Code::ConfigInvalid, format!("{} is damaged", path.display())).why(why).hint(
+            format!(
+                "repair it, or remove it and expose the services again; then: {HOMING} restart"
+            ),
+        )
+    };
+    let text = match std::fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Ok(facts) if facts.len() > FILE_BYTES_MAX => {
+            let bytes = facts.len();
+            return Err(damaged(format!("it has {bytes} bytes; the limit is {FILE_BYTES_MAX}")));
+        }
+        _ => std::fs::read(path).map_err(|e| damaged(e.to_string()))?,
+    };
+    let document: Document = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
+    let services = document.services;
+    if services.len() > SERVICES_MAX {
+        let count = services.len();
+        return Err(damaged(format!("it lists {count} services; the limit is {SERVICES_MAX}")));
+    }
+    for (i, entry) in services.iter().enumerate() {
+        entry.target.check().map_err(|e| damaged(format!("{}: {e}", entry.name)))?;
+        if services[..i].iter().any(|other| other.name == entry.name) {
+            return Err(damaged(format!("{} is listed twice", entry.name)));
+        }
+    }
+    Ok(services)
+}
+
+/// Replaces the file atomically.
+///
+/// # Errors
+/// `disk_full` or `permission_denied`. The old file is kept.
+pub(super) fn write(path: &Path, services: Vec<Entry>) -> Result<(), ApiError> {
+    let document = Document { schema: Schema::new(), services };
+    let text = serde_json::to_vec_pretty(&document).expect("services serialise");
+    homing_system::disk::save(path, &text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn entry(name: &str) -> Entry {
+        Entry {
+            name: name.parse().unwrap(),
+            target: Target::Tcp { host: "localhost".into(), port: 1 },
+            mode: Mode::Auto,
+            keep_host: false,
+            unlisted: false,
+            since: Stamp(homing_base::Wall(0)),
+        }
+    }
+
+    #[test]
+    fn the_file_round_trips_and_is_private() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("services.json");
+        assert!(read(&path).unwrap().is_empty());
+        write(&path, vec![entry("a"), entry("b")]).unwrap();
+        let back = read(&path).unwrap();
+        assert!(back.len() == 2 && back[1].is_same(&entry("b")) && !back[1].is_same(&entry("a")));
+        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_damaged_file_is_an_error_and_stays_as_it_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("services.json");
+        write(&path, vec![entry("a"), entry("a")]).unwrap();
+        assert_eq!(read(&path).unwrap_err().code, Code::ConfigInvalid);
+        for text in ["", "{}", "[1]", r#"{"schema":"homing.services_file/v9","services":[]}"#] {
+            std::fs::write(&path, text).unwrap();
+            assert_eq!(read(&path).unwrap_err().code, Code::ConfigInvalid, "{text}");
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Serves HTTP on a peer's stream, from a web server, a directory or an MCP server on stdio.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use homing_api::{ApiError, Code};
+use homing_streams::streams::Activity;
+use http_body_util::{Either, Full};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode, Version};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tracing::{Instrument, Span, debug};
+
+use super::context::{Content, StreamContext};
+use super::detect::DetectedProtocol;
+use super::directory::{self, FileBody};
+use super::guard::{self, Refusal};
+use super::limits::{HEADER_BYTES_MAX, HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
+use super::problem::problem;
+use super::record::{Record, RecordedBody};
+use super::replay::ReplayStream;
+use super::tools::{RequestBody, ResponseBody};
+use super::{headers, tools};
+
+/// The body of a response from a web server, a directory, the bridge or this node.
+pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
+
+/// Serves one connection until it closes, trust ends or the service is removed.
+pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {
+    debug!(protocol = ?first, "waiting for a request");
+    let ended = context.ended();
+    let stopped = io.stream.send.stopped();
+    let activity = io.stream.activity();
+    activity.set_http(true);
+    let connection = connection(TokioIo::new(io), first, context, activity);
+    tokio::select! {
+        served = connection => {
+            if let Err(error) = served {
+                debug!(%error, "a peer's HTTP connection failed");
+            }
+        }
+        () = ended => {}
+        // The client has left, so cancel the request it was waiting for.
+        Ok(Some(_)) | Err(_) = stopped => debug!("the caller has stopped reading"),
+    }
+}
+
+/// Drives a connection, and ends it after its running requests once `$closing` resolves. hyper's
+/// connection types share no public trait for this.
+macro_rules! serve_or_drain {
+    ($connection:expr, $closing:expr) => {{
+        let mut connection = $connection;
+        tokio::select! {
+            // A request that has already arrived is read first, and so is still answered.
+            biased;
+            ended = connection.as_mut() => ended,
+            () = $closing => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        }
+    }};
+}
+
+async fn connection(
+    io: TokioIo<ReplayStream>,
+    first: DetectedProtocol,
+    context: Arc<StreamContext>,
+    activity: Arc<Activity>,
+) -> hyper::Result<()> {
+    let closing = async {
+        tokio::select! {
+            () = context.draining() => {}
+            () = context.host.streams.may_close(&activity) => {}
+        }
+    };
+    let (host, knows_chunks) = (context.clone(), AtomicBool::new(true));
+    let answer = service_fn(|request: Request<Incoming>| {
+        let (context, activity) = (host.clone(), activity.clone());
+        knows_chunks.fetch_and(request.version() != Version::HTTP_10, Ordering::Relaxed);
+        async move { Ok::<_, Infallible>(answer_counted(request, &context, &activity).await) }
+    });
+    if first == DetectedProtocol::Http2 {
+        let mut server = http2::Builder::new(TokioExecutor::new());
+        let served = server
+            .timer(TokioTimer::new())
+            .max_header_list_size(HEADER_BYTES_MAX as u32)
+            .max_concurrent_streams(REQUESTS_MAX)
+            .keep_alive_interval(HTTP2_PING)
+            .keep_alive_timeout(HTTP2_PING)
+            .serve_connection(io, answer);
+        let mut served = pin!(served);
+        return serve_or_drain!(served.as_mut(), closing);
+    }
+    let mut server = homing_http::server::http1(HEADER_TIMEOUT);
+    // A peer that half-closes after its request still expects the response.
+    server.half_close(true).max_buf_size(HEADER_BYTES_MAX);
+    let mut served = pin!(server.serve_connection(io, answer).with_upgrades());
+    let ended = serve_or_drain!(served.as_mut(), closing);
+    // A close-delimited response (RFC 9112 §6.3) needs a reset to show that it was truncated.
+    if ended.as_ref().is_err_and(hyper::Error::is_user) && !knows_chunks.load(Ordering::Relaxed) {
+        context.cut(ApiError::new(Code::StreamBroken, "the response was truncated"));
+    }
+    ended
+}
+
+/// Answers a request, which counts as running until its response is complete, and is then recorded.
+/// While the agent drains, the response tells the client not to use the connection again.
+async fn answer_counted(
+    mut request: Request<Incoming>,
+    context: &Arc<StreamContext>,
+    activity: &Arc<Activity>,
+) -> Response<RecordedBody> {
+    let mut running = activity.request();
+    let mut record = Record::begin(&context.calls, &mut request);
+    let (is_get, is_http1) =
+        (request.method() == Method::GET, request.version() != Version::HTTP_2);
+    let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
+    let mut response = pin!(answer(request, context, &mut record)).instrument(span.clone()).await;
+    span.in_scope(|| debug!(status = response.status().as_u16(), "sending the response"));
+    let kind = response.headers().get(CONTENT_TYPE);
+    let is_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+    if is_get && is_events {
+        running = running.into_feed();
+    }
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        activity.set_http(false);
+    } else if is_http1 && context.host.streams.is_draining() {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    record.on_response(&response, is_events);
+    response.map(|body| RecordedBody { body, record, _running: running })
+}
+
+/// Applies the caller's rules to a request, and passes it on if they allow it.
+async fn answer(
+    request: Request<Incoming>,
+    context: &Arc<StreamContext>,
+    record: &mut Record,
+) -> Response<ResponseBody<Body>> {
+    if let Some(why) = headers::ambiguity(request.version(), request.headers()) {
+        debug!(peer = %context.peer.fmt_short(), why, "an ambiguous request was refused");
+        return own(problem(StatusCode::BAD_REQUEST, "usage", why)).map(Either::Left);
+    }
+    let base = match &context.host.content {
+        Content::Proxy(proxy) => proxy.base.as_str(),
+        _ => "",
+    };
+    match (guard::admit(&request, &record.permit, base, &context.calls), &mut record.call) {
+        (Err(refusal), _) => return own(refusal.into_response()).map(Either::Left),
+        (Ok(Some(rule)), Some(call)) => call.rule = Some(rule),
+        (Ok(_), _) => {}
+    }
+    let form = guard::form_refusal(&request, &record.permit);
+    let request = request.map(|body| RequestBody::new(body, record.received.clone()));
+    let forward = |request| forward(request, context, form);
+    let (peer, calls, state) = (context.peer, &context.calls, &context.host.tools);
+    let is_mcp =
+        matches!(context.host.content, Content::Command(_)) || calls.service.as_str() == "mcp";
+    let is_admitted = !record.permit.names_tools();
+    let scope = tools::Scope { peer, calls, state, is_admitted, is_mcp };
+    tools::answer(request, &scope, &mut record.call, forward).await
+}
+
+/// Passes a request to what is behind the service. `form` is the answer to a form that overrides
+/// the request's method.
+async fn forward(
+    request: Request<RequestBody>,
+    context: &Arc<StreamContext>,
+    form: Option<Refusal>,
+) -> Response<Body> {
+    match &context.host.content {
+        Content::Proxy(proxy) => {
+            let answer = proxy.answer(request, context, form).await;
+            answer.map(|body| match body {
+                Either::Left(theirs) => Either::Left(theirs),
+                Either::Right(ours) => Either::Right(Either::Left(ours)),
+            })
+        }
+        Content::Directory(root) => {
+            let (head, _) = request.into_parts();
+            directory::answer(root, &head, context.calls.permit()).await.map(Either::Right)
+        }
+        Content::Command(bridge) => {
+            let answer = bridge.answer(request, context.caller()).await;
+            answer.map(|body| Either::Left(Either::Right(body)))
+        }
+    }
+}
+
+/// Converts a response that this node has made.
+fn own(response: Response<Full<Bytes>>) -> Response<Body> {
+    response.map(|body| Either::Right(Either::Left(body)))
+}

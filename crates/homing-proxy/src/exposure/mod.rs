@@ -1,0 +1,374 @@
+//! Exposes programs, sockets and directories to trusted peers as named, persistent services.
+//!
+//! ```text
+//! expose ──► services.json ──► Listener ──► detect protocol ──► HTTP: web server or directory
+//!    └► agent record                                        └─► bytes: socket or process
+//! ```
+//! Declared and stored services start before the agent's first input. Revoking a peer or removing a
+//! service resets the affected streams. [`homing_streams::streams`] does the access checks.
+//!
+//! Reading order: `file`, `serve`, `detect`, `http`, `headers`, `proxy`, `directory`,
+//! `command`, `process`, `bridge`, `program`.
+
+mod address;
+mod announced;
+mod bridge;
+mod checks;
+mod command;
+mod connector;
+mod context;
+mod detect;
+mod directory;
+mod down;
+mod file;
+mod forwarded;
+mod guard;
+mod headers;
+mod hold;
+mod http;
+mod limits;
+mod listing;
+mod overrides;
+mod ports;
+mod probe;
+mod problem;
+mod process;
+mod program;
+mod proxy;
+mod record;
+mod replay;
+mod serve;
+mod startup;
+#[cfg(test)]
+mod tests;
+pub mod tools;
+
+use std::collections::{BTreeMap, btree_map};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use homing_api::agent::Done;
+use homing_api::exposures::{ExposeRequest, Exposed, ServiceView, Services};
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
+use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
+use homing_base::{NodeId, Service};
+use homing_control::agent::AgentHandle;
+use homing_core::Command;
+use homing_core::io::ExposedPorts;
+use homing_home::health::Health;
+use homing_home::home::Home;
+use homing_streams::streams::Streams;
+use homing_system::boxed;
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use self::file::Entry;
+use self::probe::{Probe, Probes};
+use crate::missing::Missing;
+use serve::RunningService;
+
+pub use self::address::ProxyConnection;
+pub use self::hold::HeldExposure;
+pub use self::hold::HoldOptions;
+pub use self::program::Arrival;
+pub use self::program::ProgramListener;
+pub use self::startup::DeclaredServices;
+
+/// The table of exposed services.
+#[derive(Debug)]
+pub struct Exposures {
+    agent: AgentHandle,
+    streams: Arc<Streams>,
+    health: Arc<Health>,
+    /// The services that the record lists regardless of what is exposed.
+    configured: Vec<Service>,
+    path: PathBuf,
+    table: Mutex<Table>,
+    /// The names from the settings, each with the stored service that it hides.
+    declared: BTreeMap<Service, Option<Entry>>,
+    /// How the user changes the declared services.
+    redeclare_hint: String,
+    /// What the agent offered on its previous host and lacks here.
+    pub missing: Arc<Missing>,
+    probes: Probes,
+    /// The reason the file is unusable. While it is set, changes are refused.
+    damaged: Option<ApiError>,
+    /// The ports that the core knows of; `None` if a report was interrupted.
+    reported_ports: Mutex<Option<ExposedPorts>>,
+    /// The ID of the next [`HeldExposure`].
+    next_hold: AtomicU64,
+    /// Serialises changes to the table and the file.
+    changing: tokio::sync::Mutex<()>,
+}
+
+/// A service's name and, if it is temporary, the ID of its hold. The holds of a group share a name.
+type Key = (Service, Option<u64>);
+
+#[derive(Debug)]
+struct Exposure {
+    entry: Entry,
+    running: Result<RunningService, ApiError>,
+    /// Watches the server of a listed service.
+    probe: Option<Probe>,
+}
+
+type Table = BTreeMap<Key, Exposure>;
+
+/// Returns the exposures of one service.
+fn named<'a>(table: &'a Table, name: &Service) -> btree_map::Range<'a, Key, Exposure> {
+    table.range((name.clone(), None)..=(name.clone(), Some(u64::MAX)))
+}
+
+impl Exposures {
+    /// Loads the stored services without starting them.
+    pub fn load(
+        home: &Home,
+        configured: Vec<Service>,
+        agent: AgentHandle,
+        streams: Arc<Streams>,
+        health: Arc<Health>,
+    ) -> Self {
+        let path = home.services();
+        let (entries, damaged) = match file::read(&path) {
+            Ok(entries) => (entries, None),
+            Err(error) => (Vec::new(), Some(error)),
+        };
+        let exposure = |entry: Entry| ((entry.name.clone(), None), Exposure::pending(entry));
+        let table = Mutex::new(entries.into_iter().map(exposure).collect());
+        let next_hold = AtomicU64::new(0);
+        let changing = tokio::sync::Mutex::default();
+        Self {
+            agent,
+            streams,
+            missing: Arc::new(Missing::load(home.missing(), health.clone())),
+            health,
+            configured,
+            path,
+            table,
+            declared: BTreeMap::new(),
+            redeclare_hint: String::new(),
+            probes: Probes::default(),
+            damaged,
+            reported_ports: Mutex::new(Some(ExposedPorts::new())),
+            next_hold,
+            changing,
+        }
+    }
+
+    /// Returns the listed services, oldest first.
+    fn listed(&self) -> Vec<Service> {
+        let table = self.table.lock();
+        let mut listed: Vec<_> = table.values().filter(|e| !e.entry.unlisted).collect();
+        listed.sort_by_key(|e| e.entry.since);
+        listed.into_iter().map(|e| e.entry.name.clone()).collect()
+    }
+
+    fn usable(&self) -> Result<(), ApiError> {
+        self.damaged.clone().map_or(Ok(()), Err)
+    }
+
+    fn save(&self, with: Option<&Entry>, without: Option<&Service>) -> Result<(), ApiError> {
+        let table = self.table.lock();
+        let kept = table.iter().filter(|((_, hold), _)| hold.is_none()).map(|(_, e)| &e.entry);
+        let kept = kept.filter_map(|e| self.declared.get(&e.name).map_or(Some(e), Option::as_ref));
+        let kept = kept.filter(|e| with.is_none_or(|with| with.name != e.name));
+        let kept = kept.filter(|e| without != Some(&e.name)).chain(with).cloned().collect();
+        drop(table);
+        file::write(&self.path, kept)
+    }
+
+    /// Starts offering a service to peers and saves it for later starts.
+    #[boxed]
+    pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
+        let entry = self.checked(request)?;
+        let _changing = self.changing.lock().await;
+        self.usable()?;
+        if let Some(view) = self.existing(&entry, false)? {
+            return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
+        }
+        self.expect_undeclared(&entry.name)?;
+        let running = self.start(&entry, None).await?;
+        if let Err(error) = self.save(Some(&entry), None) {
+            running.stop(&self.streams, Duration::ZERO).await;
+            self.report_ports(None).await;
+            return Err(error);
+        }
+        Ok(self.insert(entry, None, running).await)
+    }
+
+    /// Withdraws a service, or dismisses the report that it is missing.
+    #[boxed]
+    pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
+        self.usable()?;
+        let _changing = self.changing.lock().await;
+        let keys: Vec<_> = named(&self.table.lock(), name).map(|(key, _)| key.clone()).collect();
+        self.expect_undeclared(name)?;
+        if keys.is_empty() && self.missing.dismiss(name) {
+            return Ok(Done { schema: Schema::new(), changed: true });
+        }
+        let (_, hold) = keys.first().ok_or_else(|| {
+            ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
+                .hint(format!("{HOMING} expose list"))
+        })?;
+        if hold.is_none() {
+            self.save(None, Some(name))?;
+        }
+        for key in &keys {
+            self.withdraw(key, Duration::ZERO).await;
+        }
+        Ok(Done { schema: Schema::new(), changed: true })
+    }
+
+    /// Removes an exposure if it is still there, and lets its streams run for up to `drain`.
+    async fn withdraw(&self, key: &Key, drain: Duration) {
+        let Some(Exposure { entry, running, .. }) = self.table.lock().remove(key) else { return };
+        if let Ok(running) = running {
+            running.stop(&self.streams, drain).await;
+        }
+        info!(service = %entry.name, "service removed");
+        self.publish_services().await;
+    }
+
+    /// Lists the exposed services, merging those that share a name.
+    pub fn services(&self) -> Result<Services, ApiError> {
+        self.usable()?;
+        let advertised = self.advertised();
+        let mut services: Vec<ServiceView> = Vec::new();
+        for (key, exposure) in self.table.lock().iter() {
+            let view = view(key, exposure, &advertised);
+            match services.last_mut().filter(|last| last.name == view.name) {
+                Some(shared) => shared.streams += view.streams,
+                None => services.push(view),
+            }
+        }
+        Ok(Services { schema: Schema::new(), services })
+    }
+
+    /// Returns the services that `peer` may use, as a JSON array. See [`homing_streams::service_list`].
+    #[boxed]
+    pub async fn service_list(&self, peer: NodeId, wanted: &Service) -> String {
+        let (now, mut services) = (self.agent.now(), self.streams.services());
+        services.retain(|name| {
+            let is_unlisted = || named(&self.table.lock(), name).any(|(_, e)| e.entry.unlisted);
+            name == wanted || !(name.is_reserved() || is_unlisted())
+        });
+        let permitted = self.agent.query(move |agent| {
+            let access = agent.access(now, peer);
+            services.retain(|name| access.incoming(name).is_permitted());
+            services
+        });
+        serde_json::json!(permitted.await.unwrap_or_default()).to_string()
+    }
+
+    /// Returns the protocol of any service, exposed or not.
+    pub fn protocol_of(&self, service: &Service) -> Option<Protocol> {
+        self.streams.protocol_of(service)
+    }
+
+    /// Returns the services for the agent record: configured, registry and exposed.
+    pub fn advertised(&self) -> Vec<Service> {
+        let mut services = self.configured.clone();
+        for service in self.listed() {
+            if !services.contains(&service) {
+                services.push(service);
+            }
+        }
+        services.truncate(RECORD_SERVICES_MAX);
+        services
+    }
+
+    /// Updates the agent record. A failure is retried at the next change or start.
+    async fn publish_services(&self) {
+        self.report_ports(None).await;
+        if let Err(error) = self.agent.command("the services", self.listing()).await {
+            warn!(%error, "cannot list the services in the agent record");
+        }
+        self.probes.changed.notify_one();
+    }
+
+    /// Returns the command that lists the services in the agent record.
+    fn listing(&self) -> Command {
+        let is_held =
+            |name: &Service| named(&self.table.lock(), name).any(|(key, _)| key.1.is_some());
+        let (held, lasting): (Vec<_>, Vec<_>) = self.advertised().into_iter().partition(is_held);
+        if held.is_empty() {
+            return Command::SetServices(lasting);
+        }
+        Command::SetServicesWithHeld { lasting, held }
+    }
+
+    fn probe(&self, entry: &Entry, running: &RunningService) -> Option<Probe> {
+        let upstream = running.upstream.clone().filter(|_| !entry.unlisted)?;
+        Some(self.probes.start(upstream))
+    }
+
+    fn checked(&self, request: ExposeRequest) -> Result<Entry, ApiError> {
+        checks::check(&request)?;
+        let target = &request.target;
+        let name = request.name.clone().or_else(|| target.default_name()).ok_or_else(|| {
+            ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))
+                .hint("add --name SERVICE")
+        })?;
+        Ok(Entry::new(name, request, Stamp(self.agent.now().wall)))
+    }
+
+    /// Checks that `entry` may be added, and returns the stored service if that is identical and
+    /// running. Whether a hold that `is_shared` may join others is decided by [`Streams::listen`].
+    fn existing(&self, entry: &Entry, is_shared: bool) -> Result<Option<ServiceView>, ApiError> {
+        let advertised = self.advertised();
+        let table = self.table.lock();
+        match named(&table, &entry.name).next() {
+            Some((key @ (_, None), stored)) if stored.entry.is_same(entry) => {
+                Ok(stored.running.is_ok().then(|| view(key, stored, &advertised)))
+            }
+            Some(((_, hold), _)) if hold.is_none() || !is_shared => Err(self.taken(&entry.name)),
+            _ if table.len() >= limits::SERVICES_MAX => {
+                let message = format!("{} services are already exposed", limits::SERVICES_MAX);
+                Err(ApiError::new(Code::LimitReached, message)
+                    .hint(format!("{HOMING} expose rm NAME")))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    async fn insert(&self, entry: Entry, hold: Option<u64>, running: RunningService) -> Exposed {
+        let key = (entry.name.clone(), hold);
+        info!(service = %entry.name, target = %entry.target, "exposed");
+        self.missing.settle(&entry.name);
+        let probe = self.probe(&entry, &running);
+        self.table.lock().insert(key.clone(), Exposure { entry, running: Ok(running), probe });
+        self.publish_services().await;
+        let advertised = self.advertised();
+        let table = self.table.lock();
+        let service = table.get(&key).map(|exposure| view(&key, exposure, &advertised));
+        let service = service.expect("nobody else changes the table now");
+        Exposed { schema: Schema::new(), changed: true, service }
+    }
+
+    fn taken(&self, name: &Service) -> ApiError {
+        if let Err(declared) = self.expect_undeclared(name) {
+            return declared;
+        }
+        ApiError::new(Code::AlreadyExists, format!("{name} is already exposed"))
+            .hint(format!("choose another --name, or remove it first: {HOMING} expose rm {name}"))
+    }
+}
+
+fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> ServiceView {
+    let Exposure { entry, running, .. } = exposure;
+    ServiceView {
+        name: entry.name.clone(),
+        target: entry.target.clone(),
+        mode: entry.mode,
+        protocol: entry.protocol(),
+        keep_host: entry.keep_host,
+        listed: advertised.contains(&entry.name),
+        kept: hold.is_none(),
+        since: entry.since,
+        streams: running.as_ref().map_or(0, RunningService::streams),
+        error: running.as_ref().err().cloned(),
+    }
+}

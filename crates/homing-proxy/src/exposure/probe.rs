@@ -1,0 +1,212 @@
+//! Knows whether the server behind a service is down, so that callers can choose another replica.
+//!
+//! ```text
+//! up ── a connection fails, or a fleet member sees no listener and cannot connect ──► down
+//! down ── a connection succeeds, or a listener appears ──► up
+//! ```
+//! The kernel is asked about local listeners. A probe connects only if it reports none or cannot
+//! tell, so a program that accepts a single connection keeps it for its caller.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::net::UnixDatagram;
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_streams::local::Local;
+use homing_system::task;
+use nix::libc::{EADDRNOTAVAIL, EAGAIN, EMFILE, ENFILE, EPROTOTYPE};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use super::address::TargetAddress;
+use super::limits::{
+    LOOK_INTERVAL, PROBE_INTERVAL_FIRST, PROBE_INTERVAL_MAX, PROBE_INTERVAL_SHARE,
+};
+
+/// The server behind a service, and whether it is down.
+#[derive(Clone, Debug)]
+pub(super) struct Upstream {
+    address: TargetAddress,
+    is_down: watch::Sender<bool>,
+}
+
+/// Watches an [`Upstream`] until it is dropped.
+#[derive(Debug)]
+pub(super) struct Probe {
+    upstream: Upstream,
+    task: JoinHandle<()>,
+}
+
+impl Probe {
+    pub(super) fn is_down(&self) -> bool {
+        self.upstream.is_down()
+    }
+
+    /// Finds out without connecting whether the server is up; `None` if that is not possible.
+    pub(super) fn is_up(&self) -> Option<bool> {
+        self.upstream.is_listening().or(self.is_down().then_some(false))
+    }
+}
+
+impl Drop for Probe {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// What the probes of a node share.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    /// Signals that the list of services that are down may have changed.
+    pub(super) changed: Arc<Notify>,
+    /// Whether the agent has been in a fleet during this run.
+    pub(super) in_fleet: watch::Sender<bool>,
+}
+
+impl Upstream {
+    pub(super) fn new(address: TargetAddress) -> Self {
+        Self { address, is_down: watch::Sender::new(false) }
+    }
+
+    /// Connects, and notes the result.
+    pub(super) async fn connect(&self) -> io::Result<Local> {
+        tracing::debug!("waiting for a connection to the target");
+        let connected = self.address.connect().await;
+        // A shortage of descriptors, ports or room in the backlog does not mean a dead server.
+        let number = connected.as_ref().err().and_then(io::Error::raw_os_error);
+        if !matches!(number, Some(EMFILE | ENFILE | EADDRNOTAVAIL | EAGAIN)) {
+            self.set_down(connected.is_err());
+        }
+        connected
+    }
+
+    /// Counts the server as down if nothing listens. The first probe confirms or corrects that.
+    pub(super) fn check_listener(&self) {
+        self.set_down(self.is_listening() == Some(false));
+    }
+
+    fn is_down(&self) -> bool {
+        *self.is_down.borrow()
+    }
+
+    fn set_down(&self, is_down: bool) {
+        self.is_down.send_if_modified(|old| std::mem::replace(old, is_down) != is_down);
+    }
+
+    /// Finds out without connecting whether something listens; `None` if that is not possible.
+    fn is_listening(&self) -> Option<bool> {
+        match &self.address {
+            TargetAddress::Tcp { host, port } => {
+                let listens = |ip| homing_gateway::is_listening(SocketAddr::new(ip, *port));
+                if &**host == "localhost" {
+                    let is_on_v4 = listens(Ipv4Addr::LOCALHOST.into())?;
+                    return Some(is_on_v4 || listens(Ipv6Addr::LOCALHOST.into())?);
+                }
+                listens(host.parse().ok().filter(IpAddr::is_loopback)?)
+            }
+            // A stream socket that is bound refuses a datagram socket for its type, unnoticed.
+            TargetAddress::Unix { path } => {
+                let error = UnixDatagram::unbound().ok()?.connect(&**path).err()?;
+                match error.kind() {
+                    ErrorKind::NotFound | ErrorKind::ConnectionRefused => Some(false),
+                    _ => (error.raw_os_error() == Some(EPROTOTYPE)).then_some(true),
+                }
+            }
+            TargetAddress::Program(_) => None,
+        }
+    }
+
+    async fn watch(&self, mut in_fleet: watch::Receiver<bool>) {
+        let mut state = self.is_down.subscribe();
+        loop {
+            self.probe_while_down().await;
+            tokio::select! {
+                _ = state.wait_for(|is_down| *is_down) => {}
+                () = self.look_while_up(&mut in_fleet) => {}
+            }
+        }
+    }
+
+    async fn probe_while_down(&self) {
+        let mut waited = Duration::ZERO;
+        while self.is_down() {
+            // Asking the kernel is cheap, so a local server's return is never noticed late.
+            let most = self.is_listening().map_or(PROBE_INTERVAL_MAX, |_| LOOK_INTERVAL);
+            let interval = (waited / PROBE_INTERVAL_SHARE).clamp(PROBE_INTERVAL_FIRST, most);
+            sleep(interval).await;
+            waited += interval;
+            if self.is_listening() == Some(true) {
+                self.set_down(false);
+            } else if self.is_down() {
+                drop(self.connect().await);
+            }
+        }
+    }
+
+    /// Returns when the listener has gone and a connection has failed.
+    async fn look_while_up(&self, in_fleet: &mut watch::Receiver<bool>) {
+        let mut can_see = in_fleet.wait_for(|in_fleet| *in_fleet).await.is_ok();
+        while can_see {
+            sleep(LOOK_INTERVAL).await;
+            let is_listening = self.is_listening();
+            if is_listening == Some(false) && self.connect().await.is_err() {
+                return;
+            }
+            // A port that the firewall forwards works without a listener, and is left alone.
+            can_see = is_listening == Some(true) || self.is_listening() == Some(true);
+        }
+        std::future::pending().await
+    }
+}
+
+impl Probes {
+    /// Starts watching a server.
+    pub(super) fn start(&self, upstream: Upstream) -> Probe {
+        let (watched, changed) = (upstream.clone(), self.changed.clone());
+        let (mut state, in_fleet) = (upstream.is_down.subscribe(), self.in_fleet.subscribe());
+        let task = task::spawn(async move {
+            let signal = async {
+                while state.changed().await.is_ok() {
+                    changed.notify_one();
+                }
+            };
+            tokio::join!(watched.watch(in_fleet), signal);
+        });
+        Probe { upstream, task }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_returns_is_up_without_having_been_connected_to() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = Arc::new(dir.path().join("s"));
+        let upstream = Upstream::new(TargetAddress::Unix { path: path.clone() });
+        assert!(upstream.connect().await.is_err() && upstream.is_down());
+        let server = UnixListener::bind(&*path).unwrap();
+        server.set_nonblocking(true).unwrap();
+        upstream.probe_while_down().await;
+        assert!(!upstream.is_down());
+        assert_eq!(server.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_listener_on_loopback_is_seen_without_a_connection() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        server.set_nonblocking(true).unwrap();
+        let port = server.local_addr().unwrap().port();
+        let on = |host: &str| Upstream::new(TargetAddress::Tcp { host: host.into(), port });
+        assert_ne!(on("localhost").is_listening(), Some(false));
+        assert_ne!(on("127.0.0.2").is_listening(), Some(true));
+        assert_eq!(on("db.example").is_listening(), None);
+        assert_eq!(server.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
+}

@@ -1,0 +1,139 @@
+//! Starts the processes of an exposed command within the node's limits, and logs their stderr.
+//!
+//! The environment identifies the peer, as with `homing listen --exec`.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::{Arc, LazyLock};
+
+use homing_api::fleets::Membership;
+use homing_api::peers::PeerSummary;
+use homing_base::{NodeId, Service};
+use homing_home::config::variables::SECRETS;
+use homing_system::child::Program;
+use homing_system::shares::{Share, Shares};
+use homing_system::task;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::process::{ChildStderr, Command};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tracing::{Span, debug, info, warn};
+
+use super::limits::{
+    PROCESS_END_TIMEOUT, PROCESSES_MAX, PROCESSES_PER_PEER_MAX, STDERR_LINE_BYTES_MAX,
+    STDERR_LINES_MAX,
+};
+
+static PROCESSES: Semaphore = Semaphore::const_new(PROCESSES_MAX);
+static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
+    LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
+static PER_PEER: LazyLock<Arc<Shares>> = LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
+
+/// An exposed command.
+#[derive(Debug)]
+pub(super) struct CommandLine {
+    pub(super) service: Service,
+    pub(super) argv: Vec<String>,
+    pub(super) cwd: Option<PathBuf>,
+}
+
+/// The peer for which a process runs.
+#[derive(Clone, Copy)]
+pub(super) struct Caller<'a> {
+    pub(super) summary: &'a PeerSummary,
+    pub(super) membership: Option<&'a Membership>,
+}
+
+/// Permission to run one process for a peer.
+pub(crate) struct Slot {
+    peer: NodeId,
+    share: Share,
+    permit: SemaphorePermit<'static>,
+}
+
+/// The limit that prevents another process.
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+pub(crate) enum ProcessLimit {
+    #[error("too many processes; limit: {PROCESSES_PER_PEER_MAX} per peer")]
+    Peer,
+    #[error("too many processes; limit: {PROCESSES_MAX} in total")]
+    Total,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot start {program}: {cause}")]
+pub(super) struct SpawnError {
+    program: String,
+    cause: std::io::Error,
+}
+
+/// A running command.
+pub(super) struct Process {
+    pub(super) program: Program,
+    slot: Slot,
+}
+
+impl Slot {
+    pub(super) fn take(peer: NodeId) -> Result<Self, ProcessLimit> {
+        let share = PER_PEER.take(peer).ok_or(ProcessLimit::Peer)?;
+        let permit = PROCESSES.try_acquire().map_err(|_| ProcessLimit::Total)?;
+        Ok(Self { peer, share, permit })
+    }
+}
+
+impl CommandLine {
+    pub(super) fn spawn(&self, caller: Caller<'_>, slot: Slot) -> Result<Process, SpawnError> {
+        let mut command = Command::new(&self.argv[0]);
+        command.args(&self.argv[1..]).stderr(Stdio::piped());
+        command.envs(caller.summary.environment(&self.service));
+        homing_http::Outbound::current().variables.export(command.as_std_mut());
+        for name in homing_system::systemd::VARIABLES {
+            command.env_remove(name);
+        }
+        for name in SECRETS {
+            command.env_remove(name);
+        }
+        command.envs(Membership::environment(caller.membership));
+        if let Some(cwd) = &self.cwd {
+            command.current_dir(cwd);
+        }
+        let mut program = Program::spawn(&mut command)
+            .map_err(|cause| SpawnError { program: self.argv[0].clone(), cause })?;
+        debug!(group = ?program.group(), "process started");
+        if let Some(stderr) = program.take_stderr() {
+            task::spawn_in(Span::current(), log_lines(stderr, self.service.clone()));
+        }
+        Ok(Process { program, slot })
+    }
+}
+
+impl Process {
+    /// Stops the process. If its input `is_complete`, it first gets time to exit by itself.
+    pub(super) async fn stop(self, is_complete: bool) {
+        let Slot { peer, share, permit: _permit } = self.slot;
+        // A process that is shutting down should not block the peer's next session.
+        let _share = EXITING_PER_PEER.take(peer).unwrap_or(share);
+        debug!("waiting for the process to exit");
+        let status = if is_complete {
+            self.program.finish(PROCESS_END_TIMEOUT).await
+        } else {
+            self.program.terminate().await
+        };
+        debug!(peer = %peer.fmt_short(), ?status, "process exited");
+    }
+}
+
+async fn log_lines(stderr: ChildStderr, service: Service) {
+    let mut reader = BufReader::new(stderr);
+    let mut line = Vec::new();
+    for _ in 0..STDERR_LINES_MAX {
+        line.clear();
+        let bounded = (&mut reader).take(STDERR_LINE_BYTES_MAX).read_until(b'\n', &mut line).await;
+        match bounded {
+            Ok(1..) => info!(%service, "stderr: {}", String::from_utf8_lossy(&line).trim_end()),
+            _ => return,
+        }
+    }
+    warn!(%service, "further stderr output of this process is not logged");
+    // Keep draining, so that the process does not block.
+    drop(tokio::io::copy(&mut reader, &mut tokio::io::sink()).await);
+}

@@ -1,0 +1,153 @@
+//! Puts the HTTP proxy in front of a program that accepts its streams itself.
+//!
+//! ```text
+//!             ┌ HTTP, and the caller has limits ─► guard ─► proxy ─► Arrival::Connection …
+//! Listener ───┤
+//!             └ anything else ─────────────────────────────────────► Arrival::Stream
+//! ```
+//! Each stream has its own proxy, whose connections the program accepts under the stream's ID. All
+//! requests on a connection therefore come from the caller that the program was told about.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_api::exposures::{Mode, Target};
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code, Stamp};
+use homing_base::Service;
+use homing_control::agent::AgentHandle;
+use homing_streams::streams::{BACKLOG_MAX, Group, Listener, Stream, Streams};
+use homing_system::shares::Shares;
+use homing_system::task;
+use homing_transport::reset::ResetCause;
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use super::address::{ProgramAddress, ProxyConnection, TargetAddress};
+use super::context::{Content, Host, Phase};
+use super::file::Entry;
+use super::limits::{STREAMS_MAX, STREAMS_PER_PEER_MAX};
+use super::proxy::{Capacity, Proxy};
+use super::serve;
+use super::tools::ServiceState;
+
+/// What a program is asked to accept.
+#[derive(Debug)]
+pub enum Arrival {
+    /// A stream whose bytes pass unread.
+    Stream(Stream),
+    /// A connection for the allowed requests of a stream.
+    Connection(ProxyConnection),
+}
+
+/// The listener of a program. Once it is dropped, proxied streams end after their running requests.
+pub struct ProgramListener {
+    listener: Listener,
+    agent: AgentHandle,
+    streams: Arc<Streams>,
+    connections: (mpsc::Sender<ProxyConnection>, mpsc::Receiver<ProxyConnection>),
+    phase: watch::Sender<Phase>,
+    tools: Arc<ServiceState>,
+    capacity: Capacity,
+    slots: Arc<Semaphore>,
+    shares: Arc<Shares>,
+}
+
+impl ProgramListener {
+    /// Registers a service.
+    ///
+    /// # Errors
+    /// Those of [`Streams::listen`].
+    pub fn new(
+        agent: &AgentHandle,
+        streams: &Arc<Streams>,
+        service: Service,
+        protocol: Protocol,
+        group: Option<Group>,
+    ) -> Result<Self, ApiError> {
+        Ok(Self {
+            listener: streams.listen(service, protocol, group)?,
+            agent: agent.clone(),
+            streams: streams.clone(),
+            connections: mpsc::channel(BACKLOG_MAX),
+            phase: watch::Sender::new(Phase::Serving),
+            tools: Arc::default(),
+            capacity: Capacity::default(),
+            slots: Arc::new(Semaphore::new(STREAMS_MAX)),
+            shares: Shares::of(STREAMS_PER_PEER_MAX),
+        })
+    }
+
+    /// Returns the name under which the program accepts streams.
+    pub fn service(&self) -> &Service {
+        self.listener.service()
+    }
+
+    /// Returns the next arrival, or `None` once the node has stopped.
+    pub async fn accept(&mut self) -> Option<Arrival> {
+        loop {
+            let stream = tokio::select! {
+                stream = self.listener.accept_unjudged() => stream?,
+                connection = self.connections.1.recv() => return connection.map(Arrival::Connection),
+            };
+            let is_http = stream.protocol() == Protocol::Http;
+            if is_http && !stream.calls().permit().is_unlimited() {
+                self.serve_through_proxy(stream);
+            } else if let Some(stream) = stream.admit_bytes() {
+                if is_http {
+                    self.reset_once_rated(&stream);
+                }
+                return Some(Arrival::Stream(stream));
+            }
+        }
+    }
+
+    fn serve_through_proxy(&self, stream: Stream) {
+        let (id, peer) = (stream.id(), stream.peer());
+        let slot = self.slots.clone().try_acquire_owned().ok();
+        let Some(permits) = slot.zip(self.shares.take(peer)) else {
+            return stream.refuse(ResetCause::Busy, "too many streams");
+        };
+        let program = ProgramAddress::new(id, peer, self.connections.0.clone());
+        let address = TargetAddress::Program(Arc::new(program));
+        // The service is served like a socket that has no path.
+        let entry = Entry {
+            name: self.service().clone(),
+            target: Target::Unix { path: PathBuf::new() },
+            mode: Mode::Http,
+            keep_host: true,
+            unlisted: true,
+            since: Stamp(self.agent.now().wall),
+        };
+        let host = Host {
+            agent: self.agent.clone(),
+            streams: self.streams.clone(),
+            entry,
+            content: Content::Proxy(Box::new(Proxy::of_program(address, self.capacity.clone()))),
+            tools: self.tools.clone(),
+            open: Arc::default(),
+            phase: self.phase.subscribe(),
+        };
+        task::spawn_in(stream.span(), serve::serve(Arc::new(host), stream, permits));
+    }
+
+    /// Makes a caller that is given a rate connect again, so that its requests are counted.
+    fn reset_once_rated(&self, stream: &Stream) {
+        let (rated, dropped) = (stream.calls().rated(), stream.dropped());
+        let (id, streams) = (stream.id(), self.streams.clone());
+        task::spawn(async move {
+            tokio::select! {
+                () = rated => {
+                    let error = ApiError::new(Code::RateLimited, "the caller has been given a rate");
+                    streams.cut(id, ResetCause::RateLimited, error);
+                }
+                () = dropped => {}
+            }
+        });
+    }
+}
+
+impl Drop for ProgramListener {
+    fn drop(&mut self) {
+        self.phase.send_replace(Phase::Draining);
+    }
+}

@@ -1,0 +1,163 @@
+//! Completes the record of an HTTP request from its response.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, ready};
+
+use homing_api::Code;
+use homing_api::calls::{CallKind, CallOutcome};
+use homing_base::permit::Permit;
+use homing_streams::calls::{CallSource, RunningCall};
+use homing_streams::streams::RunningRequest;
+use hyper::body::{Body, Bytes, Frame, SizeHint};
+use hyper::header::{CONTENT_LENGTH, HeaderName};
+use hyper::{Method, Request, Response, StatusCode};
+
+use super::guard::{self, Refusal};
+use super::problem::ProblemCode;
+use super::tools::ResponseBody;
+
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The record of one request, which is written when this is dropped.
+pub(super) struct Record {
+    /// `None` once tool calls or a task are recorded in its place.
+    pub(super) call: Option<RunningCall>,
+    /// The bytes of the request's body that have been read.
+    pub(super) received: Arc<AtomicU64>,
+    /// The permit by which the request was judged.
+    pub(super) permit: Arc<Permit>,
+    calls: Arc<CallSource>,
+    is_head: bool,
+    sent: u64,
+    /// The response is whole after this many bytes, though hyper may not read its body to the end.
+    whole_after: Option<u64>,
+}
+
+impl Record {
+    /// Starts the record, and continues the request's trace.
+    pub(super) fn begin<B>(calls: &Arc<CallSource>, request: &mut Request<B>) -> Self {
+        let mut call = calls.begin(CallKind::Http);
+        call.set_request(request.method().as_str(), request.uri().path());
+        let parent = request.headers().get(TRACEPARENT).and_then(|value| value.to_str().ok());
+        if let Some(Ok(value)) = call.trace(parent).map(|next| next.parse()) {
+            request.headers_mut().insert(TRACEPARENT, value);
+        }
+        Self {
+            call: Some(call),
+            received: Arc::default(),
+            permit: calls.permit(),
+            calls: calls.clone(),
+            is_head: request.method() == Method::HEAD,
+            sent: 0,
+            whole_after: None,
+        }
+    }
+
+    /// Notes the response's head. A caller may leave an event stream whenever it likes.
+    pub(super) fn on_response(&mut self, response: &Response<impl Body>, is_events: bool) {
+        let status = response.status();
+        let has_no_body = self.is_head
+            || status.is_informational()
+            || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+        let length = || response.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
+        self.whole_after = if has_no_body || is_events {
+            Some(0)
+        } else {
+            response.body().size_hint().exact().or_else(length)
+        };
+        let Some(call) = &mut self.call else { return };
+        call.status = Some(status.as_u16());
+        if let Some(Refusal { denial, .. }) = response.extensions().get::<Refusal>() {
+            call.rule = Some(denial.rule.clone());
+        }
+        if let Some(ProblemCode(code)) = response.extensions().get::<ProblemCode>() {
+            call.fail(Code::from_text(code).unwrap_or(Code::TargetDown));
+            call.error = Some(code.clone());
+        } else if status.is_server_error() {
+            call.outcome = CallOutcome::Failed;
+        }
+    }
+
+    /// Fails if the permit has changed, and no longer allows the request.
+    fn check_permit(&mut self) -> Result<(), BoxError> {
+        let permit = self.calls.permit();
+        if Arc::ptr_eq(&permit, &self.permit) {
+            return Ok(());
+        }
+        if permit != self.permit
+            && let Some(call) = &mut self.call
+            && let (Some(method), Some(path)) = (&call.method, &call.path)
+            && let Some(clause) = guard::revoking(&permit, method, path)
+        {
+            call.rule = Some(clause.rule.clone());
+            call.fail(Code::PolicyDenied);
+            return Err("the caller's rules no longer allow the request".into());
+        }
+        self.permit = permit;
+        Ok(())
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        let Some(call) = &mut self.call else { return };
+        call.received_bytes = self.received.load(Ordering::Relaxed);
+        call.sent_bytes = self.sent;
+        if call.outcome == CallOutcome::Ok && self.whole_after.is_none_or(|all| self.sent < all) {
+            call.fail(Code::StreamBroken);
+        }
+    }
+}
+
+/// A response body that keeps its request counted as running, and counts its bytes.
+///
+/// It is not generic: with a boxed error among its parameters, rustc cannot prove that a future
+/// which holds hyper's connection is `Send`.
+pub(super) struct RecordedBody {
+    pub(super) body: ResponseBody<super::http::Body>,
+    pub(super) record: Record,
+    pub(super) _running: RunningRequest,
+}
+
+impl Body for RecordedBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let Self { body, record, .. } = self.get_mut();
+        let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+        let is_last = match &frame {
+            Some(Ok(frame)) => {
+                if let Err(error) = record.check_permit() {
+                    return Poll::Ready(Some(Err(error)));
+                }
+                record.sent += frame.data_ref().map_or(0, |data| data.len() as u64);
+                frame.is_trailers() || body.is_end_stream()
+            }
+            Some(Err(_)) => {
+                record.whole_after = None;
+                false
+            }
+            None => true,
+        };
+        if is_last {
+            record.whole_after = Some(0);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

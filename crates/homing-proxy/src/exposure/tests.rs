@@ -1,0 +1,63 @@
+//! Tests the role without a node; the test answers in place of the driver.
+
+use homing_api::exposures::{Mode, Target};
+use homing_control::agent::Request;
+use homing_core::Answer;
+use homing_home::config::Layers;
+use homing_system::clock::Clock;
+
+use super::*;
+
+#[tokio::test]
+async fn an_exposed_service_is_saved_before_it_is_announced() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = Home::at(dir.path());
+    let (agent, mut requests, _status) = AgentHandle::new(NodeId([1; 32]), Clock::start());
+    let [configured, name]: [Service; 2] = ["api", "docs"].map(|name| name.parse().unwrap());
+    let streams = Streams::new(agent.clone());
+    let role = Exposures::load(&home, vec![configured.clone()], agent, streams, Arc::default());
+    let request = ExposeRequest {
+        target: Target::Directory { path: dir.path().into() },
+        name: Some(name.clone()),
+        mode: Mode::Http,
+        keep_host: false,
+        unlisted: false,
+    };
+    let driver = async {
+        let Some(Request::Command(Command::SetServices(services), reply)) = requests.recv().await
+        else {
+            panic!("expected the list of services")
+        };
+        assert_eq!(file::read(&home.services()).unwrap()[0].name, name);
+        assert_eq!(services, [configured, name]);
+        reply.send(Ok(Answer::Done { changed: true })).unwrap();
+    };
+    let (exposed, ()) = tokio::join!(role.expose(request), driver);
+    assert!(exposed.unwrap().changed);
+}
+
+#[tokio::test]
+async fn a_service_whose_server_is_down_is_reported_from_the_start_until_it_is_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (home, socket) = (Home::at(dir.path()), dir.path().join("s"));
+    let mut layers = Layers::default();
+    layers.flag("expose", &format!("db=unix:{}", socket.display())).unwrap();
+    let (agent, mut requests, _status) = AgentHandle::new(NodeId([1; 32]), Clock::start());
+    let streams = Streams::new(agent.clone());
+    let role = Exposures::load(&home, Vec::new(), agent, streams, Arc::default());
+    let role = Arc::new(role.with_declared(DeclaredServices::read(&layers).unwrap()));
+    let first = role.restore(tokio::sync::watch::channel(()).1);
+    let [Command::SetServices(listed), Command::SetDown(down)] = &first[..] else {
+        panic!("{first:?}")
+    };
+    assert_eq!((listed.len(), listed), (1, down));
+
+    let _server = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+    let mut request = requests.recv().await;
+    if matches!(request, Some(Request::Query(_))) {
+        request = requests.recv().await;
+    }
+    assert!(
+        matches!(request, Some(Request::Command(Command::SetDown(down), _)) if down.is_empty())
+    );
+}

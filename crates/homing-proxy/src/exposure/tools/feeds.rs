@@ -1,0 +1,74 @@
+//! Links the two halves of MCP's old HTTP+SSE transport.
+//!
+//! There, the first event of a GET announces the URL for POSTs, and all responses travel on that
+//! event stream. So do refusals, and the calls wait there for their outcome.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use homing_api::sse::SseDecoder;
+use homing_base::NodeId;
+use homing_mcp::observe::{Framing, Observer};
+use homing_streams::calls::Pending;
+use hyper::Uri;
+use hyper::body::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use url::{Position, Url};
+
+use super::limits::ENDPOINT_BYTES_MAX;
+
+/// An open event stream.
+pub(super) struct Feed {
+    pub(super) pending: Arc<Pending>,
+    /// Events to insert into it.
+    pub(super) refusals: mpsc::Sender<Bytes>,
+}
+
+/// The feeds of one service, by peer and announced URL. Each is owned by its response.
+#[derive(Default)]
+pub(super) struct Feeds(Mutex<BTreeMap<(NodeId, String), Weak<Feed>>>);
+
+impl Feeds {
+    /// Returns the feed that announced `uri` to `peer`.
+    pub(super) fn find(&self, peer: NodeId, uri: &Uri) -> Option<Arc<Feed>> {
+        let feeds = self.0.lock();
+        if feeds.is_empty() {
+            return None;
+        }
+        feeds.get(&(peer, uri.path_and_query()?.as_str().to_owned()))?.upgrade()
+    }
+
+    /// Returns a watcher for the event stream at `uri`. It idles unless an endpoint is announced.
+    pub(super) fn watcher(
+        self: Arc<Self>,
+        peer: NodeId,
+        uri: Uri,
+        refusals: mpsc::Sender<Bytes>,
+    ) -> impl FnMut(&[u8]) + Send + Unpin + 'static {
+        let feed = Arc::new(Feed { pending: Arc::default(), refusals });
+        let mut decoder = Some(SseDecoder::with_limit(ENDPOINT_BYTES_MAX));
+        let mut observer = None;
+        move |bytes: &[u8]| {
+            if let Some(mut events) = decoder.take() {
+                let (fits, first) = (events.push(bytes).is_ok(), events.poll_event());
+                decoder = (fits && first.is_none()).then_some(events);
+                let first = first.filter(|event| event.event == "endpoint");
+                if let Some(endpoint) = first.and_then(|event| resolve(&uri, &event.data)) {
+                    let mut feeds = self.0.lock();
+                    feeds.retain(|_, feed| feed.strong_count() > 0);
+                    feeds.insert((peer, endpoint), Arc::downgrade(&feed));
+                    observer = Some(Observer::new(Framing::Events));
+                }
+            } else if let Some(observer) = &mut observer {
+                observer.push(bytes, |seen| feed.pending.on_message(seen));
+            }
+        }
+    }
+}
+
+/// Returns the path and query that a client requests for an announced URL.
+fn resolve(stream: &Uri, announced: &str) -> Option<String> {
+    let base = Url::parse(&format!("http://localhost{}", stream.path())).ok()?;
+    Some(base.join(announced).ok()?[Position::BeforePath..Position::AfterQuery].to_owned())
+}

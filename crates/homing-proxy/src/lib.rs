@@ -1,0 +1,12 @@
+//! Connects unchanged programs to streams: exposed services, the gateway and the TUN device.
+//!
+//! [`exposure`] serves incoming calls and applies the rules for tools, methods and paths.
+//! [`gateway`] carries outgoing ones, and [`tun`] carries packets in both directions.
+//!
+//! This crate is internal: its public items may change in any release.
+
+pub mod exposure;
+pub mod gateway;
+pub mod missing;
+pub mod readiness;
+pub mod tun;

@@ -1,0 +1,128 @@
+//! Reports the services and the card that the agent offered on its previous host and lacks here.
+//!
+//! The core learns the previous host's last record from a relay or peer. They forget it at once, so
+//! what is missing is kept in `missing.json` until it is restored or dismissed. Nothing is exposed
+//! because of it.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_api::HOMING;
+use homing_base::{Rank, Service};
+use homing_core::Agent;
+use homing_home::health::Health;
+use homing_system::{disk, text_file};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+const FILE_BYTES_MAX: u64 = 64 * 1_024;
+/// The names remembered per run. The previous record arrives long before there are that many.
+const OFFERED_MAX: usize = 1_024;
+
+/// What is missing after a move.
+#[derive(Debug)]
+pub struct Missing {
+    path: PathBuf,
+    health: Arc<Health>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    missing: Offer,
+    /// What this run has offered or dismissed.
+    settled: Offer,
+    /// The rank of the record that was compared.
+    compared: Option<Rank>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Offer {
+    services: BTreeSet<Service>,
+    card: bool,
+}
+
+impl Missing {
+    /// Loads the list. A damaged one only loses the reminder, and counts as empty.
+    pub(crate) fn load(path: PathBuf, health: Arc<Health>) -> Self {
+        let text = text_file::read(&path, FILE_BYTES_MAX).unwrap_or_default();
+        let missing = serde_json::from_str(&text).unwrap_or_default();
+        Self { path, health, state: Mutex::new(State { missing, ..State::default() }) }
+    }
+
+    /// Compares the previous host's record with this run, unless that has been done.
+    pub fn check(&self, agent: &Agent) {
+        let Some(record) = agent.predecessor_record() else { return };
+        if self.state.lock().compared.replace(record.rank()) == Some(record.rank()) {
+            return;
+        }
+        let services = record.lasting_services().iter().cloned().collect();
+        let offered = Offer { services, card: record.card.is_some() };
+        if self.update(|state| state.missing = offered)
+            && let Some(text) = self.health.text_of("services_missing")
+        {
+            warn!("missing since the move to this host: {text}");
+        }
+    }
+
+    /// Notes that a service is offered, and returns whether it was missing.
+    pub(crate) fn settle(&self, name: &Service) -> bool {
+        self.update(|state| {
+            state.missing.services.remove(name);
+            if state.settled.services.len() < OFFERED_MAX {
+                state.settled.services.insert(name.clone());
+            }
+        })
+    }
+
+    /// Stops reporting a service, and returns whether it was missing.
+    pub(crate) fn dismiss(&self, name: &Service) -> bool {
+        let is_missing = self.state.lock().missing.services.contains(name);
+        is_missing && self.settle(name)
+    }
+
+    /// Notes that a card was published or withdrawn, and returns whether it was missing.
+    pub fn settle_card(&self) -> bool {
+        self.update(|state| state.settled.card = true)
+    }
+
+    /// Updates the health item, whose commands depend on who reads it.
+    pub fn update_health(&self) {
+        let state = self.state.lock();
+        let services = state.missing.services.iter().map(|name| {
+            format!(
+                "service {name} (to restore: {HOMING} expose TARGET --name {name}; to dismiss: \
+                 {HOMING} expose rm {name})"
+            )
+        });
+        let card = state.missing.card.then(|| {
+            format!(
+                "the card (to restore: {HOMING} card publish FILE; to dismiss: {HOMING} card \
+                 publish --withdraw)"
+            )
+        });
+        self.health.set_all("services_missing", services.chain(card));
+    }
+
+    /// Applies a change, and returns whether something else is missing afterwards.
+    fn update(&self, change: impl FnOnce(&mut State)) -> bool {
+        let mut state = self.state.lock();
+        let before = state.missing.clone();
+        change(&mut state);
+        let State { missing, settled, .. } = &mut *state;
+        missing.services.retain(|name| !settled.services.contains(name));
+        missing.card &= !settled.card;
+        if *missing == before {
+            return false;
+        }
+        let text = serde_json::to_vec(missing).expect("plain data");
+        if let Err(error) = disk::replace_file(&self.path, &text) {
+            warn!(%error, "cannot save the list of missing services");
+        }
+        drop(state);
+        self.update_health();
+        true
+    }
+}

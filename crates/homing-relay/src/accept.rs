@@ -1,0 +1,198 @@
+//! Takes a connection from TCP to an authenticated client of iroh's forwarder.
+//!
+//! A connection counts as a handshake until it has authenticated, and as a client from then on.
+//! No limit depends on the source address, which all clients of a proxy or a NAT share.
+
+use std::convert::Infallible;
+use std::io;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{FutureExt, TryFutureExt};
+use homing_fleet::oidc::wire;
+use homing_http::server;
+use homing_system::task::SpawnBoxed;
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+use hyper::service::service_fn;
+use hyper::{Method, Request};
+use hyper_util::rt::TokioIo;
+use iroh_relay::KeyCache;
+use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion};
+use iroh_relay::protos::handshake;
+use iroh_relay::protos::relay::PER_CLIENT_SEND_QUEUE_DEPTH;
+use iroh_relay::server::client::Config;
+use iroh_relay::server::clients::Clients;
+use iroh_relay::server::streams::{MaybeTlsStream, RelayedStream};
+use iroh_relay::server::{ClientRequest, DynAccessControl, Metrics};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use crate::access::Gate;
+use crate::join_desk::JoinDesk;
+use crate::load::Load;
+use crate::routes;
+use crate::socket::ClientSocket;
+use crate::throttle::Throttle;
+
+/// The maximum size of a request's headers.
+const HEADER_BYTES_MAX: usize = 16 * 1_024;
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long a client may leave the relay's data unread; iroh-relay allows packets the same time.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for the relay's own node, which is slow whenever the relay is. Its one connection
+/// carries a link to every member.
+const OWN_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The packets that may wait for that node.
+const OWN_QUEUE_PACKETS: usize = 2_048;
+
+/// The connection limits of a relay.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// Authenticated clients. Further ones are denied.
+    pub(crate) clients: usize,
+    /// Other connections, including health probes. Further ones wait in the listen queue.
+    pub(crate) handshakes: usize,
+    /// The time from TCP connect to authentication.
+    pub(crate) handshake_timeout: Duration,
+    /// How long a client may leave data unread before it is disconnected.
+    pub(crate) write_timeout: Duration,
+    /// Packets that wait for one client. Further ones are dropped.
+    pub(crate) queue_packets: usize,
+}
+
+impl Limits {
+    pub(crate) const DEFAULT: Self = Self {
+        clients: 16_384,
+        handshakes: 16_384,
+        handshake_timeout: Duration::from_secs(30),
+        write_timeout: WRITE_TIMEOUT,
+        queue_packets: PER_CLIENT_SEND_QUEUE_DEPTH,
+    };
+}
+
+/// What all connections of a listener share.
+#[derive(Clone)]
+pub(crate) struct Acceptor {
+    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) well_known: watch::Receiver<Vec<u8>>,
+    /// Bytes per second that one client may send.
+    pub(crate) rate: Option<NonZeroU32>,
+    pub(crate) gate: Gate,
+    /// `None` if this listener never refuses a connection for lack of processor time.
+    pub(crate) load: Option<Arc<Load>>,
+    pub(crate) limits: Limits,
+    pub(crate) clients: Clients,
+    pub(crate) keys: KeyCache,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) join_desk: Arc<JoinDesk>,
+}
+
+impl Acceptor {
+    /// Returns an acceptor for the relay's own node. Only the access rule applies to it.
+    pub(crate) fn for_own_node(&self) -> Self {
+        let limits = Limits {
+            write_timeout: OWN_WRITE_TIMEOUT,
+            queue_packets: OWN_QUEUE_PACKETS,
+            ..self.limits
+        };
+        let gate = self.gate.unlimited();
+        Self { tls: None, rate: None, load: None, gate, limits, ..self.clone() }
+    }
+
+    pub(crate) async fn run(self, listener: TcpListener) {
+        let limits = self.limits;
+        let (shared, mut handshakes) = (Arc::new(self), JoinSet::new());
+        let acceptor = server::Acceptor::new(limits.handshakes, ACCEPT_RETRY_DELAY);
+        let warn =
+            |error: &io::Error| tracing::warn!(%error, "the relay could not accept a connection");
+        loop {
+            let ((stream, _), permit) = acceptor.next(|| listener.accept().inspect_err(warn)).await;
+            if shared.load.as_ref().is_some_and(|load| !load.admits()) {
+                tracing::debug!(reason = "the relay is overloaded", "connection refused");
+                continue;
+            }
+            let (shared, time) = (shared.clone(), limits.handshake_timeout);
+            handshakes.spawn_boxed(async move {
+                let served = timeout(time, shared.serve(stream, time));
+                if let Err(error) = served.await.unwrap_or_else(|late| Err(late.into())) {
+                    tracing::debug!(%error, "relay handshake failed");
+                }
+                drop(permit);
+            });
+            while handshakes.try_join_next().is_some() {}
+        }
+    }
+
+    /// Answers requests until the connection closes or becomes a client.
+    async fn serve(&self, stream: TcpStream, head_timeout: Duration) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        if let Some(load) = &self.load {
+            stream.readable().await?;
+            if !load.take_turn().await {
+                return Err(io::Error::other("too many handshakes are waiting"));
+            }
+        }
+        let stream = match &self.tls {
+            Some(tls) => MaybeTlsStream::Tls(tls.accept(stream).await?),
+            None => MaybeTlsStream::Plain(stream),
+        };
+        let (upgrades, mut upgraded) = mpsc::channel(1);
+        let service = service_fn(|mut request: Request<Incoming>| {
+            let upgrade = hyper::upgrade::on(&mut request);
+            let (request, body) = request.into_parts();
+            if request.method == Method::POST && request.uri.path() == wire::PATH {
+                let desk = self.join_desk.clone();
+                return async move { Ok(desk.respond(body).await) }.boxed();
+            }
+            let (response, protocol) = routes::respond(&request, &self.well_known);
+            if let Some(protocol) = protocol {
+                // An upgrade is the last request of a connection, so there is room for it.
+                upgrades.try_send((upgrade, request, protocol)).ok();
+            }
+            std::future::ready(Ok::<_, Infallible>(response)).boxed()
+        });
+        let http = server::http1(head_timeout)
+            .max_buf_size(HEADER_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
+        http.await.map_err(io::Error::other)?;
+        let Ok((upgrade, request, protocol)) = upgraded.try_recv() else { return Ok(()) };
+        let parts = upgrade.await.map_err(io::Error::other)?.downcast::<TokioIo<MaybeTlsStream>>();
+        let parts = parts.expect("the connection has the type that it was served with");
+        if !parts.read_buf.is_empty() {
+            return Err(io::Error::other("the client sent data before the upgrade was confirmed"));
+        }
+        self.admit(parts.io.into_inner(), request, protocol).await.map_err(io::Error::other)
+    }
+
+    /// Authenticates a client, applies the access rule and starts forwarding.
+    async fn admit(
+        &self,
+        stream: MaybeTlsStream,
+        request: Parts,
+        protocol: ProtocolVersion,
+    ) -> Result<(), handshake::Error> {
+        let stream = Throttle::new(stream, self.rate, self.metrics.clone());
+        let mut socket = ClientSocket::new(stream, self.limits.write_timeout);
+        let proof = request.headers.get(CLIENT_AUTH_HEADER).cloned();
+        let client = handshake::serverside(&mut socket, proof).await?;
+        let request = ClientRequest::new(client.client_key, protocol, request);
+        let access: Arc<dyn DynAccessControl> = Arc::new(self.gate.clone());
+        let admission = client.authorize_with(&request, &access, &mut socket).await?;
+        // The first version of the protocol has no status frame.
+        if protocol != ProtocolVersion::V1 {
+            socket.report_throttling();
+        }
+        let frames = RelayedStream::new(socket, self.keys.clone());
+        let mut config = Config::new(admission, frames, protocol);
+        config.write_timeout = self.limits.write_timeout;
+        config.channel_capacity = self.limits.queue_packets;
+        self.clients.register(config, self.metrics.clone());
+        Ok(())
+    }
+}

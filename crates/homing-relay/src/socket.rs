@@ -1,0 +1,153 @@
+//! One client's WebSocket, with the limits that keep it from harming the relay or other clients.
+//!
+//! iroh-relay 1.4.1 disconnects the *recipient* of an empty or oversized datagram, queues a pong
+//! for every WebSocket ping without limit, and flushes without a timeout. None of that input gets
+//! past this socket.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{FutureExt, Sink, SinkExt, Stream, StreamExt};
+use iroh::EndpointId;
+use iroh_relay::ExportKeyingMaterial;
+use iroh_relay::protos::common::FrameType;
+use iroh_relay::protos::relay::MAX_PACKET_SIZE;
+use iroh_relay::protos::streams::StreamError;
+use noq::VarInt;
+use noq_proto::coding::Decodable;
+use tokio::time::{Sleep, sleep};
+use tokio_websockets::{Limits, Message, ServerBuilder, WebSocketStream};
+
+use crate::throttle::Throttle;
+
+/// The frame that tells a client that it is being throttled: `Status(RateLimited)`.
+const RATE_LIMITED: [u8; 2] = [FrameType::Status as u8, 2];
+
+/// A stream and sink of relay protocol frames.
+pub(crate) struct ClientSocket {
+    socket: WebSocketStream<Throttle>,
+    /// Whether the client has yet to be told if it exceeds its rate.
+    reports_throttling: bool,
+    /// Whether a pong or a status waits to be written. Nothing is read until it is.
+    owes_reply: bool,
+    write_timeout: Duration,
+    /// Runs while a write is blocked.
+    write_deadline: Option<Pin<Box<Sleep>>>,
+}
+
+impl ClientSocket {
+    /// Wraps a connection that has been upgraded.
+    pub(crate) fn new(io: Throttle, write_timeout: Duration) -> Self {
+        // A forwarded frame is as long as the one that was received.
+        let limits = Limits::default().max_payload_len(Some(MAX_PACKET_SIZE));
+        Self {
+            socket: ServerBuilder::new().limits(limits).serve(io),
+            reports_throttling: false,
+            owes_reply: false,
+            write_timeout,
+            write_deadline: None,
+        }
+    }
+
+    /// Tells the client once when it exceeds its rate. Call this after the handshake.
+    pub(crate) fn report_throttling(&mut self) {
+        self.reports_throttling = true;
+    }
+
+    /// Turns a write that stays blocked for too long into an error.
+    fn with_deadline(
+        &mut self,
+        cx: &mut Context<'_>,
+        write: Poll<Result<(), tokio_websockets::Error>>,
+    ) -> Poll<Result<(), StreamError>> {
+        if write.is_ready() {
+            self.write_deadline = None;
+            return write.map_err(StreamError::from_std);
+        }
+        let limit = self.write_timeout;
+        let deadline = self.write_deadline.get_or_insert_with(|| Box::pin(sleep(limit)));
+        deadline.poll_unpin(cx).map(|()| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
+    }
+}
+
+impl Stream for ClientSocket {
+    type Item = Result<Bytes, StreamError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        loop {
+            if self.socket.get_ref().was_exceeded && std::mem::take(&mut self.reports_throttling) {
+                self.start_send_unpin(Bytes::from_static(&RATE_LIMITED))?;
+                self.owes_reply = true;
+            }
+            if self.owes_reply {
+                ready!(self.poll_flush_unpin(cx))?;
+                self.owes_reply = false;
+            }
+            let Some(message) = ready!(self.socket.poll_next_unpin(cx)) else {
+                return Poll::Ready(None);
+            };
+            let message = message.map_err(StreamError::from_std)?;
+            if message.is_text() {
+                return Poll::Ready(Some(Err("the relay protocol has no text messages".into())));
+            }
+            if message.is_close() {
+                return Poll::Ready(None);
+            }
+            // The WebSocket library has queued the pong.
+            self.owes_reply |= message.is_ping();
+            if message.is_binary() && !is_empty_datagram(message.as_payload()) {
+                return Poll::Ready(Some(Ok(message.into_payload().into())));
+            }
+        }
+    }
+}
+
+impl Sink<Bytes> for ClientSocket {
+    type Error = StreamError;
+
+    fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+        let write = self.socket.poll_ready_unpin(cx);
+        self.with_deadline(cx, write)
+    }
+
+    fn start_send(mut self: Pin<&mut Self>, frame: Bytes) -> Result<(), StreamError> {
+        self.socket.start_send_unpin(Message::binary(frame)).map_err(StreamError::from_std)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+        let write = self.socket.poll_flush_unpin(cx);
+        self.with_deadline(cx, write)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+        let write = self.socket.poll_close_unpin(cx);
+        self.with_deadline(cx, write)
+    }
+}
+
+impl ExportKeyingMaterial for ClientSocket {
+    fn export_keying_material<T: AsMut<[u8]>>(
+        &self,
+        output: T,
+        label: &[u8],
+        context: Option<&[u8]>,
+    ) -> Option<T> {
+        self.socket.get_ref().stream.export_keying_material(output, label, context)
+    }
+}
+
+/// Returns whether a frame is a datagram, or a batch of datagrams, without a payload.
+fn is_empty_datagram(mut frame: &[u8]) -> bool {
+    const SINGLE: u64 = FrameType::ClientToRelayDatagram as u64;
+    const BATCH: u64 = FrameType::ClientToRelayDatagramBatch as u64;
+    // The recipient and the ECN byte; a batch adds its segment size.
+    const HEADER: usize = EndpointId::LENGTH + 1;
+    match VarInt::decode(&mut frame).map(VarInt::into_inner) {
+        Ok(SINGLE) => frame.len() == HEADER,
+        Ok(BATCH) => frame.len() == HEADER + 2,
+        _ => false,
+    }
+}

@@ -1,0 +1,145 @@
+//! The record of a call that has not ended yet.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
+use homing_api::{Code, Stamp};
+use homing_base::{Mono, Service, Wall};
+use homing_calls::CallLog;
+use homing_system::clock::Clock;
+use hyper::Uri;
+use tracing::{Span, debug};
+
+/// A call whose record is written, with its duration, when this is dropped.
+#[derive(Debug)]
+pub struct RunningCall {
+    /// `None` only while it is being dropped. The box keeps the futures that hold a call small.
+    call: Option<Box<Call>>,
+    pub(super) log: Arc<CallLog>,
+    clock: Clock,
+    pub(super) began: Mono,
+    /// The span in the daemon's log, for a request on a stream.
+    pub span: Span,
+}
+
+impl RunningCall {
+    pub(crate) fn new(
+        log: &Arc<CallLog>,
+        clock: Clock,
+        direction: Direction,
+        kind: CallKind,
+        service: &Service,
+    ) -> Self {
+        let now = clock.now();
+        let call = Call::new(Stamp(now.wall), direction, kind, service.as_str());
+        Self {
+            call: Some(Box::new(call)),
+            log: log.clone(),
+            clock,
+            began: now.mono,
+            span: Span::none(),
+        }
+    }
+
+    /// Ends the call without a record.
+    pub fn discard(mut self) {
+        self.call = None;
+    }
+
+    /// Notes that the call began this much earlier than its record.
+    pub(crate) fn backdate(&mut self, by: Duration) {
+        self.at = Stamp(Wall(self.at.0.0.saturating_sub(Wall(0).after(by).0)));
+        self.duration_ms = millis(by);
+    }
+
+    /// Notes the first line of an HTTP request.
+    pub fn set_request(&mut self, method: &str, target: &str) {
+        self.span.in_scope(|| debug!(method, "waiting for the response"));
+        (self.method, self.path) = (Some(method.to_owned()), Some(path_of(target)));
+    }
+
+    /// Notes that a rule has refused the call.
+    pub fn refuse(&mut self, code: Code, rule: &str) {
+        self.fail(code);
+        self.rule = Some(rule.to_owned());
+    }
+
+    /// Notes that the call ended in an error with this code.
+    pub fn fail(&mut self, code: Code) {
+        self.outcome = outcome_of(code);
+        self.error = Some(code.as_str().to_owned());
+    }
+}
+
+/// Returns a target's path, without what can hold secrets: a query, parameters, a URL's credentials.
+fn path_of(target: &str) -> String {
+    let url = if target.starts_with('/') { None } else { target.parse::<Uri>().ok() };
+    let path = url.as_ref().map_or(target, Uri::path);
+    let end = path.bytes().position(|byte| matches!(byte, b'?' | b'#' | b';'));
+    if path.starts_with('/') { path[..end.unwrap_or(path.len())].to_owned() } else { String::new() }
+}
+
+fn log_end(call: &Call) {
+    debug!(
+        outcome = call.outcome.label(),
+        status = call.status,
+        code = call.error,
+        rule = call.rule,
+        elapsed_ms = call.duration_ms,
+        "call ended"
+    );
+}
+
+fn millis(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1e3
+}
+
+fn outcome_of(code: Code) -> CallOutcome {
+    match code {
+        _ if code.denies_access() => CallOutcome::Denied,
+        Code::RateLimited => CallOutcome::Limited,
+        _ => CallOutcome::Failed,
+    }
+}
+
+impl Deref for RunningCall {
+    type Target = Call;
+
+    fn deref(&self) -> &Call {
+        self.call.as_deref().expect("a running call has its record")
+    }
+}
+
+impl DerefMut for RunningCall {
+    fn deref_mut(&mut self) -> &mut Call {
+        self.call.as_deref_mut().expect("a running call has its record")
+    }
+}
+
+impl Drop for RunningCall {
+    fn drop(&mut self) {
+        if let Some(mut call) = self.call.take() {
+            let took = millis(self.clock.mono().since(self.began));
+            call.duration_ms = ((call.duration_ms + took) * 1e3).round() / 1e3;
+            if !self.span.is_disabled() {
+                self.span.in_scope(|| log_end(&call));
+            }
+            self.log.record(*call);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_recorded_path_has_no_query_parameters_or_credentials() {
+        for target in
+            ["/cart;jsessionid=1", "/cart?key=1", "/cart#1", "http://me:1@shop/cart?key=1"]
+        {
+            assert_eq!(super::path_of(target), "/cart");
+        }
+        assert_eq!(super::path_of("me:1@shop:443"), "");
+    }
+}

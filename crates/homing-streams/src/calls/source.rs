@@ -1,0 +1,178 @@
+//! Starts the records of a stream's calls, with who is on the other side and what they may do.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use homing_api::calls::{Call, CallKind, CallRoute, Direction};
+use homing_base::permit::Permit;
+use homing_base::{Mono, NodeId, Now, Service};
+use homing_calls::CallLog;
+use homing_control::events::summary;
+use homing_control::memberships::shared_memberships;
+use homing_core::Agent;
+use homing_system::clock::Clock;
+use iroh::endpoint::{Connection, WeakConnectionHandle};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::{Span, debug_span};
+
+use super::rates::Rates;
+use super::running::RunningCall;
+
+/// How long a stream's route is taken to be the same.
+const ROUTE_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// What the core says about the other side of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Party {
+    /// The node ID of the other side.
+    pub peer: NodeId,
+    /// The name by which this agent knows the peer, if any.
+    pub name: Option<String>,
+    /// The tags that the peer holds as a fleet member.
+    pub tags: Vec<String>,
+    /// The rules that decide which requests the peer may make.
+    pub permit: Arc<Permit>,
+}
+
+impl Party {
+    pub(crate) fn read(
+        agent: &Agent,
+        now: Now,
+        peer: NodeId,
+        service: &Service,
+        direction: Direction,
+    ) -> Self {
+        let access = agent.access(now, peer);
+        let decision = match direction {
+            Direction::In => access.incoming(service),
+            Direction::Out => access.outgoing(service),
+        };
+        let memberships = shared_memberships(agent, now, peer);
+        let member_name = memberships.iter().find_map(|membership| membership.name.clone());
+        let name = summary(agent, peer, now).name.or(member_name).map(|name| name.to_string());
+        let tags = memberships.into_iter().flat_map(|membership| membership.tags).collect();
+        Self { peer, name, tags, permit: Arc::new(decision.permit) }
+    }
+
+    /// Fills in the other side of a call, and the rule for the service as a whole.
+    pub fn describe(&self, call: &mut Call) {
+        call.peer = Some(self.peer);
+        call.peer_name.clone_from(&self.name);
+        call.peer_tags.clone_from(&self.tags);
+        call.rule = Some(self.permit.for_stream().rule.clone());
+    }
+}
+
+/// A [`Party`], and the number of changes to permits before it was read.
+pub(crate) type DatedParty = (Party, u64);
+
+/// The origin of one stream's records.
+#[derive(Debug)]
+pub struct CallSource {
+    /// The agent at the other end of the stream.
+    pub peer: NodeId,
+    /// The service for which the stream was opened.
+    pub service: Service,
+    /// Whether this agent opened or accepted the stream.
+    pub direction: Direction,
+    /// The stream's span in the log.
+    pub span: Span,
+    /// The number of the next call's span.
+    next_call: AtomicU64,
+    pub(super) clock: Clock,
+    pub(super) rates: Arc<Rates>,
+    log: Arc<CallLog>,
+    party: watch::Sender<Party>,
+    connection: Option<WeakConnectionHandle>,
+    route: Mutex<Option<(Mono, CallRoute)>>,
+}
+
+impl CallSource {
+    pub(crate) fn new(
+        (log, rates, clock): (Arc<CallLog>, Arc<Rates>, Clock),
+        party: Party,
+        service: Service,
+        direction: Direction,
+        connection: Option<&Connection>,
+        span: Span,
+    ) -> Self {
+        let (peer, party) = (party.peer, watch::Sender::new(party));
+        let (connection, route) = (connection.map(Connection::weak_handle), Mutex::new(None));
+        let next_call = AtomicU64::new(1);
+        Self {
+            peer,
+            service,
+            direction,
+            span,
+            next_call,
+            clock,
+            rates,
+            log,
+            party,
+            connection,
+            route,
+        }
+    }
+
+    /// Returns what the caller may do now.
+    pub fn permit(&self) -> Arc<Permit> {
+        self.party.borrow().permit.clone()
+    }
+
+    /// Resolves once the caller's permit has a filter or denies everything.
+    pub(crate) fn restricted(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut party = self.party.subscribe();
+        async move {
+            if party.wait_for(|party| !party.permit.is_open()).await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
+    /// Resolves once the caller's permit has a rate and no filter.
+    pub fn rated(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut party = self.party.subscribe();
+        let is_rated = |party: &Party| party.permit.is_open() && !party.permit.is_unlimited();
+        async move {
+            if party.wait_for(is_rated).await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
+    /// Starts the record of a call.
+    pub fn begin(&self, kind: CallKind) -> RunningCall {
+        let mut call = RunningCall::new(&self.log, self.clock, self.direction, kind, &self.service);
+        self.party.borrow().describe(&mut call);
+        call.route = self.route_at(call.began);
+        if kind != CallKind::Stream {
+            let number = || self.next_call.fetch_add(1, Ordering::Relaxed);
+            call.span = debug_span!(parent: &self.span, "call", call = number());
+        }
+        call
+    }
+
+    /// Returns how the stream is connected now, or was last.
+    pub fn route(&self) -> Option<CallRoute> {
+        self.route_at(self.clock.mono())
+    }
+
+    fn route_at(&self, now: Mono) -> Option<CallRoute> {
+        let mut known = self.route.lock();
+        if known.is_none_or(|(read, _)| now.since(read) > ROUTE_AGE_MAX)
+            && let Some(connection) = self.connection.as_ref().and_then(|weak| weak.upgrade())
+            && let Some(path) = connection.paths().iter().find(|path| path.is_selected())
+        {
+            *known = Some((now, if path.is_ip() { CallRoute::Direct } else { CallRoute::Relayed }));
+        }
+        known.map(|(_, route)| route)
+    }
+
+    /// Reads the other side's name, tags and permit again.
+    pub fn refresh(&self, agent: &Agent, now: Now) {
+        let current = Party::read(agent, now, self.peer, &self.service, self.direction);
+        self.party.send_if_modified(|party| std::mem::replace(party, current) != *party);
+    }
+}

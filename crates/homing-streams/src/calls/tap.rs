@@ -1,0 +1,265 @@
+//! Records the requests that local programs make on an outgoing stream, by watching its bytes.
+//!
+//! The gateway, `forward`, `mcp connect` and the SDKs all end in a stream, so this one place sees
+//! their HTTP/1 requests and JSON-RPC lines. Other protocols have only the stream's record.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use homing_api::Code;
+use homing_api::calls::{CallKind, CallOutcome};
+use homing_api::streams::Protocol;
+use homing_base::permit::{Ask, McpAsk};
+use homing_mcp::observe::{Framing, Observer, Seen};
+use hyper::header::{HeaderName, HeaderValue};
+use hyper::{HeaderMap, Method, StatusCode};
+
+use super::RULE_HEADER;
+use super::rpc::{Origin, UNANSWERED};
+use super::source::CallSource;
+use crate::http1::{Head, Next, Parts, Reader};
+
+/// Requests that may await their responses before the stream is no longer followed.
+const PIPELINE_MAX: usize = 1_024;
+/// The headers that say whether a body holds tool calls or tasks.
+const BODY_HEADERS: [&str; 3] = ["content-type", "content-encoding", "a2a-version"];
+
+/// The watcher of one stream.
+pub(crate) enum Tap {
+    /// The caller has not sent anything yet.
+    Waiting(Arc<CallSource>),
+    Http(Box<Http>),
+    Lines(Box<Exchange>),
+    Off,
+}
+
+impl std::fmt::Debug for Tap {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Tap")
+    }
+}
+
+impl Tap {
+    pub(crate) fn on_sent(&mut self, bytes: &[u8]) {
+        if let (Self::Waiting(source), Some(first)) = (&*self, bytes.trim_ascii_start().first()) {
+            let source = source.clone();
+            *self = match first {
+                b'{' | b'[' => Self::Lines(Box::new(Exchange::of_lines(source))),
+                b'A'..=b'Z' => Self::Http(Box::new(Http::new(source))),
+                _ => Self::Off,
+            };
+        }
+        match self {
+            Self::Http(http) => {
+                http.requests.push(bytes, &mut Requests(&http.source, &mut http.open))
+            }
+            Self::Lines(exchange) => exchange.on_sent(bytes),
+            Self::Waiting(_) | Self::Off => {}
+        }
+    }
+
+    pub(crate) fn on_received(&mut self, bytes: &[u8]) {
+        match self {
+            Self::Http(http) => {
+                http.responses.push(bytes, &mut Responses(&mut http.open));
+                if http.responses.has_stopped() {
+                    *self = Self::Off;
+                }
+            }
+            Self::Lines(exchange) => exchange.on_received(bytes),
+            Self::Waiting(_) | Self::Off => {}
+        }
+    }
+
+    /// Returns whether this is an HTTP connection on which no request waits for its response.
+    pub(crate) fn is_answered(&self, protocol: Protocol) -> bool {
+        match self {
+            Self::Waiting(_) => protocol == Protocol::Http,
+            Self::Http(http) => {
+                let mut requests = http.open.iter().filter_map(|open| open.origin.request.as_ref());
+                requests.all(|call| call.status.is_some())
+            }
+            Self::Lines(_) | Self::Off => false,
+        }
+    }
+
+    /// Records the requests that are still open. `error` is the reason why the stream broke.
+    pub(crate) fn on_end(&mut self, error: Option<Code>) {
+        if let (Self::Http(http), Some(code)) = (&mut *self, error) {
+            let requests = http.open.iter_mut().filter_map(|open| open.origin.request.as_mut());
+            requests.filter(|call| call.status.is_none()).for_each(|call| call.fail(code));
+        }
+        *self = Self::Off;
+    }
+}
+
+pub(crate) struct Http {
+    source: Arc<CallSource>,
+    requests: Reader,
+    responses: Reader,
+    /// The requests whose responses have not ended, oldest first.
+    open: VecDeque<Exchange>,
+}
+
+impl Http {
+    fn new(source: Arc<CallSource>) -> Self {
+        let (requests, responses) = (Reader::of_requests(), Reader::of_responses());
+        Self { source, requests, responses, open: VecDeque::new() }
+    }
+}
+
+/// One HTTP request with its response, or a whole session of JSON-RPC lines.
+pub(crate) struct Exchange {
+    origin: Origin,
+    /// `None` for lines.
+    method: Option<Method>,
+    is_rest: bool,
+    sent: Option<Observer>,
+    received: Option<Observer>,
+}
+
+impl Exchange {
+    fn of_lines(source: Arc<CallSource>) -> Self {
+        let [sent, received] = [(); 2].map(|()| Some(Observer::new(Framing::Lines)));
+        let origin = Origin::new(source, None, Arc::default(), None);
+        Self { origin, method: None, is_rest: false, sent, received }
+    }
+
+    fn of_request(source: &Arc<CallSource>, method: &str, target: &str, head: &Head<'_>) -> Self {
+        let (mut call, traceparent) = (source.begin(CallKind::Http), head.header("traceparent"));
+        call.set_request(method, target);
+        call.trace(traceparent);
+        let headers = body_headers(head);
+        let rest = call.path.as_deref().and_then(|path| Seen::of_rest(method, path, &headers));
+        let sent = if method == "POST" { Framing::of(&headers).map(Observer::new) } else { None };
+        let traceparent = traceparent.map(str::to_owned);
+        let origin = Origin::new(source.clone(), Some(call), Arc::default(), traceparent);
+        let method = Method::from_bytes(method.as_bytes()).ok();
+        let mut exchange = Self { origin, method, is_rest: rest.is_some(), sent, received: None };
+        name_rule(&mut exchange.origin, exchange.method.as_ref(), None);
+        rest.iter().for_each(|seen| exchange.origin.on_rest(seen));
+        exchange
+    }
+
+    fn on_sent(&mut self, bytes: &[u8]) {
+        let Self { origin, method, is_rest, sent, .. } = self;
+        if let Some(call) = &mut origin.request {
+            call.sent_bytes += bytes.len() as u64;
+        }
+        let Some(observer) = sent else { return };
+        observer.push(bytes, |seen| {
+            if *is_rest {
+                return origin.pending.on_rest_body(seen);
+            }
+            let ask = seen.tool.as_deref().map_or(McpAsk::Session, McpAsk::Tool);
+            name_rule(origin, method.as_ref(), Some(ask));
+            origin.on_message(seen);
+        });
+    }
+
+    fn on_response(&mut self, status: StatusCode, head: &Head<'_>) {
+        let refusal = head.header(RULE_HEADER).map(|rule| {
+            let is_rate = status == StatusCode::TOO_MANY_REQUESTS;
+            (if is_rate { Code::RateLimited } else { Code::PolicyDenied }, rule)
+        });
+        if let Some(call) = &mut self.origin.request {
+            let is_served = !status.is_server_error();
+            call.outcome = if is_served { CallOutcome::Ok } else { CallOutcome::Failed };
+            (call.status, call.error) = (Some(status.as_u16()), None);
+            refusal.into_iter().for_each(|(code, rule)| call.refuse(code, rule));
+        }
+        if !self.origin.pending.is_empty() {
+            self.received = Framing::of(&body_headers(head)).map(Observer::new);
+            self.origin.pending.on_status(status, self.received.is_some());
+            if let Some((code, rule)) = refusal.filter(|_| !status.is_success()) {
+                self.origin.pending.refuse_all(code, rule);
+            }
+        }
+    }
+
+    fn on_received(&mut self, bytes: &[u8]) {
+        if let Some(call) = &mut self.origin.request {
+            call.received_bytes += bytes.len() as u64;
+        }
+        if let Some(observer) = &mut self.received {
+            observer.push(bytes, |seen| self.origin.pending.on_message(seen));
+        }
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        if let Some(call) = &mut self.origin.request
+            && call.status.is_none()
+            && call.error.is_none()
+        {
+            (call.outcome, call.error) = (CallOutcome::Failed, Some(UNANSWERED.to_owned()));
+        }
+    }
+}
+
+/// Names the rule that this agent expects to apply. A refusal replaces it with the peer's word.
+fn name_rule(origin: &mut Origin, method: Option<&Method>, mcp: Option<McpAsk<'_>>) {
+    let permit = origin.source.permit();
+    if !permit.is_open() {
+        let http = method.map(Method::as_str).zip(origin.path());
+        let clause = permit.decide(&Ask { http, mcp });
+        origin.on_admitted(if clause.allows { clause } else { permit.for_stream() }.rule.clone());
+    }
+}
+
+fn body_headers(head: &Head<'_>) -> HeaderMap {
+    let value = |name| HeaderValue::from_str(head.header(name)?).ok();
+    let present = BODY_HEADERS.into_iter();
+    present.filter_map(|name| Some((HeaderName::from_static(name), value(name)?))).collect()
+}
+
+struct Requests<'a>(&'a Arc<CallSource>, &'a mut VecDeque<Exchange>);
+
+impl Parts for Requests<'_> {
+    fn on_head(&mut self, head: &Head<'_>) -> Next {
+        let Some((method, target)) = head.request.filter(|_| self.1.len() < PIPELINE_MAX) else {
+            return Next::Stop;
+        };
+        self.1.push_back(Exchange::of_request(self.0, method, target, head));
+        if method == "CONNECT" { Next::Stop } else { Next::Body }
+    }
+
+    fn on_body(&mut self, bytes: &[u8]) {
+        if let Some(exchange) = self.1.back_mut() {
+            exchange.on_sent(bytes);
+        }
+    }
+
+    fn on_end(&mut self) {}
+}
+
+struct Responses<'a>(&'a mut VecDeque<Exchange>);
+
+impl Parts for Responses<'_> {
+    fn on_head(&mut self, head: &Head<'_>) -> Next {
+        let status = head.status.and_then(|status| StatusCode::from_u16(status).ok());
+        let (Some(exchange), Some(status)) = (self.0.front_mut(), status) else {
+            return Next::Stop;
+        };
+        if status.is_informational() && status != StatusCode::SWITCHING_PROTOCOLS {
+            return Next::Head;
+        }
+        exchange.on_response(status, head);
+        match (exchange.method.as_ref().map(Method::as_str), status.as_u16()) {
+            (Some("CONNECT"), _) | (_, 101) => Next::Stop,
+            (Some("HEAD"), _) | (_, 204 | 304) => Next::End,
+            _ => Next::Body,
+        }
+    }
+
+    fn on_body(&mut self, bytes: &[u8]) {
+        if let Some(exchange) = self.0.front_mut() {
+            exchange.on_received(bytes);
+        }
+    }
+
+    fn on_end(&mut self) {
+        self.0.pop_front();
+    }
+}

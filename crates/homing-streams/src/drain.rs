@@ -1,0 +1,173 @@
+//! Drains the agent: by hand, before a stop, and while a newer instance has taken over.
+//!
+//! ```text
+//! refuse new streams → tell the peers → wait for running requests → work before a stop → stop
+//!                                       at most the grace period    └── only when stopping ──┘
+//! ```
+//! Not here: what counts as a running request (`crate::streams`).
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use homing_control::agent::AgentHandle;
+use homing_control::events::Events;
+use homing_core::Command;
+use homing_core::io::Event;
+use homing_home::health::Health;
+use homing_system::boxed;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use crate::dialer::Dialer;
+use crate::streams::Streams;
+
+/// How often a drain checks whether the running requests have ended.
+const CHECK_PERIOD: Duration = Duration::from_millis(20);
+
+/// Why the agent drains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Causes {
+    by_hand: bool,
+    superseded: bool,
+    /// Once the agent is stopping, the ID of the first stream that was opened afterwards.
+    stopping: Option<u64>,
+}
+
+impl Causes {
+    /// Returns the cause that ends last.
+    fn main(self) -> Option<&'static str> {
+        let all = [
+            (self.stopping.is_some(), "stopping"),
+            (self.superseded, "superseded"),
+            (self.by_hand, "requested"),
+        ];
+        all.into_iter().find_map(|(holds, name)| holds.then_some(name))
+    }
+}
+
+/// Owns the decision whether this agent drains.
+pub struct Drain {
+    /// The configured grace period.
+    pub grace: Duration,
+    agent: AgentHandle,
+    streams: Arc<Streams>,
+    health: Arc<Health>,
+    events: Arc<Events>,
+    causes: Mutex<Causes>,
+    /// Keeps the commands to the core in order.
+    announcing: tokio::sync::Mutex<()>,
+    /// The requests that the stop has cut.
+    cut: OnceLock<usize>,
+}
+
+impl Drain {
+    /// Creates the drain state of a node that is not draining yet.
+    pub fn new(grace: Duration, dialer: &Dialer, events: Arc<Events>) -> Arc<Self> {
+        Arc::new(Self {
+            grace,
+            agent: dialer.agent.clone(),
+            streams: dialer.streams.clone(),
+            health: dialer.health.clone(),
+            events,
+            causes: Mutex::default(),
+            announcing: tokio::sync::Mutex::default(),
+            cut: OnceLock::new(),
+        })
+    }
+
+    /// Counts the requests that a drain is waiting for.
+    pub fn running(&self) -> usize {
+        self.streams.load(self.outgoing_end()).running
+    }
+
+    /// Counts the requests that a stop has cut.
+    pub fn cut(&self) -> usize {
+        self.cut.get().copied().unwrap_or_default()
+    }
+
+    /// Returns whether the agent drains because it is about to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.causes.lock().stopping.is_some()
+    }
+
+    /// Begins or ends a drain by hand, and returns whether that is a change.
+    pub async fn set_by_hand(self: &Arc<Self>, by_hand: bool) -> bool {
+        let changed = self.update(|causes| causes.by_hand = by_hand);
+        self.announce().await;
+        changed
+    }
+
+    /// Drains while a newer instance runs. A superseded instance publishes only once it resumes.
+    pub fn on_notice(self: &Arc<Self>, event: &Event) {
+        let superseded = match event {
+            Event::Superseded { .. } => true,
+            Event::Published { .. } => false,
+            _ => return,
+        };
+        self.update(|causes| causes.superseded = superseded);
+    }
+
+    /// Waits until nothing is running, the drain is cancelled or `grace` has passed.
+    #[boxed]
+    pub async fn wait(&self, grace: Duration) {
+        let finished = async {
+            while self.streams.is_draining() && !self.streams.load(self.outgoing_end()).is_empty() {
+                sleep(CHECK_PERIOD).await;
+            }
+        };
+        let _ = timeout(grace, finished).await;
+    }
+
+    /// Drains, stops the agent and returns how many requests were cut. The stop goes on if this
+    /// call is cancelled. Of several stops, the one whose grace period ends first applies.
+    pub async fn stop(self: &Arc<Self>, grace: Duration) -> usize {
+        let (drain, next_id) = (self.clone(), self.streams.next_id());
+        self.update(|causes| causes.stopping = causes.stopping.or(Some(next_id)));
+        self.agent.spawn(async move { drain.finish(grace).await });
+        self.agent.ended().await;
+        self.cut()
+    }
+
+    async fn finish(&self, grace: Duration) {
+        self.announce().await;
+        if !grace.is_zero() {
+            self.wait(grace).await;
+            self.agent.run_stop_work().await;
+        }
+        let cut = self.running() + self.streams.calls_from(self.outgoing_end());
+        if self.cut.set(cut).is_ok() && cut > 0 {
+            warn!(requests = cut, "stopping with requests that are still running");
+        }
+        self.agent.request_stop().await;
+    }
+
+    /// Outgoing calls matter only to a stop. Those that begin later could prolong it for ever.
+    fn outgoing_end(&self) -> u64 {
+        self.causes.lock().stopping.unwrap_or_default()
+    }
+
+    /// Changes the causes, applies the result, and returns whether they changed.
+    fn update(self: &Arc<Self>, change: impl FnOnce(&mut Causes)) -> bool {
+        let mut causes = self.causes.lock();
+        let before = *causes;
+        change(&mut causes);
+        let cause = causes.main();
+        self.health.set("draining", causes.by_hand, String::new);
+        self.health.set("stopping", causes.stopping.is_some(), String::new);
+        if cause != before.main() {
+            self.streams.set_draining(cause.is_some());
+            self.events.draining(cause);
+            info!(cause, "{}", if cause.is_some() { "draining" } else { "no longer draining" });
+            let drain = self.clone();
+            self.agent.spawn(async move { drain.announce().await });
+        }
+        *causes != before
+    }
+
+    /// Gives the current state to the core, which tells the peers.
+    async fn announce(&self) {
+        let _in_order = self.announcing.lock().await;
+        let _ = self.agent.raw_command(Command::SetDraining(self.streams.is_draining())).await;
+    }
+}

@@ -1,0 +1,19 @@
+//! Opens, accepts, records and drains the streams between agents.
+//!
+//! [`dialer::Dialer`] opens them, to a peer or to one of the [`replicas`] of a tag, and
+//! [`streams::Streams`] hands incoming ones to their listeners.
+//!
+//! This crate is internal: its public items may change in any release.
+
+pub mod attestation;
+pub mod call_limit;
+pub mod calls;
+pub mod dialer;
+pub mod drain;
+pub mod failed_calls;
+pub mod http1;
+pub mod local;
+pub mod replicas;
+pub mod reports;
+pub mod service_list;
+pub mod streams;

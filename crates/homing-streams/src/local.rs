@@ -1,0 +1,118 @@
+//! Connects a peer's stream to a local socket.
+//!
+//! A TCP socket normally sends FIN even if its process is killed (RFC 9293 §3.6). It is therefore
+//! set to reset on close until the stream has ended cleanly, so that truncated data never looks
+//! complete. Unix sockets have no equivalent.
+
+use std::io::{self, Cursor};
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use homing_api::ApiError;
+use homing_system::boxed;
+use rustix::net::{AddressFamily, SocketType, getsockname, sockopt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+
+use crate::streams::{LocalKind, Stream};
+
+/// The TCP keepalive period. Only a probe can tell a closed TCP client from a half-closed one.
+const KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// A connected socket.
+#[derive(Debug)]
+pub enum Local {
+    /// A connection to a program over TCP.
+    Tcp(TcpStream),
+    /// A connection to a program over a Unix domain socket.
+    Unix(UnixStream),
+    /// A socket pair. The client's end is held open so that its death is not an end of file.
+    Pair {
+        /// The end that the daemon reads and writes.
+        socket: UnixStream,
+        /// A copy of the client's end, which is only held open.
+        _client_end: OwnedFd,
+    },
+}
+
+type Reader<'a> = Box<dyn AsyncRead + Send + Unpin + 'a>;
+type Writer<'a> = Box<dyn AsyncWrite + Send + Unpin + 'a>;
+
+impl Local {
+    /// Adopts a socket that another process has connected.
+    ///
+    /// # Errors
+    /// If it is not a stream socket.
+    pub fn of(socket: OwnedFd, client_end: Option<OwnedFd>) -> io::Result<Self> {
+        if sockopt::socket_type(&socket)? != SocketType::STREAM {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a stream socket"));
+        }
+        if getsockname(&socket)?.address_family() == AddressFamily::UNIX {
+            let stream = std::os::unix::net::UnixStream::from(socket);
+            stream.set_nonblocking(true)?;
+            return UnixStream::from_std(stream).map(|socket| match client_end {
+                Some(end) => Local::Pair { socket, _client_end: end },
+                None => Local::Unix(socket),
+            });
+        }
+        let stream = std::net::TcpStream::from(socket);
+        stream.set_nonblocking(true)?;
+        TcpStream::from_std(stream).map(Local::Tcp)
+    }
+
+    /// Reads into `buffer` and returns the number of bytes, which is 0 at the end of the input.
+    pub async fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.halves().0.read(buffer).await
+    }
+
+    /// Writes all of `bytes`, waiting while the socket is full.
+    pub async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.halves().1.write_all(bytes).await
+    }
+
+    /// Borrows both halves. An owned write half would send FIN when dropped.
+    fn halves(&mut self) -> (Reader<'_>, Writer<'_>) {
+        match self {
+            Local::Tcp(stream) => {
+                let (from, to) = stream.split();
+                (Box::new(from), Box::new(to))
+            }
+            Local::Unix(stream) | Local::Pair { socket: stream, .. } => {
+                let (from, to) = stream.split();
+                (Box::new(from), Box::new(to))
+            }
+        }
+    }
+
+    /// Sets whether closing sends RST instead of FIN (RFC 9293 §3.10.4).
+    fn reset_on_close(&self, resets: bool) {
+        if let Local::Tcp(stream) = self {
+            sockopt::set_socket_linger(stream, resets.then_some(Duration::ZERO)).ok();
+        }
+    }
+}
+
+impl Stream {
+    /// Works like [`Stream::carry`], but resets the socket on failure. `prefix` holds bytes already
+    /// read from it.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn carry_over(self, mut local: Local, prefix: Vec<u8>) -> Result<(), ApiError> {
+        local.reset_on_close(true);
+        let kind = match &local {
+            Local::Tcp(socket) => {
+                sockopt::set_socket_keepalive(socket, true).ok();
+                sockopt::set_tcp_keepidle(socket, KEEPALIVE).ok();
+                LocalKind::Tcp
+            }
+            Local::Unix(_) => LocalKind::Pipe,
+            Local::Pair { .. } => LocalKind::Process,
+        };
+        let (from, to) = local.halves();
+        let ended = self.carry_as(kind, Cursor::new(prefix).chain(from), to).await;
+        if ended.is_ok() {
+            local.reset_on_close(false);
+        }
+        ended
+    }
+}

@@ -1,0 +1,69 @@
+//! JSON reports that an agent gives to trusted peers over HTTP on the built-in `card` service.
+//!
+//! An older agent answers any path with its card, so a header marks the reports.
+
+use std::time::Duration;
+
+use homing_api::{ApiError, Code};
+use homing_base::{NodeId, Service};
+use homing_control::problem;
+use homing_system::boxed;
+use http_body_util::Full;
+use hyper::Response;
+use hyper::body::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::call_limit::CallLimit;
+use crate::dialer::{Dialer, Draining};
+use crate::streams::Stream;
+
+const MARK: &str = "homing-report";
+/// The time allowed for reaching a peer, and again for its report.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Enough for the largest summary of calls.
+const RESPONSE_BYTES_MAX: u64 = 2 * 1_024 * 1_024;
+
+/// What a peer has answered.
+pub enum Reply<T> {
+    /// The peer sent the requested report.
+    Report(T),
+    /// The peer declined to give the report.
+    Refused,
+    /// The peer's version does not support the request.
+    TooOld,
+}
+
+/// Builds the response; `None` refuses.
+pub fn response(report: Option<impl Serialize>) -> Response<Full<Bytes>> {
+    let status = if report.is_some() { 200 } else { 403 };
+    let body = serde_json::to_string(&report).expect("reports serialise");
+    let response = Response::builder().status(status).header(MARK, "1");
+    response.header("content-type", "application/json").body(body.into()).expect("valid headers")
+}
+
+impl Dialer {
+    /// Opens a stream to the peer's `card` service.
+    #[boxed]
+    pub async fn open_card(&self, peer: NodeId) -> Result<Stream, ApiError> {
+        let card = Service::CARD.parse().expect("a valid service name");
+        let limit = CallLimit { timeout: TIMEOUT, extensible: false };
+        let answer = self.try_connect(peer, &card, limit).await?;
+        answer.map_err(|Draining| problem::draining(&peer.to_string()))
+    }
+}
+
+/// Fetches a report over a stream to the peer's `card` service.
+pub async fn fetch<T: DeserializeOwned>(stream: Stream, path: &str) -> Result<Reply<T>, ApiError> {
+    let peer = stream.peer().fmt_short();
+    let exchange = homing_http::client::fetch_text(stream, path, RESPONSE_BYTES_MAX);
+    let response = tokio::time::timeout(TIMEOUT, exchange).await.ok().flatten();
+    let (head, body) = response.ok_or_else(|| problem::silent(&peer, TIMEOUT))?;
+    let mut fields = head.lines().filter_map(|line| line.split_once(':'));
+    if !fields.any(|(name, _)| name.eq_ignore_ascii_case(MARK)) {
+        return Ok(Reply::TooOld);
+    }
+    let report: Option<T> = serde_json::from_str(&body)
+        .map_err(|_| ApiError::new(Code::StreamBroken, format!("{peer} sent an invalid report")))?;
+    Ok(report.map_or(Reply::Refused, Reply::Report))
+}

@@ -1,0 +1,335 @@
+//! Copies bytes between a stream and a local socket or process.
+//!
+//! Each direction ends on its own, at end of file or when its reader closes. A reader that closes
+//! with input left over is an error, reported after the other direction has been delivered. Any
+//! other failure resets both directions at once.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::FutureExt;
+use homing_api::streams::StreamState;
+use homing_api::{ApiError, Code};
+use homing_base::with_causes;
+use homing_system::child::UNREAD_BYTES_MAX;
+use homing_transport::lanes::limits::RECORD_BYTES_MAX;
+use homing_transport::lanes::{Received, Switch};
+use homing_transport::reset::ResetCause;
+use iroh::endpoint::{ReadError, RecvStream, SendStream, VarInt, WriteError};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tracing::{Level, debug};
+
+use super::{Entry, Stream};
+
+/// The copy buffer: large enough for UDP segmentation offload, small enough for many idle streams.
+const CHUNK_BYTES_MAX: usize = 64 * 1_024;
+/// The `STOP_SENDING` code of a reader that closed normally.
+const CLOSED: VarInt = VarInt::from_u32(0);
+/// How often a half-closed local end is checked for a full close.
+const PROBE_PERIOD: Duration = Duration::from_millis(250);
+/// How long no byte must pass before the log says what the stream waits for.
+const SILENCE: Duration = Duration::from_secs(2);
+
+/// The kind of local end, which determines what a failed write means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LocalKind {
+    /// Writes fail only after a reset, which is always an error.
+    Tcp,
+    /// May close while idle. Closing with input pending is treated as a crash.
+    Pipe,
+    /// May stop reading at any time. Crashes are detected separately.
+    Process,
+}
+
+impl Drop for Stream {
+    /// Resets a broken stream. Just dropping its halves would signal a clean end.
+    fn drop(&mut self) {
+        let is_broken = self.open.entry.state().0 == StreamState::Broken;
+        self.switch.close(is_broken);
+        if is_broken {
+            let code = self.open.entry.cause.get().copied().unwrap_or_default().code();
+            self.send.reset(code).ok();
+            self.recv.stop(code).ok();
+        } else {
+            self.watch_delivery();
+        }
+    }
+}
+
+impl Stream {
+    /// Copies bytes both ways until both directions end, one breaks, or trust ends. Half-closes
+    /// are passed on. Once `from_local` has ended, periodic empty writes to `to_local` detect
+    /// whether it has closed too.
+    ///
+    /// # Errors
+    /// The reason the stream broke, which the node also records under [`Stream::id`].
+    pub async fn carry(
+        self,
+        from_local: impl AsyncRead + Unpin,
+        to_local: impl AsyncWrite + Unpin,
+    ) -> Result<(), ApiError> {
+        self.carry_as(LocalKind::Pipe, from_local, to_local).await
+    }
+
+    #[doc(hidden)]
+    pub async fn carry_as(
+        mut self,
+        kind: LocalKind,
+        mut from_local: impl AsyncRead + Unpin,
+        mut to_local: impl AsyncWrite + Unpin,
+    ) -> Result<(), ApiError> {
+        let entry = self.open.entry.clone();
+        let mut severed = entry.severed.subscribe();
+        let transfer = Transfer {
+            entry: &entry,
+            switch: &self.switch,
+            kind,
+            sent: Notify::new(),
+            received: Notify::new(),
+            loss: OnceLock::new(),
+            is_writing_to_peer: AtomicBool::new(false),
+            is_writing_locally: AtomicBool::new(false),
+        };
+        debug!("copying bytes");
+        // The local end stays open until the outcome is recorded: a client asks for it on close.
+        let sending = transfer.send(&mut from_local, &mut self.send);
+        let receiving = transfer
+            .receive(&mut self.recv, &mut to_local)
+            .inspect(|_| transfer.received.notify_one());
+        let ended = tokio::select! {
+            biased;
+            _ = severed.wait_for(|severed| *severed) => Ok(()),
+            ended = async { tokio::try_join!(sending, receiving) } => ended.map(|_| ()),
+            never = transfer.log_silences(), if tracing::enabled!(Level::DEBUG) => match never {},
+        };
+        entry.end(ended.and(transfer.loss.get().cloned().map_or(Ok(()), Err)));
+        entry.state().1.map_or(Ok(()), Err)
+    }
+
+    /// Resets the stream, so that the peer sees an error instead of end of file.
+    pub fn abort(self) {
+        self.cut();
+    }
+
+    /// Logs why an accepted stream cannot be served, and resets it with that cause.
+    #[doc(hidden)]
+    pub fn refuse(self, cause: ResetCause, error: impl Into<String>) {
+        let error = ApiError::new(cause.error().code, error);
+        let (peer, service) = (self.peer().fmt_short(), self.service());
+        tracing::warn!(%peer, %service, %error, "cannot serve a stream");
+        self.open.entry.reset(cause, error);
+    }
+
+    /// Marks the stream as broken, so that dropping it resets it.
+    #[doc(hidden)]
+    pub fn cut(&self) {
+        self.open.entry.end(Err(gone()));
+    }
+}
+
+/// Builds the error for a local end that closed before the stream ended.
+pub(super) fn gone() -> ApiError {
+    ApiError::new(Code::StreamBroken, "the local program closed the stream early")
+}
+
+/// The state that both directions of a stream share.
+struct Transfer<'a> {
+    entry: &'a Entry,
+    switch: &'a Arc<Switch>,
+    kind: LocalKind,
+    /// Signals the end of the outgoing direction.
+    sent: Notify,
+    /// Signals the end of the incoming direction.
+    received: Notify,
+    /// Set when a program on either side leaves input unread.
+    loss: OnceLock<ApiError>,
+    is_writing_to_peer: AtomicBool,
+    is_writing_locally: AtomicBool,
+}
+
+impl Transfer<'_> {
+    async fn send(
+        &self,
+        mut local: impl AsyncRead + Unpin,
+        send: &mut SendStream,
+    ) -> Result<(), ApiError> {
+        let mut buffer = BytesMut::new();
+        let mut stopped = pin!(send.stopped());
+        let stop = loop {
+            // A lane keeps the memory that it is given, until the peer has read it.
+            if buffer.capacity() < CHUNK_BYTES_MAX {
+                let size = if self.switch.has_lane() { RECORD_BYTES_MAX } else { CHUNK_BYTES_MAX };
+                buffer.reserve(size);
+            }
+            let read = tokio::select! {
+                biased;
+                read = local.read_buf(&mut buffer) => read.map_err(|e| self.local_error(&e))?,
+                stop = &mut stopped => break stop,
+            };
+            if read == 0 {
+                debug!("the local program has ended its output");
+                if !self.entry.incoming {
+                    self.entry.activity.on_caller_done();
+                }
+                let finished = poll_fn(|cx| self.switch.poll_finish(cx)).await;
+                finished.map_err(|error| self.connection_error(&error))?;
+                send.finish().ok();
+                break stopped.await;
+            }
+            self.entry.watch_sent(&buffer);
+            self.is_writing_to_peer.store(true, Ordering::Relaxed);
+            let written = self.switch.write_block(send, &mut buffer).await;
+            self.is_writing_to_peer.store(false, Ordering::Relaxed);
+            match written {
+                Ok(()) => self.entry.on_sent(read),
+                Err(WriteError::Stopped(CLOSED)) => break Ok(Some(ResetCause::Unread.code())),
+                Err(WriteError::Stopped(code)) => break Ok(Some(code)),
+                Err(error) => return Err(self.connection_error(&error)),
+            }
+        };
+        self.sent.notify_one();
+        match stop.map_err(|e| self.connection_error(&e))? {
+            None => return Ok(()),
+            Some(CLOSED) => {}
+            Some(code) if code == ResetCause::Unread.code() => self.on_undelivered(),
+            Some(code) => return Err(ResetCause::from_code(code).error()),
+        }
+        // Keep reading: a program that is blocked writing would never read the peer's response.
+        buffer.resize(CHUNK_BYTES_MAX, 0);
+        loop {
+            tokio::select! {
+                () = self.received.notified() => return Ok(()),
+                read = local.read(&mut buffer) => match read.map_err(|e| self.local_error(&e))? {
+                    0 => return Ok(()),
+                    _ => self.on_undelivered(),
+                },
+            }
+        }
+    }
+
+    async fn receive(
+        &self,
+        recv: &mut RecvStream,
+        mut local: impl AsyncWrite + Unpin,
+    ) -> Result<(), ApiError> {
+        // Data arrives one packet at a time. Batching it saves a system call per packet.
+        let mut buffer = vec![0; CHUNK_BYTES_MAX];
+        let (mut unread, mut half_closed) = (0, false);
+        let mut probe = pin!(sleep(PROBE_PERIOD));
+        while unread <= UNREAD_BYTES_MAX {
+            let reading = poll_fn(|cx| {
+                self.switch
+                    .poll_read(cx, usize::MAX, |cx| RecvStream::poll_read(recv, cx, &mut buffer))
+            });
+            let received = tokio::select! {
+                biased;
+                read = reading => read.map_err(|e| self.read_error(&e))?,
+                () = self.sent.notified(), if !half_closed => {
+                    half_closed = true;
+                    probe.set(sleep(PROBE_PERIOD));
+                    continue;
+                }
+                () = &mut probe, if half_closed => {
+                    probe.set(sleep(PROBE_PERIOD));
+                    if self.is_closed(&mut local)? { break } else { continue }
+                }
+            };
+            let bytes = match &received {
+                Received::Quic(count) => &buffer[..*count],
+                Received::Lane(bytes) => &bytes[..],
+            };
+            if bytes.is_empty() {
+                debug!("the peer has ended its output");
+                if self.entry.incoming {
+                    self.entry.activity.on_caller_done();
+                }
+                if self.loss.get().is_none() {
+                    // This fails if the program has read everything and closed.
+                    local.shutdown().await.ok();
+                }
+                return Ok(());
+            }
+            self.entry.on_received(bytes.len());
+            self.entry.watch_received(bytes);
+            self.is_writing_locally.store(true, Ordering::Relaxed);
+            let written = local.write_all(bytes).await;
+            self.is_writing_locally.store(false, Ordering::Relaxed);
+            match written {
+                Ok(()) => {}
+                Err(_) if self.kind == LocalKind::Process => unread += bytes.len(),
+                Err(error) => return Err(self.local_error(&error)),
+            }
+        }
+        if unread > 0 {
+            self.loss.get_or_init(|| gone().why("it did not read all of its input"));
+        }
+        recv.stop(if unread > 0 { ResetCause::Unread.code() } else { CLOSED }).ok();
+        Ok(())
+    }
+
+    /// Logs what the stream waits for, once each time that it falls silent.
+    async fn log_silences(&self) -> Infallible {
+        let mut logged = None;
+        loop {
+            self.entry.idle_for(SILENCE).await;
+            let (received, sent) = self.entry.bytes();
+            let awaited = if self.is_writing_locally.load(Ordering::Relaxed) {
+                "the local program to read"
+            } else if self.is_writing_to_peer.load(Ordering::Relaxed) || self.switch.is_delivering()
+            {
+                "the peer to read"
+            } else {
+                "a program to write"
+            };
+            let state = (received, sent, awaited);
+            if logged.replace(state) != Some(state) {
+                debug!(received, sent, "waiting for {awaited}");
+            }
+        }
+    }
+
+    /// Tells a close from a half-close: an empty write fails only if there is no reader.
+    fn is_closed(&self, local: &mut (impl AsyncWrite + Unpin)) -> Result<bool, ApiError> {
+        match local.write(&[]).now_or_never() {
+            Some(Err(error)) if self.kind == LocalKind::Tcp => Err(self.local_error(&error)),
+            probe => Ok(matches!(probe, Some(Err(_)))),
+        }
+    }
+
+    fn on_undelivered(&self) {
+        self.loss.get_or_init(|| ResetCause::Unread.error());
+    }
+
+    fn read_error(&self, error: &ReadError) -> ApiError {
+        match error {
+            ReadError::Reset(code) => ResetCause::from_code(*code).error(),
+            other => self.connection_error(other),
+        }
+    }
+
+    fn connection_error(&self, error: &(dyn std::error::Error + 'static)) -> ApiError {
+        let message = format!("lost the connection to {}", self.entry.peer.fmt_short());
+        let why = match error.source().and_then(|source| source.downcast_ref()) {
+            Some(iroh::endpoint::ConnectionError::LocallyClosed) => {
+                "the peer stopped responding or was restarted".to_owned()
+            }
+            _ => with_causes(error),
+        };
+        ApiError::new(Code::StreamBroken, message)
+            .why(why)
+            .hint("try again; to survive outages, use --resume on both sides")
+    }
+
+    fn local_error(&self, error: &io::Error) -> ApiError {
+        self.entry.cause.get_or_init(|| ResetCause::Exited);
+        gone().why(error.to_string())
+    }
+}

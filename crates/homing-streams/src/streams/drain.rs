@@ -1,0 +1,154 @@
+//! What draining means for streams: which are refused, which still have work, and when to close.
+//!
+//! Not here: why and for how long the agent drains (`crate::drain`).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use homing_api::streams::Protocol;
+use homing_base::{InstanceId, Service};
+use homing_system::task;
+use tokio::time::{sleep, timeout};
+
+use super::activity::{Activity, Load, QUIET};
+use super::{Entry, Stream, Streams};
+
+/// How often a draining connection with an open response is checked.
+const RESPONSE_CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// How many periods of [`QUIET`] the last bytes of a closed stream may take to arrive.
+const DELIVERY_PERIODS_MAX: usize = 30;
+
+/// An HTTP request of a local program, which is running until this is dropped.
+pub struct Call {
+    streams: Arc<Streams>,
+    id: u64,
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.streams.tables().calls.remove(&self.id);
+    }
+}
+
+impl Streams {
+    /// Registers a call that a drain waits for until the returned guard is dropped.
+    pub fn begin_call(self: &Arc<Self>) -> Call {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        self.tables().calls.insert(id);
+        Call { streams: self.clone(), id }
+    }
+
+    /// Counts the running calls that [`Self::load`] leaves out.
+    pub(crate) fn calls_from(&self, first_id: u64) -> usize {
+        self.tables().calls.range(first_id..).count()
+    }
+
+    pub(crate) fn set_draining(&self, is_draining: bool) {
+        self.draining.send_replace(is_draining);
+    }
+
+    /// Returns whether the agent is turning away new work while running requests finish.
+    pub fn is_draining(&self) -> bool {
+        *self.draining.borrow()
+    }
+
+    /// Returns the peer's endpoint, if the stream is open.
+    pub fn endpoint_of(&self, id: u64) -> Option<InstanceId> {
+        self.tables().open.get(&id).map(|entry| entry.endpoint)
+    }
+
+    /// Returns whether a new stream is refused. Running work may need the built-in services.
+    pub(super) fn refuses(&self, service: &Service) -> bool {
+        let is_console = || service.is_console() && !self.tables().listeners.contains_key(service);
+        self.is_draining() && !service.is_reserved() && !is_console()
+    }
+
+    /// Adds up the work that has come in, and what has gone out with an ID below `outgoing_end`.
+    pub fn load(&self, outgoing_end: u64) -> Load {
+        // This comes first, because a stream is listed before its admission ends.
+        let closing = Arc::strong_count(&self.admitting) - 1;
+        let tables = self.tables();
+        let others = Load { running: tables.calls.range(..outgoing_end).count(), closing };
+        let open = tables.open.values().filter(|entry| entry.incoming || entry.id < outgoing_end);
+        let undelivered = tables.undelivered.values().copied();
+        open.map(|entry| entry.load()).chain(undelivered).fold(others, Load::plus)
+    }
+
+    /// Resolves when the agent drains and an HTTP connection can close without losing a request.
+    pub async fn may_close(&self, activity: &Activity) {
+        let mut draining = self.draining.subscribe();
+        while draining.wait_for(|is_draining| *is_draining).await.is_ok() {
+            let left = activity.until_quiet();
+            if left.is_zero() && !activity.has_open_response() {
+                return;
+            }
+            sleep(left.max(RESPONSE_CHECK_PERIOD)).await;
+        }
+    }
+}
+
+impl Entry {
+    fn load(&self) -> Load {
+        // The gateway's requests count as calls, and a console's page polls while it is open.
+        let is_exempt =
+            if self.activity.is_http() { !self.incoming } else { self.service.is_console() };
+        if is_exempt || self.end.lock().is_some() {
+            return Load::default();
+        }
+        // Unlike QUIC, a lane holds its last bytes until the peer's program reads them. The quiet
+        // period begins only after that.
+        if self.switch.upgrade().is_some_and(|switch| switch.is_delivering()) {
+            self.activity.touch();
+            return Load { running: 1, closing: 0 };
+        }
+        let takes_turns = !matches!(self.protocol, Protocol::Datagrams | Protocol::Sessions)
+            && self.service.as_str() != Service::TUN;
+        self.activity.load(takes_turns)
+    }
+}
+
+impl Stream {
+    #[doc(hidden)]
+    pub fn activity(&self) -> Arc<Activity> {
+        self.open.entry.activity.clone()
+    }
+
+    /// Counts a response as work until the peer has received all of it, or has fallen silent.
+    /// Closing the endpoint discards whatever has not been acknowledged.
+    pub(super) fn watch_delivery(&mut self) {
+        let entry = &self.open.entry;
+        let has_answered = entry.incoming && entry.sent.load(Ordering::Relaxed) > 0;
+        // A stream with an outcome was carried, which includes this wait.
+        let is_due = has_answered && entry.end.lock().is_none();
+        let streams = self.open.streams.upgrade();
+        let Some(streams) = streams.filter(|_| is_due) else { return };
+        if tokio::runtime::Handle::try_current().is_err() {
+            return;
+        }
+        self.send.finish().ok();
+        let (id, connection) = (entry.id, self.connection.clone());
+        let is_recent = !entry.activity.until_quiet().is_zero();
+        let load = Load { running: usize::from(is_recent), closing: usize::from(!is_recent) };
+        streams.tables().undelivered.insert(id, load);
+        let (switch, stopped) = (self.switch.clone(), self.send.stopped());
+        task::spawn(async move {
+            let mut delivered = std::pin::pin!(async {
+                std::future::poll_fn(|cx| switch.poll_finish(cx)).await.ok();
+                stopped.await
+            });
+            let mut packets = connection.stats().udp_rx.datagrams;
+            for _ in 0..DELIVERY_PERIODS_MAX {
+                if timeout(QUIET, &mut delivered).await.is_ok() {
+                    break;
+                }
+                let received = connection.stats().udp_rx.datagrams;
+                if std::mem::replace(&mut packets, received) == received && !switch.is_delivering()
+                {
+                    break;
+                }
+            }
+            streams.tables().undelivered.remove(&id);
+        });
+    }
+}

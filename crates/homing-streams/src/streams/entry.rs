@@ -1,0 +1,184 @@
+//! The state and counters of one stream.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use homing_api::ApiError;
+use homing_api::calls::{CallKind, CallOutcome, Direction};
+use homing_api::streams::{Protocol, StreamState};
+use homing_base::{InstanceId, NodeId, Service};
+use homing_transport::lanes::Switch;
+use homing_transport::reset::ResetCause;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::debug;
+
+use super::activity::Activity;
+use super::outcomes::{Facts, Outcome};
+use crate::calls::{CallSource, RunningCall, Tap, is_recorded};
+
+/// What the holder of a stream shares with the table of all streams.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) id: u64,
+    pub(crate) peer: NodeId,
+    pub(super) endpoint: InstanceId,
+    pub(crate) service: Service,
+    pub(crate) protocol: Protocol,
+    /// Whether the peer opened the stream.
+    pub(super) incoming: bool,
+    pub(crate) received: AtomicU64,
+    pub(crate) sent: AtomicU64,
+    pub(super) activity: Arc<Activity>,
+    pub(super) switch: Weak<Switch>,
+    pub(super) calls: Arc<CallSource>,
+    pub(super) end: Mutex<Option<Result<(), ApiError>>>,
+    /// The reason sent to the peer if the stream breaks.
+    pub(super) cause: OnceLock<ResetCause>,
+    pub(super) severed: watch::Sender<bool>,
+    /// The stream's own record, until it ends.
+    record: Mutex<Option<RunningCall>>,
+    tap: Mutex<Tap>,
+    /// Whether the local program has aborted the stream only because it was done with it.
+    is_dismissed: AtomicBool,
+}
+
+impl Entry {
+    pub(super) fn new(
+        id: u64,
+        endpoint: InstanceId,
+        protocol: Protocol,
+        calls: Arc<CallSource>,
+        switch: Weak<Switch>,
+    ) -> Self {
+        let (incoming, is_recorded) =
+            (calls.direction == Direction::In, is_recorded(&calls.service));
+        let tap = if is_recorded && !incoming { Tap::Waiting(calls.clone()) } else { Tap::Off };
+        Self {
+            id,
+            peer: calls.peer,
+            endpoint,
+            service: calls.service.clone(),
+            protocol,
+            incoming,
+            received: AtomicU64::new(0),
+            sent: AtomicU64::new(0),
+            activity: Activity::new(),
+            switch,
+            end: Mutex::new(None),
+            cause: OnceLock::new(),
+            severed: watch::Sender::new(false),
+            record: Mutex::new(is_recorded.then(|| calls.begin(CallKind::Stream))),
+            tap: Mutex::new(tap),
+            is_dismissed: AtomicBool::new(false),
+            calls,
+        }
+    }
+
+    /// Shows bytes to the call log before the peer can have answered them.
+    pub(super) fn watch_sent(&self, bytes: &[u8]) {
+        self.tap.lock().on_sent(bytes);
+    }
+
+    pub(super) fn watch_received(&self, bytes: &[u8]) {
+        self.tap.lock().on_received(bytes);
+    }
+
+    /// Writes the records of the stream and of the requests that were open on it.
+    pub(super) fn record_end(&self) {
+        let is_dismissed = self.is_dismissed.load(Ordering::Acquire);
+        let error = self.state().1.filter(|_| !is_dismissed).map(|error| error.code);
+        self.tap.lock().on_end(error);
+        let Some(mut call) = self.record.lock().take() else { return };
+        (call.received_bytes, call.sent_bytes) = self.bytes();
+        call.route = self.calls.route();
+        error.into_iter().for_each(|code| call.fail(code));
+        if call.outcome == CallOutcome::Denied {
+            // The rule that allowed the stream is not the one that has ended it.
+            let permit = self.calls.permit();
+            call.rule = (!permit.is_open()).then(|| permit.for_stream().rule.clone());
+        }
+    }
+
+    /// Returns the state and, for a broken stream, the error.
+    pub(crate) fn state(&self) -> (StreamState, Option<ApiError>) {
+        match &*self.end.lock() {
+            None => (StreamState::Open, None),
+            Some(Ok(())) => (StreamState::Closed, None),
+            Some(Err(error)) => (StreamState::Broken, Some(error.clone())),
+        }
+    }
+
+    pub(super) fn on_received(&self, bytes: usize) {
+        if bytes > 0 {
+            self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+            self.activity.on_bytes(self.incoming);
+        }
+    }
+
+    pub(super) fn on_sent(&self, bytes: usize) {
+        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.activity.on_bytes(!self.incoming);
+    }
+
+    /// Returns the bytes received and sent.
+    pub(super) fn bytes(&self) -> (u64, u64) {
+        (self.received.load(Ordering::Relaxed), self.sent.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn outcome(&self) -> Outcome {
+        let ((state, error), (received, sent)) = (self.state(), self.bytes());
+        let facts = Facts { peer: self.peer, service: self.service.clone(), state, error };
+        Outcome { id: self.id, received, sent, facts: Arc::new(facts) }
+    }
+
+    pub(super) async fn idle_for(&self, idle: Duration) {
+        loop {
+            let before = self.bytes();
+            tokio::time::sleep(idle).await;
+            if self.bytes() == before {
+                return;
+            }
+        }
+    }
+
+    /// Resets the stream for its local program. HTTP clients drop their idle connections and event
+    /// feeds that way, which is not a failed call.
+    pub(super) fn abort(&self, cause: ResetCause, why: ApiError) {
+        if self.state().0 == StreamState::Open && self.tap.lock().is_answered(self.protocol) {
+            self.is_dismissed.store(true, Ordering::Release);
+        }
+        self.reset(cause, why);
+    }
+
+    pub(super) fn reset(&self, cause: ResetCause, why: ApiError) {
+        self.cause.get_or_init(|| cause);
+        self.cut(why);
+    }
+
+    pub(super) fn cut(&self, why: ApiError) {
+        self.end(Err(why));
+        self.severed.send_replace(true);
+    }
+
+    /// Records the outcome. Only the first call has an effect.
+    pub(super) fn end(&self, how: Result<(), ApiError>) {
+        self.end.lock().get_or_insert_with(|| {
+            self.log_end(&how);
+            how
+        });
+    }
+
+    fn log_end(&self, how: &Result<(), ApiError>) {
+        let _span = self.calls.span.enter();
+        let (received, sent) = self.bytes();
+        match how {
+            Ok(()) => debug!(received, sent, "stream closed"),
+            Err(error) => {
+                let reason = &error.why;
+                debug!(code = %error.code, %error, reason, received, sent, "stream reset");
+            }
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Accepts the streams that peers open to one service.
+//!
+//! A service has one listener, or several of one [`Group`] that take turns.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code, HOMING};
+use homing_base::Service;
+use homing_core::message::Refusal;
+use homing_system::shares::Shares;
+use homing_system::task;
+use serde::Deserialize;
+use tokio::sync::{Semaphore, mpsc};
+use tracing::debug;
+
+use super::{BACKLOG_MAX, Stream, Streams};
+
+/// The longest name of a group.
+const GROUP_BYTES_MAX: usize = 64;
+/// Listeners per service, which is more than a machine has worker processes.
+const GROUP_MEMBERS_MAX: usize = 1_024;
+
+/// A label under which the worker processes of one program share a service.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Group(String);
+
+impl TryFrom<String> for Group {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        let is_printable = name.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+        if !is_printable || !(1..=GROUP_BYTES_MAX).contains(&name.len()) {
+            return Err(format!("a group has 1 to {GROUP_BYTES_MAX} printable ASCII characters"));
+        }
+        Ok(Self(name))
+    }
+}
+
+/// The accept queues of one service's listeners.
+#[derive(Debug)]
+pub(super) struct Queues {
+    protocol: Protocol,
+    group: Option<Group>,
+    /// The queue whose turn it is comes first.
+    senders: VecDeque<mpsc::Sender<Stream>>,
+}
+
+impl Queues {
+    /// Reserves a place in the next queue that has room.
+    pub(super) fn reserve(&mut self) -> Result<(Protocol, mpsc::OwnedPermit<Stream>), Refusal> {
+        for _ in 0..self.senders.len() {
+            let sender = self.senders[0].clone();
+            self.senders.rotate_left(1);
+            if let Ok(place) = sender.try_reserve_owned() {
+                return Ok((self.protocol, place));
+            }
+        }
+        Err(Refusal::RateLimited)
+    }
+
+    /// Checks that another listener may join.
+    fn admit(
+        &self,
+        service: &Service,
+        protocol: Protocol,
+        group: Option<&Group>,
+    ) -> Result<(), ApiError> {
+        if group.is_none() || group != self.group.as_ref() || protocol != self.protocol {
+            let message = format!("{service} is already exposed");
+            return Err(ApiError::new(Code::AlreadyExists, message).hint(format!(
+                "choose another name, stop its listener, or run: {HOMING} expose rm {service}"
+            )));
+        }
+        if self.senders.len() >= GROUP_MEMBERS_MAX {
+            let message = format!("{GROUP_MEMBERS_MAX} listeners already share {service}");
+            return Err(ApiError::new(Code::LimitReached, message));
+        }
+        Ok(())
+    }
+}
+
+/// A service that trusted peers can reach until this is dropped.
+#[derive(Debug)]
+pub struct Listener {
+    service: Service,
+    incoming: mpsc::Receiver<Stream>,
+    streams: Arc<Streams>,
+}
+
+impl Listener {
+    /// Returns the next stream, or `None` once the node has stopped.
+    ///
+    /// A caller whose rules name tools, methods or paths is refused, because nothing checks them on
+    /// such a stream. So is one that opens streams faster than its rate.
+    pub async fn accept(&mut self) -> Option<Stream> {
+        loop {
+            if let Some(stream) = self.accept_unjudged().await?.admit_bytes() {
+                return Some(stream);
+            }
+        }
+    }
+
+    /// Returns the next stream, to which the receiver must apply its caller's permit.
+    #[doc(hidden)]
+    pub async fn accept_unjudged(&mut self) -> Option<Stream> {
+        self.incoming.recv().await
+    }
+
+    /// Returns the service name.
+    #[must_use]
+    pub fn service(&self) -> &Service {
+        &self.service
+    }
+
+    /// Runs `serve` in a task for each stream, until the node stops. Beyond `total` streams, further
+    /// ones wait in the backlog. Beyond `per_peer`, a peer's streams are dropped.
+    #[doc(hidden)]
+    pub async fn serve<F: Future<Output: Send> + Send + 'static>(
+        mut self,
+        total: usize,
+        per_peer: usize,
+        serve: impl Fn(Stream) -> F,
+    ) {
+        let (slots, shares) = (Arc::new(Semaphore::new(total)), Shares::of(per_peer));
+        while let Some(stream) = self.accept().await {
+            let span = stream.span();
+            let Some(share) = shares.take(stream.peer()) else {
+                span.in_scope(|| {
+                    debug!(reason = "the peer has too many streams", "stream refused")
+                });
+                continue;
+            };
+            let slot = slots.clone().acquire_owned().await.expect("never closed");
+            let serving = serve(stream);
+            task::spawn_in(span, async move { drop((serving.await, slot, share)) });
+        }
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        let mut tables = self.streams.tables();
+        self.incoming.close();
+        if let Some(queues) = tables.listeners.get_mut(&self.service) {
+            queues.senders.retain(|sender| !sender.is_closed());
+            if queues.senders.is_empty() {
+                tables.listeners.remove(&self.service);
+            }
+        }
+        drop(tables);
+        while let Ok(stream) = self.incoming.try_recv() {
+            match self.streams.listener(&self.service) {
+                Ok((protocol, place)) if protocol == stream.protocol() => {
+                    self.streams.enqueue(place, stream);
+                }
+                // Dropping a queued stream would look like an empty response to the peer.
+                _ => stream.abort(),
+            }
+        }
+    }
+}
+
+impl Streams {
+    /// Registers a user's service until the listener is dropped.
+    ///
+    /// # Errors
+    /// [`Code::Usage`] if the name is reserved, or [`Code::AlreadyExists`] if it is in use outside
+    /// the group.
+    pub fn listen(
+        self: &Arc<Self>,
+        service: Service,
+        protocol: Protocol,
+        group: Option<Group>,
+    ) -> Result<Listener, ApiError> {
+        if service.is_reserved() {
+            let message = format!("{service} is a reserved name; choose another");
+            return Err(ApiError::new(Code::Usage, message)
+                .why("card, content, files, message, topic and tun are built-in services"));
+        }
+        self.add_listener(service, protocol, group)
+    }
+
+    /// Registers the built-in service with a reserved `name`.
+    pub fn listen_built_in(self: &Arc<Self>, name: &str) -> Listener {
+        let service = name.parse().expect("a service name");
+        self.add_listener(service, Protocol::Bytes, None).expect("the name is reserved")
+    }
+
+    fn add_listener(
+        self: &Arc<Self>,
+        service: Service,
+        protocol: Protocol,
+        group: Option<Group>,
+    ) -> Result<Listener, ApiError> {
+        let mut tables = self.tables();
+        if let Some(queues) = tables.listeners.get(&service) {
+            queues.admit(&service, protocol, group.as_ref())?;
+        }
+        let (sender, incoming) = mpsc::channel(BACKLOG_MAX);
+        let first = Queues { protocol, group, senders: VecDeque::new() };
+        tables.listeners.entry(service.clone()).or_insert(first).senders.push_back(sender);
+        drop(tables);
+        Ok(Listener { service, incoming, streams: self.clone() })
+    }
+
+    /// Returns the services that have a listener.
+    pub fn services(&self) -> Vec<Service> {
+        self.tables().listeners.keys().cloned().collect()
+    }
+
+    /// Works like [`Self::services`], but gives up soon, for code that may run while a stream ends.
+    pub fn try_services(&self) -> Option<Vec<Service>> {
+        let tables = self.tables.try_lock_for(std::time::Duration::from_millis(50))?;
+        Some(tables.listeners.keys().cloned().collect())
+    }
+}

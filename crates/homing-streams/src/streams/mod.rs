@@ -1,0 +1,526 @@
+//! Tracks listeners, open application streams and the outcomes of closed ones.
+//!
+//! ```text
+//! peer ──stream header──► transport ──► on_incoming ──Authorize──► core ──► the service's Listener
+//!                                            │ refused: NotTrusted · ScopeDenied · NoSuchService
+//!                                            └ before the application sees a byte
+//! ```
+//! Trust is checked before the service is looked up, so untrusted nodes cannot discover services.
+//! The core's `Sever` resets all of a peer's streams, and `Confine` resets those outside a changed
+//! grant. While the agent drains, new streams to users' services are refused.
+
+mod activity;
+mod bytes;
+mod carry;
+mod console;
+mod drain;
+mod entry;
+mod evidence;
+mod listener;
+mod outcomes;
+mod permits;
+mod raw;
+mod records;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use homing_api::calls::{CallKind, Direction};
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code};
+use homing_base::{InstanceId, NodeId, Scope, Service};
+use homing_calls::CallLog;
+use homing_control::agent::AgentHandle;
+use homing_control::problem;
+use homing_core::io::TrustState;
+use homing_core::message::Refusal;
+use homing_core::{Answer, Command, Failure};
+use homing_system::shares::Shares;
+use homing_system::task;
+use homing_transport::lanes::{LaneAccess, Switch};
+use homing_transport::reset::ResetCause;
+use homing_transport::{IncomingStream, OpenedStream, spans};
+use iroh::endpoint::{Connection, RecvStream, SendStream};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
+use tracing::{Span, debug, info};
+
+use crate::calls::{DatedParty, Rates};
+use activity::Load;
+use entry::Entry;
+use outcomes::{Outcome, Outcomes};
+
+pub use activity::Activity;
+pub use activity::RunningRequest;
+pub use carry::LocalKind;
+pub use listener::Group;
+pub use listener::Listener;
+pub use outcomes::OUTCOMES_MAX;
+
+/// The accept queue per listener, sized for a burst of 1,000 streams. Further ones are refused.
+pub const BACKLOG_MAX: usize = 1_024;
+/// The queue slots that one peer may hold while its accept replies are blocked.
+const ANSWERS_PER_PEER_MAX: usize = BACKLOG_MAX / 4;
+/// The timeout for sending an accept reply.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One open application stream. Read from `recv`, write to `send`; both are QUIC stream halves.
+#[derive(Debug)]
+pub struct Stream {
+    /// The sending half. `finish()` signals end of file.
+    pub send: SendStream,
+    /// The receiving half.
+    pub recv: RecvStream,
+    open: OpenStream,
+    connection: Connection,
+    switch: Arc<Switch>,
+}
+
+impl Stream {
+    /// Returns the ID used by the local API.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.open.entry.id
+    }
+
+    /// Returns the authenticated peer.
+    #[must_use]
+    pub fn peer(&self) -> NodeId {
+        self.open.entry.peer
+    }
+
+    /// Returns the peer's endpoint key.
+    #[doc(hidden)]
+    pub fn endpoint(&self) -> InstanceId {
+        self.open.entry.endpoint
+    }
+
+    /// Returns the service that the stream was opened for.
+    #[must_use]
+    pub fn service(&self) -> &Service {
+        &self.open.entry.service
+    }
+
+    /// Returns the service's protocol.
+    #[must_use]
+    pub fn protocol(&self) -> Protocol {
+        self.open.entry.protocol
+    }
+
+    /// Returns the stream's span in the log, for the task that serves it.
+    #[doc(hidden)]
+    pub fn span(&self) -> Span {
+        self.open.entry.calls.span.clone()
+    }
+
+    /// Returns the underlying connection, for sending datagrams.
+    #[doc(hidden)]
+    pub fn connection(&self) -> Connection {
+        self.connection.clone()
+    }
+
+    /// Lets the stream use a TCP lane while it is busy. No byte may ever pass through `send` or
+    /// `recv` directly, so an embedder's streams stay on QUIC.
+    #[doc(hidden)]
+    pub fn allow_lanes(&self) {
+        if let Some(streams) = self.open.streams.upgrade()
+            && let Some(lanes) = streams.lanes.get()
+        {
+            let is_hosted = self.open.entry.incoming;
+            lanes.allow(&self.switch, &self.connection, &self.send, is_hosted, self.span());
+        }
+    }
+
+    /// Adds sent datagrams to the stream's byte count.
+    #[doc(hidden)]
+    pub fn note_sent(&self, bytes: usize) {
+        self.open.entry.on_sent(bytes);
+    }
+
+    /// Adds received datagrams to the stream's byte count.
+    #[doc(hidden)]
+    pub fn note_received(&self, bytes: usize) {
+        self.open.entry.on_received(bytes);
+    }
+
+    /// Resolves after the stream has been idle for between one and two times `idle`.
+    #[doc(hidden)]
+    pub fn idle_for(&self, idle: Duration) -> impl Future<Output = ()> + Send + use<> {
+        let entry = self.open.entry.clone();
+        async move { entry.idle_for(idle).await }
+    }
+
+    /// Resolves once the stream has been dropped.
+    #[doc(hidden)]
+    pub fn dropped(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut severed = self.open.entry.severed.subscribe();
+        async move { while severed.changed().await.is_ok() {} }
+    }
+
+    /// Resolves when trust ends or the grant stops covering the service, unless the stream is
+    /// dropped first.
+    ///
+    /// [`Stream::carry`] handles this itself. Other users must drop the stream when it resolves,
+    /// because a narrowed grant does not break the halves automatically.
+    pub fn severed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut severed = self.open.entry.severed.subscribe();
+        async move {
+            if severed.wait_for(|severed| *severed).await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+}
+
+/// Marks the stream as ended when dropped.
+#[derive(Debug)]
+struct OpenStream {
+    entry: Arc<Entry>,
+    streams: Weak<Streams>,
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        if let Some(streams) = self.streams.upgrade() {
+            streams.on_end(&self.entry);
+        }
+    }
+}
+
+/// Stream counters since startup.
+#[derive(Debug, Default)]
+pub struct StreamCounts {
+    /// Streams that this agent opened to peers.
+    pub opened: AtomicU64,
+    /// Inbound streams that were admitted.
+    pub accepted: AtomicU64,
+    /// Inbound streams that were turned away.
+    pub refused: AtomicU64,
+    /// Open streams that were cut because the peer lost its access.
+    pub severed: AtomicU64,
+    /// Requests that the gateway has begun to handle.
+    pub gateway_requests: AtomicU64,
+    /// Failures of the gateway to connect to a peer.
+    pub gateway_unconnected: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Tables {
+    listeners: BTreeMap<Service, listener::Queues>,
+    console: Option<mpsc::Sender<Stream>>,
+    open: BTreeMap<u64, Arc<Entry>>,
+    ended: Outcomes,
+    /// Closed streams whose last bytes the peer has not acknowledged yet.
+    undelivered: BTreeMap<u64, Load>,
+    /// The running HTTP requests of local programs, numbered like streams.
+    calls: BTreeSet<u64>,
+    /// The current scopes of peers whose grant has changed.
+    scopes: BTreeMap<NodeId, Scope>,
+    /// Whether attestation has been enforced in this run.
+    enforces_evidence: bool,
+    /// Bytes received from and sent to a peer over streams that have ended.
+    totals: BTreeMap<NodeId, (u64, u64)>,
+}
+
+/// All streams of one node.
+#[derive(Debug)]
+pub struct Streams {
+    me: Weak<Streams>,
+    agent: AgentHandle,
+    tables: Mutex<Tables>,
+    next_id: AtomicU64,
+    answers: Arc<Shares>,
+    draining: watch::Sender<bool>,
+    /// Cloned for each stream that is being accepted, so that a drain does not miss it.
+    admitting: Arc<()>,
+    /// The totals that the metrics report.
+    pub counts: StreamCounts,
+    /// The log that records the calls on these streams.
+    pub calls: Arc<CallLog>,
+    /// Set unless `transport.tcp` is off.
+    pub lanes: OnceLock<LaneAccess>,
+    rates: Arc<Rates>,
+    /// How often the core has said that permits have changed.
+    permit_changes: AtomicU64,
+}
+
+impl Streams {
+    /// Creates a table with no streams and no listeners.
+    pub fn new(agent: AgentHandle) -> Arc<Self> {
+        Arc::new_cyclic(|me| Self {
+            me: me.clone(),
+            agent,
+            tables: Mutex::default(),
+            next_id: AtomicU64::new(first_id()),
+            answers: Shares::of(ANSWERS_PER_PEER_MAX),
+            draining: watch::Sender::new(false),
+            admitting: Arc::default(),
+            counts: StreamCounts::default(),
+            calls: Arc::default(),
+            lanes: OnceLock::new(),
+            rates: Arc::default(),
+            permit_changes: AtomicU64::new(0),
+        })
+    }
+
+    /// Authorises an incoming stream and passes it to the service's listener.
+    pub fn on_incoming(&self, incoming: IncomingStream) {
+        let Some(streams) = self.me.upgrade() else { return };
+        task::spawn_in(incoming.span(), async move { streams.admit(incoming).await });
+    }
+
+    async fn admit(&self, incoming: IncomingStream) {
+        let service = incoming.header.service.clone();
+        let authorized = self.authorize(&incoming).await;
+        if let Err(reason) = &authorized {
+            debug!(?reason, "access denied");
+        }
+        let caller = authorized.as_ref().ok().copied();
+        let is_unattested = matches!(authorized, Err(Failure::Unattested { .. }));
+        let authorized = authorized.map_err(|failure| refusal_of(&failure));
+        let admitting = self.admitting.clone();
+        let listener = match authorized {
+            Ok(_) if self.refuses(&service) => {
+                debug!(%service, "stream refused while draining");
+                return incoming.refuse_draining();
+            }
+            Ok(peer) => self.route(peer, &service).await.map(|listener| (peer, listener)),
+            Err(refusal) => Err(refusal),
+        };
+        let listener = listener.and_then(|(peer, listener)| {
+            let share = self.answers.take(peer).ok_or(Refusal::RateLimited)?;
+            Ok((peer, listener, share))
+        });
+        match listener {
+            Ok((peer, (protocol, slot), _share)) => {
+                let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
+                let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
+                let opened = match opened {
+                    Ok(Ok(opened)) => opened,
+                    Ok(Err(error)) => return debug!(%error, "the caller left before the answer"),
+                    Err(_) => return debug!("the caller did not take the answer in time"),
+                };
+                self.counts.accepted.fetch_add(1, Ordering::Relaxed);
+                debug!(peer = %peer.fmt_short(), %service, "stream accepted");
+                debug!("waiting for the service to take the stream");
+                self.enqueue(slot, self.register(party, &service, opened, Direction::In));
+            }
+            Err(refusal) => {
+                self.counts.refused.fetch_add(1, Ordering::Relaxed);
+                info!(target: "homing::event::stream::refused", ?refusal, %service, "stream refused");
+                let endpoint = incoming.endpoint;
+                incoming.refuse(refusal);
+                drop(admitting);
+                let code = problem::of_refusal("", refusal).code;
+                let code = if is_unattested { Code::AttestationRejected } else { code };
+                let call = self.begin_record(Direction::In, CallKind::Stream, &service);
+                let peer = match caller {
+                    None => {
+                        self.agent.query(move |agent| agent.owner_of(endpoint)).await.ok().flatten()
+                    }
+                    known => known,
+                };
+                self.record_failure(call, peer, &service, code).await;
+            }
+        }
+    }
+
+    async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Failure> {
+        let service = incoming.header.service.clone();
+        let command = Command::Authorize { endpoint: incoming.endpoint, service };
+        match self.agent.raw_command(command).await {
+            Ok(Ok(Answer::Authorized { peer })) => Ok(peer),
+            Ok(Err(failure)) => Err(failure),
+            _ => Err(Failure::Unproven { endpoint: incoming.endpoint }),
+        }
+    }
+
+    /// Returns the protocol that a service's listener announces.
+    pub fn protocol_of(&self, service: &Service) -> Option<Protocol> {
+        self.listener(service).ok().map(|(protocol, _)| protocol)
+    }
+
+    fn listener(
+        &self,
+        service: &Service,
+    ) -> Result<(Protocol, mpsc::OwnedPermit<Stream>), Refusal> {
+        self.tables().listeners.get_mut(service).ok_or(Refusal::NoSuchService)?.reserve()
+    }
+
+    fn enqueue(&self, slot: mpsc::OwnedPermit<Stream>, stream: Stream) {
+        let id = stream.id();
+        let queue = slot.send(stream);
+        // A closed queue drops the stream, which the peer would see as a clean end.
+        if queue.is_closed() {
+            self.abort(id, ResetCause::Withdrawn);
+        }
+    }
+
+    /// Gives a newly opened stream an ID and enters it in the table.
+    pub fn register(
+        &self,
+        (party, changes): DatedParty,
+        service: &Service,
+        opened: OpenedStream,
+        direction: Direction,
+    ) -> Stream {
+        let OpenedStream { send, recv, protocol, connection } = opened;
+        let peer = party.peer;
+        let span = spans::stream(&connection, &send, || Some(peer), service);
+        let calls = self.source(party, service, direction, Some(&connection), span);
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let endpoint = InstanceId(*connection.remote_id().as_bytes());
+        let switch = Arc::default();
+        let entry = Arc::new(Entry::new(id, endpoint, protocol, calls, Arc::downgrade(&switch)));
+        let mut tables = self.tables();
+        tables.open.insert(entry.id, entry.clone());
+        // The grant may have changed since the stream was authorised.
+        if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
+            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(&entry.service));
+        }
+        self.recheck_permit(&entry, changes);
+        if tables.enforces_evidence {
+            self.recheck_evidence(entry.clone());
+        }
+        drop(tables);
+        let open = OpenStream { entry, streams: self.me.clone() };
+        Stream { send, recv, open, connection, switch }
+    }
+
+    /// Resets all streams with a peer that is no longer trusted.
+    pub fn sever(&self, peer: NodeId) {
+        let mut tables = self.tables();
+        tables.scopes.remove(&peer);
+        let entries: Vec<_> = tables.open.values().filter(|e| e.peer == peer).cloned().collect();
+        drop(tables);
+        for entry in entries {
+            self.counts.severed.fetch_add(1, Ordering::Relaxed);
+            entry.cut(problem::trust_ended(peer));
+        }
+    }
+
+    /// Resets the incoming streams of `peer` that `scope` does not cover.
+    pub fn confine(&self, peer: NodeId, scope: Scope) {
+        let mut tables = self.tables();
+        let outside = tables.open.values().filter(|e| is_outside(e, peer, &scope));
+        let outside: Vec<_> = outside.cloned().collect();
+        tables.scopes.insert(peer, scope);
+        drop(tables);
+        for entry in outside {
+            self.counts.severed.fetch_add(1, Ordering::Relaxed);
+            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(&entry.service));
+        }
+    }
+
+    /// Resets a stream for its local client. Returns whether it was open.
+    pub fn abort(&self, id: u64, cause: ResetCause) -> bool {
+        let Some(entry) = self.tables().open.get(&id).cloned() else { return false };
+        entry.abort(cause, carry::gone());
+        true
+    }
+
+    /// Resets a stream, sending `cause` to the peer and recording `why` locally.
+    pub fn cut(&self, id: u64, cause: ResetCause, why: ApiError) {
+        let entry = self.tables().open.get(&id).cloned();
+        if let Some(entry) = entry {
+            entry.reset(cause, why);
+        }
+    }
+
+    /// Resets every stream and removes all listeners at shutdown.
+    pub fn end_all(&self) {
+        let entries: Vec<_> = self.tables().open.values().cloned().collect();
+        for entry in entries {
+            entry.cut(problem::stopping());
+        }
+        self.tables().listeners.clear();
+    }
+
+    /// Lists the peers that have an open stream.
+    pub fn peers(&self) -> Vec<NodeId> {
+        let peers: BTreeSet<_> = self.tables().open.values().map(|entry| entry.peer).collect();
+        peers.into_iter().collect()
+    }
+
+    /// Looks up an open or recently closed stream.
+    pub fn find(&self, id: u64) -> Option<Outcome> {
+        let tables = self.tables();
+        let ended = || tables.ended.latest().find(|outcome| outcome.id == id).cloned();
+        tables.open.get(&id).map(|entry| entry.outcome()).or_else(ended)
+    }
+
+    /// Returns the ID that the next stream will get.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next_id.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a stream with `peer` has opened since [`Self::next_id`] was `first`.
+    pub(crate) fn has_opened(&self, peer: NodeId, first: u64) -> bool {
+        let tables = self.tables();
+        tables.open.range(first..).any(|(_, entry)| entry.peer == peer)
+            || tables.ended.latest().any(|ended| ended.id >= first && ended.facts.peer == peer)
+    }
+
+    /// Counts open streams with `peer`, and bytes received from and sent to it in this run.
+    pub fn traffic(&self, peer: NodeId) -> (u32, u64, u64) {
+        let tables = self.tables();
+        let open = || tables.open.values().filter(|e| e.peer == peer);
+        let ended = tables.totals.get(&peer).copied().unwrap_or_default();
+        let (received, sent) = open().map(|entry| entry.bytes()).fold(ended, add);
+        (open().count() as u32, received, sent)
+    }
+
+    /// Counts open streams, and bytes received and sent in this run.
+    pub fn traffic_of_all(&self) -> (usize, u64, u64) {
+        let tables = self.tables();
+        let live = tables.open.values().map(|entry| entry.bytes());
+        let (received, sent) = tables.totals.values().copied().chain(live).fold((0, 0), add);
+        (tables.open.len(), received, sent)
+    }
+
+    fn on_end(&self, entry: &Arc<Entry>) {
+        entry.end(Ok(()));
+        entry.record_end();
+        let mut tables = self.tables();
+        if tables.open.remove(&entry.id).is_none() {
+            return;
+        }
+        let total = tables.totals.entry(entry.peer).or_default();
+        *total = add(*total, entry.bytes());
+        tables.ended.push(entry.outcome());
+    }
+
+    fn tables(&self) -> parking_lot::MutexGuard<'_, Tables> {
+        self.tables.lock()
+    }
+}
+
+fn add(a: (u64, u64), b: (u64, u64)) -> (u64, u64) {
+    (a.0 + b.0, a.1 + b.1)
+}
+
+/// Derives the first stream ID from the clock, so that IDs are not reused after a restart unless
+/// over 1,024 streams were opened per millisecond. IDs stay below 2^53 for JSON.
+fn first_id() -> u64 {
+    homing_system::clock::wall().0 << 10
+}
+
+/// Returns whether `peer` opened this stream for a service outside `scope`.
+fn is_outside(entry: &Entry, peer: NodeId, scope: &Scope) -> bool {
+    entry.incoming && entry.peer == peer && !scope.admits(&entry.service)
+}
+
+fn refusal_of(failure: &Failure) -> Refusal {
+    match failure {
+        Failure::NotTrusted { state: TrustState::Expired, .. } => Refusal::TrustExpired,
+        // Older peers would read an unknown refusal as an acceptance.
+        Failure::ScopeDenied { .. } | Failure::Unattested { .. } => Refusal::ScopeDenied,
+        Failure::Limit { .. } => Refusal::RateLimited,
+        Failure::Refused { refusal, .. } => *refusal,
+        _ => Refusal::NotTrusted,
+    }
+}

@@ -1,0 +1,74 @@
+//! Gives each stream its caller's permit, and keeps that current.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use homing_api::ApiError;
+use homing_api::calls::Direction;
+use homing_base::permit::Clause;
+use homing_base::{NodeId, Now, Service};
+use homing_core::Agent;
+use homing_system::{boxed, task};
+use iroh::endpoint::Connection;
+use tracing::Span;
+
+use super::entry::Entry;
+use super::{Stream, Streams};
+use crate::calls::{CallSource, DatedParty, Party};
+
+impl Stream {
+    /// Returns the origin of this stream's records.
+    #[doc(hidden)]
+    pub fn calls(&self) -> Arc<CallSource> {
+        self.open.entry.calls.clone()
+    }
+}
+
+impl Streams {
+    /// Asks the core about the other side of a stream.
+    #[boxed]
+    pub async fn party(
+        &self,
+        peer: NodeId,
+        service: &Service,
+        direction: Direction,
+    ) -> Result<DatedParty, ApiError> {
+        let changes = self.permit_changes.load(Ordering::Acquire);
+        let (now, service) = (self.agent.now(), service.clone());
+        let read = move |agent: &Agent| Party::read(agent, now, peer, &service, direction);
+        Ok((self.agent.query(read).await?, changes))
+    }
+
+    pub(super) fn source(
+        &self,
+        party: Party,
+        service: &Service,
+        direction: Direction,
+        connection: Option<&Connection>,
+        span: Span,
+    ) -> Arc<CallSource> {
+        let shared = (self.calls.clone(), self.rates.clone(), self.agent.clock);
+        Arc::new(CallSource::new(shared, party, service.clone(), direction, connection, span))
+    }
+
+    /// Returns how long a caller has to wait for a clause's rate, if that is used up.
+    pub fn rate_wait(&self, peer: NodeId, service: &Service, clause: &Clause) -> Option<Duration> {
+        self.rates.wait(self.agent.clock.mono(), peer, service, clause)
+    }
+
+    /// Reads the permits of all open streams again.
+    pub fn refresh_permits(&self, now: Now, agent: &Agent) {
+        let tables = self.tables();
+        self.permit_changes.fetch_add(1, Ordering::Release);
+        tables.open.values().for_each(|entry| entry.calls.refresh(agent, now));
+    }
+
+    /// Reads a new stream's permit again, if permits have changed since it was read.
+    pub(super) fn recheck_permit(&self, entry: &Entry, changes: u64) {
+        if changes != self.permit_changes.load(Ordering::Acquire) {
+            let (handle, now, source) = (self.agent.clone(), self.agent.now(), entry.calls.clone());
+            task::spawn(async move { handle.query(move |agent| source.refresh(agent, now)).await });
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Tests what a stream records, without a connection.
+
+use homing_api::calls::{Call, CallOutcome};
+use homing_base::permit::Permit;
+use homing_calls::Observer;
+use homing_system::clock::Clock;
+
+use super::*;
+use crate::calls::Party;
+
+#[derive(Default)]
+struct Recorded(Mutex<Vec<Call>>);
+
+impl Observer for Recorded {
+    fn on_calls(&self, calls: &[Call]) {
+        self.0.lock().extend_from_slice(calls);
+    }
+}
+
+fn outgoing() -> (Arc<Entry>, Arc<Streams>) {
+    let (agent, ..) = AgentHandle::new(NodeId([1; 32]), Clock::start());
+    let (streams, permit) = (Streams::new(agent), Arc::new(Permit::whole(true, "grant")));
+    let party = Party { peer: NodeId([2; 32]), name: None, tags: Vec::new(), permit };
+    let calls =
+        streams.source(party, &"web".parse().unwrap(), Direction::Out, None, tracing::Span::none());
+    (Arc::new(Entry::new(1, InstanceId([3; 32]), Protocol::Bytes, calls, Weak::new())), streams)
+}
+
+/// Passes requests and responses over a stream in small pieces. Returns the requests' records.
+async fn records(talk: &[(&str, &str)]) -> Vec<Call> {
+    let ((entry, streams), recorded) = (outgoing(), Arc::new(Recorded::default()));
+    streams.calls.observe(recorded.clone());
+    for (sent, received) in talk {
+        sent.as_bytes().chunks(7).for_each(|piece| entry.watch_sent(piece));
+        received.as_bytes().chunks(5).for_each(|piece| entry.watch_received(piece));
+    }
+    entry.record_end();
+    while recorded.0.lock().last().is_none_or(|call| call.kind != CallKind::Stream) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let mut calls = recorded.0.lock().clone();
+    calls.pop();
+    calls
+}
+
+fn json(first_line: &str, body: &str) -> String {
+    let length = body.len();
+    format!(
+        "{first_line}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+    )
+}
+
+const DELETE: &str = r#"{"id":1,"method":"tools/call","params":{"name":"delete"}}"#;
+const REFUSAL: &str =
+    r#"{"id":1,"error":{"code":1,"data":{"homing":{"code":"policy_denied","rule":"lab rule 2"}}}}"#;
+
+#[tokio::test]
+async fn each_http_request_is_recorded_without_its_query() {
+    let calls = records(&[
+        ("HEAD /a?key=secret HTTP/1.1\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n"),
+        (
+            "PUT http://me:secret@host/b;id=secret HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc",
+            "HTTP/1.1 429 Slow\r\nHoming-Rule: lab rule 1\r\nContent-Length: 2\r\n\r\nno",
+        ),
+        ("GET /c HTTP/1.1\r\n\r\n", ""),
+    ])
+    .await;
+    let seen: Vec<_> = (calls.iter())
+        .map(|c| (c.path.as_deref().unwrap(), c.outcome, c.rule.as_deref().unwrap(), c.sent_bytes))
+        .collect();
+    let expected = [
+        ("/a", CallOutcome::Ok, "grant", 0),
+        ("/b", CallOutcome::Limited, "lab rule 1", 3),
+        ("/c", CallOutcome::Failed, "grant", 0),
+    ];
+    assert_eq!(seen, expected);
+    assert!(!format!("{calls:?}").contains("secret"));
+}
+
+#[tokio::test]
+async fn a_refused_tool_is_recorded_with_the_peers_rule_on_either_transport() {
+    let over_http = [json("POST /mcp HTTP/1.1", DELETE), json("HTTP/1.1 200 OK", REFUSAL)];
+    for [sent, received] in [over_http, [DELETE, REFUSAL].map(|line| format!("{line}\n"))] {
+        let [call] = &records(&[(&sent, &received)]).await[..] else { panic!("one record") };
+        assert_eq!((call.kind, call.outcome), (CallKind::Tool, CallOutcome::Denied));
+        assert_eq!(
+            (call.tool.as_deref(), call.rule.as_deref()),
+            (Some("delete"), Some("lab rule 2"))
+        );
+    }
+}
+
+#[tokio::test]
+async fn other_protocols_have_only_the_record_of_their_stream() {
+    assert_eq!(records(&[("SSH-2.0-OpenSSH\r\n", "SSH-2.0-OpenSSH\r\n")]).await, []);
+    assert_eq!(records(&[("GET secret\r\n", "$-1\r\n")]).await, []);
+}
+
+#[tokio::test]
+async fn a_stream_becomes_idle_when_traffic_stops() {
+    let (entry, idle) = (outgoing().0, Duration::from_millis(200));
+    let (talking, began) = (entry.clone(), tokio::time::Instant::now());
+    let talk = tokio::spawn(async move {
+        for _ in 0..10 {
+            talking.sent.fetch_add(1, Ordering::Relaxed);
+            tokio::time::sleep(idle / 4).await;
+        }
+    });
+    entry.idle_for(idle).await;
+    assert!(talk.is_finished() && began.elapsed() >= 3 * idle);
+}

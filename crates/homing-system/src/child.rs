@@ -1,0 +1,299 @@
+//! Child processes that run in their own process group, so that their children exit with them.
+//!
+//! A group's ID can be reused once its leader is reaped, so the group is killed before reaping. A
+//! pipe closes the same way whether its writer finished or was killed; [`Output`] tells the two
+//! apart.
+
+use std::io;
+use std::pin::Pin;
+use std::process::{ExitStatus, Stdio};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
+use tokio::time::timeout;
+
+/// How often to check whether a group leader has exited.
+const POLL_PERIOD: Duration = Duration::from_millis(10);
+/// How long to wait for an exit status after stdout closes. A killed process has one immediately.
+const KILLED_MAX: Duration = Duration::from_millis(300);
+/// How long a process may keep running after its client has closed the stream.
+const EXIT_GRACE: Duration = Duration::from_secs(1);
+/// The time between `SIGTERM` and `SIGKILL`.
+const TERM_GRACE: Duration = Duration::from_secs(2);
+/// The input that a process may ignore without an error: as much as a Linux pipe would buffer.
+pub const UNREAD_BYTES_MAX: usize = 64 * 1_024;
+
+/// A process that serves one stream over stdin and stdout. Dropping it kills its process group.
+#[derive(Debug)]
+pub struct Program {
+    child: Child,
+    group: Group,
+    stdin: Option<ChildStdin>,
+    stdout: Output,
+}
+
+impl Program {
+    /// Starts `command` in a new process group.
+    ///
+    /// # Errors
+    /// If the command cannot be started.
+    pub fn spawn(command: &mut Command) -> io::Result<Self> {
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn()?;
+        let group = Group::of(&child).expect("the child has not been reaped");
+        let stdout = Output::of(&mut child).expect("stdout is piped");
+        Ok(Self { stdin: child.stdin.take(), child, group, stdout })
+    }
+
+    /// Returns the process group.
+    #[must_use]
+    pub fn group(&self) -> Group {
+        self.group
+    }
+
+    #[doc(hidden)]
+    pub fn take_stderr(&mut self) -> Option<ChildStderr> {
+        self.child.stderr.take()
+    }
+
+    /// Waits for the process after its stream ended cleanly, terminates it if necessary, and
+    /// returns its exit code. It gets `limit` if it had closed its output, and one second if the
+    /// client left first.
+    pub async fn finish(self, limit: Duration) -> Option<i32> {
+        let limit = if self.stdout.ending.is_some() { limit } else { EXIT_GRACE };
+        timeout(limit, self.group.leader_ended()).await.ok();
+        self.terminate().await
+    }
+
+    /// Sends `SIGTERM`, then `SIGKILL`, and returns the exit code. Stdin is not closed first, so
+    /// the process cannot mistake partial input for complete input.
+    pub async fn terminate(mut self) -> Option<i32> {
+        killpg(self.group.0, Signal::SIGTERM).ok();
+        timeout(TERM_GRACE, self.group.leader_ended()).await.ok();
+        self.group.kill();
+        self.child.wait().await.ok()?.code()
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        if let Some(group) = Group::of(&self.child) {
+            group.kill();
+        }
+    }
+}
+
+impl AsyncRead for Program {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stdout).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Program {
+    /// Writes to stdin. As with a socket, even an empty write fails once the reader has exited.
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let exited = bytes.is_empty() && ended(self.group.0).is_some();
+        match &mut self.stdin {
+            Some(stdin) if !exited => Pin::new(stdin).poll_write(cx, bytes),
+            _ => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stdin = None;
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// The group of a child that was started with `process_group(0)` and has not been waited for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Group(Pid);
+
+impl Group {
+    /// Returns the group that `child` leads, or `None` if it has been reaped.
+    #[must_use]
+    pub fn of(child: &Child) -> Option<Self> {
+        child.id().and_then(|id| i32::try_from(id).ok()).map(|id| Self(Pid::from_raw(id)))
+    }
+
+    /// Sends `SIGKILL` to the whole group.
+    pub fn kill(self) {
+        // This fails if the group is already empty.
+        killpg(self.0, Signal::SIGKILL).ok();
+    }
+
+    /// Waits for the leader to exit without reaping it, and returns the signal that killed it, if
+    /// any.
+    pub async fn leader_ended(self) -> Option<Signal> {
+        let mut pause = POLL_PERIOD / 16;
+        loop {
+            if let Some(ProcessExit(signal)) = ended(self.0) {
+                return signal;
+            }
+            tokio::time::sleep(pause).await;
+            pause = POLL_PERIOD.min(2 * pause);
+        }
+    }
+
+    /// Waits for the leader, then kills the rest of the group.
+    ///
+    /// # Errors
+    /// If waiting for the child fails.
+    pub async fn wait(self, child: &mut Child) -> io::Result<ExitStatus> {
+        self.leader_ended().await;
+        self.kill();
+        child.wait().await
+    }
+}
+
+/// A child's stdout, which ends in an error if the child was killed.
+pub struct Output {
+    stdout: ChildStdout,
+    group: Option<Group>,
+    /// The check for a fatal signal, started at end of file.
+    ending: Option<Pin<Box<dyn Future<Output = Option<Signal>> + Send>>>,
+}
+
+impl Output {
+    /// Takes the stdout of a group leader. Returns `None` if it is not piped.
+    pub fn of(child: &mut Child) -> Option<Self> {
+        let stdout = child.stdout.take()?;
+        Some(Self { stdout, group: Group::of(child), ending: None })
+    }
+}
+
+impl std::fmt::Debug for Output {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Output").field("group", &self.group).finish_non_exhaustive()
+    }
+}
+
+impl AsyncRead for Output {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.ending.is_none() {
+            let before = buffer.filled().len();
+            ready!(Pin::new(&mut self.stdout).poll_read(cx, buffer))?;
+            let Some(group) = self.group else { return Poll::Ready(Ok(())) };
+            if buffer.filled().len() > before || buffer.remaining() == 0 {
+                return Poll::Ready(Ok(()));
+            }
+            let killed =
+                async move { timeout(KILLED_MAX, group.leader_ended()).await.ok().flatten() };
+            self.ending = Some(Box::pin(killed));
+        }
+        let Some(ending) = &mut self.ending else { return Poll::Ready(Ok(())) };
+        let killed = ready!(ending.as_mut().poll(cx));
+        // Later reads return the same result.
+        self.ending = Some(Box::pin(std::future::ready(killed)));
+        Poll::Ready(killed.map_or(Ok(()), |signal| {
+            Err(io::Error::other(format!("the process was killed by {signal}")))
+        }))
+    }
+}
+
+/// The exit of a process, with the signal that caused it, if any.
+struct ProcessExit(Option<Signal>);
+
+#[cfg(target_os = "linux")]
+fn ended(process: Pid) -> Option<ProcessExit> {
+    use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
+    match waitid(Id::Pid(process), flags) {
+        Ok(WaitStatus::StillAlive) => None,
+        Ok(WaitStatus::Signaled(_, signal, _)) => Some(ProcessExit(Some(signal))),
+        _ => Some(ProcessExit(None)),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn ended(process: Pid) -> Option<ProcessExit> {
+    use rustix::process::{WaitId, WaitIdOptions, waitid};
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+    let id = WaitId::Pid(rustix::process::Pid::from_raw(process.as_raw())?);
+    let Ok(status) = waitid(id, options) else { return Some(ProcessExit(None)) };
+    // macOS also reports a process that has only been stopped.
+    let status = status.filter(|status| status.exited() || status.killed() || status.dumped())?;
+    let signal = |number| Signal::try_from(number).unwrap_or(Signal::SIGKILL);
+    Some(ProcessExit(status.terminating_signal().map(signal)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts a shell that leaves a background process behind and prints its PID.
+    fn parent() -> Child {
+        let mut command = tokio::process::Command::new("/bin/sh");
+        command.args(["-c", "sleep 600 >/dev/null 2>&1 & echo $!"]).process_group(0);
+        command.stdout(std::process::Stdio::piped()).spawn().unwrap()
+    }
+
+    #[tokio::test]
+    async fn children_exit_with_their_parent() {
+        let mut child = parent();
+        let group = Group::of(&child).unwrap();
+        let mut printed = String::new();
+        let mut stdout = child.stdout.take().unwrap();
+        tokio::io::AsyncReadExt::read_to_string(&mut stdout, &mut printed).await.unwrap();
+        let grandchild = Pid::from_raw(printed.trim().parse().unwrap());
+        assert!(group.wait(&mut child).await.unwrap().success());
+        let deadline = std::time::Instant::now() + Duration::from_secs(60);
+        while is_running(grandchild) {
+            assert!(std::time::Instant::now() < deadline, "{grandchild} still runs");
+            tokio::time::sleep(POLL_PERIOD).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn output_ends_when_the_process_did_and_fails_when_it_was_killed() {
+        for (script, expected) in [
+            ("echo all", Ok("all\n")),
+            ("echo all; exit 3", Ok("all\n")),
+            // A kill after stdout was closed is not an error.
+            ("echo all; exec >&- 2>&-; sleep 20; kill -9 $$", Ok("all\n")),
+            ("echo part; kill -9 $$", Err("killed by SIGKILL")),
+            ("echo part; kill $$; sleep 5", Err("killed by SIGTERM")),
+        ] {
+            let mut command = tokio::process::Command::new("/bin/sh");
+            command.args(["-c", script]).process_group(0).kill_on_drop(true);
+            let mut child = command.stdout(std::process::Stdio::piped()).spawn().unwrap();
+            let mut output = Output::of(&mut child).unwrap();
+            let mut printed = String::new();
+            let read = tokio::io::AsyncReadExt::read_to_string(&mut output, &mut printed).await;
+            match expected {
+                Ok(all) => assert_eq!((read.map_err(|e| e.to_string()), &*printed), (Ok(4), all)),
+                Err(why) => {
+                    let error = read.unwrap_err().to_string();
+                    assert!(error.contains(why), "{script}: {error}");
+                }
+            }
+        }
+    }
+
+    /// Treats zombies, which linger in containers without an init, as exited.
+    fn is_running(process: Pid) -> bool {
+        let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+        let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
+        state.is_some_and(|state| state != 'Z') && nix::sys::signal::kill(process, None).is_ok()
+    }
+}

@@ -1,0 +1,75 @@
+//! The only file that reads time.
+//!
+//! Deadlines use a clock that counts while the machine is suspended: an agent that slept for an
+//! hour must see the hour, or it would trust links that died long ago.
+
+use std::time::Duration;
+
+use homing_base::{Mono, Now, Wall};
+use nix::time::{ClockId, clock_gettime};
+
+/// The monotonic clocks that do and do not count while the machine is suspended.
+#[cfg(target_os = "linux")]
+const CLOCKS: (ClockId, ClockId) = (ClockId::CLOCK_BOOTTIME, ClockId::CLOCK_MONOTONIC);
+#[cfg(target_os = "macos")]
+const CLOCKS: (ClockId, ClockId) = (
+    ClockId::from_raw(nix::libc::CLOCK_MONOTONIC_RAW),
+    ClockId::from_raw(nix::libc::CLOCK_UPTIME_RAW),
+);
+
+/// Both clocks of this process.
+#[derive(Clone, Copy, Debug)]
+pub struct Clock {
+    start: Duration,
+}
+
+impl Clock {
+    /// Starts a clock whose [`Mono`] counts from now.
+    #[must_use]
+    pub fn start() -> Self {
+        Self { start: boot_time() }
+    }
+
+    /// Reads both clocks once.
+    #[must_use]
+    pub fn now(&self) -> Now {
+        Now { mono: self.mono(), wall: wall() }
+    }
+
+    /// Returns the time since [`Clock::start`].
+    #[must_use]
+    pub fn mono(&self) -> Mono {
+        Mono::default().after(boot_time().saturating_sub(self.start))
+    }
+
+    /// Waits until `deadline`, or forever if there is none.
+    pub async fn until(&self, deadline: Option<Mono>) {
+        match deadline {
+            Some(deadline) => tokio::time::sleep(deadline.since(self.mono())).await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Reads the wall clock, clamped to 1970.
+#[must_use]
+pub fn wall() -> Wall {
+    homing_api::Stamp::now().0
+}
+
+/// Returns the time since boot, for health conditions that expire.
+#[must_use]
+pub fn since_boot() -> Mono {
+    Mono::default().after(boot_time())
+}
+
+/// Returns the time since boot excluding suspend; its difference from [`since_boot`] reveals a
+/// suspend.
+pub fn awake_since_boot() -> Mono {
+    let time = clock_gettime(CLOCKS.1).map(Duration::from);
+    Mono::default().after(time.expect("the system has a monotonic clock"))
+}
+
+fn boot_time() -> Duration {
+    clock_gettime(CLOCKS.0).map(Duration::from).expect("the system has a boot-time clock")
+}

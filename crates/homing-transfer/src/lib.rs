@@ -1,0 +1,11 @@
+//! Moves files and messages between agents.
+//!
+//! [`content`] stores and fetches files by hash, and [`files`] carries those that are sent as
+//! messages. The outbox and the inbox are in the core.
+//!
+//! This crate is internal: its public items may change in any release.
+
+pub mod content;
+pub mod files;
+pub mod message_state;
+pub mod tag_messages;

@@ -1,0 +1,120 @@
+//! Accepts incoming connections, with one loop per door.
+//!
+//! With two doors, the main door refuses *relayed* connections from endpoints that are not
+//! admitted. It does so before the handshake, which would reveal our addresses. A caller over UDP
+//! already knows an address and may use `homing/mesh/1`. `homing/stream/1` always requires
+//! admission, for which a connection may wait up to half a second.
+
+use std::sync::Arc;
+
+use homing_base::InstanceId;
+use homing_core::io::Door;
+use iroh::Endpoint;
+use iroh::endpoint::{Connection, Incoming, IncomingAddr, VarInt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tracing::debug;
+
+use crate::doors::remote_of;
+use crate::links::NewLink;
+use crate::shared::Shared;
+use crate::tasks::Tasks;
+use crate::types::{ALPN_MESH, ALPN_STREAM};
+use crate::{limits, spans, streams};
+
+/// Closes a `homing/stream/1` connection of an endpoint that was not admitted.
+pub(crate) const CLOSE_NOT_ADMITTED: VarInt = VarInt::from_u32(0x101);
+
+/// Starts the accept loops.
+pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
+    let Some(doors) = shared.doors.pair() else { return };
+    tasks.spawn(serve(shared.clone(), doors.main, Door::Main));
+    if !shared.doors.single() {
+        tasks.spawn(serve(shared.clone(), doors.front, Door::Front));
+    }
+}
+
+async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
+    let room = Arc::new(Semaphore::new(limits::HANDSHAKES_MAX));
+    let handlers = Tasks::default();
+    let mut was_crowded = false;
+    while let Some(incoming) = endpoint.accept().await {
+        // One line for a whole flood, in which any packet can be a new handshake.
+        let is_crowded = room.available_permits() <= limits::HANDSHAKES_UNCHECKED_MAX;
+        if is_crowded && !was_crowded {
+            debug!(?door, "too many handshakes; new ones must prove their address or are ignored");
+        }
+        was_crowded = is_crowded;
+        let Ok(permit) = room.clone().try_acquire_owned() else {
+            incoming.ignore();
+            continue;
+        };
+        if is_crowded && is_unchecked(&incoming) {
+            // Under load, require address validation (RFC 9000 §8.1.2).
+            incoming.retry().ok();
+            continue;
+        }
+        handlers.spawn(handle_incoming(shared.clone(), incoming, door, permit));
+    }
+}
+
+fn is_unchecked(incoming: &Incoming) -> bool {
+    matches!(incoming.remote_addr(), IncomingAddr::Ip(_)) && !incoming.remote_addr_validated()
+}
+
+/// Handles an incoming connection, holding the permit until it is established or refused.
+async fn handle_incoming(
+    shared: Arc<Shared>,
+    incoming: Incoming,
+    door: Door,
+    permit: OwnedSemaphorePermit,
+) {
+    if !shared.doors.single() && !may_enter(&shared, door, &incoming).await {
+        return incoming.refuse();
+    }
+    let handshake = match incoming.accept() {
+        Ok(handshake) => handshake,
+        Err(error) => return debug!(?door, %error, "an incoming handshake is invalid"),
+    };
+    let connection = match tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, handshake).await {
+        Ok(Ok(connection)) => connection,
+        Ok(Err(error)) => return debug!(?door, %error, "an incoming handshake failed"),
+        Err(_) => return debug!(?door, "an incoming handshake timed out"),
+    };
+    match connection.alpn() {
+        ALPN_MESH => accept_link(&shared, connection, door).await,
+        ALPN_STREAM => host(shared, connection, permit).await,
+        _ => spans::close(&connection, VarInt::from_u32(0), "unknown protocol"),
+    }
+}
+
+/// Decides before the handshake whether a node with two doors accepts a connection.
+async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
+    let IncomingAddr::Relay { endpoint_id, .. } = incoming.remote_addr() else { return true };
+    if door == Door::Front {
+        return true;
+    }
+    let endpoint = InstanceId(*endpoint_id.as_bytes());
+    let admitted = shared.admission.wait_for(endpoint, limits::ADMIT_GRACE).await;
+    if !admitted {
+        debug!("the main door refused an unknown relayed peer");
+    }
+    admitted
+}
+
+/// Turns a mesh connection into a link once the dialler has opened its stream.
+async fn accept_link(shared: &Arc<Shared>, connection: Connection, door: Door) {
+    let opened = tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, connection.accept_bi()).await;
+    let Ok(Ok((send, recv))) = opened else {
+        return spans::close(&connection, VarInt::from_u32(0), "no stream");
+    };
+    shared.links.start(shared, NewLink { connection, send, recv, dial: None, door });
+}
+
+async fn host(shared: Arc<Shared>, connection: Connection, permit: OwnedSemaphorePermit) {
+    if shared.admission.wait_for(remote_of(&connection), limits::ADMIT_GRACE).await {
+        drop(permit);
+        streams::serve(shared, connection).await;
+    } else {
+        spans::close(&connection, CLOSE_NOT_ADMITTED, "not admitted");
+    }
+}

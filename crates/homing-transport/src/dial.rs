@@ -1,0 +1,92 @@
+//! Dials a target and reports a link or an error within 10 s.
+//!
+//! All relays and, from the main door, all direct addresses are tried in parallel. For a bare
+//! socket address, [`crate::whois`] first learns the key. A relay's own node is found by fetching
+//! `/.well-known/homing`.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use homing_base::{InstanceId, RelayRef};
+use homing_core::io::{DialError, DialId, DialTarget, Door, Input};
+use iroh::endpoint::Connection;
+use iroh::{EndpointAddr, EndpointId, TransportAddr};
+
+use crate::links::NewLink;
+use crate::relays::loopback;
+use crate::shared::Shared;
+use crate::types::{ALPN_MESH, TransportEvent};
+use crate::{https, limits, whois};
+
+/// Performs one dial and reports the result.
+pub(crate) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
+    let attempt = tokio::time::timeout(limits::DIAL_TIMEOUT, link(&shared, dial, &target)).await;
+    let error = match attempt {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => error,
+        Err(_) => DialError::Unreachable("no answer".into()),
+    };
+    shared.emit(TransportEvent::Input(Input::DialFailed { dial, error })).await;
+}
+
+async fn link(shared: &Arc<Shared>, dial: DialId, target: &DialTarget) -> Result<(), DialError> {
+    let (connection, door) = connect(shared, target).await?;
+    let (send, recv) =
+        connection.open_bi().await.map_err(|e| DialError::Unreachable(e.to_string()))?;
+    shared.links.start(shared, NewLink { connection, send, recv, dial: Some(dial), door });
+    Ok(())
+}
+
+async fn connect(shared: &Shared, target: &DialTarget) -> Result<(Connection, Door), DialError> {
+    match target {
+        DialTarget::Endpoint { endpoint, from, relays, direct } => {
+            reach(shared, *endpoint, *from, relays, direct, ALPN_MESH).await
+        }
+        DialTarget::Sockets { direct } => {
+            let (endpoint, addr) = whois::ask(direct).await?;
+            reach(shared, endpoint, Door::Main, &[], &[addr], ALPN_MESH).await
+        }
+        DialTarget::Relay(relay) => behind(shared, relay).await,
+    }
+}
+
+/// Connects one of our doors to an endpoint, trying all of the endpoint's addresses at once.
+pub(crate) async fn reach(
+    shared: &Shared,
+    endpoint: InstanceId,
+    from: Door,
+    relays: &[RelayRef],
+    direct: &[SocketAddr],
+    alpn: &[u8],
+) -> Result<(Connection, Door), DialError> {
+    let id = EndpointId::from_bytes(&endpoint.0)
+        .map_err(|_| DialError::Unreachable("the instance ID is not a valid key".into()))?;
+    let (ours, door) = shared.doors.dialler(from).ok_or(DialError::NoAddress)?;
+    let mut addrs = Vec::new();
+    if !relays.is_empty() {
+        shared.relays.expect(door, id, relays);
+        addrs.push(TransportAddr::Relay(loopback::url()));
+    }
+    if door == Door::Main {
+        let entries = shared.ports.entries(endpoint);
+        addrs.extend(direct.iter().copied().chain(entries).map(TransportAddr::Ip));
+    }
+    if addrs.is_empty() {
+        return Err(DialError::NoAddress);
+    }
+    let connected = ours.connect(EndpointAddr::from_parts(id, addrs), alpn).await;
+    let connection = connected.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
+    Ok((connection, door))
+}
+
+async fn behind(shared: &Shared, relay: &RelayRef) -> Result<(Connection, Door), DialError> {
+    let (record, mut direct) = https::well_known(&shared.book, relay).await?;
+    direct.extend(record.direct.iter().copied());
+    direct.truncate(homing_base::limits::DIRECT_ADDRESSES_MAX);
+    let mut relays = record.relays.clone();
+    relays.push(relay.clone());
+    // Use the front door for an untrusted node, unless it is only reachable directly.
+    let from =
+        if record.relays.is_empty() && !direct.is_empty() { Door::Main } else { Door::Front };
+    reach(shared, record.instance, from, &relays, &direct, ALPN_MESH).await
+}

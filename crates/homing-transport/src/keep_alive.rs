@@ -1,0 +1,31 @@
+//! Sends a public node's keep-alives in batches.
+//!
+//! QUIC sends a packet on a link that has been silent for 5 s. On a relay with hundreds of members,
+//! waking up for each of them is most of the work. So the relay gets in first, on many links at once.
+
+use std::sync::Arc;
+
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use crate::limits::{
+    KEEP_ALIVE_BATCH, KEEP_ALIVE_BATCH_PAUSE, KEEP_ALIVE_PUBLIC, LINK_WINDOW_BYTES,
+};
+use crate::shared::Shared;
+
+/// Runs until the transport stops.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let mut rounds = interval(KEEP_ALIVE_PUBLIC);
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        rounds.tick().await;
+        for batch in shared.links.connections().chunks(KEEP_ALIVE_BATCH) {
+            for connection in batch {
+                // iroh offers no PING. A window that grows is announced in a frame that needs an
+                // acknowledgement too, and that the peer does not have to read.
+                connection.set_receive_window((LINK_WINDOW_BYTES - 1).into());
+                connection.set_receive_window(LINK_WINDOW_BYTES.into());
+            }
+            sleep(KEEP_ALIVE_BATCH_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,354 @@
+//! Carries out the core's connection decisions using iroh.
+//!
+//! ```text
+//! core Output ──► Transport::{dial, send, close, admit, expel, sever, ports}
+//! core Input  ◄── TransportEvent::Input {LinkUp, Message, Garbage, LinkDown, DialFailed, Endpoint, Ports}
+//! shell       ◄── TransportEvent::{Stream, RelayDown, RelayUp, PathChanged, NetworkChanged}
+//! ```
+//! `homing/mesh/1` carries control messages and `homing/stream/1` application streams ([`stream`]).
+//! Untrusted peers reach a relay-only endpoint and trusted ones the endpoint with UDP (`doors`).
+//! Relays are verified in [`relay_book`] and connected in `relays`. Identities are handled by the
+//! core, and the relay server is in `homing-relay`.
+//!
+//! This crate is internal: its public items may change in any release.
+
+mod accept;
+mod admission;
+mod dial;
+mod discovery;
+mod door_key;
+mod doors;
+mod error;
+mod facts;
+mod fleet_passes;
+pub mod health;
+mod https;
+mod keep_alive;
+pub mod lanes;
+pub mod limits;
+mod links;
+mod mapping;
+mod network_watch;
+mod path;
+pub mod paths;
+mod pool;
+mod ports;
+mod problem;
+mod proxy;
+pub mod relay_book;
+pub mod relay_node;
+pub mod relay_pass;
+mod relays;
+pub mod reset;
+mod shared;
+pub mod spans;
+pub mod stream;
+mod streams;
+mod tasks;
+mod types;
+mod whois;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use homing_base::{InstanceId, NodeId, RelayRef};
+use homing_core::io::{DialId, DialTarget, EndpointFacts, LinkId, PortRequest};
+use homing_core::message::{ByeReason, Message};
+use homing_system::boxed;
+use tokio::sync::{Notify, mpsc, watch};
+
+use admission::Admission;
+use door_key::DoorKey;
+use doors::Doors;
+use fleet_passes::FleetPasses;
+use health::NetworkState;
+use links::Links;
+use pool::Streams;
+use ports::Ports;
+use relay_book::RelayBook;
+use relays::Relays;
+use relays::loopback::Loopback;
+use shared::Shared;
+use tasks::Tasks;
+
+pub use error::TransportError;
+pub use homing_congestion::Congestion;
+pub use https::WELL_KNOWN_PATH;
+pub use https::WellKnown;
+pub use links::MessageBytes;
+pub use network_watch::own_v4;
+pub use path::{PathView, Via};
+pub use proxy::Proxy;
+pub use stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
+pub use types::OwnRelay;
+pub use types::RelayPlan;
+pub use types::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportEvent};
+
+/// One node's connections. Cheap to clone; all clones are the same transport.
+#[derive(Clone)]
+pub struct Transport {
+    shared: Arc<Shared>,
+    tasks: Arc<Tasks>,
+    /// The tasks that carry relayed packets, which stop last.
+    carriers: Arc<Tasks>,
+}
+
+impl Transport {
+    /// Binds the sockets and starts. The first event is `Input::Endpoint` with the initial state;
+    /// it does not wait for any relay.
+    ///
+    /// # Errors
+    /// See [`TransportError`]; nothing is left bound.
+    #[boxed]
+    pub async fn bind(
+        config: TransportConfig,
+    ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
+        Self::bind_with(config, RelayPlan::default()).await
+    }
+
+    /// Works like [`Transport::bind`], with more relays than the settings name.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn bind_with(
+        config: TransportConfig,
+        plan: RelayPlan,
+    ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
+        let RelayPlan { fleet_passes, fleet_relays, own } = plan;
+        let (events, receiver) = mpsc::channel(limits::EVENTS_MAX);
+        let mut book = RelayBook::new(&config.relays)?;
+        (book.proxy, book.own) = (config.proxy.clone(), own);
+        let book = Arc::new(book);
+        let has_relays = config.relays.iter().chain(fleet_relays.iter().flatten()).next().is_some();
+        let keys = DoorKey::generate(&config, has_relays);
+        let passes = FleetPasses::new(fleet_passes);
+        let relays = Arc::new(Relays::new(book.clone(), &keys, fleet_relays, passes));
+        let (loopback, listener) = Loopback::bind().await?;
+        let doors = Doors::open(&config, &book, &loopback, &keys).await?;
+        let (tasks, carriers) = (Arc::new(Tasks::default()), Arc::new(Tasks::default()));
+        carriers.spawn(loopback.clone().serve(listener, relays.clone()));
+        let shared = Arc::new(Shared {
+            book,
+            admission: Admission::default(),
+            lanes: lanes::table::Lanes::default(),
+            links: Links::default(),
+            streams: Streams::default(),
+            ports: Ports::default(),
+            facts: watch::Sender::new(facts::at_start(&doors, &relays, &config)),
+            relays,
+            main_used: Notify::new(),
+            report: parking_lot::Mutex::default(),
+            events,
+            doors,
+        });
+        accept::spawn(&shared, &tasks);
+        facts::spawn(&shared, &config, &tasks);
+        let (notifier, changes) = watch::channel(None);
+        tasks.spawn(network_watch::run(shared.clone(), notifier));
+        carriers.spawn(shared.relays.clone().connect(loopback.tunnel(), changes.clone()));
+        relays::report::spawn(&shared, &tasks);
+        tasks.spawn(discovery::run(shared.clone(), changes));
+        if config.public {
+            tasks.spawn(keep_alive::run(shared.clone()));
+        }
+        Ok((Self { shared, tasks, carriers }, receiver))
+    }
+
+    /// Returns the front door's key: the instance listed in the agent record.
+    #[must_use]
+    pub fn instance(&self) -> InstanceId {
+        doors::instance_of(self.shared.doors.front_id)
+    }
+
+    /// Returns the main door's key; equal to [`Transport::instance`] when there is one door.
+    #[must_use]
+    pub fn main(&self) -> InstanceId {
+        doors::instance_of(self.shared.doors.main_id)
+    }
+
+    /// Returns the secret key of [`Transport::instance`], which signs attestation statements.
+    #[doc(hidden)]
+    pub fn instance_key(&self) -> Option<homing_base::IdentityKey> {
+        let seed = self.shared.doors.pair()?.front.secret_key().to_bytes();
+        Some(homing_base::IdentityKey::from_seed(seed))
+    }
+
+    /// Starts an attempt to connect. Ends in `Input::LinkUp` or `Input::DialFailed` within 10 s.
+    pub fn dial(&self, dial: DialId, target: DialTarget) {
+        self.tasks.spawn(dial::run(self.shared.clone(), dial, target));
+    }
+
+    /// Queues a message, or drops it if the link is closed. Exceeding
+    /// [`limits::LINK_QUEUE_MESSAGES_MAX`] closes the link as overloaded.
+    pub fn send(&self, link: LinkId, message: &Message) {
+        self.shared.links.send(link, message);
+    }
+
+    /// Closes a link after flushing it for up to a second. If a superseded instance still responds,
+    /// its streams may finish.
+    pub fn close_link(&self, link: LinkId, reason: ByeReason) {
+        let connection = self.shared.links.connection(link);
+        self.shared.links.close(link, reason);
+        if let (ByeReason::Superseded, Some(old)) = (reason, connection) {
+            self.tasks.spawn(streams::drain_superseded(self.shared.clone(), old));
+        }
+    }
+
+    /// Replaces the proofs of membership for relays that admit by fleet.
+    #[doc(hidden)]
+    pub fn set_fleet_passes(&self, passes: Vec<(homing_base::fleet::FleetId, String)>) {
+        self.shared.relays.passes.set(passes);
+    }
+
+    /// Replaces each fleet's relays; see [`RelayPlan::fleet_relays`].
+    #[doc(hidden)]
+    pub fn set_fleet_relays(&self, relays: Vec<Vec<RelayRef>>) {
+        self.shared.relays.set_fleets(relays);
+    }
+
+    /// Returns the relay that this node serves.
+    #[doc(hidden)]
+    pub fn own_relay(&self) -> Option<OwnRelay> {
+        self.shared.book.own.clone()
+    }
+
+    /// Returns the TCP lanes, for their counters.
+    #[doc(hidden)]
+    pub fn lanes(&self) -> &lanes::table::Lanes {
+        &self.shared.lanes
+    }
+
+    /// Returns what streams need to use TCP lanes.
+    #[doc(hidden)]
+    pub fn lane_access(&self) -> lanes::LaneAccess {
+        lanes::LaneAccess(Arc::downgrade(&self.shared))
+    }
+
+    /// Allows an endpoint to use the main door.
+    pub fn admit(&self, endpoint: InstanceId, peer: NodeId) {
+        self.shared.admission.admit(endpoint, peer);
+    }
+
+    /// Removes an endpoint from the main door's allow-list. Its streams end at once; a link that
+    /// the core has not closed itself ends two seconds later.
+    pub fn expel(&self, endpoint: InstanceId) {
+        self.shared.admission.expel(endpoint);
+        self.shared.ports.end(endpoint);
+        self.shared.streams.sever(&[endpoint]);
+        let shared = self.shared.clone();
+        self.tasks.spawn(async move {
+            tokio::time::sleep(limits::EXPEL_GRACE).await;
+            if !shared.admission.holds(endpoint) {
+                shared.links.cut(endpoint);
+            }
+        });
+    }
+
+    /// Runs a NAT traversal step and reports the result as `Input::Ports`.
+    pub fn ports(&self, order: PortRequest) {
+        ports::perform(&self.shared, &self.tasks, order);
+    }
+
+    /// Ends every application stream with these endpoints now.
+    pub fn sever(&self, endpoints: &[InstanceId]) {
+        self.shared.streams.sever(endpoints);
+    }
+
+    /// Returns a peer's admitted endpoints, to pass to [`Transport::sever`] when trust ends.
+    #[must_use]
+    pub fn endpoints_of(&self, peer: NodeId) -> Vec<InstanceId> {
+        self.shared.admission.endpoints_of(peer)
+    }
+
+    /// Opens an application stream over the pooled connection with the target, connecting if needed.
+    ///
+    /// # Errors
+    /// [`StreamError`]: no connection within 5 s, refused by the peer, or broken on the way.
+    #[boxed]
+    pub async fn open_stream(
+        &self,
+        target: &DialTarget,
+        header: StreamHeader,
+    ) -> Result<OpenedStream, StreamError> {
+        streams::open(&self.shared, target, &header).await
+    }
+
+    /// Bytes of control messages since the start, by kind.
+    #[must_use]
+    pub fn message_bytes(&self) -> MessageBytes {
+        self.shared.links.bytes()
+    }
+
+    /// Returns a link's current paths.
+    #[must_use]
+    pub fn path(&self, link: LinkId) -> Option<PathView> {
+        let connection = self.shared.links.connection(link)?;
+        path::view(&connection, &self.shared)
+    }
+
+    /// Returns this node's reachability.
+    #[must_use]
+    pub fn facts(&self) -> EndpointFacts {
+        self.shared.facts.borrow().clone()
+    }
+
+    /// Returns the state of the relays in use, most preferred first.
+    #[must_use]
+    pub fn relays(&self) -> Vec<health::RelayHealth> {
+        self.shared.relays.health()
+    }
+
+    /// Returns the round-trip time to each relay that has been measured.
+    #[must_use]
+    pub fn relay_latencies(&self) -> Vec<(RelayRef, std::time::Duration)> {
+        self.shared.relays.latencies()
+    }
+
+    #[doc(hidden)]
+    pub fn network_state(&self) -> NetworkState {
+        let insufficient_mtu = self.insufficient_mtu();
+        NetworkState { facts: self.facts(), relays: self.relays(), insufficient_mtu }
+    }
+
+    /// Returns the main UDP port, preferring the IPv4 socket's.
+    #[doc(hidden)]
+    pub fn udp_port(&self) -> Option<u16> {
+        let bound = self.bound();
+        bound.iter().find(|a| a.is_ipv4()).or(bound.first()).map(SocketAddr::port)
+    }
+
+    /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.
+    #[doc(hidden)]
+    pub fn insufficient_mtu(&self) -> Option<u32> {
+        let facts = self.facts();
+        if !facts.network.is_udp_blocked() {
+            return None;
+        }
+        let relay = facts.relays.first().and_then(|relay| relay.authority().parse().ok());
+        network_watch::mtu_v4(relay).filter(|mtu| *mtu < limits::MTU_V4_MIN)
+    }
+
+    /// Returns the bound UDP addresses; none after [`Transport::close`].
+    #[must_use]
+    pub fn bound(&self) -> Vec<SocketAddr> {
+        self.shared.doors.pair().map(|pair| pair.main.bound_sockets()).unwrap_or_default()
+    }
+
+    /// Returns the external IPv4 and IPv6 addresses last observed by the relays.
+    #[must_use]
+    pub fn seen_from_outside(&self) -> (Option<SocketAddr>, Option<SocketAddr>) {
+        let Some(report) = self.shared.report.lock().clone() else { return (None, None) };
+        (report.global_v4.map(SocketAddr::V4), report.global_v6.map(SocketAddr::V6))
+    }
+
+    /// Closes every link and both doors, and waits until peers are notified and the UDP ports are
+    /// free (2.5 s at most). Must be called before the last clone is dropped.
+    #[boxed]
+    pub async fn close(&self) {
+        self.shared.links.close_all(ByeReason::Stopping).await;
+        self.tasks.stop().await;
+        self.shared.links.forget_all();
+        self.shared.streams.forget_all();
+        self.shared.doors.close().await;
+        self.carriers.stop().await;
+    }
+}

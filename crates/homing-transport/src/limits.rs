@@ -1,0 +1,202 @@
+//! Transport limits and timeouts.
+
+use std::time::Duration;
+
+/// The event queue length. A full queue applies backpressure to peers.
+pub const EVENTS_MAX: usize = 1_024;
+/// The send queue length per link. Overflow closes the link.
+pub const LINK_QUEUE_MESSAGES_MAX: usize = 256;
+/// Concurrent incoming handshakes per endpoint. Further ones are ignored.
+pub const HANDSHAKES_MAX: usize = 64;
+/// The number of free handshake slots below which clients must validate their address (QUIC retry).
+pub const HANDSHAKES_UNCHECKED_MAX: usize = HANDSHAKES_MAX / 2;
+/// The timeout for a handshake, and again for the connection's first stream.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an incoming connection waits for the core to admit its endpoint.
+pub const ADMIT_GRACE: Duration = Duration::from_millis(500);
+/// How long the core has to close the links of an expelled endpoint.
+pub const EXPEL_GRACE: Duration = Duration::from_secs(2);
+/// The total timeout of a dial. The core expects a result within 10 s.
+pub const DIAL_TIMEOUT: Duration = Duration::from_millis(9_500);
+/// The timeout for discovering the key at a socket address.
+pub const WHOIS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The addresses queried concurrently in one dial.
+pub const WHOIS_ADDRESSES_MAX: usize = 16;
+/// The timeout for fetching a relay's record.
+pub const WELL_KNOWN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The maximum size of `/.well-known/homing`.
+pub const WELL_KNOWN_BYTES_MAX: usize = 4_096;
+/// The total timeout for connecting to a relay through a proxy.
+pub const PROXY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum request header size at the local relay.
+pub const PROXY_HEAD_BYTES_MAX: usize = 4_096;
+/// Concurrent connections to the local relay. Further ones wait.
+pub const PROXY_CONNECTIONS_MAX: usize = 64;
+/// The delay after the local relay fails to accept a connection.
+pub const PROXY_ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// The timeout for establishing a stream connection.
+pub const STREAM_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for the reply to a stream header.
+pub const STREAM_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Stream connections per endpoint. A peer normally has one each way, plus a replacement.
+pub const STREAM_CONNECTIONS_MAX: usize = 8;
+/// How long a new stream waits when [`STREAMS_PER_CONNECTION_MAX`] is reached.
+pub const STREAM_PLACE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Concurrent streams per connection, enough for two programs with 1,000 each. Further ones wait.
+pub const STREAMS_PER_CONNECTION_MAX: u32 = 2_048;
+/// The streams that a peer is allowed. noq hands back closed ones only once they exceed an eighth
+/// of this, so after earlier use only the rest is certain.
+pub(crate) const STREAM_CREDIT: u32 = STREAMS_PER_CONNECTION_MAX + STREAMS_PER_CONNECTION_MAX / 7;
+const _: () = assert!(STREAM_CREDIT - STREAM_CREDIT / 8 >= STREAMS_PER_CONNECTION_MAX);
+/// The unread bytes that any connection may buffer, including one from an untrusted node. A link
+/// uses one stream, whose window is 1.25 MB.
+pub const LINK_WINDOW_BYTES: u32 = 2 << 20;
+/// The unread bytes that all application streams of one connection may buffer. About 50 stalled
+/// streams fill it, after which the peer's other streams wait too.
+pub const STREAMS_WINDOW_BYTES: u32 = 64 << 20;
+/// How long streams survive the loss of their peer's link, which takes 2 s to detect. This
+/// covers a 10 s outage and the reconnect after it.
+pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(11);
+/// How often a stream connection is checked for a dead or restarted peer.
+pub const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(500);
+/// The timeout for flushing a link before closing it.
+pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a superseded instance has to acknowledge the close of its link before its streams are
+/// reset. At least four round trips are allowed.
+pub const SUPERSEDED_GRACE: Duration = Duration::from_millis(500);
+/// The timeout for closing the endpoints, which cuts QUIC's draining period short.
+pub const DOOR_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often to check whether the UDP ports have been released.
+pub const PORT_FREE_POLL: Duration = Duration::from_millis(2);
+/// The number of relays cached from other agents' records.
+pub const LEARNT_RELAYS_MAX: usize = 1_024;
+/// The relays that one door is connected to, its own and its peers' together.
+pub(crate) const UPLINKS_MAX: usize = 128;
+/// The packets, or batches of packets, that may wait for one relay.
+pub(crate) const UPLINK_QUEUE_MAX: usize = 256;
+/// The packets from all relays that may wait for iroh.
+pub(crate) const INBOUND_QUEUE_MAX: usize = 1_024;
+/// The frames that are written at once.
+pub(crate) const UPLINK_BATCH_MAX: usize = 32;
+/// The timeout for connecting to a relay.
+pub(crate) const UPLINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the first connection to a relay may take before the relay counts as down.
+pub(crate) const UPLINK_SLOW: Duration = Duration::from_secs(3);
+/// How long a relay may be silent before it is pinged. It pings an idle client every 16 to 20 s.
+pub(crate) const UPLINK_SILENCE_MAX: Duration = Duration::from_secs(25);
+/// How long a connection to another node's relay outlasts its last packet.
+pub(crate) const UPLINK_IDLE: Duration = Duration::from_secs(30);
+/// The endpoints whose relay is remembered. Packets for further ones go to all our relays.
+pub(crate) const ROUTES_MAX: usize = 65_536;
+/// How long a route outlasts its last packet. QUIC sends one every 5 s.
+pub(crate) const ROUTE_IDLE: Duration = Duration::from_secs(60);
+/// The packets that may go unanswered before a route is doubted.
+pub(crate) const ROUTE_UNANSWERED_MAX: u8 = 3;
+/// How long a doubted route has to answer before other relays are tried as well.
+pub(crate) const ROUTE_PATIENCE: Duration = Duration::from_millis(300);
+/// How long a route must be silent to be replaced by another on which the endpoint is heard.
+pub(crate) const ROUTE_SWITCH_AFTER: Duration = Duration::from_millis(100);
+/// The parsed endpoint keys that the local relay keeps for each door, and an uplink to this node's
+/// own relay.
+pub(crate) const KEYS_CACHED: usize = 1_024;
+/// The longest pause before a relay is tried again while no other works. It is twice as long for a
+/// server that answers but does not let us in.
+pub const PROBE_PERIOD: Duration = Duration::from_secs(1);
+/// The longest pause before a relay is tried again while another one works.
+pub const PROBE_PERIOD_IDLE: Duration = Duration::from_secs(5);
+/// The shortest time that a relay has to answer a ping, and then to accept a new connection.
+pub const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// The TCP connections to a silent relay that are tried at once while another relay works.
+pub const PROBES_STAGGERED: u32 = 3;
+/// The delay between those connections.
+pub const PROBE_STAGGER: Duration = Duration::from_millis(300);
+/// The quick attempts to reach a relay while no other works.
+pub const PROBES_EAGER_DOWN: u32 = 60;
+/// The first pause before a relay is tried again. It doubles with each failure.
+pub const PROBE_AGAIN: Duration = Duration::from_millis(250);
+/// The delay between a network change notification and reading the new state.
+pub const NETWORK_DEBOUNCE: Duration = Duration::from_millis(20);
+/// The retry delay after failing to read kernel notifications.
+pub const NETLINK_RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The delay before links are probed after a network change. iroh rebinds after 250 ms, and earlier
+/// packets are lost.
+pub const REBIND_DELAY: Duration = Duration::from_millis(300);
+/// The initial round-trip estimate, the same as Chromium's. With the 333 ms of RFC 9002 §6.2.2, a
+/// lost first packet would cost a second. On slower paths the first packet is sent twice.
+pub const RTT_FIRST_GUESS: Duration = Duration::from_millis(100);
+/// The interval between a public node's keep-alives; shorter than the 5 s that iroh insists on.
+pub(crate) const KEEP_ALIVE_PUBLIC: Duration = Duration::from_millis(4_850);
+/// The links that get theirs at once, and the pause before the next ones. A batch fits into the
+/// queue of an uplink.
+pub(crate) const KEEP_ALIVE_BATCH: usize = UPLINK_QUEUE_MAX / 2;
+pub(crate) const KEEP_ALIVE_BATCH_PAUSE: Duration = Duration::from_millis(20);
+/// How long the main door goes on asking for its external address after its last link.
+pub(crate) const DISCOVERY_LINGER: Duration = Duration::from_secs(10);
+/// How often it asks while it has no link.
+pub(crate) const DISCOVERY_PERIOD_IDLE: Duration = Duration::from_secs(300);
+/// How often to check whether the machine was suspended, if the kernel does not say so.
+pub const SUSPEND_CHECK_PERIOD: Duration = Duration::from_secs(1);
+/// The shortest pause that counts as a suspend. NAT mappings survive anything shorter.
+pub const SLEEP_MIN: Duration = Duration::from_secs(1);
+/// The longest pause before a relay that denies access is asked again with the same proof.
+pub const PROBE_DENIED: Duration = Duration::from_secs(30);
+/// The timeout for each address discovery port during NAT classification.
+pub const MAPPING_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// How often NAT classification is tried at one public address.
+pub(crate) const MAPPING_ATTEMPTS: u8 = 3;
+/// The interval between batches of ten port prediction probes.
+pub const PROBE_TICK: Duration = Duration::from_millis(10);
+/// The retransmission interval for the choice of a port pair.
+pub const SETTLE_TICK: Duration = Duration::from_millis(50);
+/// The interval between probe rounds from behind a symmetric NAT.
+pub const OPENING_PERIOD: Duration = Duration::from_millis(700);
+/// The idle timeout of a predicted port pair. iroh pings a path every 5 s and drops it after 15 s.
+pub const FORWARDER_IDLE: Duration = Duration::from_secs(20);
+/// The socket buffer size requested for a forwarder.
+pub const FORWARDER_QUEUE_BYTES: usize = 4 << 20;
+/// The smallest MTU that carries QUIC over IPv4: 1,200 bytes (RFC 9000 §14) and two headers.
+pub const MTU_V4_MIN: u32 = 1_228;
+/// How long a predicted path is advertised to iroh, which probes new paths for 4 s.
+pub const SHOWN_FOR: Duration = Duration::from_secs(4);
+
+const _: () = assert!(DIAL_TIMEOUT.as_millis() < 10_000);
+const _: () = assert!(WHOIS_TIMEOUT.as_millis() + 5_000 < DIAL_TIMEOUT.as_millis());
+const _: () = assert!(WELL_KNOWN_TIMEOUT.as_millis() + 5_000 < DIAL_TIMEOUT.as_millis());
+
+macro_rules! former_names {
+    ($($old:ident: $type:ty = $new:ident;)*) => {$(
+        #[doc = concat!("The former name of [`", stringify!($new), "`].")]
+        #[deprecated(note = "renamed; see its documentation")]
+        pub const $old: $type = $new;
+    )*};
+}
+
+former_names! {
+    FAREWELL_GRACE: Duration = SUPERSEDED_GRACE;
+    NETWORK_SETTLES: Duration = NETWORK_DEBOUNCE;
+    NEWS_LOST_PAUSE: Duration = NETLINK_RETRY_DELAY;
+    PORCH_BREATHER: Duration = PROXY_ACCEPT_BACKOFF;
+    PORCH_CONNECTIONS_MAX: usize = PROXY_CONNECTIONS_MAX;
+    PORCH_HEAD_BYTES_MAX: usize = PROXY_HEAD_BYTES_MAX;
+    SLEEP_LOOK: Duration = SUSPEND_CHECK_PERIOD;
+    STACK_MOVES: Duration = REBIND_DELAY;
+    UDP_OPEN_AGAIN: Duration = OPENING_PERIOD;
+}
+
+macro_rules! former_limits {
+    ($($name:ident: $type:ty = $value:expr;)*) => {$(
+        /// A limit that the transport no longer has.
+        #[deprecated(note = "it has no effect")]
+        pub const $name: $type = $value;
+    )*};
+}
+
+former_limits! {
+    PROBES_EAGER_MOVED: u32 = 8;
+    PROBE_CONNECTION_LIFE: Duration = Duration::from_secs(20);
+    PROBE_DENIED_REPLACED: Duration = Duration::from_secs(600);
+    SELF_CHECK_FIRST: Duration = Duration::from_millis(8);
+    SELF_CHECK_KNOCKS: u32 = 7;
+    SELF_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+}

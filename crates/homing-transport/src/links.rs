@@ -1,0 +1,317 @@
+//! Mesh links: one QUIC connection and bidirectional stream each, framed as `length u32 BE ‖ CBOR`.
+//!
+//! A reader task reports the link, its messages and its end, in that order. A writer task drains a
+//! bounded queue and flushes it before closing. An oversized frame closes the link.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures_util::{FutureExt, StreamExt};
+use homing_base::InstanceId;
+use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_core::io::{DialId, Door, Input, LinkId, LinkUp};
+use homing_core::message::{ByeReason, Message};
+use homing_system::task;
+use iroh::EndpointId;
+use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
+use tracing::{Span, debug};
+
+use crate::doors::remote_of;
+use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
+use crate::shared::Shared;
+use crate::spans;
+use crate::tasks::Tasks;
+use crate::types::TransportEvent;
+
+/// All open links.
+#[derive(Default)]
+pub(crate) struct Links {
+    table: Mutex<BTreeMap<LinkId, Link>>,
+    next: AtomicU64,
+    tasks: Tasks,
+    bytes: Mutex<MessageBytes>,
+}
+
+/// Bytes of mesh messages since the start, by kind, without their length prefix.
+#[derive(Clone, Debug, Default)]
+pub struct MessageBytes {
+    /// Bytes received from peers.
+    pub received: BTreeMap<&'static str, u64>,
+    /// Bytes sent to peers.
+    pub sent: BTreeMap<&'static str, u64>,
+}
+
+struct Link {
+    connection: Connection,
+    door: Door,
+    queue: mpsc::Sender<Job>,
+}
+
+enum Job {
+    Send(Vec<u8>),
+    Close(ByeReason),
+}
+
+/// A connection that is about to become a link.
+pub(crate) struct NewLink {
+    pub(crate) connection: Connection,
+    pub(crate) send: SendStream,
+    pub(crate) recv: RecvStream,
+    pub(crate) dial: Option<DialId>,
+    pub(crate) door: Door,
+}
+
+impl Links {
+    /// Registers a connection as a link and starts its tasks.
+    pub(crate) fn start(&self, shared: &Arc<Shared>, new: NewLink) {
+        let link = LinkId(self.next.fetch_add(1, Ordering::Relaxed));
+        let (queue, jobs) = mpsc::channel(LINK_QUEUE_MESSAGES_MAX);
+        let NewLink { connection, send, recv, dial, door } = new;
+        let remote = remote_of(&connection);
+        self.table().insert(link, Link { connection: connection.clone(), door, queue });
+        if door == Door::Main {
+            shared.main_used.notify_one();
+        }
+        self.tasks.spawn(write(connection.clone(), send, jobs));
+        self.tasks.spawn(follow_path(shared.clone(), link, connection.path_events()));
+        let up = LinkUp { link, dial, remote, door };
+        let span = spans::link(link, &connection);
+        let reading = read(shared.clone(), up, connection, recv, span.clone());
+        self.tasks.spawn(task::in_span(span, reading.boxed()));
+    }
+
+    /// Queues a message; see [`crate::Transport::send`].
+    pub(crate) fn send(&self, link: LinkId, message: &Message) {
+        let bytes = message.encode();
+        if bytes.len() > MESSAGE_BYTES_MAX {
+            tracing::warn!(bytes = bytes.len(), "dropped an oversized mesh message");
+            return;
+        }
+        *self.counted().sent.entry(message.kind()).or_default() += bytes.len() as u64;
+        let mut frame = Vec::with_capacity(bytes.len() + 4);
+        frame.extend((bytes.len() as u32).to_be_bytes());
+        frame.extend(bytes);
+        self.queue(link, Job::Send(frame));
+    }
+
+    /// Returns the byte counts by message kind.
+    pub(crate) fn bytes(&self) -> MessageBytes {
+        self.counted().clone()
+    }
+
+    fn counted(&self) -> parking_lot::MutexGuard<'_, MessageBytes> {
+        self.bytes.lock()
+    }
+
+    /// Closes a link after flushing its queue; see [`crate::Transport::close_link`].
+    pub(crate) fn close(&self, link: LinkId, reason: ByeReason) {
+        let Some(connection) = self.connection(link) else { return };
+        self.queue(link, Job::Close(reason));
+        // Otherwise a peer that stops reading would block the close forever.
+        self.tasks.spawn(async move {
+            if tokio::time::timeout(CLOSE_TIMEOUT, connection.closed()).await.is_err() {
+                close_now(&connection, reason);
+            }
+        });
+    }
+
+    /// Returns whether a link to this endpoint is up.
+    pub(crate) fn reaches(&self, endpoint: InstanceId) -> bool {
+        self.table().values().any(|link| remote_of(&link.connection) == endpoint)
+    }
+
+    /// Returns whether the main door has a link.
+    pub(crate) fn has_main(&self) -> bool {
+        self.table().values().any(|link| link.door == Door::Main)
+    }
+
+    /// Ends every link with an endpoint at once.
+    pub(crate) fn cut(&self, endpoint: InstanceId) {
+        for link in self.table().values().filter(|l| remote_of(&l.connection) == endpoint) {
+            close_now(&link.connection, ByeReason::Idle);
+        }
+    }
+
+    /// Closes all links and waits up to 1.5 s for them to end.
+    pub(crate) async fn close_all(&self, reason: ByeReason) {
+        let all: Vec<_> = self.table().iter().map(|(l, s)| (*l, s.connection.clone())).collect();
+        for (link, _) in &all {
+            self.close(*link, reason);
+        }
+        let gone = futures_util::future::join_all(all.iter().map(|(_, c)| c.closed()));
+        if tokio::time::timeout(CLOSE_TIMEOUT * 3 / 2, gone).await.is_err() {
+            debug!("some links did not close in time");
+        }
+    }
+
+    /// Drops the handles of all closed connections.
+    pub(crate) fn forget_all(&self) {
+        self.table().clear();
+    }
+
+    pub(crate) fn connection(&self, link: LinkId) -> Option<Connection> {
+        self.table().get(&link).map(|l| l.connection.clone())
+    }
+
+    pub(crate) fn connections(&self) -> Vec<Connection> {
+        self.table().values().map(|l| l.connection.clone()).collect()
+    }
+
+    /// Returns the links to these endpoints.
+    pub(crate) fn to_any_of(&self, endpoints: &HashSet<EndpointId>) -> Vec<LinkId> {
+        let table = self.table();
+        let to_them = table.iter().filter(|(_, l)| endpoints.contains(&l.connection.remote_id()));
+        to_them.map(|(id, _)| *id).collect()
+    }
+
+    fn queue(&self, link: LinkId, job: Job) {
+        let table = self.table();
+        let Some(link) = table.get(&link) else { return };
+        if let Err(TrySendError::Full(job)) = link.queue.try_send(job) {
+            let reason = match job {
+                Job::Send(_) => ByeReason::Overload,
+                Job::Close(reason) => reason,
+            };
+            close_now(&link.connection, reason);
+        }
+    }
+
+    fn table(&self) -> parking_lot::MutexGuard<'_, BTreeMap<LinkId, Link>> {
+        self.table.lock()
+    }
+}
+
+/// Closes a connection, sending the reason as an error code and as text.
+pub(crate) fn close_now(connection: &Connection, reason: ByeReason) {
+    let code = homing_base::cbor::encode(&reason).first().copied().unwrap_or_default();
+    spans::close(connection, VarInt::from_u32(u32::from(code)), &format!("{reason:?}"));
+}
+
+async fn read(
+    shared: Arc<Shared>,
+    up: LinkUp,
+    connection: Connection,
+    mut recv: RecvStream,
+    span: Span,
+) {
+    let link = up.link;
+    let record_peer = || {
+        if !span.is_disabled()
+            && let Some(peer) = shared.admission.peer_of(remote_of(&connection))
+        {
+            span.record("peer", peer.fmt_short());
+        }
+    };
+    record_peer();
+    debug!(door = ?up.door, attempt = up.dial.map(|dial| dial.0), "link up");
+    let mut listening = shared.emit(TransportEvent::Input(Input::LinkUp(up))).await;
+    let mut end = String::from("the peer finished");
+    while listening {
+        let input = match frame(&mut recv).await {
+            Ok(Some(bytes)) => match Message::decode(&bytes) {
+                Ok(message) => {
+                    let count = bytes.len() as u64;
+                    *shared.links.counted().received.entry(message.kind()).or_default() += count;
+                    Input::Message { link, message: Box::new(message) }
+                }
+                Err(error) => {
+                    debug!(%error, "undecodable message");
+                    Input::Garbage { link }
+                }
+            },
+            Ok(None) => break,
+            Err(FrameError::TooLong) => {
+                shared.emit(TransportEvent::Input(Input::Garbage { link })).await;
+                close_now(&connection, ByeReason::Protocol);
+                end = "the peer sent an oversized message".into();
+                break;
+            }
+            Err(FrameError::Broken(reason)) => {
+                end = connection.close_reason().map_or(reason, |r| r.to_string());
+                break;
+            }
+        };
+        listening = shared.emit(TransportEvent::Input(input)).await;
+    }
+    record_peer();
+    debug!(reason = end, "link down");
+    shared.links.table().remove(&link);
+    close_now(&connection, ByeReason::Idle);
+    shared.emit(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;
+}
+
+enum FrameError {
+    TooLong,
+    Broken(String),
+}
+
+/// Reads the next frame, or `None` when the peer ended the stream between two frames.
+async fn frame(recv: &mut RecvStream) -> Result<Option<Vec<u8>>, FrameError> {
+    use iroh::endpoint::ReadExactError;
+    let mut length = [0; 4];
+    match recv.read_exact(&mut length).await {
+        Ok(()) => {}
+        Err(ReadExactError::FinishedEarly(0)) => return Ok(None),
+        Err(error) => return Err(FrameError::Broken(error.to_string())),
+    }
+    let length = u32::from_be_bytes(length) as usize;
+    if length > MESSAGE_BYTES_MAX {
+        return Err(FrameError::TooLong);
+    }
+    let mut bytes = vec![0; length];
+    recv.read_exact(&mut bytes).await.map_err(|e| FrameError::Broken(e.to_string()))?;
+    Ok(Some(bytes))
+}
+
+async fn write(connection: Connection, mut send: SendStream, mut jobs: mpsc::Receiver<Job>) {
+    while let Some(job) = jobs.recv().await {
+        match job {
+            Job::Send(mut bytes) => {
+                let close = gather(&mut bytes, &mut jobs);
+                if send.write_all(&bytes).await.is_err() {
+                    return;
+                }
+                if let Some(reason) = close {
+                    return finish(&connection, send, reason).await;
+                }
+            }
+            Job::Close(reason) => return finish(&connection, send, reason).await,
+        }
+    }
+}
+
+/// Batches queued frames into one write. Returns the reason if a close was queued after them.
+fn gather(bytes: &mut Vec<u8>, jobs: &mut mpsc::Receiver<Job>) -> Option<ByeReason> {
+    while bytes.len() < MESSAGE_BYTES_MAX {
+        match jobs.try_recv() {
+            Ok(Job::Send(more)) => bytes.extend(more),
+            Ok(Job::Close(reason)) => return Some(reason),
+            Err(_) => return None,
+        }
+    }
+    None
+}
+
+/// Flushes the stream, then closes the connection.
+async fn finish(connection: &Connection, mut send: SendStream, reason: ByeReason) {
+    if send.finish().is_ok() {
+        let arrived = send.stopped().await;
+        tracing::trace!(arrived = arrived.is_ok(), "link closing");
+    }
+    close_now(connection, reason);
+}
+
+async fn follow_path(
+    shared: Arc<Shared>,
+    link: LinkId,
+    mut events: impl futures_util::Stream<Item = PathEvent> + Unpin,
+) {
+    while events.next().await.is_some() {
+        // If the queue is full, only the notification is lost; `path` stays accurate.
+        shared.events.try_send(TransportEvent::PathChanged { link }).ok();
+    }
+}

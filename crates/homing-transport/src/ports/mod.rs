@@ -1,0 +1,217 @@
+//! Runs the NAT traversal attempts that [`homing_core::ports`] schedules.
+//!
+//! ```text
+//! requests  ──► Measure, Knock | Fan ──► attempt ──► (socket, peer's port) ──► forwarder, its entry
+//!               Show ──► the entry is offered to the stack for a few seconds
+//! events    ◄── Measured, Fanned, Through | Failed, Ended
+//! ```
+//! iroh only uses its own socket and only opens paths to addresses that the accepting side
+//! advertises. That side therefore advertises the loopback entry of the dialler's forwarder for
+//! [`SHOWN_FOR`]; other peers just send a few probes to their own loopback. Entries never appear in
+//! records or candidates ([`Ports::shown`]). See `docs/decisions/012-ports-through-a-forwarder.md`.
+
+mod attempt;
+mod forward;
+mod probe;
+mod punch;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
+
+use homing_base::InstanceId;
+use homing_core::io::{Input, PortEvent, PortRequest};
+use homing_system::random::random_seed;
+use iroh::Watcher;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::net::UdpSocket;
+use tokio::sync::oneshot;
+
+use crate::limits::SHOWN_FOR;
+use crate::shared::Shared;
+use crate::tasks::Tasks;
+use crate::types::TransportEvent;
+use attempt::SocketPath;
+use forward::Forwarder;
+use probe::Probes;
+
+/// The running attempt and the established paths.
+#[derive(Default)]
+pub(crate) struct Ports(Mutex<Inner>);
+
+#[derive(Default)]
+struct Inner {
+    /// Measured sockets by attempt. The core either uses or drops each one.
+    measured: BTreeMap<u64, UdpSocket>,
+    /// Dropping the sender ends the attempt.
+    running: Option<(u64, oneshot::Sender<()>)>,
+    paths: BTreeMap<u64, PunchedPath>,
+    shown: BTreeSet<SocketAddr>,
+}
+
+/// A working pair of ports. Dropping it stops its forwarder.
+struct PunchedPath {
+    endpoint: InstanceId,
+    entry: SocketAddr,
+    peer: SocketAddr,
+    _stop: oneshot::Sender<()>,
+}
+
+impl Ports {
+    /// Returns the peer address behind an entry.
+    pub(crate) fn behind(&self, entry: SocketAddr) -> Option<SocketAddr> {
+        self.inner().paths.values().find(|path| path.entry == entry).map(|path| path.peer)
+    }
+
+    /// Returns the entries that lead to an endpoint.
+    pub(crate) fn entries(&self, endpoint: InstanceId) -> Vec<SocketAddr> {
+        let inner = self.inner();
+        inner.paths.values().filter(|w| w.endpoint == endpoint).map(|w| w.entry).collect()
+    }
+
+    /// Returns the peers' entries that iroh currently advertises as ours.
+    pub(crate) fn shown(&self) -> BTreeSet<SocketAddr> {
+        self.inner().shown.clone()
+    }
+
+    /// Closes the paths to an endpoint.
+    pub(crate) fn end(&self, endpoint: InstanceId) {
+        self.inner().paths.retain(|_, path| path.endpoint != endpoint);
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock()
+    }
+}
+
+/// Executes a request from the core.
+pub(crate) fn perform(shared: &Arc<Shared>, tasks: &Tasks, request: PortRequest) {
+    tracing::debug!(?request, "port prediction");
+    match request {
+        PortRequest::Measure { attempt } => tasks.spawn(measure(shared.clone(), attempt)),
+        PortRequest::Knock { attempt, endpoint, secret, ip } => {
+            let measured = shared.ports.inner().measured.remove(&attempt);
+            let probes = Probes::new(&secret);
+            let job = Job { shared: shared.clone(), attempt, endpoint, probes: probes.clone() };
+            let knock = async move { attempt::knock(measured?, &probes, &secret, ip).await };
+            tasks.spawn(job.run(knock));
+        }
+        PortRequest::Fan { attempt, endpoint, secret, at } => {
+            let probes = Probes::new(&secret);
+            let job = Job { shared: shared.clone(), attempt, endpoint, probes: probes.clone() };
+            let measured = shared.ports.inner().measured.remove(&attempt);
+            match measured {
+                Some(socket) => {
+                    tasks.spawn(job.run(async move { punch::run(socket, &probes, at).await }));
+                }
+                None => tasks.spawn(job.run(fan(shared.clone(), attempt, probes, at))),
+            }
+        }
+        PortRequest::Show { entry } => tasks.spawn(show(shared.clone(), entry.into())),
+        PortRequest::Drop { attempt } => {
+            let mut inner = shared.ports.inner();
+            inner.measured.remove(&attempt);
+            inner.running.take_if(|(id, _)| *id == attempt);
+        }
+        PortRequest::EndAll => shared.ports.inner().paths.clear(),
+    }
+}
+
+async fn emit(shared: &Shared, event: PortEvent) {
+    tracing::debug!(?event, "port prediction");
+    shared.emit(TransportEvent::Input(Input::Ports(event))).await;
+}
+
+async fn measure(shared: Arc<Shared>, attempt: u64) {
+    let found = attempt::measure(&shared.book).await.map(|(socket, at)| {
+        shared.ports.inner().measured.insert(attempt, socket);
+        (at, random_seed())
+    });
+    emit(&shared, PortEvent::Measured { attempt, found }).await;
+}
+
+async fn fan(
+    shared: Arc<Shared>,
+    attempt: u64,
+    probes: Probes,
+    at: SocketAddrV4,
+) -> Option<SocketPath> {
+    let sockets = attempt::open().await;
+    let report = shared.doors.pair().and_then(|pair| pair.main.net_report().get());
+    let seen = report.and_then(|report| report.global_v4).map(|at| *at.ip());
+    if let Some(sockets) = &sockets {
+        attempt::fan(sockets, &probes, at, 1).await;
+    }
+    let ip = seen.filter(|_| sockets.is_some());
+    emit(&shared, PortEvent::Fanned { attempt, ip }).await;
+    attempt::wait(sockets.filter(|_| ip.is_some())?, &probes, at).await
+}
+
+/// A task that runs an attempt and then its forwarder.
+struct Job {
+    shared: Arc<Shared>,
+    attempt: u64,
+    endpoint: InstanceId,
+    probes: Probes,
+}
+
+impl Job {
+    async fn run(self, search: impl Future<Output = Option<SocketPath>>) {
+        let (stop, stopped) = oneshot::channel();
+        self.shared.ports.inner().running = Some((self.attempt, stop));
+        let found = tokio::select! {
+            found = search => found,
+            // The core cancelled the attempt, so there is nothing to report.
+            _ = stopped => return,
+        };
+        self.shared.ports.inner().running.take_if(|(id, _)| *id == self.attempt);
+        let forwarder = match (found, door(&self.shared)) {
+            (Some(found), Some(door)) => {
+                let peer = found.1;
+                let bound = Forwarder::bind(found, door, self.probes.clone()).await;
+                bound.ok().map(|forwarder| (forwarder, peer))
+            }
+            _ => None,
+        };
+        let (shared, attempt) = (self.shared, self.attempt);
+        let Some((forwarder, peer)) = forwarder else {
+            return emit(&shared, PortEvent::Failed { attempt }).await;
+        };
+        let entry = forwarder.at();
+        let (stop, stopped) = oneshot::channel();
+        let path = PunchedPath { endpoint: self.endpoint, entry: entry.into(), peer, _stop: stop };
+        {
+            // A new path replaces any older one to the same endpoint.
+            let mut inner = shared.ports.inner();
+            inner.paths.retain(|_, older| older.endpoint != path.endpoint);
+            inner.paths.insert(attempt, path);
+        }
+        emit(&shared, PortEvent::Through { attempt, entry }).await;
+        tokio::select! {
+            () = forwarder.run() => {}
+            _ = stopped => {}
+        }
+        shared.ports.inner().paths.remove(&attempt);
+        emit(&shared, PortEvent::Ended { attempt }).await;
+    }
+}
+
+/// Returns the main door's local IPv4 address.
+fn door(shared: &Shared) -> Option<SocketAddr> {
+    let bound = shared.doors.pair()?.main.bound_sockets();
+    let at = bound.into_iter().find(SocketAddr::is_ipv4)?;
+    let here = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    Some(if at.ip().is_unspecified() { SocketAddr::new(here, at.port()) } else { at })
+}
+
+/// Makes iroh briefly advertise a peer's entry on accepted connections.
+async fn show(shared: Arc<Shared>, entry: SocketAddr) {
+    let Some(pair) = shared.doors.pair() else { return };
+    shared.ports.inner().shown.insert(entry);
+    pair.main.add_external_addr(entry).await;
+    tokio::time::sleep(SHOWN_FOR).await;
+    pair.main.remove_external_addr(&entry).await;
+    // Wait for iroh's address list to catch up.
+    tokio::time::sleep(SHOWN_FOR).await;
+    shared.ports.inner().shown.remove(&entry);
+}

@@ -1,0 +1,88 @@
+//! Reaches relays through `HTTPS_PROXY`.
+//!
+//! UDP is not proxied, nor is a relay that this node serves.
+//! Not here: the variables and the tunnel itself ([`homing_http`]).
+
+use std::fmt;
+use std::sync::Arc;
+
+use homing_base::RelayRef;
+use homing_http::{NoProxy, Proxies, Scheme, Stream, Variables};
+
+use crate::error::TransportError;
+use crate::limits;
+use crate::relay_book::RelayBook;
+
+/// An HTTP proxy and the hosts that bypass it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proxy(Proxies);
+
+impl Proxy {
+    /// Returns the proxy from `HTTPS_PROXY` or `ALL_PROXY`, bypassed for hosts in `NO_PROXY`.
+    ///
+    /// # Errors
+    /// [`TransportError::Proxy`] when the variable holds no `http://` or `https://` URL.
+    pub fn from_environment() -> Result<Option<Self>, TransportError> {
+        let proxies = Proxies::new(&Variables::of_process());
+        proxies.https().transpose().map_err(Clone::clone)?;
+        Ok(Self::of(proxies))
+    }
+
+    /// Parses `http://[USER:PASSWORD@]HOST[:PORT]` and a `NO_PROXY` list.
+    ///
+    /// # Errors
+    /// Returns a message for the user, which never contains the password.
+    pub fn new(url: &str, except: &str) -> Result<Self, String> {
+        let proxy = homing_http::Proxy::parse(url).map_err(|e| e.to_string())?;
+        Ok(Self(Proxies::single(proxy, NoProxy::parse(except))))
+    }
+
+    /// Returns the proxy for a node's relays. An unusable one is an error only if a relay needs it.
+    #[doc(hidden)]
+    pub fn for_relays(
+        proxies: &Proxies,
+        relays: &[RelayRef],
+    ) -> Result<Option<Self>, TransportError> {
+        for url in relays.iter().filter_map(|relay| relay.url.parse::<url::Url>().ok()) {
+            let (host, port) = (url.host_str(), url.port_or_known_default());
+            proxies.route(Scheme::Https, host.unwrap_or_default(), port.unwrap_or_default())?;
+        }
+        Ok(Self::of(proxies.clone()))
+    }
+
+    fn of(proxies: Proxies) -> Option<Self> {
+        matches!(proxies.https(), Some(Ok(_))).then_some(Self(proxies))
+    }
+}
+
+/// `host:port`; never the password.
+impl fmt::Display for Proxy {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.https().and_then(Result::ok).map_or(Ok(()), |proxy| proxy.fmt(out))
+    }
+}
+
+/// Returns the proxy through which a host is reached, if any.
+pub(crate) fn route<'b>(
+    book: &'b RelayBook,
+    host: &str,
+    port: u16,
+) -> Option<&'b homing_http::Proxy> {
+    let proxy = book.proxy.as_ref().filter(|_| !book.is_own_listener(host, port))?;
+    proxy.0.route(Scheme::Https, host, port).ok()?
+}
+
+/// Connects to a host or alias, through the proxy if one applies. Errors are messages for the user.
+pub(crate) async fn reach(
+    book: &Arc<RelayBook>,
+    name: &str,
+    port: u16,
+) -> Result<Box<dyn Stream>, String> {
+    let host = book.real_host(name);
+    let reached = homing_http::connect(route(book, &host, port), &book.roots, &host, port);
+    match tokio::time::timeout(limits::PROXY_TIMEOUT, reached).await {
+        Ok(Ok(connection)) => Ok(connection.into_stream()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no connection within {:?}", limits::PROXY_TIMEOUT)),
+    }
+}

@@ -1,0 +1,47 @@
+//! Requests to a relay's node that need no running transport. Errors are messages for the user.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use homing_base::{NodeId, RelayRef};
+use homing_core::io::DialError;
+use homing_http::Outbound;
+use homing_system::boxed;
+use hyper::header::CONTENT_TYPE;
+use hyper::{Request, StatusCode};
+
+use crate::https::{self, Http};
+use crate::proxy::Proxy;
+use crate::relay_book::RelayBook;
+use crate::types::OwnRelay;
+
+/// Fetches the ID of a relay's node.
+#[boxed]
+pub async fn fetch(relay: &RelayRef) -> Result<NodeId, String> {
+    match https::well_known(&book(relay, None)?, relay).await {
+        Ok((record, _)) => Ok(record.node_id()),
+        Err(DialError::Relay(cause) | DialError::Unreachable(cause)) => Err(cause),
+        Err(_) => Err("its record is out of date; check its clock and this machine's".to_owned()),
+    }
+}
+
+/// Posts CBOR to a relay, which may be this node's `own`, and reads at most `bytes_max` in return.
+#[boxed]
+pub async fn post(
+    relay: &RelayRef,
+    own: Option<OwnRelay>,
+    path: &str,
+    body: Vec<u8>,
+    bytes_max: usize,
+) -> Result<(StatusCode, Bytes), String> {
+    let request = Request::post(path).header(CONTENT_TYPE, "application/cbor");
+    Http::connect(&book(relay, own)?, relay).await?.send(request, body, bytes_max).await
+}
+
+fn book(relay: &RelayRef, own: Option<OwnRelay>) -> Result<Arc<RelayBook>, String> {
+    let (outbound, relays) = (Outbound::current(), std::slice::from_ref(relay));
+    let mut book = RelayBook::trusting(relays, outbound.authorities).map_err(|e| e.to_string())?;
+    book.proxy = Proxy::for_relays(&outbound.proxies, relays).map_err(|e| e.to_string())?;
+    book.own = own;
+    Ok(Arc::new(book))
+}

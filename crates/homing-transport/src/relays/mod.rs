@@ -1,0 +1,171 @@
+//! Holds the connections to relays, and chooses the relay for each packet.
+//!
+//! ```text
+//!                                           ┌─ uplink ──► relay 1
+//! iroh ── one local relay (loopback) ── switch
+//!                                           └─ uplink ──► relay 2
+//! ```
+//! iroh sees a single relay that never fails ([`loopback`]). Each door's [`switch`] passes its packets
+//! to an [`uplink`] on which the peer was last heard ([`routes`]), so QUIC does not notice when a relay
+//! is lost. [`connection`] keeps an uplink connected, and [`report`] tells the node about it.
+//! The reasons are in `docs/decisions/019-own-relay-connections.md`.
+
+mod choice;
+mod connection;
+mod diagnosis;
+pub(crate) mod loopback;
+pub(crate) mod report;
+mod routes;
+mod switch;
+mod uplink;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_base::RelayRef;
+use homing_core::io::Door;
+use iroh::EndpointId;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
+
+use self::connection::Connection;
+use self::switch::{NewUplink, Switch};
+use crate::door_key::DoorKey;
+use crate::fleet_passes::FleetPasses;
+use crate::health::RelayHealth;
+use crate::relay_book::RelayBook;
+use crate::tasks::Tasks;
+use crate::types::Change;
+
+/// The relays of one node.
+pub(crate) struct Relays {
+    book: Arc<RelayBook>,
+    /// The main door's switch, then the front door's if there are two doors.
+    switches: Vec<Arc<Switch>>,
+    fleets: Mutex<Vec<Vec<RelayRef>>>,
+    pub(crate) passes: FleetPasses,
+    /// Fires when the relays in use or their states change.
+    pub(crate) changed: watch::Sender<()>,
+    /// Fires when a relay in use is lost, so that those that are down are tried again at once.
+    lost: watch::Sender<()>,
+    /// The endpoints whose links may have broken.
+    doubted: watch::Sender<Vec<EndpointId>>,
+    new_uplinks: Mutex<Option<mpsc::UnboundedReceiver<NewUplink>>>,
+}
+
+impl Relays {
+    /// Chooses the first relays. Nothing connects before [`Relays::connect`].
+    pub(crate) fn new(
+        book: Arc<RelayBook>,
+        keys: &[DoorKey],
+        fleets: Vec<Vec<RelayRef>>,
+        passes: FleetPasses,
+    ) -> Self {
+        let (created, new_uplinks) = mpsc::unbounded_channel();
+        let switch = |key: &DoorKey| Arc::new(Switch::new(key.clone(), created.clone()));
+        let relays = Self {
+            book,
+            switches: keys.iter().map(switch).collect(),
+            fleets: Mutex::new(fleets),
+            passes,
+            changed: watch::Sender::default(),
+            lost: watch::Sender::default(),
+            doubted: watch::Sender::default(),
+            new_uplinks: Mutex::new(Some(new_uplinks)),
+        };
+        relays.review();
+        relays
+    }
+
+    /// Connects to the relays in use, and to others as packets need them, until it is dropped.
+    pub(crate) async fn connect(
+        self: Arc<Self>,
+        tunnel: url::Url,
+        changes: watch::Receiver<Option<Change>>,
+    ) {
+        let Some(mut new_uplinks) = self.new_uplinks.lock().take() else { return };
+        let connections = Tasks::default();
+        while let Some(NewUplink { door, uplink, queue }) = new_uplinks.recv().await {
+            let switch = self.switch(door).clone();
+            let connection =
+                Connection::new(self.clone(), switch, uplink, tunnel.clone(), changes.clone());
+            connections.spawn(connection.run(queue));
+        }
+    }
+
+    /// Replaces the relays that come from fleets.
+    pub(crate) fn set_fleets(&self, fleets: Vec<Vec<RelayRef>>) {
+        *self.fleets.lock() = fleets;
+        self.review();
+    }
+
+    /// Chooses the relays to use, after their list or the state of one has changed.
+    fn review(&self) {
+        let fleets = self.fleets.lock();
+        let in_use = choice::in_use(self.book.configured(), &fleets, |r| self.error(r).is_some());
+        for switch in &self.switches {
+            switch.keep(&in_use);
+        }
+        self.book.set_in_use(in_use);
+        self.changed.send_replace(());
+    }
+
+    /// Returns the state of the relays in use, most preferred first.
+    pub(crate) fn health(&self) -> Vec<RelayHealth> {
+        let health = |relay| RelayHealth { error: self.error(&relay), relay };
+        self.book.in_use().into_iter().map(health).collect()
+    }
+
+    /// Returns the relays in use that are not down, or all of them if all are.
+    pub(crate) fn usable(&self) -> Vec<RelayRef> {
+        let mut relays = self.book.in_use();
+        if relays.iter().any(|relay| self.error(relay).is_none()) {
+            relays.retain(|relay| self.error(relay).is_none());
+        }
+        relays
+    }
+
+    /// Returns the relays in use to which both doors are connected.
+    pub(crate) fn connected(&self) -> Vec<RelayRef> {
+        let is_connected = |switch: &Arc<Switch>, relay: &RelayRef| {
+            switch.uplink(relay).is_some_and(|uplink| uplink.state().is_connected())
+        };
+        let mut relays = self.book.in_use();
+        relays.retain(|relay| self.switches.iter().all(|switch| is_connected(switch, relay)));
+        relays
+    }
+
+    /// Returns the latest round-trip time to each connected relay.
+    pub(crate) fn latencies(&self) -> Vec<(RelayRef, Duration)> {
+        let latency = |relay: RelayRef| {
+            let rtt = self.switches.iter().filter_map(|s| s.uplink(&relay)?.rtt()).min()?;
+            Some((relay, rtt))
+        };
+        self.connected().into_iter().filter_map(latency).collect()
+    }
+
+    /// Notes the relays at which an endpoint that `from` is about to dial can be found.
+    pub(crate) fn expect(&self, from: Door, endpoint: EndpointId, relays: &[RelayRef]) {
+        let relays = relays.iter().map(|relay| self.book.as_configured(relay)).collect();
+        self.switch(from).expect(endpoint, relays);
+    }
+
+    /// Returns the relay that carries the packets for an endpoint.
+    pub(crate) fn carrying(&self, endpoint: EndpointId) -> Option<RelayRef> {
+        self.switches.iter().find_map(|switch| switch.carrying(endpoint))
+    }
+
+    fn switch(&self, door: Door) -> &Arc<Switch> {
+        self.switches.iter().find(|switch| switch.key.door == door).unwrap_or(&self.switches[0])
+    }
+
+    fn error(&self, relay: &RelayRef) -> Option<String> {
+        self.switches.iter().find_map(|switch| switch.uplink(relay)?.state().error())
+    }
+
+    fn doubt(&self, endpoints: Vec<EndpointId>) {
+        if !endpoints.is_empty() {
+            self.doubted.send_modify(|doubted| doubted.extend(endpoints));
+        }
+    }
+}

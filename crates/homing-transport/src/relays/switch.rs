@@ -1,0 +1,144 @@
+//! Passes one door's packets between iroh and the uplinks.
+
+use std::sync::Arc;
+
+use homing_base::RelayRef;
+use homing_core::io::Door;
+use homing_system::clock;
+use iroh::EndpointId;
+use iroh_relay::protos::relay::{ClientToRelayMsg, Datagrams, RelayToClientMsg};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
+
+use super::routes::{Routes, Way};
+use super::uplink::Uplink;
+use crate::door_key::DoorKey;
+use crate::limits::{INBOUND_QUEUE_MAX, UPLINKS_MAX};
+
+/// An uplink that needs its task.
+pub(super) struct NewUplink {
+    pub(super) door: Door,
+    pub(super) uplink: Arc<Uplink>,
+    pub(super) queue: mpsc::Receiver<ClientToRelayMsg>,
+}
+
+/// One door's uplinks and routes.
+pub(super) struct Switch {
+    pub(super) key: DoorKey,
+    /// The frames for iroh.
+    pub(super) inbound: mpsc::Sender<RelayToClientMsg>,
+    /// Their other end, which iroh's current connection holds.
+    pub(super) to_iroh: tokio::sync::Mutex<mpsc::Receiver<RelayToClientMsg>>,
+    /// Counts iroh's connections.
+    pub(super) attached: watch::Sender<u64>,
+    uplinks: Mutex<Vec<Arc<Uplink>>>,
+    routes: Mutex<Routes>,
+    created: mpsc::UnboundedSender<NewUplink>,
+}
+
+impl Switch {
+    pub(super) fn new(key: DoorKey, created: mpsc::UnboundedSender<NewUplink>) -> Self {
+        let (inbound, to_iroh) = mpsc::channel(INBOUND_QUEUE_MAX);
+        let (attached, uplinks, routes) = Default::default();
+        Self { key, inbound, to_iroh: to_iroh.into(), attached, uplinks, routes, created }
+    }
+
+    /// Keeps uplinks to these relays. Others end when they carry no more packets.
+    pub(super) fn keep(&self, relays: &[RelayRef]) {
+        let mut uplinks = self.uplinks.lock();
+        for relay in relays {
+            if !uplinks.iter().any(|uplink| uplink.relay == *relay) {
+                self.create(&mut uplinks, relay);
+            }
+        }
+        for uplink in uplinks.iter() {
+            uplink.set_kept(relays.contains(&uplink.relay));
+        }
+    }
+
+    pub(super) fn uplink(&self, relay: &RelayRef) -> Option<Arc<Uplink>> {
+        self.uplinks.lock().iter().find(|uplink| uplink.relay == *relay).cloned()
+    }
+
+    /// Removes an uplink and returns `true`, unless its relay is in use.
+    pub(super) fn release(&self, uplink: &Arc<Uplink>) -> bool {
+        let mut uplinks = self.uplinks.lock();
+        uplinks.retain(|other| other.is_kept() || !Arc::ptr_eq(other, uplink));
+        !uplink.is_kept()
+    }
+
+    pub(super) fn expect(&self, endpoint: EndpointId, relays: Vec<RelayRef>) {
+        self.routes.lock().expect(clock::since_boot(), endpoint, relays);
+    }
+
+    pub(super) fn carrying(&self, endpoint: EndpointId) -> Option<RelayRef> {
+        self.routes.lock().relay(endpoint)
+    }
+
+    /// Sends packets from iroh towards an endpoint.
+    pub(super) fn send(&self, to: EndpointId, datagrams: Datagrams) {
+        let now = clock::since_boot();
+        let packet = ClientToRelayMsg::Datagrams { dst_endpoint_id: to, datagrams };
+        let way = self.routes.lock().way(now, to);
+        let uplinks = match way {
+            Way::One(uplink) => return uplink.send(now, packet),
+            Way::Listed(listed) => self.uplinks_to(&listed),
+            Way::Everywhere(listed, last) => {
+                let mut all = self.uplinks_to(&listed);
+                let ours = self.uplinks.lock().clone().into_iter().filter(|u| u.is_kept());
+                for uplink in ours.chain(last) {
+                    if !all.iter().any(|other| Arc::ptr_eq(other, &uplink)) {
+                        all.push(uplink);
+                    }
+                }
+                all.iter().for_each(|uplink| uplink.check_if_silent(now));
+                all
+            }
+        };
+        for uplink in uplinks {
+            uplink.send(now, packet.clone());
+        }
+    }
+
+    /// Passes packets from a relay to iroh, or drops them if iroh is behind.
+    pub(super) fn receive(&self, uplink: &Arc<Uplink>, from: EndpointId, datagrams: Datagrams) {
+        if self.routes.lock().on_packet(clock::since_boot(), from, uplink, &datagrams.contents) {
+            let frame = RelayToClientMsg::Datagrams { remote_endpoint_id: from, datagrams };
+            self.inbound.try_send(frame).ok();
+        }
+    }
+
+    /// Notes that an endpoint has left a relay, and returns whether its packets went that way.
+    pub(super) fn on_gone(&self, uplink: &Arc<Uplink>, endpoint: EndpointId) -> bool {
+        // iroh remembers every sender until it is told this.
+        self.inbound.try_send(RelayToClientMsg::EndpointGone(endpoint)).ok();
+        self.routes.lock().on_gone(endpoint, uplink)
+    }
+
+    /// Returns the endpoints whose packets go through an uplink.
+    pub(super) fn through(&self, uplink: &Arc<Uplink>) -> Vec<EndpointId> {
+        self.routes.lock().through(uplink)
+    }
+
+    /// Returns the uplinks to another node's relays, and creates those that are missing.
+    fn uplinks_to(&self, relays: &[RelayRef]) -> Vec<Arc<Uplink>> {
+        let mut uplinks = self.uplinks.lock();
+        let find_or_create = |relay: &RelayRef| {
+            // A relay in use is trusted as we know it, whatever pin the other node lists.
+            let is_ours = |u: &&Arc<Uplink>| u.is_kept() && u.relay.is_same_relay(relay);
+            let ours = uplinks.iter().find(is_ours);
+            let found = ours.or_else(|| uplinks.iter().find(|u| u.relay == *relay)).cloned();
+            found
+                .or_else(|| (uplinks.len() < UPLINKS_MAX).then(|| self.create(&mut uplinks, relay)))
+        };
+        relays.iter().filter_map(find_or_create).collect()
+    }
+
+    fn create(&self, uplinks: &mut Vec<Arc<Uplink>>, relay: &RelayRef) -> Arc<Uplink> {
+        let (uplink, queue) = Uplink::new(relay.clone(), clock::since_boot());
+        let uplink = Arc::new(uplink);
+        uplinks.push(uplink.clone());
+        self.created.send(NewUplink { door: self.key.door, uplink: uplink.clone(), queue }).ok();
+        uplink
+    }
+}

@@ -1,0 +1,128 @@
+//! One door's connection to one relay, as the switch sees it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use homing_base::{Mono, RelayRef};
+use iroh_relay::protos::relay::ClientToRelayMsg;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc};
+
+use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_MAX};
+
+/// The state of an uplink.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// There is no connection, and no attempt has failed yet. Packets wait.
+    Connecting,
+    Up,
+    /// The relay has not answered a ping, and a new connection is being tried.
+    Doubted,
+    /// The relay cannot be used, for this reason. Packets are dropped.
+    Down(String),
+}
+
+impl State {
+    pub(super) fn is_connected(&self) -> bool {
+        matches!(self, Self::Up | Self::Doubted)
+    }
+
+    pub(super) fn error(self) -> Option<String> {
+        if let Self::Down(error) = self { Some(error) } else { None }
+    }
+}
+
+/// The handle of a [`Connection`](super::connection::Connection).
+pub(super) struct Uplink {
+    pub(super) relay: RelayRef,
+    /// Asks the connection to ping the relay.
+    pub(super) check: Notify,
+    queue: mpsc::Sender<ClientToRelayMsg>,
+    /// Whether the relay is in use. Otherwise the uplink lasts only while it carries packets.
+    kept: AtomicBool,
+    status: Mutex<Status>,
+}
+
+struct Status {
+    state: State,
+    /// When the relay last sent anything.
+    heard: Mono,
+    /// When a packet last passed in either direction.
+    used: Mono,
+    rtt: Option<Duration>,
+}
+
+impl Uplink {
+    pub(super) fn new(relay: RelayRef, now: Mono) -> (Self, mpsc::Receiver<ClientToRelayMsg>) {
+        let (queue, queued) = mpsc::channel(UPLINK_QUEUE_MAX);
+        let status = Status { state: State::Connecting, heard: now, used: now, rtt: None };
+        let (check, kept, status) = (Notify::new(), AtomicBool::new(false), Mutex::new(status));
+        (Self { relay, check, queue, kept, status }, queued)
+    }
+
+    /// Queues a packet, or drops it as a router would. A slow relay thus delays no other.
+    pub(super) fn send(&self, now: Mono, packet: ClientToRelayMsg) {
+        let mut status = self.status.lock();
+        status.used = now;
+        if !matches!(status.state, State::Down(_)) {
+            self.enqueue(packet);
+        }
+    }
+
+    /// Queues a frame, whatever the state.
+    pub(super) fn enqueue(&self, frame: ClientToRelayMsg) {
+        self.queue.try_send(frame).ok();
+    }
+
+    /// Has the relay pinged, unless it has just shown that it works.
+    pub(super) fn check_if_silent(&self, now: Mono) {
+        if self.is_up() && self.silence(now) >= ROUTE_PATIENCE {
+            self.check.notify_waiters();
+        }
+    }
+
+    pub(super) fn on_frame(&self, now: Mono, is_packet: bool) {
+        let mut status = self.status.lock();
+        status.heard = now;
+        if is_packet {
+            status.used = now;
+        }
+    }
+
+    pub(super) fn silence(&self, now: Mono) -> Duration {
+        now.since(self.status.lock().heard)
+    }
+
+    pub(super) fn unused_for(&self, now: Mono) -> Duration {
+        now.since(self.status.lock().used)
+    }
+
+    pub(super) fn is_up(&self) -> bool {
+        self.status.lock().state == State::Up
+    }
+
+    pub(super) fn state(&self) -> State {
+        self.status.lock().state.clone()
+    }
+
+    /// Changes the state and returns the previous one.
+    pub(super) fn replace_state(&self, state: State) -> State {
+        std::mem::replace(&mut self.status.lock().state, state)
+    }
+
+    pub(super) fn rtt(&self) -> Option<Duration> {
+        self.status.lock().rtt
+    }
+
+    pub(super) fn set_rtt(&self, rtt: Duration) {
+        self.status.lock().rtt = Some(rtt);
+    }
+
+    pub(super) fn is_kept(&self) -> bool {
+        self.kept.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_kept(&self, kept: bool) {
+        self.kept.store(kept, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,43 @@
+//! The state that the transport's tasks share.
+
+use std::sync::Arc;
+
+use homing_core::io::EndpointFacts;
+use iroh::unstable_net_report::NetReport;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc, watch};
+
+use crate::admission::Admission;
+use crate::doors::Doors;
+use crate::lanes::table::Lanes;
+use crate::links::Links;
+use crate::pool::Streams;
+use crate::ports::Ports;
+use crate::relay_book::RelayBook;
+use crate::relays::Relays;
+use crate::types::TransportEvent;
+
+/// Shared by every task of one transport.
+pub(crate) struct Shared {
+    pub(crate) doors: Doors,
+    pub(crate) book: Arc<RelayBook>,
+    pub(crate) admission: Admission,
+    pub(crate) lanes: Lanes,
+    pub(crate) links: Links,
+    pub(crate) streams: Streams,
+    pub(crate) ports: Ports,
+    pub(crate) relays: Arc<Relays>,
+    /// Wakes address discovery when the main door gets a link.
+    pub(crate) main_used: Notify,
+    /// The latest result of address discovery.
+    pub(crate) report: Mutex<Option<NetReport>>,
+    pub(crate) facts: watch::Sender<EndpointFacts>,
+    pub(crate) events: mpsc::Sender<TransportEvent>,
+}
+
+impl Shared {
+    /// Sends an event, waiting if the queue is full. Returns `false` if the receiver is gone.
+    pub(crate) async fn emit(&self, event: TransportEvent) -> bool {
+        self.events.send(event).await.is_ok()
+    }
+}

@@ -1,0 +1,311 @@
+//! The header and reply that open an application stream on `homing/stream/1`.
+//!
+//! ```text
+//! opener                                     host
+//!   length u32 BE ‖ {1 service tstr}  ─────►      first on every bidirectional stream
+//!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?, 3 draining?}
+//!   bytes                             ◄────►      bytes
+//! ```
+//! Both are deterministic CBOR maps of at most [`HEADER_BYTES_MAX`] bytes, and unknown keys are
+//! skipped. A refused stream never reaches the application.
+
+use homing_api::streams::Protocol;
+use homing_base::cbor::{self, CborError};
+use homing_base::{InstanceId, Service};
+use homing_core::io::DialError;
+use homing_core::message::Refusal;
+use homing_system::task;
+use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStream, VarInt};
+use minicbor::{Decode, Encode};
+use tracing::Span;
+
+use crate::reset::ResetCause;
+
+/// The maximum size of a header or reply, excluding the length prefix.
+pub const HEADER_BYTES_MAX: usize = 1_024;
+/// Error code of both halves of a refused or abandoned stream.
+pub(crate) const RESET_REFUSED: VarInt = VarInt::from_u32(1);
+/// The error code for connections that are closed when trust ends.
+pub(crate) const CLOSE_SEVERED: VarInt = VarInt::from_u32(0x100);
+
+/// The request that opens a stream.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct StreamHeader {
+    /// The requested service or port.
+    #[n(1)]
+    pub service: Service,
+}
+
+/// The host's answer to a header.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct StreamReply {
+    /// The reason for a refusal. Absent if the stream is accepted.
+    #[n(1)]
+    pub refused: Option<Refusal>,
+    /// The service's protocol number. Absent or unknown values mean raw bytes.
+    #[n(2)]
+    pub protocol: Option<u32>,
+}
+
+/// The whole of an answer, of which [`StreamReply`] is what every version reads.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[cbor(map)]
+struct FullReply {
+    #[n(1)]
+    refused: Option<Refusal>,
+    #[n(2)]
+    protocol: Option<u32>,
+    #[n(3)]
+    draining: Option<bool>,
+}
+
+impl FullReply {
+    /// Older callers read this as a reason to try again shortly.
+    const DRAINING: Self =
+        Self { refused: Some(Refusal::RateLimited), protocol: None, draining: Some(true) };
+
+    fn refusal(why: Refusal) -> Self {
+        Self { refused: Some(why), protocol: None, draining: None }
+    }
+}
+
+/// Reads a host's answer, and returns the protocol of a stream that it has accepted.
+pub(crate) fn read_reply(bytes: &[u8]) -> Result<Protocol, StreamError> {
+    let reply = cbor::decode(bytes, HEADER_BYTES_MAX);
+    match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
+        FullReply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
+        FullReply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
+        FullReply { refused, protocol, .. } => Ok(StreamReply { refused, protocol }.speaks()),
+    }
+}
+
+/// The protocol numbers of `spec/06-stream.md`.
+const PROTOCOLS: [(u32, Protocol); 3] =
+    [(1, Protocol::Http), (2, Protocol::Sessions), (3, Protocol::Datagrams)];
+
+/// An accepted stream.
+#[derive(Debug)]
+pub struct OpenedStream {
+    /// The sending half.
+    pub send: SendStream,
+    /// The receiving half.
+    pub recv: RecvStream,
+    /// The service's protocol.
+    pub protocol: Protocol,
+    /// The underlying connection, for datagrams.
+    pub connection: Connection,
+}
+
+impl StreamHeader {
+    /// Decodes a header.
+    ///
+    /// # Errors
+    /// If the input is too long, is not deterministic CBOR, or has the wrong shape.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
+        cbor::decode(bytes, HEADER_BYTES_MAX)
+    }
+}
+
+impl StreamReply {
+    /// Decodes a reply.
+    ///
+    /// # Errors
+    /// If the input is too long, is not deterministic CBOR, or has the wrong shape.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
+        cbor::decode(bytes, HEADER_BYTES_MAX)
+    }
+
+    fn yes(protocol: Protocol) -> Self {
+        let known = PROTOCOLS.iter().find(|(_, p)| *p == protocol);
+        Self { refused: None, protocol: known.map(|(number, _)| *number) }
+    }
+
+    /// Returns the announced protocol, or raw bytes if it is unknown.
+    fn speaks(self) -> Protocol {
+        let known = PROTOCOLS.iter().find(|(number, _)| Some(*number) == self.protocol);
+        known.map(|(_, protocol)| *protocol).unwrap_or_default()
+    }
+}
+
+/// The reason a stream failed to open.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StreamError {
+    /// The target has no endpoint or address.
+    #[error("there is no address to open a stream to")]
+    NoAddress,
+    /// The peer did not respond.
+    #[error("the peer cannot be reached: {0}")]
+    Unreachable(String),
+    /// The peer refused the stream.
+    #[error("the peer refused the stream: {0:?}")]
+    Refused(Refusal),
+    /// The peer is about to stop, and takes no new streams.
+    #[error("the peer is draining")]
+    Draining,
+    /// The connection or the stream broke before the answer.
+    #[error("the stream broke: {0}")]
+    Broken(String),
+    /// The peer accepted the stream but reset it before its reply was read.
+    #[error("{}", .0.error())]
+    Reset(ResetCause),
+}
+
+impl From<DialError> for StreamError {
+    fn from(error: DialError) -> Self {
+        match error {
+            DialError::NoAddress => StreamError::NoAddress,
+            DialError::ClockSkew { .. } => StreamError::Unreachable("a clock is wrong".into()),
+            DialError::Unreachable(reason) | DialError::Relay(reason) => {
+                StreamError::Unreachable(reason)
+            }
+        }
+    }
+}
+
+/// A peer's request to open a stream. Dropping it refuses it with `NoSuchService`.
+#[derive(Debug)]
+pub struct IncomingStream {
+    /// The peer's authenticated endpoint key.
+    pub endpoint: InstanceId,
+    /// The header that the peer sent.
+    pub header: StreamHeader,
+    halves: Option<(SendStream, RecvStream)>,
+    connection: Connection,
+    span: Span,
+}
+
+impl IncomingStream {
+    pub(crate) fn new(
+        endpoint: InstanceId,
+        header: StreamHeader,
+        connection: Connection,
+        (send, recv): (SendStream, RecvStream),
+        span: Span,
+    ) -> Self {
+        Self { endpoint, header, halves: Some((send, recv)), connection, span }
+    }
+
+    /// Returns the stream's span in the log.
+    #[doc(hidden)]
+    pub fn span(&self) -> Span {
+        self.span.clone()
+    }
+
+    /// Accepts the stream and announces the service's protocol.
+    ///
+    /// # Errors
+    /// [`StreamError::Broken`] if the peer has disconnected.
+    pub async fn accept(mut self, protocol: Protocol) -> Result<OpenedStream, StreamError> {
+        let (mut send, recv) = self.halves.take().expect("taken only here and on drop");
+        write_frame(&mut send, &cbor::encode(&StreamReply::yes(protocol))).await?;
+        Ok(OpenedStream { send, recv, protocol, connection: self.connection.clone() })
+    }
+
+    /// Refuses the stream with a reason.
+    pub fn refuse(mut self, why: Refusal) {
+        self.send_refusal(FullReply::refusal(why));
+    }
+
+    /// Refuses the stream because this agent is draining, so that the caller goes elsewhere.
+    pub fn refuse_draining(mut self) {
+        self.send_refusal(FullReply::DRAINING);
+    }
+
+    fn send_refusal(&mut self, reply: FullReply) {
+        let Some((mut send, mut recv)) = self.halves.take() else { return };
+        recv.stop(RESET_REFUSED).ok();
+        task::spawn(async move {
+            let reply = cbor::encode(&reply);
+            if write_frame(&mut send, &reply).await.is_ok() && send.finish().is_ok() {
+                // Keeps the half alive until the answer has arrived or the connection ended.
+                send.stopped().await.ok();
+            }
+        });
+    }
+}
+
+impl Drop for IncomingStream {
+    fn drop(&mut self) {
+        if self.halves.is_some() && tokio::runtime::Handle::try_current().is_ok() {
+            self.send_refusal(FullReply::refusal(Refusal::NoSuchService));
+        }
+    }
+}
+
+/// Writes `length u32 BE ‖ bytes`.
+pub(crate) async fn write_frame(send: &mut SendStream, bytes: &[u8]) -> Result<(), StreamError> {
+    let mut frame = Vec::with_capacity(bytes.len() + 4);
+    frame.extend((bytes.len() as u32).to_be_bytes());
+    frame.extend(bytes);
+    send.write_all(&frame).await.map_err(|e| StreamError::Broken(e.to_string()))
+}
+
+/// Reads `length u32 BE ‖ bytes`, at most [`HEADER_BYTES_MAX`].
+pub(crate) async fn read_frame(recv: &mut RecvStream) -> Result<Vec<u8>, StreamError> {
+    let broken = |error| match error {
+        ReadExactError::ReadError(ReadError::Reset(code))
+            if ResetCause::from_code(code) != ResetCause::Aborted =>
+        {
+            StreamError::Reset(ResetCause::from_code(code))
+        }
+        ReadExactError::ReadError(ReadError::Reset(_)) => {
+            StreamError::Broken("the peer aborted it".into())
+        }
+        other => StreamError::Broken(other.to_string()),
+    };
+    let mut length = [0; 4];
+    recv.read_exact(&mut length).await.map_err(broken)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > HEADER_BYTES_MAX {
+        return Err(StreamError::Broken(format!("the header is too long ({length} bytes)")));
+    }
+    let mut bytes = vec![0; length];
+    recv.read_exact(&mut bytes).await.map_err(broken)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_header_and_answer_are_pinned() {
+        let header = StreamHeader { service: "mcp".parse().unwrap() };
+        assert_eq!(cbor::encode(&header), [0xa1, 0x01, 0x63, b'm', b'c', b'p']);
+        assert_eq!(StreamHeader::decode(&cbor::encode(&header)).unwrap(), header);
+        assert_eq!(cbor::encode(&StreamReply::yes(Protocol::Bytes)), [0xa0]);
+        assert_eq!(cbor::encode(&StreamReply::yes(Protocol::Http)), [0xa1, 0x02, 0x01]);
+        assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x01]).unwrap().speaks(), Protocol::Http);
+        assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x02]).unwrap().speaks(), Protocol::Sessions);
+        assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x03]).unwrap().speaks(), Protocol::Datagrams);
+        // A protocol from a later version.
+        assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x07]).unwrap().speaks(), Protocol::Bytes);
+        let no = FullReply::refusal(Refusal::ScopeDenied);
+        assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);
+        assert_eq!(
+            read_reply(&[0xa1, 0x01, 0x02]),
+            Err(StreamError::Refused(Refusal::ScopeDenied))
+        );
+        let draining = cbor::encode(&FullReply::DRAINING);
+        assert_eq!(draining, [0xa2, 0x01, 0x04, 0x03, 0xf5]);
+        assert_eq!(read_reply(&draining), Err(StreamError::Draining));
+        assert_eq!(StreamReply::decode(&draining).unwrap().refused, Some(Refusal::RateLimited));
+    }
+
+    #[test]
+    fn perturbed_headers_never_panic() {
+        let good = cbor::encode(&StreamHeader { service: "mcp".parse().unwrap() });
+        for at in 0..good.len() {
+            for byte in 0..=u8::MAX {
+                let mut bad = good.clone();
+                bad[at] = byte;
+                StreamHeader::decode(&bad).ok();
+                StreamReply::decode(&bad[..at]).ok();
+            }
+        }
+        assert!(StreamHeader::decode(&[0; HEADER_BYTES_MAX + 1]).is_err());
+    }
+}
