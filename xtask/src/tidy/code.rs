@@ -20,6 +20,19 @@ pub fn silent_libraries(tree: &Tree) -> Vec<String> {
     product.flat_map(|f| f.mentions(&["println!", "print!(", "eprint!("])).collect()
 }
 
+pub fn typed_errors(tree: &Tree) -> Vec<String> {
+    let words = [
+        "to_string().contains(",
+        ".message.contains(",
+        ".message.starts_with(",
+        ".message.ends_with(",
+        "== problem::",
+        "!= problem::",
+    ];
+    let product = tree.rust("crates/").filter(|f| !f.is_test());
+    product.flat_map(|f| f.mentions(&words)).collect()
+}
+
 pub fn file_length(tree: &Tree) -> Vec<String> {
     let long = tree
         .rust("")

@@ -102,6 +102,11 @@ const RULES: &[Rule] = &[
         check: code::words,
     },
     Rule {
+        name: "typed errors",
+        reason: "rewording a message must not change behaviour",
+        check: code::typed_errors,
+    },
+    Rule {
         name: "module headers",
         reason: "each file starts with a summary of its purpose",
         check: code::module_headers,

@@ -94,6 +94,13 @@ fn a_long_file_must_say_why() {
 }
 
 #[test]
+fn a_decision_from_the_text_of_an_error_is_found() {
+    let code = "if error.to_string().contains(BUSY) {}\nif error.code == Code::Timeout {}\n";
+    let files = [("crates/a/src/b.rs", code), ("crates/a/tests/b.rs", code)];
+    assert_eq!(code::typed_errors(&tree(&files)).len(), 1);
+}
+
+#[test]
 fn a_long_line_of_code_is_found() {
     let text = format!("{}\n{}\n", "─".repeat(120), "x".repeat(121));
     let script = format!("#!/bin/sh\n{text}");
