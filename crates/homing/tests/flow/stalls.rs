@@ -77,16 +77,17 @@ fn the_body_of_a_message_stays_out_of_the_log() {
 /// Starts a caller, and a host that has no lanes and names `homing_node` in its filter.
 fn pair() -> (Home, Home, Home) {
     let (relay, url) = relay();
-    let start = |name: &str, settings: &[&str]| {
+    let start = |name: &str, level: &str, tcp: &str| {
         let mut home = Home::new();
-        let common = ["--hostname", name, "--listen", "127.0.0.1:0", "--relay", &url];
-        home.start(&[&common[..], settings].concat());
+        home.json(&["config", "set", "log.level", level]);
+        home.json(&["config", "set", "transport.tcp", tcp]);
+        home.start(&["--hostname", name, "--listen", "127.0.0.1:0", "--relay", &url]);
         // A daemon in the foreground logs to its standard error.
         std::fs::hard_link(home.path("run.log"), home.path("daemon.log")).unwrap();
         home
     };
-    let caller = start("caller", &["--log.level=debug"]);
-    let host = start("host", &["--log.level=homing_node=debug", "--transport.tcp=false"]);
+    let caller = start("caller", "debug", "true");
+    let host = start("host", "homing_node=debug", "false");
     establish_trust(&caller, &host, "host");
     (caller, host, relay)
 }
