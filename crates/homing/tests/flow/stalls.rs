@@ -87,7 +87,7 @@ fn pair() -> (Home, Home, Home) {
         home
     };
     let caller = start("caller", "debug", "true");
-    let host = start("host", "homing_node=debug", "false");
+    let host = start("host", "homing=info,homing_node=debug", "false");
     establish_trust(&caller, &host, "host");
     (caller, host, relay)
 }
