@@ -79,7 +79,7 @@ fn pair() -> (Home, Home, Home) {
     let (relay, url) = relay();
     let start = |name: &str, level: &str, tcp: &str| {
         let mut home = Home::new();
-        home.json(&["config", "set", "log.level", level]);
+        home.variables.push(("HOMING_LOG_LEVEL", level.into()));
         home.json(&["config", "set", "transport.tcp", tcp]);
         home.start(&["--hostname", name, "--listen", "127.0.0.1:0", "--relay", &url]);
         // A daemon in the foreground logs to its standard error.

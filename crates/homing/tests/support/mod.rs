@@ -149,7 +149,8 @@ impl Home {
     pub(crate) fn spawn(&mut self, args: &[&str]) {
         let log = std::fs::File::create(self.path("run.log")).unwrap();
         let mut command = self.command(args);
-        command.env(logs::LEVEL_VARIABLE, logs::level());
+        // A level among the home's own variables wins.
+        command.env(logs::LEVEL_VARIABLE, logs::level()).envs(self.variables.iter().cloned());
         self.child = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
