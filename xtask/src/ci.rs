@@ -19,7 +19,7 @@ const PROGRAM: [&str; 4] = ["--package", "homing", "--package", "homing-testing"
 /// Which of the slower checks run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Lints {
-    /// One pass over the code of each language.
+    /// One pass of clippy, and the quick linters of the other languages.
     Gate,
     All,
 }

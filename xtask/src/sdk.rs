@@ -21,7 +21,7 @@ const NO_PYTHON: &str = "the packages in sdk/python/requirements-dev.txt could n
 /// Which of an SDK's tests run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Cases {
-    /// The cases that both SDKs share, and the check of the public names.
+    /// The cases that both SDKs share.
     Conformance,
     All,
 }
@@ -52,7 +52,8 @@ pub fn test_go(root: &Path, binary: &Path, tools: &Tools, cases: Cases, report: 
         return report.skip("Go SDK", NO_GO);
     }
     let selected: &[&str] = match cases {
-        Cases::Conformance => &["-run=^Test(Conformance|PublicNamesAreKept)$", "."],
+        // Validating the traffic needs the OpenAPI tools, and takes as long as all the cases.
+        Cases::Conformance => &["-run=^TestConformance$", "-skip=/OpenAPI_document", "."],
         Cases::All => &["./..."],
     };
     // `go vet` is a stage of its own.
@@ -70,7 +71,7 @@ pub fn test_python(root: &Path, binary: &Path, tools: &Tools, cases: Cases, repo
         return report.skip("Python SDK", NO_PYTHON);
     };
     let selected: &[&str] = match cases {
-        Cases::Conformance => &["tests/test_conformance.py", "tests/test_public_names.py"],
+        Cases::Conformance => &["tests/test_conformance.py"],
         Cases::All => &[],
     };
     let pytest = ["-m", "pytest", "-q", "-ra", "--color=no", "--durations=0"];
@@ -121,6 +122,10 @@ pub fn lint(root: &Path, lints: Lints, report: &mut Report) {
     };
     let python = |args: &[&str]| python(root, &environment, args);
     report.part("generated models", || each([python(&["../generate", "--check"])]));
+    // Mypy reads every framework that the SDK has an adapter for.
+    if lints == Lints::Gate {
+        return report.defer_stage("mypy");
+    }
     report.part("mypy", || each([python(&["-m", "mypy"])]));
 }
 
