@@ -40,6 +40,7 @@ impl RelayRef {
     }
 
     /// Returns whether both name the same host and port, even if the pin or another part differs.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_same_relay(&self, other: &Self) -> bool {
         self.authority() == other.authority()

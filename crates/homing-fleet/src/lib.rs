@@ -12,6 +12,7 @@
 
 mod admin;
 mod compaction;
+pub mod compat;
 mod confirmations;
 mod connection;
 mod credential;

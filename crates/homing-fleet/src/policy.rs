@@ -110,12 +110,6 @@ impl Admin<'_> {
         Ok(FleetChange { changed, ..self.publish(&ledger).await? })
     }
 
-    /// Explains the policy's verdict, assuming that any required attestation succeeds.
-    #[boxed]
-    pub async fn test_policy(&self, request: &TestPolicy) -> Result<PolicyVerdict, ApiError> {
-        Ok(self.explain_policy(request, None).await?.verdict)
-    }
-
     /// Works like [`Admin::test_policy`], and says what decided. `exposed` names one agent and the
     /// ports that it exposes as the service; those of any other target are unknown.
     #[boxed]

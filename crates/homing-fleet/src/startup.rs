@@ -111,7 +111,7 @@ fn variable() -> Option<(&'static str, String)> {
     [JOIN_VARIABLE, JOIN_FILE_VARIABLE].into_iter().find_map(|name| Some((name, value(name)?)))
 }
 
-/// Returns the file that [`environment_token`] reads, if any.
+/// Returns the file that [`environment_credential`] reads, if any.
 #[must_use]
 pub fn environment_file() -> Option<PathBuf> {
     match variable() {
@@ -120,16 +120,11 @@ pub fn environment_file() -> Option<PathBuf> {
     }
 }
 
-/// Reads the token from `HOMING_JOIN`, `HOMING_JOIN_FILE` or else the systemd credential `join`;
-/// an empty variable or credential means none.
+/// Reads the token or join code from `HOMING_JOIN`, `HOMING_JOIN_FILE` or else the systemd
+/// credential `join`; an empty variable or credential means none.
 ///
 /// # Errors
-/// As [`read_token`], with the source in the message.
-pub fn environment_token() -> Result<Option<Token>, ApiError> {
-    environment_credential()?.map(Credential::into_token).transpose()
-}
-
-/// Works like [`environment_token`], and also accepts a join code.
+/// As [`read_credential`], with the source in the message.
 pub fn environment_credential() -> Result<Option<Credential>, ApiError> {
     let from = |source: &str, e: ApiError| ApiError { message: format!("{source}: {e}"), ..e };
     if let Some((name, value)) = variable() {

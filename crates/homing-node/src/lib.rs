@@ -23,6 +23,7 @@ mod api;
 pub mod builder;
 mod capacity;
 mod cards;
+mod compat;
 #[cfg_attr(not(feature = "console"), path = "absent/console.rs")]
 mod console;
 pub mod daemon;

@@ -117,11 +117,11 @@ pub mod fleet {
 
     /// Reads invitation tokens, and joins and publishes while a node starts.
     pub mod startup {
+        pub use homing_fleet::compat::environment_token;
         pub use homing_fleet::startup::{
             Credential, JOIN_FILE_VARIABLE, JOIN_VARIABLE, environment_credential,
-            environment_file, environment_token, has_left, has_left_fleet, is_outdated, is_settled,
-            is_spent, is_superseded, parse_token, read_credential, read_token, stage, token_file,
-            unstage,
+            environment_file, has_left, has_left_fleet, is_outdated, is_settled, is_spent,
+            is_superseded, parse_token, read_credential, read_token, stage, token_file, unstage,
         };
     }
 
@@ -287,6 +287,13 @@ pub mod transport {
 
     /// Transport limits and timeouts.
     pub mod limits {
+        #[allow(deprecated)]
+        pub use crate::compat::{
+            FAREWELL_GRACE, NETWORK_SETTLES, NEWS_LOST_PAUSE, PORCH_BREATHER,
+            PORCH_CONNECTIONS_MAX, PORCH_HEAD_BYTES_MAX, PROBE_CONNECTION_LIFE,
+            PROBE_DENIED_REPLACED, PROBES_EAGER_MOVED, SELF_CHECK_FIRST, SELF_CHECK_KNOCKS,
+            SELF_CHECK_TIMEOUT, SLEEP_LOOK, STACK_MOVES, UDP_OPEN_AGAIN,
+        };
         pub use homing_transport::limits::{
             ADMIT_GRACE, CLOSE_TIMEOUT, DIAL_TIMEOUT, DOOR_CLOSE_TIMEOUT, EVENTS_MAX, EXPEL_GRACE,
             FORWARDER_IDLE, FORWARDER_QUEUE_BYTES, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX,
@@ -300,13 +307,6 @@ pub mod transport {
             STREAM_PLACE_TIMEOUT, STREAM_REPLY_TIMEOUT, STREAMS_PER_CONNECTION_MAX,
             STREAMS_WINDOW_BYTES, SUPERSEDED_GRACE, SUSPEND_CHECK_PERIOD, WELL_KNOWN_BYTES_MAX,
             WELL_KNOWN_TIMEOUT, WHOIS_ADDRESSES_MAX, WHOIS_TIMEOUT,
-        };
-        #[allow(deprecated)]
-        pub use homing_transport::limits::{
-            FAREWELL_GRACE, NETWORK_SETTLES, NEWS_LOST_PAUSE, PORCH_BREATHER,
-            PORCH_CONNECTIONS_MAX, PORCH_HEAD_BYTES_MAX, PROBE_CONNECTION_LIFE,
-            PROBE_DENIED_REPLACED, PROBES_EAGER_MOVED, SELF_CHECK_FIRST, SELF_CHECK_KNOCKS,
-            SELF_CHECK_TIMEOUT, SLEEP_LOOK, STACK_MOVES, UDP_OPEN_AGAIN,
         };
     }
 

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use homing_base::RelayRef;
-use homing_http::{NoProxy, Proxies, Scheme, Stream, Variables};
+use homing_http::{NoProxy, Proxies, Scheme, Stream};
 
 use crate::error::TransportError;
 use crate::limits;
@@ -18,16 +18,6 @@ use crate::relay_book::RelayBook;
 pub struct Proxy(Proxies);
 
 impl Proxy {
-    /// Returns the proxy from `HTTPS_PROXY` or `ALL_PROXY`, bypassed for hosts in `NO_PROXY`.
-    ///
-    /// # Errors
-    /// [`TransportError::Proxy`] when the variable holds no `http://` or `https://` URL.
-    pub fn from_environment() -> Result<Option<Self>, TransportError> {
-        let proxies = Proxies::new(&Variables::of_process());
-        proxies.https().transpose().map_err(Clone::clone)?;
-        Ok(Self::of(proxies))
-    }
-
     /// Parses `http://[USER:PASSWORD@]HOST[:PORT]` and a `NO_PROXY` list.
     ///
     /// # Errors
@@ -50,7 +40,7 @@ impl Proxy {
         Ok(Self::of(proxies.clone()))
     }
 
-    fn of(proxies: Proxies) -> Option<Self> {
+    pub(crate) fn of(proxies: Proxies) -> Option<Self> {
         matches!(proxies.https(), Some(Ok(_))).then_some(Self(proxies))
     }
 }

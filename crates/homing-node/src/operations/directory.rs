@@ -146,14 +146,6 @@ impl Node {
         self.shared.members.read(&self.shared.agent, load).await
     }
 
-    /// Describes one known agent: its path from both ends, record, card and history.
-    ///
-    /// # Errors
-    /// `not_found`, `ambiguous_name`.
-    pub async fn agent_details(&self, peer: &str) -> Result<AgentDetails, ApiError> {
-        self.agent_details_as(peer, |status| status.rest).await
-    }
-
     /// Works like [`Node::agent_details`], and lets `select` keep or drop the agent's presence.
     pub(crate) async fn agent_details_as<P>(
         &self,
