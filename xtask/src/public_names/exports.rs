@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::attributes;
 use super::resolver::{Resolver, Target};
-use super::source::{GLOB, Source};
+use super::source::{GLOB, Origin, Source};
 
 /// The public paths of each item. Its members are listed under the first.
 pub type Exports = BTreeMap<Target, Vec<Export>>;
@@ -74,6 +74,8 @@ impl Walk<'_> {
 
     fn record(&mut self, target: Target, mut export: Export) {
         match &target {
+            // `pub use` of a function leaves out a private module of the same name.
+            Target::Module(inner) if is_private(self.source, inner) => return,
             Target::Module(inner) => self.module(inner, &export, &[]),
             Target::Definition(index) => {
                 let item = &self.source.definitions[*index].item;
@@ -83,4 +85,10 @@ impl Walk<'_> {
         }
         self.exports.entry(target).or_default().push(export);
     }
+}
+
+fn is_private(source: &Source, module: &str) -> bool {
+    let Some((parent, name)) = module.rsplit_once("::") else { return false };
+    let mut named = source.modules[parent].iter().filter(|binding| binding.name == name);
+    !named.any(|binding| binding.is_public && matches!(binding.origin, Origin::Definition(_)))
 }

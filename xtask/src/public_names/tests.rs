@@ -108,6 +108,12 @@ fn globs_may_form_a_cycle_and_yield_to_explicit_names() {
 }
 
 #[test]
+fn a_function_is_exported_without_a_private_module_of_its_name() {
+    let code = "mod a { mod f { pub fn f() {} } pub use f::f; } pub use a::f;";
+    assert_eq!(list(code), list("pub fn f() {}"));
+}
+
+#[test]
 fn items_from_macros_are_listed_like_written_ones() {
     let code = "
         macro_rules! method {
