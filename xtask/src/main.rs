@@ -12,6 +12,7 @@ mod failures;
 mod foreign;
 mod jobs;
 mod mac;
+mod old_source;
 mod output;
 mod package;
 mod platform;
@@ -43,6 +44,8 @@ usage: cargo xtask <command>
     --quick          Run the gate, which is the default
   ci                 Check formatting, lints, documentation, tidy and licences
   compat COMMIT...   Run daemons and relays of a release together with today's
+    --source COMMIT [FILE...]
+                     Only type-check its Rust examples, and the programs in FILE
   years              Run twenty daemons of a fleet through 400 days on a moved clock
   cluster            Test the image with Podman, and the Helm chart on a real cluster
     --binary PATH    Package this binary instead of building the static one
@@ -79,6 +82,9 @@ fn dispatch(args: &[String]) -> Result<bool> {
     let root = run::workspace_root();
     match (command, rest) {
         ("test", rest) => test::main(&root, rest),
+        ("compat", [flag, name, files @ ..]) if flag == "--source" => {
+            compat::source(&root, name, files)
+        }
         ("compat", [_, ..]) => compat::all(&root, rest),
         ("years", []) => years::all(&root),
         ("cluster", rest) => cluster::all(&root, rest),

@@ -29,7 +29,7 @@ use self::source::Source;
 use crate::tidy::{File, Tree};
 
 /// The crates whose public items keep compiling, each after those that it depends on.
-const PROMISED: [&str; 3] = ["homing-base", "homing-api", "homing-node"];
+pub const PROMISED: [&str; 3] = ["homing-base", "homing-api", "homing-node"];
 
 /// The lists, and what the source offers today.
 struct Comparison<'a> {
