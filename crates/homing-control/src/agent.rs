@@ -12,6 +12,7 @@ use homing_core::io::PeerRef;
 use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command, Failure};
 use homing_system::clock::Clock;
+use homing_system::opaque::Opaque;
 use homing_system::{boxed, task};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -47,7 +48,7 @@ pub struct AgentHandle {
     pub node_id: NodeId,
     /// The source of the times that are passed to the core.
     pub clock: Clock,
-    requests: mpsc::Sender<Request>,
+    requests: Opaque<mpsc::Sender<Request>>,
     status: watch::Receiver<ExitStatus>,
     /// Starts the work that precedes a stop. Each piece holds a receiver until it is done.
     stop_work: watch::Sender<bool>,
@@ -60,6 +61,7 @@ impl AgentHandle {
         clock: Clock,
     ) -> (Self, mpsc::Receiver<Request>, watch::Sender<ExitStatus>) {
         let (requests, queue) = mpsc::channel(REQUESTS_MAX);
+        let requests = Opaque::new(requests);
         let (report, status) = watch::channel(None);
         (
             Self { node_id, clock, requests, status, stop_work: watch::Sender::new(false) },

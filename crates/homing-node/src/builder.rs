@@ -39,6 +39,7 @@ use homing_proxy::tun::Interface;
 use homing_relay::role::RelayRole;
 use homing_streams::dialer::Dialer;
 use homing_system::clock::Clock;
+use homing_system::opaque::Opaque;
 use homing_system::task;
 use homing_transfer::content::Content;
 use homing_transfer::message_state::MessageState;
@@ -398,7 +399,7 @@ impl Resources {
         let commit = shared.config.audit.enabled.then(|| audit.committer());
         let writing = shared.calls.start(shared.home.dir(), calls, commit, shared.health.clone());
         let mut driver = Driver::new(core, store, audit, &shared);
-        let node = Node { shared: Arc::new(shared) };
+        let node = Node { shared: Opaque::new(shared) };
         start_services(&node);
         offer_services(&node, &mut driver);
         let serving = api.map(|socket| api::serve(node.clone(), socket));

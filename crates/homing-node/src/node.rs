@@ -29,6 +29,7 @@ use homing_relay::role::RelayRole;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::{Listener, Stream, Streams};
 use homing_system::clock::Clock;
+use homing_system::opaque::Opaque;
 use homing_transfer::content::Content;
 use homing_transfer::message_state::MessageState;
 use homing_transport::Transport;
@@ -39,7 +40,7 @@ use crate::cards::Cards;
 /// A running agent. Cheap to clone.
 #[derive(Clone)]
 pub struct Node {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Opaque<Shared>,
 }
 
 /// The state shared by all clones of a node.

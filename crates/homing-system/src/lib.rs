@@ -9,6 +9,7 @@ pub mod clock;
 pub mod disk;
 pub mod jsonc;
 pub mod logs;
+pub mod opaque;
 pub mod printable;
 pub mod random;
 pub mod restart;

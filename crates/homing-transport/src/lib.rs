@@ -14,6 +14,7 @@
 
 mod accept;
 mod admission;
+mod compat;
 mod dial;
 mod discovery;
 mod door_key;
@@ -126,7 +127,7 @@ impl Transport {
         let doors = Doors::open(&config, &book, &loopback, &keys).await?;
         let (tasks, carriers) = (Arc::new(Tasks::default()), Arc::new(Tasks::default()));
         carriers.spawn(loopback.clone().serve(listener, relays.clone()));
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(Shared::new(shared::State {
             book,
             admission: Admission::default(),
             lanes: lanes::table::Lanes::default(),
@@ -139,7 +140,7 @@ impl Transport {
             report: parking_lot::Mutex::default(),
             events,
             doors,
-        });
+        }));
         accept::spawn(&shared, &tasks);
         facts::spawn(&shared, &config, &tasks);
         let (notifier, changes) = watch::channel(None);

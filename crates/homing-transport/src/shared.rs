@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use homing_core::io::EndpointFacts;
+use homing_system::opaque::Opaque;
 use iroh::unstable_net_report::NetReport;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
@@ -18,7 +19,9 @@ use crate::relays::Relays;
 use crate::types::TransportEvent;
 
 /// Shared by every task of one transport.
-pub(crate) struct Shared {
+pub(crate) type Shared = Opaque<State>;
+
+pub(crate) struct State {
     pub(crate) doors: Doors,
     pub(crate) book: Arc<RelayBook>,
     pub(crate) admission: Admission,
@@ -35,7 +38,7 @@ pub(crate) struct Shared {
     pub(crate) events: mpsc::Sender<TransportEvent>,
 }
 
-impl Shared {
+impl State {
     /// Sends an event, waiting if the queue is full. Returns `false` if the receiver is gone.
     pub(crate) async fn emit(&self, event: TransportEvent) -> bool {
         self.events.send(event).await.is_ok()

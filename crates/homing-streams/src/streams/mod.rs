@@ -39,6 +39,7 @@ use homing_control::problem;
 use homing_core::io::TrustState;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
+use homing_system::opaque::Opaque;
 use homing_system::shares::Shares;
 use homing_system::task;
 use homing_transport::lanes::{LaneAccess, Switch};
@@ -231,7 +232,7 @@ struct Tables {
 pub struct Streams {
     me: Weak<Streams>,
     agent: AgentHandle,
-    tables: Mutex<Tables>,
+    tables: Opaque<Mutex<Tables>>,
     next_id: AtomicU64,
     answers: Arc<Shares>,
     draining: watch::Sender<bool>,
@@ -254,7 +255,7 @@ impl Streams {
         Arc::new_cyclic(|me| Self {
             me: me.clone(),
             agent,
-            tables: Mutex::default(),
+            tables: Opaque::new(Mutex::default()),
             next_id: AtomicU64::new(first_id()),
             answers: Shares::of(ANSWERS_PER_PEER_MAX),
             draining: watch::Sender::new(false),
