@@ -57,9 +57,9 @@ pub fn rust(root: &Path, lints: Lints, report: &mut Report) {
     let workspace = linted(&["--workspace", "--all-targets"]);
     if lints == Lints::All {
         let docs = root.join(run::target_dir(root)).join("checked-docs");
-        report.part("clippy and rustdoc", || whole(workspace.env("DOCS_DIR", docs)));
+        report.part("clippy and rustdoc", || whole(workspace.env("DOCS_DIR", &docs)));
         // The program leaves out the simulator's scenarios, which every other build includes.
-        report.part("program", || whole(linted(&PROGRAM)));
+        report.part("program", || whole(linted(&PROGRAM).env("DOCS_DIR", &docs)));
     } else {
         report.part("clippy", || whole(workspace));
         report.defer_stage("rustdoc");

@@ -122,10 +122,6 @@ pub fn lint(root: &Path, lints: Lints, report: &mut Report) {
     };
     let python = |args: &[&str]| python(root, &environment, args);
     report.part("generated models", || each([python(&["../generate", "--check"])]));
-    // Mypy reads every framework that the SDK has an adapter for.
-    if lints == Lints::Gate {
-        return report.defer_stage("mypy");
-    }
     report.part("mypy", || each([python(&["-m", "mypy"])]));
 }
 
