@@ -10,13 +10,15 @@ use crate::times::{self, Time};
 use crate::{failures, run};
 
 /// The beginnings of the only skips that CI accepts. Nothing installs what these need.
-const EXPECTED_SKIPS: [&str; 3] = [
+const EXPECTED_SKIPS: [&str; 4] = [
     // The comparison with boxo needs a program that is built by hand.
     "boxo:",
     // Compiling `cargo-deny` takes several minutes.
     "deny:",
     // Recorded evidence from vendors is not in the repository.
     "attestation samples:",
+    // Only root can install its tools, or allow user namespaces.
+    "lab without root:",
 ];
 
 /// How many of the slowest tests the summary lists.

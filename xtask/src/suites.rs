@@ -23,11 +23,14 @@ pub const SIMULATIONS: &str = "homing-sim/tests";
 pub const SIMULATOR_PROFILE: &str = "sim";
 
 /// One test program.
+#[derive(Clone)]
 pub struct Suite {
     /// `PACKAGE/src` for unit tests, and `PACKAGE/tests` for the integration tests.
     pub name: String,
     program: PathBuf,
     folder: PathBuf,
+    /// A program that starts this one.
+    wrapper: Option<PathBuf>,
 }
 
 /// A message about something that cargo has built.
@@ -141,12 +144,28 @@ impl Suite {
         let named = fragment.split_once('@').map(|(name, _)| name);
         let package = named.or(path.rsplit('/').next()).unwrap_or(path);
         let name = artifact.target.suite(package);
-        Ok(Self { name, program: artifact.executable, folder: folder.into() })
+        Ok(Self { name, program: artifact.executable, folder: folder.into(), wrapper: None })
+    }
+
+    /// Returns this suite inside a user namespace, if NATs can be built there.
+    pub fn in_user_namespace(&self, root: &Path) -> Option<Self> {
+        let wrapper = root.join("xtask/user-namespace.sh");
+        let probe = ["sh", "-c", "ip netns add a && ip netns exec a nft add table nat && ping -V"];
+        let works = run::program(root, &wrapper.to_string_lossy(), &probe).succeeds();
+        works.then(|| Self { wrapper: Some(wrapper), ..self.clone() })
     }
 
     /// Prepares a run with libtest's arguments.
     pub fn command(&self, tools: &Tools, args: &[&str]) -> Run {
-        let run = run::program(&self.folder, &self.program.to_string_lossy(), args);
+        let program = self.program.to_string_lossy();
+        let run = match &self.wrapper {
+            Some(wrapper) => run::program(
+                &self.folder,
+                &wrapper.to_string_lossy(),
+                &[&[&*program], args].concat(),
+            ),
+            None => run::program(&self.folder, &program, args),
+        };
         run.env("CARGO_MANIFEST_DIR", &self.folder).envs(tools)
     }
 

@@ -6,9 +6,9 @@ use crate::output::say;
 use crate::run;
 
 /// Tools that the NAT lab requires, with their packages.
-const LAB_TOOLS: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
+pub const LAB_TOOLS: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
 /// Optional tools; scenarios that need a missing one are skipped.
-const LAB_CLIENTS: [(&str, &str); 2] = [("ping", "iputils-ping"), ("curl", "curl")];
+pub const LAB_CLIENTS: [(&str, &str); 2] = [("ping", "iputils-ping"), ("curl", "curl")];
 /// The path and package of the SSH server.
 const SSHD: (&str, &str) = ("/usr/sbin/sshd", "openssh-server");
 /// The software TPM and its tools, with their packages.

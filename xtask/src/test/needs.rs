@@ -12,6 +12,7 @@ use crate::{console, sdk, system};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     System,
+    Nat,
     Browser,
     Containers,
     Go,
@@ -26,6 +27,7 @@ impl Need {
     pub fn parse(word: &str) -> Result<Self> {
         Ok(match word {
             "+system" => Self::System,
+            "+nat" => Self::Nat,
             "+browser" => Self::Browser,
             "+containers" => Self::Containers,
             "+go" => Self::Go,
@@ -40,7 +42,7 @@ impl Need {
 
     /// Returns whether an ordinary user gets this without a second build.
     pub fn fits_gate(self) -> bool {
-        matches!(self, Self::Go | Self::Python | Self::OpenApi | Self::Clients | Self::Chain)
+        !matches!(self, Self::System | Self::Browser | Self::Containers | Self::Release)
     }
 
     /// Installs what is missing, and returns the variables through which tests find it.
@@ -48,6 +50,7 @@ impl Need {
         let mut tools = Tools::new();
         match self {
             Self::System => system::install_test_tools(root),
+            Self::Nat => system::install(root, &[system::LAB_TOOLS, system::LAB_CLIENTS].concat()),
             Self::Browser => {
                 system::install(root, &[(console::BROWSER, console::BROWSER)]);
                 console::install(root);

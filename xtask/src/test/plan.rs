@@ -22,8 +22,10 @@ use crate::{console, system};
 /// The packages whose tests only compute. Those of all others may wait for sockets.
 const COMPUTING: [&str; 5] =
     ["homing-attest", "homing-audit", "homing-base", "homing-core", "homing-sim"];
-/// The networked suites that take longest, so they start first.
-const LONGEST: [&str; 2] = [CLI, LAB];
+/// How many tests of a networked suite run at once.
+const THREADS: usize = 4;
+/// The same for the lab, whose scenarios have more daemons.
+const LAB_THREADS: usize = 3;
 /// How many networked jobs run at once, and how many others.
 const WIDTH: usize = 2;
 
@@ -80,16 +82,29 @@ impl Plan<'_> {
         let mut first = Vec::new();
         let mut last = Vec::new();
         for (suite, tests) in &self.built.suites {
-            if !COMPUTING.contains(&suite.package()) {
-                // A scenario of the lab has more daemons than other tests.
-                let threads = if suite.name == LAB { 3 } else { 4 };
-                let is_long = LONGEST.contains(&suite.name.as_str());
-                let jobs = if is_long { &mut first } else { &mut last };
-                jobs.extend(libtest(suite, "", &tests.on_debug, tools, threads));
+            // The lab and the command line take longest, so they start first.
+            if suite.name == LAB {
+                first.extend(self.lab(suite, &tests.on_debug, tools));
+            } else if !COMPUTING.contains(&suite.package()) {
+                let jobs = if suite.name == CLI { &mut first } else { &mut last };
+                jobs.extend(libtest(suite, "", &tests.on_debug, tools, THREADS));
             }
             last.extend(libtest(suite, " release", &tests.on_release, &release, cores()));
         }
         first.into_iter().chain(self.networked_stages(binary, tools)).chain(last).collect()
+    }
+
+    /// Prepares the lab. Only the gate's scenarios can do without root, since others write to `/etc`.
+    fn lab(&self, suite: &Suite, tests: &[String], tools: &Tools) -> Option<Job<'static>> {
+        if system::is_root() || self.options.is_all || tests.is_empty() {
+            return libtest(suite, "", tests, tools, LAB_THREADS);
+        }
+        match suite.in_user_namespace(self.root) {
+            Some(suite) => libtest(&suite, "", tests, tools, LAB_THREADS),
+            None => Some(Job::new(LAB, |report| {
+                report.skip("lab without root", "it needs user namespaces, ip, nft and ping");
+            })),
+        }
     }
 
     fn networked_stages<'a>(&'a self, binary: &'a Path, tools: &'a Tools) -> Vec<Job<'a>> {
