@@ -165,7 +165,7 @@ impl Proxy {
         }
         let request = request.body(Empty::<Bytes>::new());
         let request = request.map_err(|error| ConnectError::Direct(io::Error::other(error)))?;
-        let stream = self.open(authorities).await.map_err(failed)?;
+        let stream = self.open(authorities).await?;
         let answer = client::send(stream, request).await.map_err(broken)?;
         match answer.status() {
             status if status.is_success() => {
@@ -179,14 +179,28 @@ impl Proxy {
         }
     }
 
-    async fn open(&self, authorities: &Arc<Authorities>) -> io::Result<Box<dyn Stream>> {
+    /// Returns the value of `Proxy-Authorization`, if the proxy's URL has a user name.
+    #[must_use]
+    pub fn credentials(&self) -> Option<&HeaderValue> {
+        self.credentials.as_ref()
+    }
+
+    /// Connects to the proxy itself.
+    ///
+    /// # Errors
+    /// [`ConnectError::Unreachable`]. The caller sets the timeout.
+    pub async fn open(
+        &self,
+        authorities: &Arc<Authorities>,
+    ) -> Result<Box<dyn Stream>, ConnectError> {
+        let failed = |error| ConnectError::Unreachable { proxy: self.describe(), error };
         let (host, port) = self.address();
-        let tcp = dial(bare(host), port).await?;
+        let tcp = dial(bare(host), port).await.map_err(failed)?;
         if self.url.scheme() == "http" {
             return Ok(Box::new(tcp));
         }
         let config = Arc::new(tls::client_config(authorities.clone(), &[]));
-        Ok(Box::new(tls::connect(config, bare(host), tcp).await?))
+        Ok(Box::new(tls::connect(config, bare(host), tcp).await.map_err(failed)?))
     }
 }
 
