@@ -6,7 +6,10 @@ use httparse::{EMPTY_HEADER, Header, Status};
 
 /// The largest head or chunk line that is followed.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;
-const HEADERS_MAX: usize = 100;
+/// The most fields in a head that is followed, which is as many as the proxies pass on.
+const HEADERS_MAX: usize = 1_024;
+/// Heads with more fields than this are parsed again, on the heap.
+const HEADERS_USUAL: usize = 100;
 
 /// The first line and the headers of a request or response.
 #[derive(Debug)]
@@ -126,20 +129,33 @@ impl Reader {
 
     /// Returns the bytes that it has used, or `None` if the head is incomplete.
     fn parse_head(&mut self, bytes: &[u8], parts: &mut impl Parts) -> Option<usize> {
-        let mut headers = [EMPTY_HEADER; HEADERS_MAX];
+        self.parse_head_into(&mut [EMPTY_HEADER; HEADERS_USUAL], bytes, parts)
+    }
+
+    fn parse_head_into<'a>(
+        &mut self,
+        headers: &mut [Header<'a>],
+        bytes: &'a [u8],
+        parts: &mut impl Parts,
+    ) -> Option<usize> {
+        let may_grow = headers.len() < HEADERS_MAX;
         let (parsed, head) = if self.reads_requests {
-            let mut request = httparse::Request::new(&mut headers);
+            let mut request = httparse::Request::new(headers);
             let parsed = request.parse(bytes);
             let line = request.method.zip(request.path);
             (parsed, Head { request: line, status: None, headers: request.headers })
         } else {
-            let mut response = httparse::Response::new(&mut headers);
+            let mut response = httparse::Response::new(headers);
             let parsed = response.parse(bytes);
             (parsed, Head { request: None, status: response.code, headers: response.headers })
         };
         let used = match parsed {
             Ok(Status::Complete(used)) => used,
             Ok(Status::Partial) => return None,
+            Err(httparse::Error::TooManyHeaders) if may_grow => {
+                let mut more = vec![EMPTY_HEADER; HEADERS_MAX];
+                return self.parse_head_into(&mut more, bytes, parts);
+            }
             Err(_) => {
                 self.state = State::Stopped;
                 return Some(bytes.len());
