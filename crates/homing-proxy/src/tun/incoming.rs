@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use homing_base::{Address, NodeId};
 use homing_streams::streams::{Listener, Stream};
-use homing_system::task::SpawnBoxed;
+use homing_system::task;
 use tokio::task::JoinSet;
 
 use super::counts::Drop;
@@ -27,7 +27,8 @@ pub(super) async fn run(interface: Arc<Interface>, mut listener: Listener, ports
         ingresses.retain(|_, ingress: &mut tokio::task::AbortHandle| !ingress.is_finished());
         let peer = stream.peer();
         let ingress = Ingress::new(interface.clone(), peer, ports.clone());
-        if let Some(older) = ingresses.insert(peer, tasks.spawn_boxed(ingress.run(stream))) {
+        let serving = task::in_span(stream.span(), Box::pin(ingress.run(stream)));
+        if let Some(older) = ingresses.insert(peer, tasks.spawn(serving)) {
             older.abort();
         }
     }

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tracing::debug;
+use tracing::{Instrument, debug};
 
 use super::counts::Drop;
 use super::device::VIRTIO_NET_HDR_LEN;
@@ -285,7 +285,7 @@ impl FlowTask {
         let connection = stream.connection();
         let severed = stream.severed();
         tokio::select! {
-            () = self.carry(&connection, &stream) => {}
+            () = self.carry(&connection, &stream).instrument(stream.span()) => {}
             () = severed => {}
             _ = connection.closed() => {}
             // The peer closed the stream because its interface is gone.
