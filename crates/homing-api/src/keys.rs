@@ -88,7 +88,7 @@ impl UnconfirmedStatement {
             statement,
             limits: ServiceLimits::list(signed.limits()),
             require: signed.requirement().ok().flatten().map(|it| it.to_string()),
-            within_policy: signed.deference().is_some(),
+            within_policy: signed.is_within_policy(),
         }
     }
 }

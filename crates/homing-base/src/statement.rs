@@ -4,12 +4,14 @@
 //! COSE_Sign1, external AAD "homing trust statement v1", payload = map {
 //!   1 kind (1 request, 2 grant, 3 reject, 4 revoke) | 2 from: public key | 3 to: node ID
 //!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
-//!   10 requested [tstr]? (empty: all) | 19 (requirement / [deference, requirement?])?
+//!   10 requested [tstr]? (empty: all) | 18 later [deference]?
+//!   19 (requirement / [deference, requirement?])?
 //!   20 services with limits? (bytes) | 21 unconfirmed {1 issued, 2 expires?}? }
 //! ```
 //! For each ordered pair, the statement with the highest [`Rank`] applies. A request implies the
 //! requester's consent, so granting it makes trust mutual. See `spec/03-trust.md`.
 
+mod deference;
 mod limits;
 mod succession;
 
@@ -29,6 +31,7 @@ use crate::permit::GrantLimits;
 use crate::record::Seq;
 use crate::sign1::{self, Domain, Envelope};
 use crate::time::{Now, Wall};
+pub use deference::Deference;
 pub use succession::Unconfirmed;
 
 /// The type of trust statement.
@@ -47,22 +50,6 @@ pub enum StatementKind {
     /// Withdraws earlier trust.
     #[n(4)]
     Revoke,
-}
-
-/// How a consent defers to the policy of a fleet. Without one, mutual trust replaces the policy.
-///
-/// It is signed in place of a requirement, which an issuer that cannot read it treats as unmet. An
-/// older version that recovers the statement therefore never takes it for a full grant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(index_only)]
-#[non_exhaustive]
-pub enum Deference {
-    /// The statement only narrows what the policy allows a fellow member.
-    #[n(1)]
-    Narrow,
-    /// The statement cancels the issuer's earlier ones and asks for nothing.
-    #[n(2)]
-    Reset,
 }
 
 /// The services that a statement covers.
@@ -245,12 +232,7 @@ impl Statement {
         if let Some(requested) = requested {
             AccessRequest::append(&mut payload, requested)?;
         }
-        if let Some(deference) = deference {
-            let terms = DeferringTerms { deference, requirement };
-            append_field(&mut payload, &DeferringCondition { terms });
-        } else if requirement.is_some() {
-            append_field(&mut payload, &Condition { requirement });
-        }
+        deference::append(&mut payload, deference, requirement);
         limits::append(&mut payload, limits)?;
         Ok(payload)
     }
@@ -270,7 +252,7 @@ impl Statement {
         if bytes.len() > max {
             return Err(StatementError::Encoding(CborError::TooLong { len: bytes.len(), max }));
         }
-        let deference = DeferringTerms::read(payload).map(|terms| terms.deference);
+        let deference = deference::read(payload);
         Ok(SignedStatement {
             content: self,
             bytes,
@@ -328,36 +310,6 @@ impl AccessRequest {
     }
 }
 
-/// Field 19 of a statement.
-#[derive(Encode, Decode)]
-#[cbor(map)]
-struct Condition {
-    #[n(19)]
-    requirement: Option<Requirement>,
-}
-
-/// Field 19 of a statement that defers to a fleet's policy.
-#[derive(Encode, Decode)]
-#[cbor(map)]
-struct DeferringCondition {
-    #[n(19)]
-    terms: DeferringTerms,
-}
-
-#[derive(Encode, Decode)]
-struct DeferringTerms {
-    #[n(0)]
-    deference: Deference,
-    #[n(1)]
-    requirement: Option<Requirement>,
-}
-
-impl DeferringTerms {
-    fn read(payload: &[u8]) -> Option<Self> {
-        Some(cbor::decode::<DeferringCondition>(payload, payload.len()).ok()?.terms)
-    }
-}
-
 /// Adds the only entry of the map `field` to an encoded statement.
 fn append_field(payload: &mut Vec<u8>, field: &impl Encode<()>) {
     // A map of fewer than 24 entries has its length in the first byte (RFC 8949 §3).
@@ -398,7 +350,7 @@ impl UnverifiedStatement {
         if issued > now.wall.after(CLOCK_SKEW_MAX) {
             return Err(StatementError::FromTheFuture { issued, now: now.wall });
         }
-        let deference = DeferringTerms::read(payload).map(|terms| terms.deference);
+        let deference = deference::read(payload);
         let mut content = self.content;
         let limits = limits::restore(&mut content, payload).unwrap_or_default();
         let epoch = Generation::epoch_of(certificate.as_ref());
@@ -448,23 +400,6 @@ impl SignedStatement {
     #[must_use]
     pub fn limits(&self) -> &GrantLimits {
         &self.limits
-    }
-
-    /// Returns how the statement defers to a fleet's policy, if it does.
-    #[must_use]
-    pub fn deference(&self) -> Option<Deference> {
-        self.deference
-    }
-
-    /// Returns the evidence that the signer requires of the subject.
-    ///
-    /// # Errors
-    /// Fails if this version does not understand the requirement, which then cannot be met.
-    pub fn requirement(&self) -> Result<Option<Requirement>, CborError> {
-        if let Ok(DeferringCondition { terms }) = self.field() {
-            return Ok(terms.requirement);
-        }
-        Ok(self.field::<Condition>()?.requirement)
     }
 
     /// Returns the services that the signer asks to use. A malformed request counts as none.

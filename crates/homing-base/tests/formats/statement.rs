@@ -169,3 +169,37 @@ fn a_deference_survives_signing_and_is_no_readable_requirement_for_older_version
         assert!(cbor::decode::<OldCondition>(payload, 1_000).is_err());
     }
 }
+
+#[test]
+fn a_grant_that_defers_on_joining_is_a_plain_one_for_older_versions_and_narrows_in_its_room() {
+    use homing_base::attestation::Requirement;
+    use homing_base::statement::Deference;
+
+    #[derive(minicbor::Decode)]
+    #[cbor(map)]
+    struct Fields {
+        #[n(18)]
+        on_join: Vec<u8>,
+        #[n(19)]
+        requirement: Option<Requirement>,
+    }
+    for requirement in [None, Some("tdx,mrtd=01".parse::<Requirement>().unwrap())] {
+        let deference = Some(Deference::OnJoin);
+        let signed = grant().sign_deferring(&key(3), None, requirement.clone(), deference).unwrap();
+        let (payload, _) = sign1::parse(signed.bytes(), 1_000).unwrap();
+        let fields: Fields = cbor::decode(payload, 1_000).unwrap();
+        assert_eq!((fields.on_join, &fields.requirement), (vec![1], &requirement));
+
+        let suspended = signed.suspended(now().wall, &key(3)).unwrap();
+        let confirmed = suspended.confirmed(now().wall, &key(3)).unwrap();
+        for copy in [signed.signed_again(&key(3)).unwrap(), suspended, confirmed] {
+            let read = UnverifiedStatement::parse(copy.bytes()).unwrap().verify(now()).unwrap();
+            assert_eq!(read.deference(), deference);
+        }
+
+        let narrowed = signed.narrowed(&key(3)).unwrap();
+        assert!(narrowed.is_within_policy() && narrowed.rank() > signed.rank());
+        assert_eq!((narrowed.scope(), narrowed.requirement()), (signed.scope(), Ok(requirement)));
+        assert!(narrowed.bytes().len() <= signed.bytes().len());
+    }
+}

@@ -142,6 +142,8 @@ pub(crate) enum Change {
     StatementsChanged(NodeId),
     /// The state of pairwise trust changed. If it ended, the peer's streams have been closed.
     TrustChanged { peer: NodeId, from: TrustState, to: TrustState },
+    /// A consent from before a join was signed again as one that narrows the policy.
+    GrantNarrowed(NodeId),
     /// A fellow member was admitted to the main door.
     ContactAdded(NodeId),
     /// A member that is not trusted pairwise lost its admission, and its streams have been closed.

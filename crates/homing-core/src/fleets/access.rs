@@ -99,6 +99,24 @@ impl Fleets {
         self.shared(now, self.me, peer).map(|(_, ours, theirs)| ours.until.min(theirs.until)).min()
     }
 
+    /// Returns whether a policy applies between this agent and `peer`, or is known to have applied
+    /// at some time after `since`.
+    pub(crate) fn has_shared_policy(&self, now: Now, peer: NodeId, since: Wall) -> bool {
+        self.shared(now, self.me, self.me).any(|(directory, own, _)| {
+            let start = since.max(own.since);
+            let was_member = match directory.ledger.removal(peer) {
+                Some(removed) => removed > start,
+                None => directory.member(peer).is_some_and(|ended| {
+                    ended.membership.since > since && ended.membership.until > start
+                }),
+            };
+            // A new member denies everything until the policy arrives, which would close streams
+            // that the policy allows.
+            directory.ledger.policy().is_some()
+                && (was_member || directory.valid(now.wall, peer).is_some())
+        })
+    }
+
     /// Returns the name that a peer holds in a fleet it shares with this agent.
     #[must_use]
     pub fn name_of(&self, now: Now, peer: NodeId) -> Option<&Name> {
@@ -128,6 +146,11 @@ impl Fleets {
 
     pub(crate) fn ports_behind(&self, service: &Service) -> &[u16] {
         self.exposed_ports.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    /// Lists this agent's services that lead to any port.
+    pub(crate) fn exposed(&self) -> impl Iterator<Item = &Service> {
+        self.exposed_ports.keys()
     }
 
     /// Lists this agent's services that lead to a port.

@@ -6,18 +6,17 @@
 use homing_base::statement::SignedStatement;
 use homing_base::{Now, Scope, Seq, Service, StatementKind};
 
-use super::state::defers;
 use super::{Pair, Terms};
 use crate::io::TrustState;
 
 /// In a list of services given by a user, this name stands for every service.
-const ALL: &str = "all";
+pub(crate) const ALL: &str = "all";
 
 /// Returns the services requested by `asker` that still await a decision from `owner`.
 pub(crate) fn open_request(asker: &SignedStatement, owner: &SignedStatement) -> Option<Scope> {
     let requested = asker.requested().filter(|_| asker.sequence > owner.sequence)?;
     // A grant that only narrows a policy may list a service without opening it.
-    (defers(owner) || !includes(owner.scope(), &requested)).then_some(requested)
+    (owner.is_within_policy() || !includes(owner.scope(), &requested)).then_some(requested)
 }
 
 fn includes(scope: Scope, other: &Scope) -> bool {
@@ -83,7 +82,8 @@ impl Pair {
     pub(crate) fn request_more(&self, now: Now, more: Scope) -> Option<Terms> {
         let open = self.requested_by_us(now);
         let theirs = self.theirs.as_ref()?;
-        let granted = if defers(theirs) { Scope::Only([].into()) } else { theirs.scope() };
+        let granted =
+            if theirs.is_within_policy() { Scope::Only([].into()) } else { theirs.scope() };
         if includes(union(granted, open.clone()), &more) {
             return None;
         }

@@ -13,9 +13,10 @@ pub(crate) fn is_consent(statement: &Statement) -> bool {
     matches!(statement.kind, StatementKind::Request | StatementKind::Grant)
 }
 
-/// Returns whether the statement only narrows a fleet's policy, or leaves everything to it.
-pub(crate) fn defers(statement: &SignedStatement) -> bool {
-    statement.deference().is_some()
+/// Returns whether no fleet's policy will ever apply to the statement, because its issuer chose
+/// that or an older version signed it.
+pub(crate) fn is_exception(statement: &SignedStatement) -> bool {
+    statement.deference().is_none()
 }
 
 /// Returns whether the statement only cancels its issuer's earlier ones.

@@ -54,7 +54,7 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
     let services = |statement: &Option<SignedStatement>| -> Option<Vec<Service>> {
         // One side's consent alone allows nothing.
         match statement.as_ref().filter(|_| trust.is_mutual && trust.relation.is_trusted()) {
-            Some(statement) if statement.deference().is_none() => statement.services.clone(),
+            Some(statement) if !statement.is_within_policy() => statement.services.clone(),
             // Without a list of its own, a grant that narrows leaves everything to the policy.
             Some(statement) if trust.is_member => {
                 Some(statement.services.clone().unwrap_or_default())

@@ -26,6 +26,18 @@ impl Access<'_> {
         Some((failure.fleet, error))
     }
 
+    /// Returns whether one of the two statements gives no more than a policy allows.
+    #[must_use]
+    pub fn defers(&self, statement: &SignedStatement) -> bool {
+        statement.is_within_policy() || self.has_joined_under(statement)
+    }
+
+    /// Returns whether a statement waits for both sides to be members, and they are or have been.
+    pub(crate) fn has_joined_under(&self, statement: &SignedStatement) -> bool {
+        statement.deference() == Some(Deference::OnJoin)
+            && self.fleets.has_shared_policy(self.now, self.peer, statement.issued)
+    }
+
     /// Returns how a new consent defers to the policy, unless the user chooses to go beyond it.
     ///
     /// A membership can be unknown here, or have lapsed while the peer was away. So a consent also
@@ -34,8 +46,12 @@ impl Access<'_> {
         let narrows = |s: &SignedStatement| s.deference() == Some(Deference::Narrow);
         let may_be_member = self.fleets.shared_until(self.now, self.peer).is_some()
             || matches!(self.former_fleet(), Some((_, FleetError::Expired { .. })))
-            || self.ours().is_some_and(narrows)
+            || self.ours().is_some_and(|s| narrows(s) || self.has_joined_under(s))
             || self.theirs().is_some_and(narrows);
-        (may_be_member && !beyond_policy).then_some(Deference::Narrow)
+        (!beyond_policy).then_some(if may_be_member {
+            Deference::Narrow
+        } else {
+            Deference::OnJoin
+        })
     }
 }

@@ -8,12 +8,14 @@
 //! | the owner's open request | the policy decides, within the request's scope | no access |
 //! | rejected, revoked or expired | no access | no access |
 //!
-//! The *owner* is the side whose service is called. [`membership`] decides which grants narrow.
+//! The *owner* is the side whose service is called. [`membership`] decides which grants narrow,
+//! and [`exceptions`] compares a grant with the policy.
 //! What a grant or policy permits may still need [`Evidence`], and [`permits`] says which requests it
 //! covers. Nothing here changes any state: fetching evidence and closing streams are the jobs of
 //! the parts that ask.
 
 mod evidence;
+mod exceptions;
 mod membership;
 mod permits;
 #[cfg(test)]
@@ -30,7 +32,7 @@ use crate::io::{
 };
 use crate::message::Refusal;
 use crate::trust::Pair;
-use crate::trust::state::{defers, is_consent};
+use crate::trust::state::is_consent;
 pub use evidence::Evidence;
 pub use permits::GRANT_RULE;
 
@@ -175,7 +177,7 @@ impl Access<'_> {
 
     /// Returns whether one of the two statements is in force and replaces any policy.
     fn is_full(&self, statement: Option<&SignedStatement>) -> bool {
-        statement.is_some_and(|s| !defers(s)) && self.state() == TrustState::Mutual
+        statement.is_some_and(|s| !self.defers(s)) && self.state() == TrustState::Mutual
     }
 
     /// Returns the scope of the owner's statement if that alone decides on a service: it is a full

@@ -77,6 +77,12 @@ narrow       | narrow       | stranger | -  | in card     | none      | deny    
 narrow       | grant        | stranger | -  | in card     | none      | deny     | -
 grant        | narrow       | stranger | -  | in ssh      | pairwise  | allow    | grant all
 grant        | narrow       | stranger | -  | out web     | pairwise  | deny     | -
+on-join      | on-join      | stranger | -  | in ssh      | pairwise  | allow    | grant all
+on-join      | on-join      | stranger | -  | out ssh     | pairwise  | allow    | grant all
+on-join      | on-join      | member   | -  | in web      | member    | allow    | rule 1
+on-join      | on-join      | member   | -  | out ssh     | member    | deny     | policy
+on-join      | grant        | member   | -  | in ssh      | member    | deny     | policy
+on-join ssh  | on-join      | member   | -  | in web      | member    | deny     | grant ssh
 reset        | -            | member   | -  | in web      | member    | allow    | rule 1
 reset        | grant        | member   | -  | out ssh     | member    | deny     | policy
 reset        | grant        | stranger | -  | in web      | none      | deny     | -
@@ -166,6 +172,7 @@ fn terms(text: &str, is_ours: bool) -> Option<Terms> {
         require: Some((word == "attested").then(|| "tdx,mrtd=01".parse().unwrap())),
         deference: match word {
             "narrow" => Some(Deference::Narrow),
+            "on-join" => Some(Deference::OnJoin),
             "reset" => Some(Deference::Reset),
             _ => None,
         },

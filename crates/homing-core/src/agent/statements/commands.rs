@@ -13,7 +13,7 @@ use crate::agent::naming;
 use crate::io::{Answer, Failure, Output, PeerRef, TrustState};
 use crate::trust::Terms;
 use crate::trust::access::{scope_of, services_of, union};
-use crate::trust::state::{defers, is_consent, is_reset};
+use crate::trust::state::{is_consent, is_exception, is_reset};
 
 impl Context<'_, Statements> {
     pub(super) fn handshake(
@@ -32,7 +32,7 @@ impl Context<'_, Statements> {
         let expires = end_of(now, lifetime)?;
         let scope = checked_scope(services)?;
         let is_mutual = state == TrustState::Mutual;
-        if is_mutual && !(beyond_policy && ours.is_some_and(defers)) {
+        if is_mutual && (!beyond_policy || ours.is_some_and(is_exception)) {
             let old = ours.map(|s| s.limits().clone()).unwrap_or_default();
             if options.limits_for(&Scope::All, &[ours]) != old {
                 let problem = "trust is mutual, so only `approve` can change the peer's limits";
@@ -71,9 +71,8 @@ impl Context<'_, Statements> {
             limits,
             ..Terms::no(StatementKind::Request)
         };
-        if adds_limits
-            || (deference.is_some() && ours.is_some_and(|s| s.consents(now) && !defers(s)))
-        {
+        let ends_exception = ours.is_some_and(|s| s.consents(now) && is_exception(s));
+        if adds_limits || (deference == Some(Deference::Narrow) && ends_exception) {
             self.restrict(peer, terms).map_err(invalid)?;
         } else {
             self.issue(peer, terms).map_err(invalid)?;
@@ -124,7 +123,7 @@ impl Context<'_, Statements> {
             (TrustState::Mutual, Some(ours), _) => {
                 let more = pair.requested_by_peer(now);
                 let same_scope = scope.as_ref().is_none_or(|s| *s == ours.approved_scope());
-                let is_lifted = beyond_policy && defers(ours);
+                let is_lifted = beyond_policy && !is_exception(ours);
                 if same_scope
                     && more.is_none()
                     && lifetime.is_none()
@@ -160,8 +159,9 @@ impl Context<'_, Statements> {
             deference,
             limits,
         };
-        // A full grant in force keeps its meaning, but a member's grows only on purpose.
-        if let Some(old) = pair.ours.as_ref().filter(|s| state == TrustState::Mutual && !defers(s))
+        // An exception in force stays one as it shrinks, but grows only on purpose.
+        if let Some(old) =
+            pair.ours.as_ref().filter(|s| state == TrustState::Mutual && is_exception(s))
         {
             let drops_condition = new_condition && terms.require == Some(None);
             let lifts = |(service, old): (&Service, &CallLimits)| {
@@ -169,10 +169,11 @@ impl Context<'_, Statements> {
                     && !terms.limits.get(service).is_some_and(|new| new.is_within(old))
             };
             let is_lifted = drops_condition || old.limits().iter().any(lifts);
-            if deference.is_some() && (is_lifted || widens(old, &scope, terms.expires)) {
+            if !is_lifted && !widens(old, &scope, terms.expires) {
+                terms.deference = None;
+            } else if deference == Some(Deference::Narrow) {
                 return Err(Failure::BeyondPolicy { peer });
             }
-            terms.deference = None;
         }
         let is_stricter = new_condition || adds_limits;
         let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual || is_stricter) else {

@@ -4,6 +4,7 @@
 //! then inform the peer.
 
 mod commands;
+mod joins;
 mod namesakes;
 mod options;
 mod recovery;
@@ -83,6 +84,7 @@ impl Part for Context<'_, Statements> {
     }
 
     fn tick(&mut self) {
+        self.narrow_after_joins();
         self.reissue_future_statements();
         for peer in self.statements.trust.unannounced(self.now) {
             self.announce(peer);

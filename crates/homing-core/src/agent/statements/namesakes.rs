@@ -13,8 +13,7 @@ use crate::agent::context::Context;
 use crate::agent::naming::claimed_name;
 use crate::agent::protocols::fleets::FleetState;
 use crate::agent::state::State;
-use crate::fleets::Need;
-use crate::io::{Event, RequestId, TrustState};
+use crate::io::{Event, TrustState};
 use crate::message::LookupKey;
 use crate::view::Namesake;
 
@@ -63,10 +62,6 @@ impl Context<'_, FleetState> {
             return;
         }
         let Some(key) = claimed_name(self, peer).cloned().map(LookupKey::Name) else { return };
-        if !self.fleets.machine.is_settled(now, None, &key) {
-            // No command waits for the answer. The IDs of commands count up and never get this high.
-            let request = RequestId(self.rng().token() | (1 << 63));
-            self.own().machine.find(now, request, None, &key, Need::Answer);
-        }
+        self.look_up_member(&key);
     }
 }

@@ -95,8 +95,9 @@ impl Context<'_, FleetState> {
         {
             self.drop_contact(oldest);
         }
-        let FleetState { contacts, machine, .. } = self.own();
-        contacts.insert(peer, Contact { used: now.mono, ..Contact::default() });
+        let FleetState { contacts, machine, pairwise_streams, .. } = self.own();
+        let granted = pairwise_streams.remove(&peer).unwrap_or_default();
+        contacts.insert(peer, Contact { used: now.mono, granted, ..Contact::default() });
         machine.set_pinned(peer, true);
         // This makes the peer repeat any candidates that were ignored until now.
         machine.refresh(peer);
@@ -120,13 +121,31 @@ impl Context<'_, FleetState> {
     /// Records that a stream was permitted, so that it can be closed when the verdict changes.
     pub(super) fn note_stream(&mut self, peer: NodeId, service: &Service) {
         self.add_contact(peer);
-        let Some(contact) = self.own().contacts.get_mut(&peer) else { return };
+        let FleetState { contacts, pairwise_streams, .. } = self.own();
+        let Some(contact) = contacts.get_mut(&peer) else {
+            let services = pairwise_streams.entry(peer).or_default();
+            // At a join, the streams to any further services are closed.
+            if services.len() < CONTACT_SERVICES_MAX {
+                services.insert(service.clone());
+            }
+            return;
+        };
         if contact.granted.len() >= CONTACT_SERVICES_MAX && !contact.granted.contains(service) {
             contact.granted.pop_first();
             contact.confined = true;
         }
         if contact.granted.insert(service.clone()) && contact.confined {
             self.confine_contact(peer);
+        }
+    }
+
+    /// Closes the streams that a full grant allowed and the policy does not.
+    pub(super) fn apply_policy(&mut self, peer: NodeId) {
+        self.add_contact(peer);
+        if self.fleets.is_contact(peer) {
+            self.confine_contact(peer);
+        } else {
+            self.drop_contact(peer);
         }
     }
 

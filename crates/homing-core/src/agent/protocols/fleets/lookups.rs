@@ -13,6 +13,7 @@ use crate::agent::state::State;
 use crate::fleets::Need;
 use crate::fleets::limits::REPEATS_MAX;
 use crate::io::{Command, PeerRef, RequestId};
+use crate::message::LookupKey;
 
 /// A command whose peer may be a member.
 pub(super) struct MemberCommand {
@@ -76,6 +77,16 @@ impl Context<'_, FleetState> {
         self.own()
             .commands
             .insert(request, MemberCommand { command, reference, stage, seed_deadline, ends });
+    }
+
+    /// Asks this agent's fleets about a member that is not known here.
+    pub(crate) fn look_up_member(&mut self, key: &LookupKey) {
+        let now = self.now;
+        if !self.fleets.machine.is_settled(now, None, key) {
+            // No command waits for the answer. The IDs of commands count up and never get this high.
+            let request = RequestId(self.rng().token() | (1 << 63));
+            self.own().machine.find(now, request, None, key, Need::Answer);
+        }
     }
 
     pub(super) fn advance_commands(&mut self) {

@@ -15,7 +15,7 @@ use std::mem::take;
 
 use homing_base::fleet::{Ledger, Notice};
 use homing_base::limits::MESSAGE_BYTES_MAX;
-use homing_base::{Mono, NodeId, Record};
+use homing_base::{Mono, NodeId, Record, Service};
 
 use super::{Budget, Protocol, gossip};
 use crate::agent::change::Change;
@@ -46,6 +46,8 @@ pub(crate) struct FleetState {
     /// Whether a message has arrived that the other parts may have to act on.
     needs_tick: bool,
     contacts: BTreeMap<NodeId, contacts::Contact>,
+    /// The services that peers without a membership may have streams to, in case they join.
+    pairwise_streams: BTreeMap<NodeId, BTreeSet<Service>>,
     review: contacts::Review,
     /// The peers with open streams.
     in_use: BTreeSet<NodeId>,
@@ -74,6 +76,7 @@ impl FleetState {
             is_tracking: false,
             needs_tick: false,
             contacts: BTreeMap::new(),
+            pairwise_streams: BTreeMap::new(),
             review: contacts::Review::default(),
             in_use: BTreeSet::new(),
             commands: BTreeMap::new(),
@@ -127,6 +130,9 @@ impl Part for Context<'_, FleetState> {
             | Change::AvailabilityChanged(peer) => {
                 self.own().unsettled.insert(*peer);
                 self.own().machine.touch_replica(*peer);
+                if matches!(change, Change::LinkUp { .. }) {
+                    self.look_up_grantee(*peer);
+                }
             }
             Change::LinkPromoted { peer, .. } => {
                 self.own().unsettled.insert(*peer);
@@ -139,7 +145,10 @@ impl Part for Context<'_, FleetState> {
             Change::TrustChanged { peer, .. } => {
                 self.review_soon(*peer);
                 self.look_up_namesake(*peer);
+                self.look_up_grantee(*peer);
+                self.own().pairwise_streams.remove(peer);
             }
+            Change::GrantNarrowed(peer) => self.apply_policy(*peer),
             Change::ContactAdded(peer) => {
                 for fact in self.own().unaudited.remove(peer).unwrap_or_default() {
                     self.audit(Fact::Fleet(fact));
@@ -233,6 +242,7 @@ impl Protocol for Context<'_, FleetState> {
             self.review_soon(peer);
             if is_new && is_seed {
                 self.refresh_commands();
+                self.review_grants();
             }
         }
         self.pump();
@@ -490,6 +500,9 @@ impl Context<'_, FleetState> {
             for record in stored.chain(gossiped).cloned().collect::<Vec<_>>() {
                 self.own().machine.handle_record(now, &record, Interest::Incidental);
             }
+        }
+        if joined || matches!(change, FleetChange::Policy { .. }) {
+            self.review_grants();
         }
         self.notify(Event::Fleet(event));
     }

@@ -2,16 +2,16 @@
 
 use super::*;
 
-fn beyond(command: Command) -> Command {
+pub(super) fn beyond(command: Command) -> Command {
     Command::BeyondPolicy(Box::new(command))
 }
 
-fn allow(whom: u8, services: &[&str]) -> Command {
+pub(super) fn allow(whom: u8, services: &[&str]) -> Command {
     let services = Some(services.iter().map(|service| service.parse().unwrap()).collect());
     Command::Approve { peer: PeerRef::NodeId(id(whom)), services, lifetime: None }
 }
 
-fn reset(whom: u8) -> Command {
+pub(super) fn reset(whom: u8) -> Command {
     Command::ResetTrust { peer: PeerRef::NodeId(id(whom)) }
 }
 
@@ -26,18 +26,18 @@ impl Fleet {
     }
 
     #[track_caller]
-    fn run(&mut self, n: u8, command: Command) {
+    pub(super) fn run(&mut self, n: u8, command: Command) {
         self.world.command(n, command).unwrap();
         self.world.run_for(secs(3));
     }
 
     /// Returns whether the worker reaches a service of the database.
-    fn reaches(&mut self, service: &str) -> bool {
+    pub(super) fn reaches(&mut self, service: &str) -> bool {
         self.connect(WORKER, &id(DB).to_string(), service).is_ok()
             && self.authorizes(DB, WORKER, service)
     }
 
-    fn remove_worker(&mut self) {
+    pub(super) fn remove_worker(&mut self) {
         self.publish(Body::Removal { members: vec![id(WORKER)] });
         self.world.run_for(secs(5));
     }

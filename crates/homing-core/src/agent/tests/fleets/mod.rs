@@ -4,6 +4,7 @@ mod access;
 mod failover;
 mod handshakes;
 mod idle;
+mod joins;
 mod keys;
 mod lifecycle;
 mod link_changes;
