@@ -5,7 +5,9 @@ use homing_api::agent::Info;
 use homing_api::fleet_admin::{CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMembers};
 use homing_api::fleets::{ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetMembers, JoinFleet};
 use homing_api::peers::AliasEntry;
+use homing_api::trust::exceptions::Exception;
 use homing_api::{ApiError, Client};
+use homing_base::Name;
 
 /// A running agent, in this process or behind the local API.
 #[async_trait]
@@ -27,6 +29,11 @@ pub trait Daemon: Sync {
     /// Lists the members of a fleet with their confirmations.
     async fn roster(&self, fleet: &str) -> Result<FullFleetMembers, ApiError> {
         self.members(fleet).await.map(Into::into)
+    }
+    /// Lists its grants, given and held, to which a fleet's policy does not apply.
+    #[doc(hidden)]
+    async fn exceptions(&self, _fleet: &Name) -> Result<Vec<Exception>, ApiError> {
+        Ok(Vec::new())
     }
     /// Lists what publishing signed changes would undo.
     async fn check(&self, _request: &CheckUpdate) -> Result<FleetLosses, ApiError> {
@@ -70,6 +77,15 @@ macro_rules! implement_daemon {
 
             async fn roster(&self, fleet: &str) -> Result<FullFleetMembers, ApiError> {
                 self.full_fleet_members(Some(fleet)).await
+            }
+
+            async fn exceptions(
+                &self,
+                fleet: &homing_base::Name,
+            ) -> Result<Vec<homing_api::trust::exceptions::Exception>, ApiError> {
+                let me = self.info().await?.node_id;
+                let trust = self.full_trust_list().await?;
+                Ok(homing_api::trust::exceptions::list(&trust, me, Some(fleet)))
             }
 
             async fn check(&self, request: &CheckUpdate) -> Result<FleetLosses, ApiError> {

@@ -18,6 +18,10 @@ impl Admin<'_> {
                 let (policy, review) = self.review_policy(Some(&ledger), text, true).await?;
                 preview.tests = policy.tests.len() as u64;
                 (preview.warnings, preview.notes) = (review.warnings, review.notes);
+                if let Some(daemon) = self.daemon {
+                    let exceptions = daemon.exceptions(ledger.name()).await?;
+                    preview.warnings.extend(exceptions.iter().map(ToString::to_string));
+                }
                 return Ok(preview);
             }
             (None, Some(member), None) => {

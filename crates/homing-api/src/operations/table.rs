@@ -408,7 +408,7 @@ operations! {
         fn netcheck as full_netcheck(peer: Option<&str>) { node.netcheck_as(peer.as_deref(), |full| full).await }
     /// Run the daemon's self-checks
     DOCTOR = GET "/v1/doctor" -> Doctor
-        fn doctor() { node.check_key().await.map(|()| node.doctor()) }
+        fn doctor() { node.full_doctor().await }
     /// Get metrics in the Prometheus text format
     METRICS = GET "/v1/metrics" -> String
         fn metrics(..);

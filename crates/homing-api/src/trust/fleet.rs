@@ -11,10 +11,18 @@ pub struct FleetStanding {
     /// The fleets in which both the peer and this agent are members.
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub member_of: Vec<Name>,
-    /// How our request or grant relates to the policy; `null` without one.
+    /// How our request or grant relates to the policy; `null` without one, or until a
+    /// policy applies.
     pub ours: Option<GrantEffect>,
-    /// How the peer's request or grant relates to the policy; `null` without one.
+    /// How the peer's request or grant relates to the policy; `null` without one, or until a
+    /// policy applies.
     pub theirs: Option<GrantEffect>,
+    /// Whether our request or grant allows this member something that the policy does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ours_exceeds_policy: bool,
+    /// Whether its grant allows this agent something that the policy does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub theirs_exceeds_policy: bool,
     /// The member whose name the peer claims; `null` unless that is another identity.
     pub name_holder: Option<NameHolder>,
     /// What to tell the user before trusting the peer.

@@ -1,5 +1,7 @@
 //! Trust: `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke|reset`.
 
+#[doc(hidden)]
+pub mod exceptions;
 mod fleet;
 mod limits;
 

@@ -77,7 +77,9 @@ impl Node {
                 _ => None,
             }
         });
-        let Some(decision) = decide.await?.filter(|_| policy.is_none()) else { return Ok(verdict) };
+        // A grant that replaces the policy in force would replace a draft too.
+        let decision = decide.await?.filter(|it| policy.is_none() || it.replaces_policy);
+        let Some(decision) = decision else { return Ok(verdict) };
         let clause = match &example {
             Some(example) => decision.permit.decide(&decision.permit.as_judged(example.ask())),
             None => decision.permit.for_stream(),

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use homing_api::network::{Check, Doctor, Netcheck, Outcome, PeerDiagnosis};
 use homing_api::peers::{PathKind, WithPresence};
+use homing_api::trust::exceptions;
 use homing_api::{ApiError, HOMING, Schema};
 use homing_base::Service;
 use homing_core::message::Network;
@@ -85,6 +86,18 @@ impl Node {
                 .hint(advice(item.code)),
             });
         Doctor { schema: Schema::new(), checks: checks.chain([self.reachability()]).collect() }
+    }
+
+    /// Works like [`Node::doctor`], and adds the checks that have to ask the agent.
+    pub(crate) async fn full_doctor(&self) -> Result<Doctor, ApiError> {
+        self.check_key().await?;
+        let found = exceptions::list(&self.full_trust_list().await?, self.node_id(), None);
+        let mut doctor = self.doctor();
+        for exception in found.into_iter().filter(|exception| exception.exceeds) {
+            let check = Check::new("grant_beyond_policy", Outcome::Warn, exception.text);
+            doctor.checks.push(check.hint(exception.remedy));
+        }
+        Ok(doctor)
     }
 
     /// Fails whenever peers cannot reach this agent, whatever the health conditions say.

@@ -156,7 +156,8 @@ impl Node {
             changed,
             delivered: self.delivered(peer).await?,
         };
-        self.with_standing(peer, change).await
+        let change = self.with_standing(peer, change).await?;
+        self.warn_if_denied(change).await
     }
 
     async fn with_standing<T>(&self, peer: NodeId, rest: T) -> Result<WithFleet<T>, ApiError> {

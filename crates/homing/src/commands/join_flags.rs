@@ -109,6 +109,14 @@ impl JoinFlags {
         session: &Session,
         is_new: bool,
     ) -> Result<Option<Fleet>, ApiError> {
+        let fleet = self.wait(session, is_new).await?;
+        if let Some(fleet) = &fleet {
+            super::trust::report_at_join(session, &fleet.name).await?;
+        }
+        Ok(fleet)
+    }
+
+    async fn wait(&self, session: &Session, is_new: bool) -> Result<Option<Fleet>, ApiError> {
         let Some(credential) = self.credential()? else { return Ok(None) };
         startup::unstage(&session.home);
         let token: &Token = match credential {

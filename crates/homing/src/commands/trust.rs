@@ -24,7 +24,7 @@ use crate::options::whole_seconds;
 use crate::output;
 use crate::render::{Table, fields, identity, words, yes_no};
 use crate::session::Session;
-pub(crate) use fleet::report_outliving;
+pub(crate) use fleet::{report_at_join, report_outliving};
 use limits::LimitArgs;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);

@@ -29,10 +29,20 @@ impl Node {
             let decision = if is_caller { outgoing.clone() } else { access.incoming(&service) };
             (decision, outgoing.verdict, access.shared_fleets())
         });
-        let (Decision { relation, basis, permit, .. }, outgoing, fleets) = read.await?;
+        let (Decision { relation, basis, permit, replaces_policy, .. }, outgoing, fleets) =
+            read.await?;
         let membership = match (relation, outgoing) {
-            (Relation::Pairwise, _) => Finding::ok("they trust each other by a handshake"),
-            (Relation::Member, _) => both_members(&fleets),
+            (Relation::Pairwise, _) if fleets.is_empty() => {
+                Finding::ok("they trust each other by a handshake")
+            }
+            (Relation::Pairwise | Relation::Member, _) if replaces_policy => {
+                let caller = case.from.id.fmt_short();
+                let host = &case.to.label;
+                both_members(&fleets)
+                    .noting("a handshake goes beyond the policy and replaces it")
+                    .hint(format!("to end that, on {host}: homing trust reset {caller}"))
+            }
+            (Relation::Pairwise | Relation::Member, _) => both_members(&fleets),
             (Relation::Untrusted(_), Verdict::Deny(failure)) => {
                 Finding::of_error(&self.shared.agent.explain(&other.label, &failure).await)
             }

@@ -6,9 +6,10 @@ use std::process::Command;
 
 use homing_api::fleets::{FleetChange, FullTestPolicy, SetPolicy, TestPolicy};
 use homing_api::{ApiError, Code, HOMING};
+use homing_base::Name;
 use homing_base::fleet::Policy;
 use homing_base::permit::ExampleRequest;
-use homing_node::fleet::{PolicyReview, describe_conflict, policy_file};
+use homing_node::fleet::{Daemon, PolicyReview, describe_conflict, policy_file};
 use serde::Serialize;
 use serde_json::json;
 
@@ -80,9 +81,10 @@ struct PolicyChange<'a> {
 async fn set(context: &Context<'_>, file: &Path) -> Outcome {
     let request = SetPolicy { fleet: context.fleet.clone(), policy: read(file)? };
     let ledger = context.admin.ledger(context.fleet.as_deref()).await?;
-    let (policy, review) =
+    let (policy, mut review) =
         context.admin.review_policy(Some(&ledger), &request.policy, true).await?;
     let change = context.admin.set_policy(&request).await?;
+    add_exceptions(context, ledger.name(), false, &mut review).await;
     if context.session.out.format.is_json() {
         context.session.out.value(&PolicyChange { change: &change, review: &review }, "");
         return Ok(OK);
@@ -92,6 +94,25 @@ async fn set(context: &Context<'_>, file: &Path) -> Outcome {
         context.advise(&remark);
     }
     warn_of_conflict(context, context.fleet.as_deref()).await
+}
+
+/// Warns of the grants that exceed the policy in force, or that would ignore a draft.
+async fn add_exceptions(
+    context: &Context<'_>,
+    fleet: &Name,
+    is_draft: bool,
+    review: &mut PolicyReview,
+) {
+    if let Some(client) = context.daemon
+        && let Ok(exceptions) = client.exceptions(fleet).await
+    {
+        let named = exceptions.iter().filter(|exception| exception.exceeds || is_draft);
+        review.warnings.extend(named.map(ToString::to_string));
+    } else if context.session.home.database().exists() {
+        review.notes.push(format!(
+            "this agent's grants were not compared with the policy; once it runs: {HOMING} doctor"
+        ));
+    }
 }
 
 fn remarks(review: &PolicyReview) -> impl Iterator<Item = String> {
@@ -145,9 +166,8 @@ fn cannot_edit(why: String) -> ApiError {
 
 async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
     // Like the other subcommands, this one also accepts a fleet as its argument.
-    let is_fleet = |path: &mut PathBuf| {
-        !path.is_file() && path.to_string_lossy().parse::<homing_base::Name>().is_ok()
-    };
+    let is_fleet =
+        |path: &mut PathBuf| !path.is_file() && path.to_string_lossy().parse::<Name>().is_ok();
     let fleet = file.take_if(is_fleet).map(|name| name.display().to_string());
     let fleet = context.selected(fleet).await?;
     let fleet = fleet.as_deref();
@@ -160,6 +180,9 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
     let ledger = if fleet.is_some() { Some(ledger?) } else { ledger.ok() };
     let (policy, mut review) =
         context.admin.review_policy(ledger.as_ref(), &text, file.is_some()).await?;
+    if let Some(ledger) = &ledger {
+        add_exceptions(context, ledger.name(), file.is_some(), &mut review).await;
+    }
     let conflict = ledger.as_ref().and_then(describe_conflict);
     review.warnings.extend(conflict.map(|text| format!("two policies conflict: {text}")));
     let value = json!({

@@ -2,7 +2,8 @@
 
 use homing_api::trust::{FullTrustChange, GrantEffect, TrustEntry, TrustState, WithFleet};
 use homing_api::{ApiError, HOMING, Stamp};
-use homing_base::{NodeId, Service};
+use homing_base::{Name, NodeId, Service};
+use homing_node::fleet::Daemon;
 
 use super::print_change;
 use crate::commands::{OK, Outcome};
@@ -89,6 +90,32 @@ pub(super) async fn members_note(session: &Session) -> Result<Option<String>, Ap
     Ok((!fleets.is_empty()).then(|| {
         format!("fleet members are trusted as the policy allows; list them: {HOMING} fleet members")
     }))
+}
+
+/// Says what joining a fleet means for the grants between this agent and its members.
+pub(crate) async fn report_at_join(session: &Session, fleet: &Name) -> Result<(), ApiError> {
+    let client = session.client()?;
+    let entries = client.full_trust_list().await?.entries;
+    if entries.is_empty() {
+        return Ok(());
+    }
+    for exception in client.exceptions(fleet).await? {
+        let level = if exception.exceeds { "warning" } else { "note" };
+        // Programs that read JSON need this too, so it is not left out for them.
+        crate::output::inform(&format!("{level}: {exception}"));
+    }
+    let deferring = entries.iter().filter(|entry| {
+        entry.our_effect() == Some(GrantEffect::WithinPolicy)
+            && entry.fleet.as_ref().is_some_and(|standing| standing.member_of.contains(fleet))
+    });
+    let peers: Vec<_> = deferring.map(|entry| entry.peer.label()).collect();
+    if !peers.is_empty() {
+        session.out.advise(&format!(
+            "note: the fleet's policy also applies to this agent's handshakes with: {}",
+            peers.join(", ")
+        ));
+    }
+    Ok(())
 }
 
 /// Reports the grants that outlive the removal of these members.
