@@ -34,7 +34,7 @@ impl std::fmt::Debug for PreviewFleetChange {
 pub struct FleetPreview {
     /// The schema tag, `homing.fleet_preview/v1`.
     pub schema: Schema<FleetPreview>,
-    /// The number of the new policy's tests, all of which hold.
+    /// The number of the new policy's tests that passed. `warnings` names any others.
     pub tests: u64,
     /// The known members that would lose their membership.
     #[cfg_attr(test, schemars(with = "Vec<String>"))]

@@ -20,6 +20,7 @@ use homing_system::{boxed, clock};
 
 use crate::connection::Daemon;
 use crate::keyring::{self, FIRST_TOKEN, Keyring, POLICY};
+use crate::policy_tests::Known;
 use crate::{policy_file, update, view};
 
 /// The join window of the creator's invitation.
@@ -72,7 +73,7 @@ impl<'a> Admin<'a> {
                 .hint(format!("choose another name, or see it: {HOMING} fleet show {name}")));
         }
         let text = request.policy.as_deref().unwrap_or(policy_file::TEMPLATE);
-        let policy = policy_file::accept(text, Some(name), &[])?;
+        let policy = policy_file::accept(text, Some(name), &Known::default())?;
         let key = identity_file::generate();
         let mut ledger = Ledger::new(FleetId(key.public()), name.clone());
         let signed = ledger.sign(clock::wall(), &key, ledger.next_policy(policy));

@@ -1,8 +1,8 @@
 //! Shows, signs and tests a fleet's policy.
 
 use homing_api::fleets::{
-    ExplainedVerdict, FleetChange, FleetMember, FleetPolicy, FullFleetPolicy, FullPolicyRule,
-    FullTestPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy,
+    ExplainedVerdict, FleetChange, FleetMember, FleetMembers, FleetPolicy, FullFleetPolicy,
+    FullPolicyRule, FullTestPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy,
 };
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::{Action, Ledger, Policy, Rule, Selector};
@@ -15,7 +15,7 @@ use crate::admin::Admin;
 use crate::invitations::tag;
 use crate::keyring::{self, POLICY};
 use crate::policy_review::PolicyReview;
-use crate::policy_tests::Subject;
+use crate::policy_tests::{Known, Subject};
 use crate::{policy_conflict, policy_file};
 
 impl Admin<'_> {
@@ -77,12 +77,8 @@ impl Admin<'_> {
         text: &str,
         is_draft: bool,
     ) -> Result<(Policy, PolicyReview), ApiError> {
-        let members = match ledger {
-            Some(ledger) => self.members(ledger).await?,
-            None => Vec::new(),
-        };
-        let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
-        let policy = policy_file::accept(text, ledger.map(Ledger::name), &subjects)?;
+        let (members, known) = self.known(ledger).await?;
+        let policy = policy_file::accept(text, ledger.map(Ledger::name), &known)?;
         let mut review = PolicyReview::of(&policy, ledger, &members);
         if let Some(ledger) = ledger.filter(|_| is_draft) {
             review.check_administrators(&policy, &members);
@@ -93,15 +89,29 @@ impl Admin<'_> {
         Ok((policy, review))
     }
 
+    /// Lists a fleet's members, and what a policy's tests can rely on.
+    async fn known<'l>(
+        &self,
+        ledger: Option<&'l Ledger>,
+    ) -> Result<(Vec<FleetMember>, Known<'l>), ApiError> {
+        let mut known = Known { ledger, ..Known::default() };
+        let Some(ledger) = ledger else { return Ok((Vec::new(), known)) };
+        let Some(roster) = self.known_roster(ledger).await? else { return Ok((Vec::new(), known)) };
+        // Without a relay, nobody has a better list.
+        known.is_complete = roster.complete || ledger.relays().is_empty();
+        let members = FleetMembers::from(roster).members;
+        known.members = members.iter().map(Subject::of_member).collect();
+        Ok((members, known))
+    }
+
     /// Signs and publishes a policy whose tests hold, unless it is in force without a conflict.
     #[boxed]
     pub async fn set_policy(&self, request: &SetPolicy) -> Result<FleetChange, ApiError> {
         let has_tests = !policy_file::parse(&request.policy)?.tests.is_empty();
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         self.keyring.merge(&mut ledger)?;
-        let members = if has_tests { self.members(&ledger).await? } else { Vec::new() };
-        let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
-        let policy = policy_file::accept(&request.policy, Some(ledger.name()), &subjects)?;
+        let (_, known) = self.known(has_tests.then_some(&ledger)).await?;
+        let policy = policy_file::accept(&request.policy, Some(ledger.name()), &known)?;
         let changed = !ledger.has_settled_on(&policy);
         keyring::write(&self.keyring.file(ledger.name(), POLICY), &request.policy)?;
         if changed {

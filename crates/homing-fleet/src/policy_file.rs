@@ -5,7 +5,7 @@ use homing_base::Name;
 use homing_base::fleet::{Ledger, Policy, PolicyPart};
 
 use crate::policy_review::PolicyReview;
-use crate::policy_tests::{self, Subject};
+use crate::policy_tests::{self, Fault, Known};
 
 /// The size limit of a policy file, including comments.
 pub const BYTES_MAX: u64 = 256 * 1_024;
@@ -30,18 +30,23 @@ pub fn parse(text: &str) -> Result<Policy, ApiError> {
     parse_for(text, None)
 }
 
-/// Parses a policy that is to be signed for a fleet, and runs its tests on these members.
+/// Parses a policy that is to be signed for a fleet, and runs its tests.
 pub(crate) fn accept(
     text: &str,
     fleet: Option<&Name>,
-    members: &[Subject],
+    known: &Known<'_>,
 ) -> Result<Policy, ApiError> {
     let policy = parse_for(text, fleet)?;
-    let Some((number, found)) = policy_tests::first_failure(&policy, members) else {
+    let Some((number, fault)) = policy_tests::first_fault(&policy, known) else {
         return Ok(policy);
     };
     let offset = offset_of(text, &PolicyPart::Test(number));
-    Err(invalid(text, offset, &format!("test {number} fails")).why(found))
+    Err(match fault {
+        Fault::Fails(found) => invalid(text, offset, &format!("test {number} fails")).why(found),
+        Fault::Unjudged { why, hint } => {
+            invalid(text, offset, &format!("test {number} cannot be judged")).why(why).hint(hint)
+        }
+    })
 }
 
 pub(crate) fn parse_for(text: &str, fleet: Option<&Name>) -> Result<Policy, ApiError> {
@@ -96,6 +101,7 @@ pub fn print(policy: &Policy) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::policy_tests::Subject;
 
     const VALID: &str =
         "default = 'deny'\n\n[[rule]]\nfrom = 'tag:worker'\nto = 'tag:db'\nservices = ['5432']\n";
@@ -111,8 +117,9 @@ mod tests {
 
     #[test]
     fn a_test_can_name_a_tool() {
-        assert!(warnings(&accept(LIMITED, None, &[]).unwrap(), None).is_empty());
-        let error = accept(&LIMITED.replace("read_file", "read_secret"), None, &[]).unwrap_err();
+        assert!(warnings(&accept(LIMITED, None, &Known::default()).unwrap(), None).is_empty());
+        let error = accept(&LIMITED.replace("read_file", "read_secret"), None, &Known::default())
+            .unwrap_err();
         let why = error.why.unwrap();
         assert!(why.contains("may not use tool read_secret of mcp on tag:b: rule 1"), "{why}");
         let hidden = parse(&LIMITED.replace("'read_secret'", "'*'")).unwrap();
@@ -169,7 +176,8 @@ mod tests {
             '10.0.0.1' 'fd00::1' [['a','b'],'c'] 5";
         for wrong in members.split(' ') {
             let text = VALID.replace("'tag:db'", wrong);
-            let error = accept(&text, Some(&"lab".parse().unwrap()), &[]).unwrap_err();
+            let error =
+                accept(&text, Some(&"lab".parse().unwrap()), &Known::default()).unwrap_err();
             assert!(error.message.starts_with("line "), "{wrong}: {error}");
         }
         let open = format!("{}action = 'deny'", VALID.replace("5432", "card"));
@@ -178,12 +186,34 @@ mod tests {
 
     #[test]
     fn a_test_covers_every_member_of_a_group_and_every_port_of_a_range() {
-        assert_eq!(accept(FULL, None, &[]), parse(FULL));
+        let known = fleet_of(&["laptop", "cache-*"]);
+        assert_eq!(accept(FULL, None, &known), parse(FULL));
         let gap = "[[rule]]\nfrom = '*'\nto = 'cache-*'\nservices = [8050]\naction = 'deny'\n";
         let text = FULL.replace("[[rule]]", &format!("{gap}[[rule]]"));
-        let error = accept(&text, None, &[]).unwrap_err();
+        let error = accept(&text, None, &known).unwrap_err();
         assert_eq!(error.message, "line 13 of the policy is invalid: test 1 fails");
         assert!(error.why.unwrap().contains("may not use 8050 on cache-*"));
+    }
+
+    fn fleet_of(names: &[&str]) -> Known<'static> {
+        let members = names.iter().map(|name| Subject::matching(&name.parse().unwrap())).collect();
+        Known { ledger: None, members, is_complete: true }
+    }
+
+    fn denying(from: &str, service: &str) -> String {
+        format!("{VALID}[[test]]\nfrom = '{from}'\nto = 'tag:db'\ndeny = '{service}'\n")
+    }
+
+    #[test]
+    fn a_test_of_unknown_members_cannot_be_judged() {
+        let partial = Known { is_complete: false, ..fleet_of(&["w-2"]) };
+        assert!(accept(&denying("w-2", "5432"), None, &partial).is_ok());
+        for known in [Known::default(), fleet_of(&["laptop"]), partial] {
+            for from in ["w-1", "w-*", &"1".repeat(64)] {
+                let error = accept(&denying(from, "5432"), None, &known).unwrap_err();
+                assert!(error.message.ends_with("test 1 cannot be judged"), "{from}: {error}");
+            }
+        }
     }
 
     #[test]

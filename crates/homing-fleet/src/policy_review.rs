@@ -25,6 +25,8 @@ pub struct PolicyReview {
     pub notes: Vec<String>,
     /// The members that are not known to read the full form of a policy, or the limits in this one.
     pub outdated_members: Vec<NodeId>,
+    /// The number of tests that passed. The others are about a tag that no member has.
+    pub tests_passed: usize,
 }
 
 impl PolicyReview {
@@ -48,6 +50,7 @@ impl PolicyReview {
             }
         }
         review.warnings.dedup();
+        review.count_tests(policy, ledger, &subjects);
         if policy.rules.iter().any(|rule| !rule.denies() && rule.ports().next().is_some()) {
             review.notes.push(
                 "allowing a port does not allow another name under which it is exposed (expose \
@@ -58,6 +61,21 @@ impl PolicyReview {
         review.check_versions(policy, members);
         review.check_limits(policy, members);
         review
+    }
+
+    /// Counts the tests that are about somebody. The others do not keep the policy from being signed,
+    /// because it has to be in force before the first member with a tag joins.
+    fn count_tests(&mut self, policy: &Policy, ledger: Option<&Ledger>, members: &[Subject]) {
+        for (number, test) in (1..).zip(&policy.tests) {
+            let mut items = policy.expand(&test.from).chain(policy.expand(&test.to));
+            match items.find(|item| ledger.and_then(|it| unmatched(item, it, members)).is_some()) {
+                Some(item) => self.warnings.push(format!(
+                    "test {number} cannot be judged until a member has {item}; check the policy \
+                     again then"
+                )),
+                None => self.tests_passed += 1,
+            }
+        }
     }
 
     fn check_rule(&mut self, policy: &Policy, number: usize, rule: &Rule) {

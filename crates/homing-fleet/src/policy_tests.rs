@@ -1,7 +1,8 @@
-//! Runs the `[[test]]` cases of a policy, on real members where they are known.
+//! Runs the `[[test]]` cases of a policy. A test that cannot be judged has not passed.
 
+use homing_api::HOMING;
 use homing_api::fleets::FleetMember;
-use homing_base::fleet::{Party, Policy, PolicyTest, Selector};
+use homing_base::fleet::{Ledger, Party, Policy, PolicyTest, Selector};
 use homing_base::{Name, NodeId, Service};
 
 /// The most calls that one policy's tests may stand for, which bounds the time they take.
@@ -39,7 +40,7 @@ impl Subject {
 
     /// Describes a member that matches `item` and as little else as possible.
     pub(crate) fn matching(item: &Selector) -> Self {
-        let unknown = Self::tagged(format!("{item} (no known member, so without tags)"), vec![]);
+        let unknown = Self::tagged(item.to_string(), vec![]);
         match item {
             Selector::Tag(tag) => Self::tagged(item.to_string(), vec![tag.clone()]),
             Selector::Node(node_id) => Self { node_id: *node_id, ..unknown },
@@ -62,29 +63,46 @@ impl Subject {
     }
 }
 
-/// Returns the position of the first test that fails, and what it found.
-pub(crate) fn first_failure(policy: &Policy, members: &[Subject]) -> Option<(usize, String)> {
+/// What is known of the fleet that a policy is tested for.
+#[derive(Default)]
+pub(crate) struct Known<'a> {
+    pub ledger: Option<&'a Ledger>,
+    pub members: Vec<Subject>,
+    /// Whether the fleet has no other members.
+    pub is_complete: bool,
+}
+
+/// Why a test has not passed.
+pub(crate) enum Fault {
+    /// It expects another verdict than this one.
+    Fails(String),
+    /// Its result depends on something that is not known.
+    Unjudged { why: String, hint: String },
+}
+
+/// Returns the position of the first test that keeps the policy from being signed, and why.
+pub(crate) fn first_fault(policy: &Policy, known: &Known<'_>) -> Option<(usize, Fault)> {
     let mut budget = CALLS_MAX;
     (1..)
         .zip(&policy.tests)
-        .find_map(|(number, test)| Some((number, failure(policy, test, members, &mut budget)?)))
+        .find_map(|(number, test)| Some((number, run(policy, test, known, &mut budget).err()?)))
 }
 
-fn failure(
+fn run(
     policy: &Policy,
     test: &PolicyTest,
-    members: &[Subject],
+    known: &Known<'_>,
     budget: &mut usize,
-) -> Option<String> {
-    let [callers, targets] = [&test.from, &test.to].map(|set| subjects(policy, set, members));
-    let request = test.request().ok().flatten();
+) -> Result<(), Fault> {
+    let callers = known.subjects(policy, &test.from)?;
+    let targets = known.subjects(policy, &test.to)?;
+    let request = test.request().map_err(Fault::Fails)?;
     let on = request.as_ref().map(|request| format!("{request} of ")).unwrap_or_default();
     for (entries, expected) in [(&test.allow, true), (&test.deny, false)] {
         for service in entries.iter().flat_map(|entry| policy.samples(entry)) {
-            let Some(rest) = budget.checked_sub(callers.len() * targets.len()) else {
-                return Some(format!("the tests cover more than {CALLS_MAX} calls; test tags"));
-            };
-            *budget = rest;
+            *budget = budget.checked_sub(callers.len() * targets.len()).ok_or_else(|| {
+                Fault::Fails(format!("the tests cover more than {CALLS_MAX} calls; test tags"))
+            })?;
             for (from, to) in callers.iter().flat_map(|a| targets.iter().map(move |b| (a, b))) {
                 let mut verdict = policy.decide(from.party(), to.party(), &service);
                 if let Some(request) = &request {
@@ -92,21 +110,69 @@ fn failure(
                 }
                 if verdict.allowed != expected {
                     let verb = if verdict.allowed { "may" } else { "may not" };
-                    let (from, to, reason) = (&from.label, &to.label, verdict.reason);
-                    return Some(format!("{from} {verb} use {on}{service} on {to}: {reason}"));
+                    return Err(Fault::Fails(format!(
+                        "{} {verb} use {on}{service} on {}: {}",
+                        from.label, to.label, verdict.reason
+                    )));
                 }
             }
         }
     }
-    None
+    Ok(())
 }
 
-/// Lists whom a test means. A tag stands for a member with only that tag, as in `policy test`.
-fn subjects(policy: &Policy, set: &Selector, members: &[Subject]) -> Vec<Subject> {
-    let meant_by = |item: &Selector| {
-        let known = members.iter().filter(|member| item.matches(member.party()));
-        let known: Vec<_> = known.filter(|_| !matches!(item, Selector::Tag(_))).cloned().collect();
-        if known.is_empty() { vec![Subject::matching(item)] } else { known }
-    };
-    policy.expand(set).flat_map(meant_by).collect()
+impl Known<'_> {
+    /// Lists whom a test means. A tag stands for a member with only that tag, as in `policy test`.
+    fn subjects(&self, policy: &Policy, set: &Selector) -> Result<Vec<Subject>, Fault> {
+        let mut subjects = Vec::new();
+        for item in policy.expand(set) {
+            let matching = self.members.iter().filter(|member| item.matches(member.party()));
+            let matching: Vec<_> = matching.cloned().collect();
+            let is_one = matches!(item, Selector::Node(_))
+                || item.name_pattern().is_some_and(|name| !name.ends_with('*'));
+            match item {
+                Selector::Tag(tag) if matching.is_empty() && self.is_stray(policy, tag) => {
+                    return Err(Fault::Unjudged {
+                        why: format!("no member, invitation or rule has {item}"),
+                        hint: format!("correct it, or give it: {HOMING} fleet invite --tag {tag}"),
+                    });
+                }
+                Selector::Tag(_) => subjects.push(Subject::matching(item)),
+                _ if !matching.is_empty() && (is_one || self.is_complete) => {
+                    subjects.extend(matching);
+                }
+                _ => return Err(self.unknown(item)),
+            }
+        }
+        Ok(subjects)
+    }
+
+    /// Returns whether nothing but a test names the tag, which is then probably misspelled.
+    fn is_stray(&self, policy: &Policy, tag: &Name) -> bool {
+        !items_of_rules(policy).any(|item| matches!(item, Selector::Tag(named) if named == tag))
+            && self.ledger.is_some_and(|ledger| {
+                !ledger.invitations().any(|(_, invitation)| invitation.tags.contains(tag))
+            })
+    }
+
+    fn unknown(&self, item: &Selector) -> Fault {
+        if self.is_complete {
+            return Fault::Unjudged {
+                why: format!("{item} matches no member, so its tags are not known"),
+                hint: format!("test a tag instead, or look up the name: {HOMING} fleet members"),
+            };
+        }
+        Fault::Unjudged {
+            why: format!(
+                "the result depends on the tags of {item}, which only a running daemon that is \
+                 connected to the fleet can look up"
+            ),
+            hint: format!("test a tag instead, or repeat this on a member after: {HOMING} up"),
+        }
+    }
+}
+
+fn items_of_rules(policy: &Policy) -> impl Iterator<Item = &Selector> {
+    let sets = policy.rules.iter().flat_map(|rule| [&rule.from, &rule.to]);
+    sets.flat_map(|set| policy.expand(set))
 }

@@ -15,8 +15,8 @@ impl Admin<'_> {
         let plan = match (&request.policy, &request.remove, &request.revoke) {
             (Some(text), None, None) => {
                 let ledger = self.ledger(fleet).await?;
-                let (policy, review) = self.review_policy(Some(&ledger), text, true).await?;
-                preview.tests = policy.tests.len() as u64;
+                let (_, review) = self.review_policy(Some(&ledger), text, true).await?;
+                preview.tests = review.tests_passed as u64;
                 (preview.warnings, preview.notes) = (review.warnings, review.notes);
                 if let Some(daemon) = self.daemon {
                     let exceptions = daemon.exceptions(ledger.name()).await?;

@@ -89,7 +89,7 @@ async fn set(context: &Context<'_>, file: &Path) -> Outcome {
         context.session.out.value(&PolicyChange { change: &change, review: &review }, "");
         return Ok(OK);
     }
-    changes::report(context, &change, &format!("the policy has {}", summary(&policy)));
+    changes::report(context, &change, &format!("the policy has {}", summary(&policy, &review)));
     for remark in remarks(&review) {
         context.advise(&remark);
     }
@@ -189,23 +189,26 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
         "schema": "homing.fleet_policy_check/v1", "valid": true,
         "default": policy.default, "rules": policy.rules.len(), "tests": policy.tests.len(),
         "warnings": review.warnings, "notes": review.notes,
-        "outdated_members": review.outdated_members,
+        "outdated_members": review.outdated_members, "tests_passed": review.tests_passed,
     });
     let out = context.session.out;
     out.result(&value, Vec::new, || {
         let remarks: String = remarks(&review).map(|remark| remark + "\n").collect();
-        format!("{} the policy is valid: {}\n{remarks}", out.good("✓"), summary(&policy))
+        format!("{} the policy is valid: {}\n{remarks}", out.good("✓"), summary(&policy, &review))
     });
     Ok(OK)
 }
 
-fn summary(policy: &Policy) -> String {
-    let summary =
-        format!("{}, default {}", words::count(policy.rules.len(), "rule"), policy.default);
-    match policy.tests.len() {
-        0 => summary,
-        count => format!("{summary}; {} passed", words::count(count, "test")),
+fn summary(policy: &Policy, review: &PolicyReview) -> String {
+    let rules = words::count(policy.rules.len(), "rule");
+    let mut parts = vec![format!("{rules}, default {}", policy.default)];
+    let unjudged = policy.tests.len() - review.tests_passed;
+    for (count, result) in [(review.tests_passed, "passed"), (unjudged, "not judged")] {
+        if count > 0 {
+            parts.push(format!("{} {result}", words::count(count, "test")));
+        }
     }
+    parts.join("; ")
 }
 
 async fn test(context: &Context<'_>, request: &FullTestPolicy) -> Outcome {

@@ -114,3 +114,34 @@ fn both_signers_see_a_conflict_until_a_policy_is_signed_again() {
         signer.until_json(&["status"], |status| !status["health"].to_string().contains("conflict"));
     }
 }
+
+#[test]
+fn a_test_that_cannot_be_judged_has_not_passed() {
+    let mut fleet = Fleet::new();
+    let admin = &mut fleet.admin;
+    let testing = |from: &str| {
+        let rule = "from = 'tag:admin'\nto = 'tag:db'\nservices = 'ping'";
+        let test = format!("from = '{from}'\nto = 'tag:db'\ndeny = 'ping'");
+        format!("default = 'deny'\n[[rule]]\n{rule}\n[[test]]\n{test}\n")
+    };
+    let refuses = |admin: &Home, from: &str, ending: &str| {
+        let file = write(admin, "draft.toml", &testing(from));
+        for command in ["check", "set"] {
+            let error = admin.failure(&["fleet", "policy", command, &file]);
+            assert!(text(&error["message"]).ends_with(ending), "{from}: {error}");
+        }
+    };
+    refuses(admin, "laptop", "fails");
+    refuses(admin, "lapotp", "cannot be judged");
+    refuses(admin, "tag:amdin", "cannot be judged");
+    let early = set_policy(admin, &testing("tag:db"));
+    assert_eq!(early["tests_passed"], 0);
+    assert!(early["warnings"].to_string().contains("until a member has tag:db"), "{early}");
+
+    admin.kill();
+    refuses(admin, "laptop", "cannot be judged");
+    let file = write(admin, "draft.toml", &testing("laptop"));
+    let error = admin.failure(&["fleet", "create", "other", "--policy", &file]);
+    assert_eq!(error["code"], "config_invalid");
+    assert_eq!(admin.json(&["fleet", "policy", "show"])["version"], 2);
+}
