@@ -2,6 +2,7 @@
 //!
 //! `cargo xtask compat COMMIT` builds that release and names it in `HOMING_TEST_OLD_BINARY`.
 
+mod grants;
 mod issuers;
 
 use std::io::{Read, Write};

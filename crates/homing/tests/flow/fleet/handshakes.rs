@@ -1,6 +1,7 @@
 //! Handshakes between members, and strangers that use a member's name.
 
 use super::*;
+use crate::support::establish_trust;
 
 const POLICY: &str = r#"default = "deny"
 [[rule]]
@@ -8,18 +9,6 @@ from = "*"
 to = "*"
 services = ["web"]
 "#;
-
-/// Runs a command that must succeed, and returns all that it printed on one line.
-fn said(home: &Home, args: &[&str]) -> String {
-    let finished = home.run(args);
-    assert_eq!(finished.code, 0, "{args:?}: {}", finished.stderr);
-    let all = format!("{} {}", finished.stdout, finished.stderr);
-    all.split_whitespace().collect::<Vec<_>>().join(" ")
-}
-
-fn until_open(home: &Home, peer: &str, service: &str) -> UnixStream {
-    until(&format!("{service} opens"), || open(home, peer, service))
-}
 
 /// Starts a worker whose request is pending at the administrator, which offers two services.
 fn asking_worker(fleet: &Fleet) -> Home {
@@ -58,6 +47,12 @@ fn a_grant_beyond_the_policy_is_shown_can_be_reset_and_is_reported_at_a_removal(
     until_open(&worker, "laptop.research", "secret");
     assert!(said(admin, &["trust", "list"]).contains("beyond"));
     assert!(said(admin, &["fleet", "policy", "test", "w1", "laptop", "secret"]).contains("beyond"));
+    let remedy = format!("trust reset {}", &worker.node_id()[..10]);
+    assert!(set_policy(admin, POLICY)["warnings"].to_string().contains(&remedy));
+    assert!(admin.run(&["doctor", "--json"]).stdout.contains(&remedy));
+    assert!(said(admin, &["explain", "w1", "laptop", "secret"]).contains("beyond the policy"));
+    let draft = write(admin, "draft.toml", "default = 'deny'");
+    said(admin, &["fleet", "policy", "test", "w1", "laptop", "secret", "--policy", &draft]);
     assert_eq!(admin.failure(&["approve", "w1", "--allow", "all"])["code"], "usage");
 
     admin.json(&["trust", "reset", "w1"]);
@@ -69,6 +64,37 @@ fn a_grant_beyond_the_policy_is_shown_can_be_reset_and_is_reported_at_a_removal(
     let removal = said(admin, &["fleet", "remove", "w1"]);
     assert!(removal.contains("w1 keeps a grant") && removal.contains("trust revoke"), "{removal}");
     until_open(&worker, &admin.node_id(), "secret");
+}
+
+#[test]
+fn a_grant_from_before_the_join_follows_the_policy_from_then_on() {
+    let fleet = Fleet::new();
+    let admin = &fleet.admin;
+    let worker = agent("w1", &fleet.url);
+    set_policy(admin, POLICY);
+    establish_trust(admin, &worker, "w1");
+    let ends = [(admin, &worker), (&worker, admin)];
+    let streams = ends.map(|(host, caller)| {
+        expose_echo(host, &["web", "secret"]);
+        ["web", "secret"].map(|service| until_open(caller, &host.node_id(), service))
+    });
+
+    worker.json(&["fleet", "join", &invite(admin, &[])]);
+    for [web, secret] in &streams {
+        wait_until_closed(secret);
+        assert!(echoes(web));
+    }
+    assert!(open(&worker, "laptop.research", "secret").is_err());
+    assert!(!admin.run(&["doctor"]).stdout.contains("grant_beyond_policy"));
+    let approval = said(admin, &["approve", "w1", "--allow", "web,secret"]);
+    assert!(approval.contains("policy denies it secret here"), "{approval}");
+
+    set_policy(admin, "default = 'deny'");
+    for [web, _] in &streams {
+        wait_until_closed(web);
+    }
+    worker.json(&["fleet", "leave", "research"]);
+    assert!(open(&worker, &admin.node_id(), "secret").is_err());
 }
 
 #[test]

@@ -165,3 +165,15 @@ pub(super) fn until_refused(home: &Home, peer: &str, service: &str, code: &str) 
         other => Err(other.err().unwrap_or_else(|| "the stream opened".into())),
     })
 }
+
+/// Runs a command that must succeed, and returns all that it printed on one line.
+pub(super) fn said(home: &Home, args: &[&str]) -> String {
+    let finished = home.run(args);
+    assert_eq!(finished.code, 0, "{args:?}: {}", finished.stderr);
+    let all = format!("{} {}", finished.stdout, finished.stderr);
+    all.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+pub(super) fn until_open(home: &Home, peer: &str, service: &str) -> UnixStream {
+    until(&format!("{service} opens"), || open(home, peer, service))
+}
