@@ -21,6 +21,8 @@ use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::streams::Protocol;
 
+pub use crate::compat::exposures::{FullExposeRequest, FullServices};
+
 /// The maximum number of arguments of a command, including the program.
 pub const ARGUMENTS_MAX: usize = 256;
 /// The maximum total size of a command's arguments.

@@ -4,6 +4,8 @@
 //! message, also in a batch. It keeps a few short strings, however large a message is, and never
 //! arguments or results. It does not validate, so nothing may be allowed on its word.
 
+pub mod roots;
+
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use percent_encoding::percent_decode_str;
@@ -215,6 +217,8 @@ enum Place {
     Error,
     ErrorData,
     Refusal,
+    /// An object on the way to a client's roots.
+    Client(roots::Object),
 }
 
 /// What the value of a member means.
@@ -231,6 +235,8 @@ enum Member {
     IsError,
     RefusalCode,
     RefusalRule,
+    /// A value that [`roots`] reads itself.
+    Client(roots::Field),
     Other,
 }
 
@@ -238,6 +244,7 @@ impl Place {
     /// No place contains itself, which bounds the depth.
     fn member(self, key: &str) -> Member {
         match (self, key) {
+            (Self::Client(object), _) => object.member(key),
             (Self::Message, "id") => Member::Id,
             (Self::Message, "method") => Member::Method,
             (Self::Message, "params") => Member::Object(Self::Params),
@@ -397,7 +404,7 @@ impl Scanner {
             Member::RefusalRule => {
                 seen.refusal.get_or_insert_default().rule = text().unwrap_or_default();
             }
-            Member::Object(_) | Member::Other => {}
+            Member::Object(_) | Member::Client(_) | Member::Other => {}
         }
     }
 
@@ -428,7 +435,7 @@ impl Scanner {
     }
 
     fn is_reading(&self) -> bool {
-        !matches!(self.member(), Some(Member::Other | Member::Object(_)))
+        !matches!(self.member(), Some(Member::Other | Member::Object(_) | Member::Client(_)))
     }
 
     fn keep(&mut self, bytes: &[u8]) {

@@ -6,8 +6,9 @@ use hyper::Method;
 use serde_json::json;
 
 use crate::attestation::{AttestedResolution, ConditionalApproval};
-use crate::client::Client;
+use crate::client::{Client, EventStream};
 use crate::error::ApiError;
+use crate::exposures::{ExposeRequest, Exposed, Services};
 use crate::fleets::{
     ApplyUpdate, ExplainedVerdict, FleetChange, FleetDetails, FleetMembers, FleetPolicy,
     InviteRequest, Invited, PolicyVerdict, TestPolicy,
@@ -101,6 +102,21 @@ impl Client {
     /// Works like [`Client::explain_fleet_policy`] without saying what decided.
     pub async fn test_fleet_policy(&self, request: &TestPolicy) -> Result<PolicyVerdict, ApiError> {
         Ok(self.explain_fleet_policy(request).await?.verdict)
+    }
+
+    /// Works like [`Client::full_expose`] and withholds callers' MCP roots.
+    pub async fn expose(&self, request: &ExposeRequest) -> Result<Exposed, ApiError> {
+        self.submit(op::EXPOSE, request).await
+    }
+
+    /// Works like [`Client::full_expose_held`] and withholds callers' MCP roots.
+    pub async fn expose_held(&self, request: &ExposeRequest) -> Result<EventStream, ApiError> {
+        self.submit(op::EXPOSE_HELD, request).await
+    }
+
+    /// Works like [`Client::full_services`] without saying which services receive MCP roots.
+    pub async fn services(&self) -> Result<Services, ApiError> {
+        Ok(self.full_services().await?.list)
     }
 
     /// Lists unacknowledged messages.

@@ -5,6 +5,7 @@
 //! from the module of its subject.
 
 mod client;
+pub(crate) mod exposures;
 pub(crate) mod fleets;
 pub(crate) mod messages;
 pub(crate) mod peers;

@@ -23,6 +23,8 @@
 use homing_base::{ContentId, MessageId, Topic};
 
 use self::types::*;
+// In `types`, the plain name is promised for the plain struct.
+use crate::exposures::FullExposeRequest as ExposeRequest;
 
 operations! {
     // The variables that the daemon's calls use
@@ -130,10 +132,10 @@ operations! {
     /// Expose a local service to trusted peers
     /// Fails with `already_exists` if the name is used for another target.
     EXPOSE = POST "/v1/services" ExposeRequest -> Exposed
-        fn expose(request);
+        fn expose as full_expose(request);
     /// List exposed services
-    SERVICES = GET "/v1/services" -> Services
-        fn services() { node.services() }
+    SERVICES = GET "/v1/services" -> FullServices
+        fn services as full_services() { node.full_services() }
     /// Stop exposing a service and close its streams
     /// Fails with `not_found` if it is not exposed.
     UNEXPOSE = POST "/v1/services/rm" UnexposeRequest -> Done
@@ -142,7 +144,7 @@ operations! {
     /// The first event confirms it. Fails with `already_exists` if the name is in use.
     EXPOSE_HELD = POST "/v1/services/held" ?[group] ?[drain_ms] ExposeRequest -> EventStream<Exposed>
         { "exposed": Exposed }
-        fn expose_held(request);
+        fn expose_held as full_expose_held(request);
 
     // Bootstrap peers
     /// Add a bootstrap peer

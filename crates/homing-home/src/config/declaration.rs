@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use homing_api::ApiError;
 use homing_api::attestation::NO_REQUIREMENT;
-use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
 use homing_api::hint::shell_quote;
 use homing_base::Service;
 use homing_base::attestation::Requirement;
@@ -27,8 +27,8 @@ pub const EXPOSE: &str = "expose";
 pub const CARD: &str = "card";
 
 const FORM: &str = "expected NAME=TARGET, such as web=8080, or NAME=-- CMD ARGS for a command";
-const OPTIONS: &str = "--http, --tcp, --keep-host, --unlisted, --cwd, --require, --measurement, \
-                       --max-age and --allow-advisories";
+const OPTIONS: &str = "--http, --tcp, --keep-host, --allow-roots, --unlisted, --cwd, --require, \
+                       --measurement, --max-age and --allow-advisories";
 
 /// One declared service.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct Declaration {
     /// The name under which peers reach the service.
     pub name: Service,
     /// The declaration as a request to expose the service.
-    pub request: ExposeRequest,
+    pub request: FullExposeRequest,
     /// The values of `--require`.
     kinds: Vec<String>,
     /// The other conditions on evidence, as a [`Requirement`] spells them.
@@ -67,7 +67,7 @@ pub(super) fn resolve_services(text: &str, base: &Path, finds_programs: bool) ->
         let text = piece.text.trim();
         let Ok(mut declaration) = Declaration::parse(text, base) else { return text.to_owned() };
         if finds_programs
-            && let Target::Command { argv, .. } = &mut declaration.request.target
+            && let Target::Command { argv, .. } = &mut declaration.request.exposure.target
             && let Some(program) = find_program(&argv[0])
         {
             argv[0] = absolute(base, &program).display().to_string();
@@ -114,6 +114,7 @@ impl Declaration {
         target.check().map_err(reason)?;
         let (keep_host, unlisted) = (arguments.has("--keep-host"), arguments.has("--unlisted"));
         let request = ExposeRequest { target, name: Some(name.clone()), mode, keep_host, unlisted };
+        let request = FullExposeRequest::new(request, arguments.has("--allow-roots"));
         let Arguments { kinds, conditions, options, .. } = arguments;
         let declaration = Self { name, request, kinds, conditions, options };
         declaration.requirement().map(|_| declaration)
@@ -140,7 +141,7 @@ impl Declaration {
 impl fmt::Display for Declaration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut words = self.options.clone();
-        match &self.request.target {
+        match &self.request.exposure.target {
             Target::Command { argv, cwd } => {
                 words
                     .extend(cwd.iter().flat_map(|dir| ["--cwd".into(), dir.display().to_string()]));
@@ -176,7 +177,9 @@ impl Arguments {
             };
             match option {
                 "--" if value.is_none() => found.command = Some(words.by_ref().collect()),
-                "--http" | "--tcp" | "--keep-host" | "--unlisted" if value.is_none() => {
+                "--http" | "--tcp" | "--keep-host" | "--allow-roots" | "--unlisted"
+                    if value.is_none() =>
+                {
                     found.options.push(word.clone());
                 }
                 "--allow-advisories" if value.is_none() => {

@@ -13,7 +13,7 @@ use super::sse::{event, respond_after};
 use super::state::{AppState, Body, Parameters};
 
 pub(super) async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
-    let exposed = s.node.expose(body(bytes)?).await?;
+    let exposed = s.node.full_expose(body(bytes)?).await?;
     if exposed.service.listed {
         let name = exposed.service.name.clone();
         own_record::wait_until(&s.node.shared.agent, move |record| record.services.contains(&name))

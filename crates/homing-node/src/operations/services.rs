@@ -3,7 +3,7 @@
 use homing_api::ApiError;
 use homing_api::agent::Done;
 use homing_api::cards::{PublishCardRequest, PublishedCard};
-use homing_api::exposures::{ExposeRequest, Exposed, Services};
+use homing_api::exposures::{ExposeRequest, Exposed, FullExposeRequest, FullServices, Services};
 use homing_base::Service;
 use homing_proxy::exposure::{HeldExposure, HoldOptions};
 
@@ -16,6 +16,14 @@ impl Node {
     /// `usage` for an invalid target, `already_exists` if the name is taken, `limit_reached`,
     /// `config_invalid` if `services.json` is damaged, or `disk_full`.
     pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
+        self.full_expose(request.into()).await
+    }
+
+    /// Works like [`Node::expose`], and can let callers' MCP roots reach the server.
+    ///
+    /// # Errors
+    /// Those of [`Node::expose`].
+    pub async fn full_expose(&self, request: FullExposeRequest) -> Result<Exposed, ApiError> {
         self.shared.exposures.expose(request).await
     }
 
@@ -27,7 +35,7 @@ impl Node {
         &self,
         request: ExposeRequest,
     ) -> Result<(Exposed, HeldExposure), ApiError> {
-        self.shared.exposures.expose_held(request, HoldOptions::default()).await
+        self.shared.exposures.expose_held(request.into(), HoldOptions::default()).await
     }
 
     /// Removes a service and its attestation requirement, and resets its streams.
@@ -46,6 +54,14 @@ impl Node {
     /// # Errors
     /// `config_invalid` if `services.json` is damaged.
     pub fn services(&self) -> Result<Services, ApiError> {
+        Ok(self.full_services()?.list)
+    }
+
+    /// Works like [`Node::services`], and says which services receive callers' MCP roots.
+    ///
+    /// # Errors
+    /// Those of [`Node::services`].
+    pub fn full_services(&self) -> Result<FullServices, ApiError> {
         self.shared.exposures.services()
     }
 

@@ -1,13 +1,15 @@
 //! Checks that a target and its options can be exposed.
 
-use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_home::config::declaration::{Declaration, find_program, reason};
 
 use super::limits::SERVICES_MAX;
 use super::proxy::Proxy;
 
-pub(super) fn check(request: &ExposeRequest) -> Result<(), ApiError> {
+pub(super) fn check(request: &FullExposeRequest) -> Result<(), ApiError> {
+    check_allow_roots(request)?;
+    let request = &request.exposure;
     check_keep_host(request)?;
     request.target.check()?;
     exists(&request.target)?;
@@ -22,6 +24,7 @@ pub(super) fn check_declared(all: &[Declaration]) -> Result<(), String> {
     for Declaration { name, request, .. } in all {
         let refuse = |error| format!("{name}: {}", reason(error));
         check(request).map_err(refuse)?;
+        let request = &request.exposure;
         // Only this finds a host name that a request could not carry.
         if matches!(request.target, Target::Tcp { .. }) {
             Proxy::new(&request.target, request.keep_host).map_err(refuse)?;
@@ -68,6 +71,19 @@ fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
     Err(ApiError::new(Code::Usage, format!("--keep-host cannot be used with {other}"))
         .why("it only applies to requests that are passed on to a web server")
         .hint("omit --keep-host"))
+}
+
+/// Refuses `allow_roots` for a service whose MCP messages are never read.
+fn check_allow_roots(request: &FullExposeRequest) -> Result<(), ApiError> {
+    let other = match (&request.exposure.target, request.exposure.mode) {
+        _ if !request.allow_roots => return Ok(()),
+        (Target::Directory { .. }, _) => "a directory",
+        (Target::Tcp { .. } | Target::Unix { .. }, Mode::Tcp) => "--tcp",
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("--allow-roots cannot be used with {other}"))
+        .why("it only applies to an MCP server on stdio or HTTP")
+        .hint("omit --allow-roots"))
 }
 
 fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {

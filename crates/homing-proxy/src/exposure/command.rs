@@ -25,6 +25,7 @@ use super::context::StreamContext;
 use super::detect::{DetectedProtocol, PREFACE};
 use super::limits::{FIRST_LINE_BYTES_MAX, IDLE_MAX, SILENCE};
 use super::replay::ReplayStream;
+use super::roots::FilteredInput;
 use super::{http, tools};
 
 /// How long to wait for the rest of a request's head, or for an MCP client's first bytes.
@@ -110,6 +111,7 @@ async fn serve_process(
             }
         }
     }
+    let stdin = FilteredInput::new(stdin, &context, is_mcp);
     let (stdout, mut stdin) = tools::attach(stdout, stdin, context.calls.clone(), is_mcp);
     // A new pipe has room for these bytes, and a process may exit without reading them.
     stdin.write_all(&opening.seen).await.ok();

@@ -10,7 +10,7 @@
 use std::io;
 use std::path::Path;
 
-use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
 use homing_base::Service;
@@ -26,14 +26,17 @@ pub(super) struct Entry {
     pub(super) target: Target,
     pub(super) mode: Mode,
     pub(super) keep_host: bool,
+    /// Left out unless it is set, because older releases refuse a file with unknown fields.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) allow_roots: bool,
     pub(super) unlisted: bool,
     pub(super) since: Stamp,
 }
 
 impl Entry {
-    pub(super) fn new(name: Service, request: ExposeRequest, since: Stamp) -> Self {
-        let ExposeRequest { target, mode, keep_host, unlisted, .. } = request;
-        Self { name, target, mode, keep_host, unlisted, since }
+    pub(super) fn new(name: Service, request: FullExposeRequest, since: Stamp) -> Self {
+        let ExposeRequest { target, mode, keep_host, unlisted, .. } = request.exposure;
+        Self { name, target, mode, keep_host, allow_roots: request.allow_roots, unlisted, since }
     }
 
     /// Returns the protocol announced to peers. For a plain port it is not known in advance.
@@ -46,7 +49,7 @@ impl Entry {
 
     /// Returns whether both entries have the same target and options.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        let how = |e: &Self| (e.mode, e.keep_host, e.unlisted);
+        let how = |e: &Self| (e.mode, e.keep_host, e.allow_roots, e.unlisted);
         self.name == other.name && self.target == other.target && how(self) == how(other)
     }
 }
@@ -119,6 +122,7 @@ mod tests {
             target: Target::Tcp { host: "localhost".into(), port: 1 },
             mode: Mode::Auto,
             keep_host: false,
+            allow_roots: false,
             unlisted: false,
             since: Stamp(homing_base::Wall(0)),
         }

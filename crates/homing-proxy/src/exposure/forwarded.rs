@@ -9,18 +9,18 @@ use hyper::body::{Body, Bytes, Frame, SizeHint};
 
 use super::headers;
 use super::overrides::FieldScanner;
-use super::tools::RequestBody;
+use super::roots::FilteredBody;
 
 /// A request body without identity fields in its trailers.
 pub(super) struct ForwardedBody {
-    body: RequestBody,
+    body: FilteredBody,
     form: Option<(FieldScanner, Arc<AtomicBool>)>,
 }
 
 impl ForwardedBody {
     /// Wraps a body. With `is_overridden`, it sets that flag and fails before the value of a form's
     /// `_method` field is passed on.
-    pub(super) fn new(body: RequestBody, is_overridden: Option<Arc<AtomicBool>>) -> Self {
+    pub(super) fn new(body: FilteredBody, is_overridden: Option<Arc<AtomicBool>>) -> Self {
         Self { body, form: is_overridden.map(|flag| (FieldScanner::new(), flag)) }
     }
 }
@@ -41,7 +41,7 @@ impl Body for ForwardedBody {
             is_overridden.store(true, Ordering::Release);
             return Poll::Ready(Some(Err("the form overrides the request's method".into())));
         }
-        Poll::Ready(frame.map(|frame| frame.map(headers::of_trailers).map_err(Into::into)))
+        Poll::Ready(frame.map(|frame| frame.map(headers::of_trailers)))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -25,7 +25,7 @@ use super::problem::problem;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tools::{RequestBody, ResponseBody};
-use super::{headers, tools};
+use super::{headers, roots, tools};
 
 /// The body of a response from a web server, a directory, the bridge or this node.
 pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
@@ -174,6 +174,10 @@ async fn forward(
     context: &Arc<StreamContext>,
     form: Option<Refusal>,
 ) -> Response<Body> {
+    let request = match roots::of_request(request, &context.host.entry) {
+        Ok(request) => request,
+        Err(why) => return own(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage", why)),
+    };
     match &context.host.content {
         Content::Proxy(proxy) => {
             let answer = proxy.answer(request, context, form).await;

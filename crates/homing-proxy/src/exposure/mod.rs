@@ -37,6 +37,7 @@ mod program;
 mod proxy;
 mod record;
 mod replay;
+mod roots;
 mod serve;
 mod startup;
 #[cfg(test)]
@@ -50,7 +51,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use homing_api::agent::Done;
-use homing_api::exposures::{ExposeRequest, Exposed, ServiceView, Services};
+use homing_api::exposures::{Exposed, FullExposeRequest, FullServices, ServiceView, Services};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
@@ -182,7 +183,7 @@ impl Exposures {
 
     /// Starts offering a service to peers and saves it for later starts.
     #[boxed]
-    pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
+    pub async fn expose(&self, request: FullExposeRequest) -> Result<Exposed, ApiError> {
         let entry = self.checked(request)?;
         let _changing = self.changing.lock().await;
         self.usable()?;
@@ -233,18 +234,22 @@ impl Exposures {
     }
 
     /// Lists the exposed services, merging those that share a name.
-    pub fn services(&self) -> Result<Services, ApiError> {
+    pub fn services(&self) -> Result<FullServices, ApiError> {
         self.usable()?;
         let advertised = self.advertised();
         let mut services: Vec<ServiceView> = Vec::new();
+        let mut allow_roots = Vec::new();
         for (key, exposure) in self.table.lock().iter() {
+            if exposure.entry.allow_roots && !allow_roots.contains(&key.0) {
+                allow_roots.push(key.0.clone());
+            }
             let view = view(key, exposure, &advertised);
             match services.last_mut().filter(|last| last.name == view.name) {
                 Some(shared) => shared.streams += view.streams,
                 None => services.push(view),
             }
         }
-        Ok(Services { schema: Schema::new(), services })
+        Ok(FullServices::new(Services { schema: Schema::new(), services }, allow_roots))
     }
 
     /// Returns the services that `peer` may use, as a JSON array. See [`homing_streams::service_list`].
@@ -305,13 +310,14 @@ impl Exposures {
         Some(self.probes.start(upstream))
     }
 
-    fn checked(&self, request: ExposeRequest) -> Result<Entry, ApiError> {
+    fn checked(&self, request: FullExposeRequest) -> Result<Entry, ApiError> {
         checks::check(&request)?;
-        let target = &request.target;
-        let name = request.name.clone().or_else(|| target.default_name()).ok_or_else(|| {
-            ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))
-                .hint("add --name SERVICE")
-        })?;
+        let target = &request.exposure.target;
+        let name =
+            request.exposure.name.clone().or_else(|| target.default_name()).ok_or_else(|| {
+                ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))
+                    .hint("add --name SERVICE")
+            })?;
         Ok(Entry::new(name, request, Stamp(self.agent.now().wall)))
     }
 

@@ -115,6 +115,8 @@ impl ProgramListener {
             target: Target::Unix { path: PathBuf::new() },
             mode: Mode::Http,
             keep_host: true,
+            // The program was written for peers, and its other callers pass unread.
+            allow_roots: true,
             unlisted: true,
             since: Stamp(self.agent.now().wall),
         };

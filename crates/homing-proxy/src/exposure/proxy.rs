@@ -41,7 +41,7 @@ use super::limits::{
 };
 use super::probe::Upstream;
 use super::problem::problem;
-use super::tools::RequestBody;
+use super::roots::FilteredBody;
 
 /// The target's response or an error response.
 pub(super) type Answer = Response<Either<UpstreamBody, Full<Bytes>>>;
@@ -159,7 +159,7 @@ impl Proxy {
     /// Forwards a request to the target. `form` is the answer to a form that overrides the method.
     pub(super) async fn answer(
         &self,
-        mut request: Request<RequestBody>,
+        mut request: Request<FilteredBody>,
         context: &Arc<StreamContext>,
         form: Option<Refusal>,
     ) -> Answer {
@@ -209,7 +209,7 @@ impl Proxy {
     /// Rewrites a request for the target and returns the requested upgrade.
     fn prepare(
         &self,
-        request: &mut Request<RequestBody>,
+        request: &mut Request<FilteredBody>,
         context: &StreamContext,
     ) -> Result<Option<HeaderValue>, &'static str> {
         if request.method() == Method::CONNECT {

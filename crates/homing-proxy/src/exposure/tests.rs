@@ -1,6 +1,6 @@
 //! Tests the role without a node; the test answers in place of the driver.
 
-use homing_api::exposures::{Mode, Target};
+use homing_api::exposures::{ExposeRequest, Mode, Target};
 use homing_control::agent::Request;
 use homing_core::Answer;
 use homing_home::config::Layers;
@@ -32,7 +32,7 @@ async fn an_exposed_service_is_saved_before_it_is_announced() {
         assert_eq!(services, [configured, name]);
         reply.send(Ok(Answer::Done { changed: true })).unwrap();
     };
-    let (exposed, ()) = tokio::join!(role.expose(request), driver);
+    let (exposed, ()) = tokio::join!(role.expose(request.into()), driver);
     assert!(exposed.unwrap().changed);
 }
 

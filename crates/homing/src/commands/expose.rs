@@ -4,7 +4,8 @@ use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Origin};
 use homing_api::attestation::AttestationStatus;
 use homing_api::exposures::{
-    ExposeRequest, Exposed, Mode, NOT_HTTP_PORTS, ServiceView, Services, Target, UnexposeRequest,
+    ExposeRequest, Exposed, FullExposeRequest, FullServices, Mode, NOT_HTTP_PORTS, ServiceView,
+    Services, Target, UnexposeRequest,
 };
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema};
@@ -46,6 +47,9 @@ pub(crate) struct ExposeArgs {
     /// Leave Host and Origin as the peer sent them
     #[arg(long)]
     keep_host: bool,
+    /// Let callers' MCP roots choose which folders of this host the server uses
+    #[arg(long)]
+    allow_roots: bool,
     /// Do not list the service to peers or in the agent record
     #[arg(long)]
     unlisted: bool,
@@ -85,10 +89,12 @@ struct Row<'a> {
     service: &'a ServiceView,
     /// `flag`, `env` or `file` for a declared service, and otherwise `saved` or `held`.
     source: &'static str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    allow_roots: bool,
 }
 
 impl<'a> List<'a> {
-    fn new(services: &'a Services, config: &ConfigView) -> Self {
+    fn new(services: &'a FullServices, config: &ConfigView) -> Self {
         let setting = config.values.iter().find(|setting| setting.key == start::EXPOSE);
         let declared = setting.and_then(|setting| setting.value.as_array());
         let row = |service: &'a ServiceView| {
@@ -102,17 +108,17 @@ impl<'a> List<'a> {
                 None if service.kept => "saved",
                 None => "held",
             };
-            Row { service, source }
+            Row { service, source, allow_roots: services.allow_roots.contains(&service.name) }
         };
-        Self { schema: Schema::new(), services: services.services.iter().map(row).collect() }
+        Self { schema: Schema::new(), services: services.list.services.iter().map(row).collect() }
     }
 }
 
 pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
     match &args.command {
         Some(ExposeCommand::List) => {
-            let services = session.client()?.services().await?;
-            let names = || services.services.iter().map(|s| s.name.to_string()).collect();
+            let services = session.client()?.full_services().await?;
+            let names = || services.list.services.iter().map(|s| s.name.to_string()).collect();
             let attestation = view::fetch(session).await;
             let required = Some(&attestation.services).filter(|list| !list.is_empty());
             let list = List::new(&services, &session.client()?.config().await?);
@@ -128,14 +134,17 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
         None if args.foreground => return hold(session, &request(&args)?, &args.require).await,
         None => {
             let (client, request) = (session.client()?, request(&args)?);
-            let exposed = args.require.guard(session, &request, client.expose(&request)).await?;
+            let exposed = args
+                .require
+                .guard(session, &request.exposure, client.full_expose(&request))
+                .await?;
             show(session, &exposed).await;
         }
     }
     Ok(OK)
 }
 
-fn request(args: &ExposeArgs) -> Result<ExposeRequest, ApiError> {
+fn request(args: &ExposeArgs) -> Result<FullExposeRequest, ApiError> {
     let here = std::env::current_dir().map_err(|e| {
         ApiError::new(Code::Usage, "the current directory no longer exists").why(e.to_string())
     })?;
@@ -152,8 +161,14 @@ fn request(args: &ExposeArgs) -> Result<ExposeRequest, ApiError> {
         (_, true) => Mode::Tcp,
         _ => Mode::Auto,
     };
-    let (keep_host, unlisted) = (args.keep_host, args.unlisted);
-    Ok(ExposeRequest { target: tidy(target), name: args.name.clone(), mode, keep_host, unlisted })
+    let exposure = ExposeRequest {
+        target: tidy(target),
+        name: args.name.clone(),
+        mode,
+        keep_host: args.keep_host,
+        unlisted: args.unlisted,
+    };
+    Ok(FullExposeRequest::new(exposure, args.allow_roots))
 }
 
 /// Canonicalises a directory, so that equivalent paths count as the same target.
@@ -167,9 +182,10 @@ fn tidy(target: Target) -> Target {
 }
 
 /// Exposes the service until Ctrl-C or until the daemon stops.
-async fn hold(session: &Session, request: &ExposeRequest, require: &RequireArgs) -> Outcome {
-    let mut events =
-        require.guard(session, request, session.client()?.expose_held(request)).await?;
+async fn hold(session: &Session, request: &FullExposeRequest, require: &RequireArgs) -> Outcome {
+    let mut events = require
+        .guard(session, &request.exposure, session.client()?.full_expose_held(request))
+        .await?;
     loop {
         let event = tokio::select! {
             event = events.recv() => event?,
@@ -244,6 +260,7 @@ fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
         .optional(&["SINCE", "LISTED", "STREAMS"])
         .notes(|s| s.service.error.as_ref().map(|error| format!("not exposed: {error}")))
         .notes(|s| attestation.requirement_of(&s.service.name).map(|r| format!("requires {r}")))
+        .notes(|s| s.allow_roots.then_some("receives its callers' MCP roots"))
         .notes(|s| (!s.service.kept).then_some("temporary: exposed with --foreground"))
         .render_or("nothing is exposed\n")
 }

@@ -1,13 +1,12 @@
 //! `mcp expose`: exposes an MCP server as a persistent service ([`homing_api::exposures`]).
 //!
-//! A command runs once per client. For a URL, requests, sessions and event streams are proxied
-//! unchanged.
+//! A command runs once per client. For a URL, requests, sessions and event streams are proxied.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use homing_api::exposures::{ExposeRequest, Exposed, Mode, Target};
+use homing_api::exposures::{ExposeRequest, Exposed, FullExposeRequest, Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 
@@ -29,6 +28,9 @@ pub(crate) struct ExposeArgs {
         required_unless_present = "command"
     )]
     url: Option<String>,
+    /// Let callers' MCP roots choose which folders of this host the server uses
+    #[arg(long)]
+    allow_roots: bool,
     /// The command of a stdio server; it runs once per client
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
@@ -44,7 +46,8 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     };
     let request = request.named(args.name.clone());
     request.target.check()?;
-    let exposed = session.client()?.expose(&request).await?;
+    let request = FullExposeRequest::new(request, args.allow_roots);
+    let exposed = session.client()?.full_expose(&request).await?;
     report(session, &exposed);
     if let Some(url) = &args.url
         && let Some(error) = connection_error(url).await

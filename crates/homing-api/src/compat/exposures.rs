@@ -1,0 +1,61 @@
+//! The twins that say whether an MCP server receives its callers' roots.
+
+use homing_base::Service;
+use serde::{Deserialize, Serialize};
+
+use crate::exposures::{ExposeRequest, Services};
+use crate::schema::described;
+
+/// The request body of `POST /v1/services`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExposeRequest"))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct FullExposeRequest {
+    /// The target, the name and the other options.
+    #[serde(flatten)]
+    pub exposure: ExposeRequest,
+    /// Whether an MCP server receives its callers' roots, which it takes for folders of this host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_roots: bool,
+}
+
+impl FullExposeRequest {
+    /// Adds the choice whether callers' roots reach the server.
+    #[must_use]
+    pub fn new(exposure: ExposeRequest, allow_roots: bool) -> Self {
+        Self { exposure, allow_roots }
+    }
+}
+
+impl From<ExposeRequest> for FullExposeRequest {
+    fn from(exposure: ExposeRequest) -> Self {
+        Self::new(exposure, false)
+    }
+}
+
+/// The response to `GET /v1/services`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Services"))]
+#[non_exhaustive]
+pub struct FullServices {
+    /// The services.
+    #[serde(flatten)]
+    pub list: Services,
+    /// The services that receive their callers' MCP roots; absent if none does.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub allow_roots: Vec<Service>,
+}
+
+impl FullServices {
+    /// Adds the names of the services that receive roots.
+    #[must_use]
+    pub fn new(list: Services, allow_roots: Vec<Service>) -> Self {
+        Self { list, allow_roots }
+    }
+}
+
+described! {
+    FullServices => "homing.services/v1",
+}
