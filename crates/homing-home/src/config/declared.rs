@@ -21,6 +21,13 @@ impl Layers {
         Ok(all)
     }
 
+    /// Returns how many processes exposed commands may run: in total, and for one peer.
+    #[doc(hidden)]
+    pub fn process_limits(&self) -> Result<[usize; 2], ConfigError> {
+        let limit = |name| self.number(name, 1, 4_096).map(|limit| limit as usize);
+        Ok([limit("processes.max")?, limit("processes.max_per_peer")?])
+    }
+
     /// Returns the file of the declared card.
     #[doc(hidden)]
     pub fn declared_card(&self) -> Result<Option<PathBuf>, ConfigError> {

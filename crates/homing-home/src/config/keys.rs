@@ -47,6 +47,8 @@ keys! {
     "services" List "" "services to advertise, such as mcp or 8080";
     "expose" List "" "services to expose from the start, each as NAME=TARGET, such as web=8080";
     "card" Text "" "file with the agent card to sign and publish from the start";
+    "processes.max" Number "128" "processes that exposed commands may run at once, one for each stream or MCP session";
+    "processes.max_per_peer" Number "64" "how many of those processes may run for one peer";
     "transport.congestion" Text "auto" "congestion control: auto (chosen by latency), bbr3, cubic or newreno";
     "transport.port_prediction" Bool "true" "predict ports to cross symmetric NATs; both trusted peers must enable it";
     "transport.tcp" Bool "true" "move busy streams to direct TCP connections; both peers must enable it";

@@ -27,6 +27,7 @@ impl Layers {
         self.otlp()?;
         self.console_listen()?;
         self.declared_services()?;
+        self.process_limits()?;
         self.drain_grace()?;
         self.join_wait()?;
         Ok(Config {

@@ -82,7 +82,7 @@ async fn serve_process(
         let Some(stream) = opening.stream.admit_bytes() else { return };
         opening.stream = stream;
     }
-    let slot = match bridge::reserve_slot(context.peer).await {
+    let slot = match bridge::reserve_slot(&bridge.command.slots, context.peer).await {
         Ok(slot) => slot,
         Err(limit) => return opening.stream.refuse(ResetCause::Busy, limit.to_string()),
     };

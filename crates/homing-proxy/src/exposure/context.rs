@@ -25,7 +25,7 @@ use super::proxy::{Proxy, ShutdownSignal};
 pub(super) enum Content {
     Proxy(Box<Proxy>),
     Directory(PathBuf),
-    Command(Bridge),
+    Command(Box<Bridge>),
 }
 
 impl fmt::Debug for Content {

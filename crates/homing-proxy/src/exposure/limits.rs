@@ -16,10 +16,6 @@ pub(super) const REQUESTS_MAX: u32 = 256;
 pub(super) const REQUESTS_PER_PEER_MAX: usize = 2_048;
 /// Connections per target, including idle ones. Each uses a descriptor on both sides.
 pub(super) const CONNECTIONS_MAX: usize = 8_192;
-/// Concurrent processes across all services.
-pub(super) const PROCESSES_MAX: usize = 64;
-/// One peer's share of those processes.
-pub(super) const PROCESSES_PER_PEER_MAX: usize = PROCESSES_MAX / 4;
 /// The lines of stderr logged per process.
 pub(super) const STDERR_LINES_MAX: usize = 1_000;
 /// The maximum length of a logged line.
@@ -64,4 +60,3 @@ pub(super) const FILE_CHUNK_BYTES_MAX: usize = 64 * 1_024;
 
 const _: () = assert!(REQUESTS_PER_PEER_MAX * 2 + IDLE_CONNECTIONS_MAX < CONNECTIONS_MAX);
 const _: () = assert!(FIRST_LINE_BYTES_MAX < HEADER_BYTES_MAX);
-const _: () = assert!(PROCESSES_MAX <= STREAMS_MAX);

@@ -68,6 +68,7 @@ use tracing::{info, warn};
 
 use self::file::Entry;
 use self::probe::{Probe, Probes};
+use self::process::Slots;
 use crate::missing::Missing;
 use serve::RunningService;
 
@@ -95,6 +96,7 @@ pub struct Exposures {
     /// What the agent offered on its previous host and lacks here.
     pub missing: Arc<Missing>,
     probes: Probes,
+    slots: Slots,
     /// The reason the file is unusable. While it is set, changes are refused.
     damaged: Option<ApiError>,
     /// The ports that the core knows of; `None` if a report was interrupted.
@@ -152,6 +154,7 @@ impl Exposures {
             declared: BTreeMap::new(),
             redeclare_hint: String::new(),
             probes: Probes::default(),
+            slots: Slots::default(),
             damaged,
             reported_ports: Mutex::new(Some(ExposedPorts::new())),
             next_hold,

@@ -4,29 +4,32 @@
 
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_base::{NodeId, Service};
 use homing_home::config::variables::SECRETS;
+use homing_home::config::{ConfigError, Layers};
 use homing_system::child::Program;
 use homing_system::shares::{Share, Shares};
 use homing_system::task;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{ChildStderr, Command};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{Span, debug, info, warn};
 
-use super::limits::{
-    PROCESS_END_TIMEOUT, PROCESSES_MAX, PROCESSES_PER_PEER_MAX, STDERR_LINE_BYTES_MAX,
-    STDERR_LINES_MAX,
-};
+use super::limits::{PROCESS_END_TIMEOUT, STDERR_LINE_BYTES_MAX, STDERR_LINES_MAX};
 
-static PROCESSES: Semaphore = Semaphore::const_new(PROCESSES_MAX);
-static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
-    LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
-static PER_PEER: LazyLock<Arc<Shares>> = LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
+/// The node's limits on processes, which all of its exposed commands share.
+#[derive(Clone, Debug)]
+pub(crate) struct Slots {
+    total_max: usize,
+    per_peer_max: usize,
+    total: Arc<Semaphore>,
+    running: Arc<Shares>,
+    exiting: Arc<Shares>,
+}
 
 /// An exposed command.
 #[derive(Debug)]
@@ -34,6 +37,7 @@ pub(super) struct CommandLine {
     pub(super) service: Service,
     pub(super) argv: Vec<String>,
     pub(super) cwd: Option<PathBuf>,
+    pub(super) slots: Slots,
 }
 
 /// The peer for which a process runs.
@@ -47,16 +51,17 @@ pub(super) struct Caller<'a> {
 pub(crate) struct Slot {
     peer: NodeId,
     share: Share,
-    permit: SemaphorePermit<'static>,
+    permit: OwnedSemaphorePermit,
+    exiting: Arc<Shares>,
 }
 
 /// The limit that prevents another process.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum ProcessLimit {
-    #[error("too many processes; limit: {PROCESSES_PER_PEER_MAX} per peer")]
-    Peer,
-    #[error("too many processes; limit: {PROCESSES_MAX} in total")]
-    Total,
+    #[error("too many processes; limit: {0} per peer (the host's processes.max_per_peer)")]
+    Peer(usize),
+    #[error("too many processes; limit: {0} in total (the host's processes.max)")]
+    Total(usize),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -72,11 +77,29 @@ pub(super) struct Process {
     slot: Slot,
 }
 
-impl Slot {
-    pub(super) fn take(peer: NodeId) -> Result<Self, ProcessLimit> {
-        let share = PER_PEER.take(peer).ok_or(ProcessLimit::Peer)?;
-        let permit = PROCESSES.try_acquire().map_err(|_| ProcessLimit::Total)?;
-        Ok(Self { peer, share, permit })
+impl Slots {
+    pub(super) fn read(layers: &Layers) -> Result<Self, ConfigError> {
+        let [total_max, per_peer_max] = layers.process_limits()?;
+        Ok(Self {
+            total_max,
+            per_peer_max,
+            total: Arc::new(Semaphore::new(total_max)),
+            running: Shares::of(per_peer_max),
+            exiting: Shares::of(per_peer_max),
+        })
+    }
+
+    pub(super) fn take(&self, peer: NodeId) -> Result<Slot, ProcessLimit> {
+        let share = self.running.take(peer).ok_or(ProcessLimit::Peer(self.per_peer_max))?;
+        let permit = self.total.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| ProcessLimit::Total(self.total_max))?;
+        Ok(Slot { peer, share, permit, exiting: self.exiting.clone() })
+    }
+}
+
+impl Default for Slots {
+    fn default() -> Self {
+        Self::read(&Layers::default()).expect("the defaults are valid")
     }
 }
 
@@ -109,9 +132,9 @@ impl CommandLine {
 impl Process {
     /// Stops the process. If its input `is_complete`, it first gets time to exit by itself.
     pub(super) async fn stop(self, is_complete: bool) {
-        let Slot { peer, share, permit: _permit } = self.slot;
+        let Slot { peer, share, permit: _permit, exiting } = self.slot;
         // A process that is shutting down should not block the peer's next session.
-        let _share = EXITING_PER_PEER.take(peer).unwrap_or(share);
+        let _share = exiting.take(peer).unwrap_or(share);
         debug!("waiting for the process to exit");
         let status = if is_complete {
             self.program.finish(PROCESS_END_TIMEOUT).await

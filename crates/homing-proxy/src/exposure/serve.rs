@@ -27,7 +27,7 @@ use super::file::Entry;
 use super::headers::Identity;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
 use super::probe::Upstream;
-use super::process::CommandLine;
+use super::process::{CommandLine, Slots};
 use super::proxy::Proxy;
 use super::replay::ReplayStream;
 use super::{command, http};
@@ -52,6 +52,7 @@ impl RunningService {
     pub(super) fn start(
         agent: &AgentHandle,
         streams: &Arc<Streams>,
+        slots: &Slots,
         entry: &Entry,
         group: Option<Group>,
     ) -> Result<Self, ApiError> {
@@ -62,8 +63,9 @@ impl RunningService {
                     service: entry.name.clone(),
                     argv: argv.clone(),
                     cwd: cwd.clone(),
+                    slots: slots.clone(),
                 };
-                Content::Command(Bridge::new(line, agent.clone()))
+                Content::Command(Box::new(Bridge::new(line, agent.clone())))
             }
             (Target::Directory { path }, _) => Content::Directory(path.clone()),
             (target, None) => {

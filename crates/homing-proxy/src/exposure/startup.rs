@@ -14,6 +14,7 @@ use tracing::warn;
 
 use super::checks::check_declared;
 use super::file::Entry;
+use super::process::Slots;
 use super::serve::RunningService;
 use super::{Exposure, Exposures};
 
@@ -24,6 +25,7 @@ pub struct DeclaredServices {
     pub all: Vec<Declaration>,
     /// How the user changes them.
     pub hint: String,
+    slots: Slots,
 }
 
 impl DeclaredServices {
@@ -31,7 +33,7 @@ impl DeclaredServices {
     pub fn read(layers: &Layers) -> Result<Self, ConfigError> {
         let all = layers.declared_services()?;
         check_declared(&all).map_err(|why| layers.refuse(EXPOSE, why))?;
-        Ok(Self { all, hint: layers.how_to_redeclare(EXPOSE) })
+        Ok(Self { all, hint: layers.how_to_redeclare(EXPOSE), slots: Slots::read(layers)? })
     }
 }
 
@@ -60,6 +62,7 @@ impl Exposures {
             self.declared.insert(name, stored.map(|stored| stored.entry));
         }
         self.redeclare_hint = declared.hint;
+        self.slots = declared.slots;
         self
     }
 
@@ -79,7 +82,8 @@ impl Exposures {
         for exposure in self.table.lock().values_mut() {
             let entry = &exposure.entry;
             self.missing.settle(&entry.name);
-            exposure.running = RunningService::start(&self.agent, &self.streams, entry, None);
+            exposure.running =
+                RunningService::start(&self.agent, &self.streams, &self.slots, entry, None);
             match &exposure.running {
                 Ok(running) => {
                     if let Some(upstream) = &running.upstream {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::flow::mcp::{expose_sample_server, pair};
 use crate::flow::python::{self, python, script};
-use crate::support::{Home, agent, establish_trust, finished};
+use crate::support::{Home, agent, establish_trust, finished, relay};
 
 const STATELESS: &str = "2026-07-28";
 
@@ -238,7 +238,12 @@ fn check_rejections(client: &Client, session: &Client) {
 #[test]
 fn stateless_requests_share_a_process_and_idle_sessions_make_room() {
     let Some(python) = python() else { return python::skip("stateless MCP") };
-    let (_relay, a, b, _) = pair();
+    let (_relay, url) = relay();
+    let a = agent("my-agent", &url);
+    let mut b = Home::new();
+    b.json(&["config", "set", "processes.max_per_peer", "17"]);
+    b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
+    establish_trust(&a, &b, "agent-b");
     expose_fixture(&b, &python, "mcp");
     let client = Client::of(&a, "mcp");
     let post = |tool| {
@@ -266,7 +271,7 @@ fn stateless_requests_share_a_process_and_idle_sessions_make_room() {
     let unknown = request(1, "unknown", wait["params"].clone());
     assert_eq!(waiter.with("mcp-method", "unknown").post(&unknown).status, 404);
 
-    let sessions: Vec<_> = (0..16).map(|_| client.open_session()).collect();
+    let sessions: Vec<_> = (0..17).map(|_| client.open_session()).collect();
     until_exit(&shared);
     let _busy: Vec<_> = sessions.iter().map(|session| session.send("GET", "")).collect();
     assert_eq!(client.initialize().status, 429);

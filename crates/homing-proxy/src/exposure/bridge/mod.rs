@@ -195,8 +195,9 @@ impl Bridge {
             warn!(peer = %peer.fmt_short(), %service, %error, "cannot open an MCP session");
             Rejection::new(status, error.to_string())
         };
-        let slot =
-            reserve_slot(peer).await.map_err(|e| refuse(StatusCode::TOO_MANY_REQUESTS, &e))?;
+        let slot = reserve_slot(&self.command.slots, peer)
+            .await
+            .map_err(|e| refuse(StatusCode::TOO_MANY_REQUESTS, &e))?;
         let process =
             self.command.spawn(caller, slot).map_err(|e| refuse(StatusCode::BAD_GATEWAY, &e))?;
         Ok(Session::start(self.key(peer, id), process, self.agent.clone()))

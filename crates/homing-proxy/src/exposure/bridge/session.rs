@@ -22,7 +22,7 @@ use tracing::{Span, debug};
 
 use super::limits::{CHECK_PERIOD, INPUT_QUEUE_MAX, OUTPUT_QUEUE_MAX, STALL_MAX};
 use super::routes::{Delivery, Route, Routes};
-use crate::exposure::process::{Process, ProcessLimit, Slot};
+use crate::exposure::process::{Process, ProcessLimit, Slot, Slots};
 
 static SESSIONS: Mutex<BTreeMap<Key, Arc<Session>>> = Mutex::new(BTreeMap::new());
 
@@ -57,18 +57,19 @@ pub(super) struct Outlet {
 }
 
 /// Takes a slot for a process. At a limit, it first ends the session that has been idle the longest.
-pub(crate) async fn reserve_slot(peer: NodeId) -> Result<Slot, ProcessLimit> {
-    let limit = match Slot::take(peer) {
+pub(crate) async fn reserve_slot(slots: &Slots, peer: NodeId) -> Result<Slot, ProcessLimit> {
+    let limit = match slots.take(peer) {
         Ok(slot) => return Ok(slot),
         Err(limit) => limit,
     };
-    let candidates = Session::all(|key| limit == ProcessLimit::Total || key.peer == peer);
+    let candidates =
+        Session::all(|key| matches!(limit, ProcessLimit::Total(_)) || key.peer == peer);
     let idle = candidates.iter().filter_map(|s| Some((s.routes().idle_since()?, s)));
     let (_, oldest) = idle.min_by_key(|(since, _)| *since).ok_or(limit)?;
     debug!(reason = %limit, "waiting for an idle MCP session to end");
     oldest.close();
     oldest.running.clone().changed().await.ok();
-    Slot::take(peer)
+    slots.take(peer)
 }
 
 impl Session {
