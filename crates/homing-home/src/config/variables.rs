@@ -20,6 +20,15 @@ pub const SECRETS: &[&str] = &[
     "HOMING_OIDC_TOKEN_FILE",
     OWNER_SECRET,
     ROOT_PASSPHRASE,
+    "HOMING_OTLP_HEADERS",
+    // These URLs can hold a password or a provider's key.
+    "HOMING_REGISTRY_DATABASE",
+    "HOMING_AUDIT_ANCHOR_URL",
+    "HOMING_AUDIT_ANCHOR_KEY_FILE",
+    "HOMING_AUDIT_ANCHOR_KEYSTORE",
+    "HOMING_AUDIT_ANCHOR_PASSPHRASE_FILE",
+    // The command of one service can hold a secret that another must not see.
+    "HOMING_EXPOSE",
 ];
 /// Variables that locate files.
 const LOCATIONS: [&str; 2] = ["HOME", "SOCKET"];

@@ -1,7 +1,7 @@
 //! Rewrites headers between a peer and the target.
 //!
 //! ```text
-//! dropped   hop-by-hop headers, Homing-*, Forwarded, X-Forwarded-* and X-Real-IP, also when
+//! dropped   hop-by-hop headers, Homing-*, X-Forwarded-* and those in `TRUSTED`, also when
 //!           spelt with underscores, which CGI and WSGI treat as hyphens
 //! set       Homing-Peer-Address, -Node-Id, -Name (if known), Homing-Service
 //!           and for a fellow member Homing-Peer-Fleet, -Member and -Tags
@@ -17,6 +17,26 @@ use hyper::header::{
     CONTENT_LENGTH, EXPECT, HOST, HeaderName, HeaderValue, LOCATION, TRANSFER_ENCODING,
 };
 use hyper::{HeaderMap, Version};
+
+/// Headers that a server believes when they come from loopback, where it expects its own proxy.
+/// All but the last name the client's address. CGI turns `Proxy` into `HTTP_PROXY`.
+const TRUSTED: [&str; 15] = [
+    "forwarded",
+    "forwarded-for",
+    "x-real-ip",
+    "client-ip",
+    "x-client-ip",
+    "x-cluster-client-ip",
+    "true-client-ip",
+    "cf-connecting-ip",
+    "fastly-client-ip",
+    "x-envoy-external-address",
+    "x-original-forwarded-for",
+    "x-originating-ip",
+    "x-remote-ip",
+    "x-remote-addr",
+    "proxy",
+];
 
 /// The verified identity of the caller, as header values.
 #[derive(Clone, Debug)]
@@ -101,7 +121,7 @@ fn is_claim(name: &HeaderName) -> bool {
                 .all(|(a, b)| a == b || (*b == b'-' && !a.is_ascii_alphanumeric()))
     };
     let is = |whole: &[u8]| name.as_str().len() == whole.len() && begins(whole);
-    begins(b"homing-") || begins(b"x-forwarded") || is(b"forwarded") || is(b"x-real-ip")
+    begins(b"homing-") || begins(b"x-forwarded") || TRUSTED.iter().any(|name| is(name.as_bytes()))
 }
 
 /// Rewrites a redirect to one of the target's own `origins` as a path within the service.
@@ -168,6 +188,8 @@ mod tests {
             ("x-forwarded-for", "1.2.3.4"),
             ("x_forwarded_host", "b"),
             ("x-hop", "1"),
+            ("true-client-ip", "127.0.0.1"),
+            ("proxy", "http://a"),
             ("x-real_ip", "1.2.3.4"),
         ]);
         assert_eq!(of_request(&mut head), None, "an upgrade must be named in Connection");
