@@ -59,17 +59,16 @@ fn exists(target: &Target) -> Result<(), ApiError> {
     }
 }
 
-/// Refuses `keep_host` for a service that does not pass HTTP requests on to a server.
+/// Refuses `keep_host` for a service that does not look at `Host`.
 fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
     let other = match (&request.target, request.mode) {
         _ if !request.keep_host => return Ok(()),
         (Target::Command { .. }, _) => "a command",
-        (Target::Directory { .. }, _) => "a directory",
         (_, Mode::Tcp) => "--tcp",
         _ => return Ok(()),
     };
     Err(ApiError::new(Code::Usage, format!("--keep-host cannot be used with {other}"))
-        .why("it only applies to requests that are passed on to a web server")
+        .why("it only applies to a web server or a directory")
         .hint("omit --keep-host"))
 }
 

@@ -5,8 +5,9 @@
 //!           spelt with underscores, which CGI and WSGI treat as hyphens
 //! set       Homing-Peer-Address, -Node-Id, -Name (if known), Homing-Service
 //!           and for a fellow member Homing-Peer-Fleet, -Member and -Tags
-//! rewritten Host and Origin to the target's; Location to a path
+//! rewritten Location to a path
 //! ```
+//! Not here: `Host` and `Origin` ([`super::origin`]).
 
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;

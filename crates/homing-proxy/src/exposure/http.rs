@@ -25,7 +25,7 @@ use super::problem::problem;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tools::{RequestBody, ResponseBody};
-use super::{headers, roots, tools};
+use super::{headers, origin, roots, tools};
 
 /// The body of a response from a web server, a directory, the bridge or this node.
 pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
@@ -185,6 +185,11 @@ async fn forward(
                 Either::Left(theirs) => Either::Left(theirs),
                 Either::Right(ours) => Either::Right(Either::Left(ours)),
             })
+        }
+        Content::Directory(_)
+            if !context.host.entry.keep_host && origin::has_foreign_host(&request) =>
+        {
+            own(problem(StatusCode::BAD_REQUEST, "usage", origin::FOREIGN_REFUSAL))
         }
         Content::Directory(root) => {
             let (head, _) = request.into_parts();

@@ -28,6 +28,7 @@ mod hold;
 mod http;
 mod limits;
 mod listing;
+mod origin;
 mod overrides;
 mod ports;
 mod probe;

@@ -16,7 +16,7 @@ use homing_system::task;
 use homing_transport::reset::ResetCause;
 use http_body_util::{Either, Full};
 use hyper::body::Bytes;
-use hyper::header::{HOST, HeaderValue, ORIGIN};
+use hyper::header::{HOST, HeaderValue};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::upgrade::OnUpgrade;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
@@ -39,6 +39,7 @@ use super::limits::{
     CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PING, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX,
     IDLE_TIMEOUT, REQUESTS_PER_PEER_MAX,
 };
+use super::origin::{FOREIGN_ORIGIN, OwnName};
 use super::probe::Upstream;
 use super::problem::problem;
 use super::roots::FilteredBody;
@@ -84,7 +85,7 @@ pub(super) struct Proxy {
     /// The path of the exposed URL, to which `/` maps. Empty for ports and sockets.
     pub(super) base: String,
     /// The replacement `Host` and `Origin`, unless they are kept.
-    local: Option<(HeaderValue, HeaderValue)>,
+    local: Option<OwnName>,
     /// The origins that the target may use for itself in redirects.
     origins: Vec<String>,
 }
@@ -138,8 +139,9 @@ impl Proxy {
         };
         let scheme = if tls_host.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
         let origin = format!("{scheme}://{authority}");
-        let value = |text: &str| HeaderValue::from_str(text).map_err(|e| e.to_string());
-        let local = if keep_host { None } else { Some((value(&authority)?, value(&origin)?)) };
+        let local = if keep_host { None } else { Some(OwnName::new(&authority, &origin)?) };
+        let mut origins = same_machine(&scheme, &authority, origin);
+        origins.push(FOREIGN_ORIGIN.to_owned());
         Ok(Self {
             http1: client(first, false),
             http2: client(second.clone(), true),
@@ -147,7 +149,7 @@ impl Proxy {
             upstream,
             speaks_http2: Mutex::default(),
             requests,
-            origins: same_machine(&scheme, &authority, origin),
+            origins,
             authority: authority.parse().map_err(|_| "its host is invalid")?,
             scheme,
             base,
@@ -216,23 +218,17 @@ impl Proxy {
             return Err("CONNECT is not supported: this service is not a proxy");
         }
         let uri = self.uri(request.uri())?;
+        if let Some(local) = &self.local {
+            local.translate(request)?;
+        }
         // HTTP/2 names the host in the URI only.
         let host = request.uri().authority().and_then(|a| HeaderValue::from_str(a.as_str()).ok());
         *request.uri_mut() = uri;
         *request.version_mut() = Version::HTTP_11;
         let headers = request.headers_mut();
         let wanted = headers::of_request(headers);
-        match (&self.local, host) {
-            (Some((host, origin)), _) => {
-                headers.insert(HOST, host.clone());
-                if headers.contains_key(ORIGIN) {
-                    headers.insert(ORIGIN, origin.clone());
-                }
-            }
-            (None, Some(host)) if !headers.contains_key(HOST) => {
-                headers.insert(HOST, host);
-            }
-            (None, _) => {}
+        if let Some(host) = host {
+            headers.entry(HOST).or_insert(host);
         }
         context.identity.put(headers);
         Ok(wanted)

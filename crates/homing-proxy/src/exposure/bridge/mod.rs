@@ -34,6 +34,7 @@ use self::limits::{BODY_BUDGET_BYTES, KEEP_ALIVE_PERIOD};
 use self::request::{Post, PostBody};
 use self::response::{EVENT_STREAM, Rejection, Response};
 use self::session::{Key, Session};
+use super::origin::has_foreign_origin;
 use super::process::{Caller, CommandLine};
 
 pub(super) use self::session::reserve_slot;
@@ -86,9 +87,11 @@ impl Bridge {
         request: Request<impl PostBody>,
         caller: Caller<'_>,
     ) -> Result<Response, Rejection> {
+        if has_foreign_origin(&request) {
+            return Err(Rejection::new(StatusCode::FORBIDDEN, "the origin is not allowed"));
+        }
         let (head, body) = request.into_parts();
         let (headers, peer) = (&head.headers, caller.summary.node_id);
-        request::check_origin(headers)?;
         if !["", "/mcp"].contains(&head.uri.path().trim_end_matches('/')) {
             return Err(Rejection::new(StatusCode::NOT_FOUND, "the MCP endpoint is at /"));
         }

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use homing_gateway::ZONE;
 use homing_mcp::headers::{VERSION, mirrored, represents, stateless_version};
 use homing_mcp::wire::{
     Frame, HEADER_MISMATCH, INITIALIZE, INVALID_PARAMS, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND,
@@ -11,11 +10,10 @@ use homing_mcp::wire::{
 };
 use http_body_util::BodyExt;
 use hyper::body::{Body, Bytes};
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName, ORIGIN};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 use hyper::{HeaderMap, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
-use url::{Host, Url};
 
 use super::limits::STALL_MAX;
 use super::response::{EVENT_STREAM, JSON, Rejection};
@@ -114,18 +112,6 @@ pub(super) fn check_accept(headers: &HeaderMap, wanted: &str) -> Result<(), Reje
         return Ok(());
     }
     Err(Rejection::new(StatusCode::NOT_ACCEPTABLE, format!("Accept must include {wanted}")))
-}
-
-/// Refuses web pages, which could reach the service through a forwarded port by DNS rebinding.
-pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), Rejection> {
-    let Some(origin) = headers.get(ORIGIN) else { return Ok(()) };
-    let url = origin.to_str().ok().and_then(|origin| Url::parse(origin).ok());
-    let is_ours = url.as_ref().and_then(Url::host).is_some_and(|host| match host {
-        Host::Domain(name) => name == "localhost" || name.ends_with(&format!(".{ZONE}")),
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback() || address.is_unique_local(),
-    });
-    is_ours.then_some(()).ok_or(Rejection::new(StatusCode::FORBIDDEN, "the origin is not allowed"))
 }
 
 /// Returns the version header, unless it is absent or names a known version with a handshake.
