@@ -25,7 +25,7 @@ use super::problem::problem;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tools::{RequestBody, ResponseBody};
-use super::{headers, origin, roots, tools};
+use super::{headers, origin, roots, sessions, tools};
 
 /// The body of a response from a web server, a directory, the bridge or this node.
 pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
@@ -180,7 +180,13 @@ async fn forward(
     };
     match &context.host.content {
         Content::Proxy(proxy) => {
+            let server = &context.host.entry.target;
+            if sessions::is_of_another(context.peer, server, request.headers()) {
+                let why = "the session is unknown or has ended; send initialize";
+                return own(problem(StatusCode::NOT_FOUND, Code::NotFound.as_str(), why));
+            }
             let answer = proxy.answer(request, context, form).await;
+            sessions::note(context.peer, server, answer.headers());
             answer.map(|body| match body {
                 Either::Left(theirs) => Either::Left(theirs),
                 Either::Right(ours) => Either::Right(Either::Left(ours)),

@@ -16,6 +16,8 @@ pub(super) const REQUESTS_MAX: u32 = 256;
 pub(super) const REQUESTS_PER_PEER_MAX: usize = 2_048;
 /// Connections per target, including idle ones. Each uses a descriptor on both sides.
 pub(super) const CONNECTIONS_MAX: usize = 8_192;
+/// MCP sessions of web servers whose peers are remembered, about 1 MB.
+pub(super) const SESSIONS_MAX: usize = 16_384;
 /// The lines of stderr logged per process.
 pub(super) const STDERR_LINES_MAX: usize = 1_000;
 /// The maximum length of a logged line.

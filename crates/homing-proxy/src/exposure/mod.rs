@@ -40,6 +40,7 @@ mod record;
 mod replay;
 mod roots;
 mod serve;
+mod sessions;
 mod startup;
 #[cfg(test)]
 mod tests;
