@@ -6,6 +6,8 @@ use std::time::Duration;
 pub(super) const SESSION_IDLE_MAX: Duration = Duration::from_secs(30 * 60);
 /// How often a session checks whether it has expired or its peer has lost trust.
 pub(super) const CHECK_PERIOD: Duration = Duration::from_secs(2);
+/// How long a cancelled request counts as a possible cause of log messages.
+pub(super) const AFTERMATH_MAX: Duration = Duration::from_secs(60);
 /// Pending requests and event streams per process. Further ones get a 429.
 pub(super) const PENDING_MAX: usize = 256;
 /// The queue length to a process. A full queue blocks its sender, but has room for cancellations.

@@ -8,6 +8,7 @@
 //!
 //! Stdio does not say which request caused a log message, hence "newest". Stateless clients share a
 //! process and choose IDs and progress tokens independently, so theirs are replaced and restored.
+//! Their notifications are never routed by a guess: one that could be another client's is dropped.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,9 +18,14 @@ use homing_mcp::wire::{CANCELLED, INITIALIZE, LISTEN, METHOD_NOT_FOUND, Message}
 use serde_json::{Value, json};
 use tokio::sync::mpsc::Sender;
 
-use super::limits::{BACKLOG_MAX, PENDING_MAX, SESSION_IDLE_MAX};
+use super::limits::{AFTERMATH_MAX, BACKLOG_MAX, PENDING_MAX, SESSION_IDLE_MAX};
 
 const SUBSCRIPTION_ID: &str = "io.modelcontextprotocol/subscriptionId";
+const LOG_LEVEL: &str = "io.modelcontextprotocol/logLevel";
+const LOG: &str = "notifications/message";
+/// The levels of log messages, in rising severity (RFC 5424).
+const LEVELS: [&str; 8] =
+    ["debug", "info", "notice", "warning", "error", "critical", "alert", "emergency"];
 const PROGRESS_TOKEN: &str = "progressToken";
 
 /// The open HTTP responses of one process.
@@ -28,6 +34,8 @@ pub(super) struct Routes {
     is_stateless: bool,
     /// Keyed by the ID that the server sees, as JSON text.
     requests: BTreeMap<String, Pending>,
+    /// Stateless requests that were cancelled but may still be running, oldest first.
+    abandoned: VecDeque<Abandoned>,
     /// The GET streams, oldest first.
     listeners: Vec<Route>,
     backlog: VecDeque<Message>,
@@ -56,6 +64,15 @@ struct Pending {
     client_id: Value,
     server_id: Value,
     client_token: Option<Value>,
+    /// The lowest severity of the log messages that the request has asked for.
+    log_level: Option<usize>,
+}
+
+#[derive(Debug)]
+struct Abandoned {
+    server_id: Value,
+    log_level: Option<usize>,
+    since: Mono,
 }
 
 /// Where a server's message, or the reply to it, must be sent.
@@ -70,6 +87,7 @@ impl Routes {
         Self {
             is_stateless,
             requests: BTreeMap::new(),
+            abandoned: VecDeque::new(),
             listeners: Vec::new(),
             backlog: VecDeque::new(),
             next_id: 0,
@@ -97,6 +115,7 @@ impl Routes {
         self.is_established |= ![INITIALIZE, "server/discover"].contains(&method);
         let method = method.to_owned();
         let client_token = message.params()["_meta"].get(PROGRESS_TOKEN).cloned();
+        let log_level = severity(&message.params()["_meta"][LOG_LEVEL]);
         let mut server_id = client_id.clone();
         if self.is_stateless {
             self.next_id += 1;
@@ -108,7 +127,8 @@ impl Routes {
         if self.requests.contains_key(&key) {
             return Err(ApiError::new(Code::Usage, format!("request {key} is still pending")));
         }
-        let pending = Pending { route: route.clone(), method, client_id, server_id, client_token };
+        let pending =
+            Pending { route: route.clone(), method, client_id, server_id, client_token, log_level };
         self.requests.insert(key, pending);
         Ok(())
     }
@@ -143,15 +163,30 @@ impl Routes {
                 let params = json!({ "requestId": pending.server_id });
                 let cancel = json!({ "jsonrpc": "2.0", "method": CANCELLED, "params": params });
                 cancellations.push(Message::new(cancel));
+                if pending.method != LISTEN {
+                    let server_id = pending.server_id.clone();
+                    self.abandoned.push_back(Abandoned {
+                        server_id,
+                        log_level: pending.log_level,
+                        since: now,
+                    });
+                }
             }
             pending.route.number != number
         });
+        self.abandoned.drain(..self.abandoned.len().saturating_sub(PENDING_MAX));
         cancellations
+    }
+
+    /// Forgets the cancelled requests that have had time to stop. A server need not confirm that.
+    pub(super) fn forget_abandoned(&mut self, now: Mono) {
+        self.abandoned.retain(|request| now.since(request.since) < AFTERMATH_MAX);
     }
 
     /// Routes a server's message. Returns `None` if it was dropped or put in the backlog.
     pub(super) fn on_output(&mut self, mut message: Message) -> Option<Delivery> {
         if let Some(id) = message.response_id() {
+            self.abandoned.retain(|request| request.server_id != *id);
             let pending = self.requests.remove(&id.to_string())?;
             self.on_response(&pending, &mut message);
             return Some(Delivery::Client(pending.route, message));
@@ -197,8 +232,8 @@ impl Routes {
 
     fn route_in_session(&self, message: &Message) -> Option<Route> {
         let (post, get) = (self.newest_post(), self.listeners.last());
-        let is_about_a_request = message.request_id().is_some()
-            || matches!(message.method(), Some("notifications/message" | CANCELLED));
+        let is_about_a_request =
+            message.request_id().is_some() || matches!(message.method(), Some(LOG | CANCELLED));
         if is_about_a_request { post.or(get) } else { get.or(post) }.cloned()
     }
 
@@ -214,11 +249,28 @@ impl Routes {
             return None;
         }
         let Some(id) = message.params()["_meta"].get(SUBSCRIPTION_ID) else {
-            return Some(Delivery::Client(self.newest_post()?.clone(), message));
+            return Some(Delivery::Client(self.only_cause(&message)?.clone(), message));
         };
         let pending = self.posts().find(|pending| pending.server_id == *id)?;
         message.replace(&["params", "_meta", SUBSCRIPTION_ID], &pending.client_id);
         Some(Delivery::Client(pending.route.clone(), message))
+    }
+
+    /// Returns the response to the one stateless request that can have caused a notification.
+    fn only_cause(&self, notification: &Message) -> Option<&Route> {
+        let method = notification.method()?;
+        // These outlast the request that asked for them, so only a subscription receives them.
+        let lasting = ["resources/", "tasks", "elicitation/"];
+        let subject = method.trim_start_matches("notifications/");
+        if method.ends_with("/list_changed") || lasting.iter().any(|s| subject.starts_with(s)) {
+            return None;
+        }
+        let level = severity(&notification.params()["level"]).unwrap_or(LEVELS.len());
+        let fits = |asked: Option<usize>| method != LOG || asked.is_some_and(|l| l <= level);
+        let mut causes = self.requests.values().filter(|p| p.method != LISTEN && fits(p.log_level));
+        let route = &causes.next()?.route;
+        let is_only = causes.next().is_none() && !self.abandoned.iter().any(|a| fits(a.log_level));
+        (is_only && route.has_events).then_some(route)
     }
 
     /// Returns the pending requests whose response is an event stream.
@@ -248,6 +300,10 @@ impl Routes {
     pub(super) fn is_expired(&self, now: Mono) -> bool {
         self.idle_since().is_some_and(|since| now.since(since) >= SESSION_IDLE_MAX)
     }
+}
+
+fn severity(level: &Value) -> Option<usize> {
+    LEVELS.iter().position(|name| level.as_str() == Some(*name))
 }
 
 #[cfg(test)]

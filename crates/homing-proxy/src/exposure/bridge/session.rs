@@ -229,6 +229,7 @@ impl Session {
         loop {
             sleep(CHECK_PERIOD).await;
             let (now, peer) = (self.agent.now(), self.key.peer);
+            self.routes().forget_abandoned(now.mono);
             let is_trusted = self
                 .agent
                 .query(move |agent| agent.access(now, peer).relation().is_trusted())

@@ -81,3 +81,31 @@ fn pending_requests_are_limited() {
     assert_eq!(accepted, PENDING_MAX);
     assert_eq!(routes.listen(route(2)).unwrap_err().code, Code::LimitReached);
 }
+
+#[test]
+fn a_stateless_client_gets_no_notification_that_could_be_anothers() {
+    let mut routes = Routes::new(START, true);
+    let ask = |routes: &mut Routes, number, level: &str| {
+        let params = json!({ "_meta": { LOG_LEVEL: level } });
+        let mut request = Message::new(json!({ "id": 1, "method": "m", "params": params }));
+        routes.on_input(&route(number), &mut request).unwrap();
+    };
+    let receiver = |routes: &mut Routes, method: &str, level: &str| {
+        output(routes, json!({ "method": method, "params": { "level": level } })).map(|to| to.0)
+    };
+    post(&mut routes, 1, "tools/call").unwrap();
+    assert_eq!(receiver(&mut routes, LOG, "error"), None);
+    assert_eq!(receiver(&mut routes, "notifications/resources/updated", ""), None);
+    assert_eq!(receiver(&mut routes, "notifications/custom", ""), Some(1));
+
+    ask(&mut routes, 2, "info");
+    ask(&mut routes, 3, "error");
+    assert_eq!(receiver(&mut routes, LOG, "info"), Some(2));
+    assert_eq!(receiver(&mut routes, LOG, "error"), None);
+    assert_eq!(receiver(&mut routes, "notifications/custom", ""), None);
+
+    routes.release(START, 2);
+    assert_eq!(receiver(&mut routes, LOG, "error"), None, "the cancelled call may still log");
+    routes.forget_abandoned(START.after(AFTERMATH_MAX));
+    assert_eq!(receiver(&mut routes, LOG, "error"), Some(3));
+}
