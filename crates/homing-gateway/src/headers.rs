@@ -11,6 +11,20 @@ use crate::target::Target;
 
 /// The prefix of identity headers, which only the peer's daemon may set.
 const IDENTITY: &str = "homing-peer-";
+/// Response headers that act on a whole origin, which the services behind the path router share.
+const ORIGIN_WIDE: [&str; 9] = [
+    "accept-ch",
+    "alt-svc",
+    "clear-site-data",
+    "nel",
+    "report-to",
+    "service-worker-allowed",
+    "set-login",
+    "strict-transport-security",
+    "use-as-dictionary",
+];
+/// Browsers ignore an attribute of over 1,024 bytes (RFC 6265bis §5.6), and the prefix needs room.
+const COOKIE_PATH_BYTES_MAX: usize = 512;
 
 /// Prepares request headers for the next hop and returns the requested upgrade.
 pub(crate) fn of_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
@@ -48,17 +62,32 @@ pub(crate) fn localise(headers: &mut HeaderMap, prefix: &str, target: &Target) {
             headers.insert(name, there);
         }
     }
-    let cookies: Vec<_> = headers.get_all(SET_COOKIE).iter().map(|c| cookie(c, prefix)).collect();
+    confine_cookies(headers, Some(prefix));
+    hop::drop_named(headers, |name| ORIGIN_WIDE.contains(&name.as_str()));
+    headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+}
+
+/// Confines a response to the host name that was asked, because all agents share one domain.
+pub(crate) fn confine_to_host(headers: &mut HeaderMap) {
+    confine_cookies(headers, None);
+    // A browser clears the cookies of the whole domain.
+    headers.remove("clear-site-data");
+}
+
+fn confine_cookies(headers: &mut HeaderMap, prefix: Option<&str>) {
+    let cookies = headers.get_all(SET_COOKIE).iter();
+    let cookies: Vec<_> = cookies.filter_map(|value| cookie(value, prefix)).collect();
     headers.remove(SET_COOKIE);
+    // Java still obeys this obsolete form (RFC 2965).
+    headers.remove("set-cookie2");
     for cookie in cookies {
         headers.append(SET_COOKIE, cookie);
     }
-    headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
 }
 
 /// Maps a service URL to a gateway path. Returns `None` for relative and external URLs.
 fn below(location: &HeaderValue, prefix: &str, target: &Target) -> Option<HeaderValue> {
-    let location = location.to_str().ok()?;
+    let location = str::from_utf8(location.as_bytes()).ok()?;
     let path = match location.strip_prefix("http://") {
         Some(rest) => {
             let path = rest.strip_prefix(&target.authority())?;
@@ -71,21 +100,34 @@ fn below(location: &HeaderValue, prefix: &str, target: &Target) -> Option<Header
 }
 
 /// Scopes a cookie to one service by dropping its domain and prefixing its path.
-fn cookie(cookie: &HeaderValue, prefix: &str) -> HeaderValue {
-    let Ok(text) = cookie.to_str() else { return cookie.clone() };
-    let mut parts = text.split(';').map(str::trim);
-    let mut kept = vec![parts.next().unwrap_or_default().to_owned()];
-    let mut path = "/";
+fn cookie(cookie: &HeaderValue, prefix: Option<&str>) -> Option<HeaderValue> {
+    let mut parts = cookie.as_bytes().split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
+    let mut kept = vec![parts.next()?];
+    let mut path: &[u8] = b"/";
     for part in parts {
-        let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        match name.trim().to_ascii_lowercase().as_str() {
-            "domain" => {}
-            "path" => path = if value.trim().starts_with('/') { value.trim() } else { "/" },
-            _ => kept.push(part.to_owned()),
+        let mut halves = part.splitn(2, |byte| *byte == b'=').map(<[u8]>::trim_ascii);
+        let name = halves.next()?;
+        // Some clients also find an attribute after a space or a comma, or with a `$` before it.
+        let mentions = |word: &[u8]| part.windows(word.len()).any(|w| w.eq_ignore_ascii_case(word));
+        if !name.eq_ignore_ascii_case(b"path") {
+            kept.extend((!mentions(b"domain") && !mentions(b"path")).then_some(part));
+        } else if prefix.is_some() {
+            path = halves.next().filter(|path| is_cookie_path(path)).unwrap_or(b"/");
+        } else {
+            kept.push(part);
         }
     }
-    kept.push(format!("Path={prefix}{path}"));
-    kept.join("; ").parse().unwrap_or_else(|_| cookie.clone())
+    let path = prefix.map(|prefix| [b"Path=".as_slice(), prefix.as_bytes(), path].concat());
+    kept.extend(path.as_deref());
+    HeaderValue::from_bytes(&kept.join(b"; ".as_slice())).ok()
+}
+
+/// Returns whether every client would take a path for one below the prefix.
+fn is_cookie_path(path: &[u8]) -> bool {
+    path.starts_with(b"/")
+        && path.len() <= COOKIE_PATH_BYTES_MAX
+        && !path.iter().any(|byte| byte.is_ascii_whitespace() || *byte == b',')
+        && !path.split(|byte| *byte == b'/').any(|segment| segment == b"..")
 }
 
 #[cfg(test)]
@@ -148,7 +190,7 @@ mod tests {
         let moved = |to: &str| {
             let mut head = headers(&[("location", to)]);
             localise(&mut head, "/@b/app", &target);
-            head["location"].to_str().unwrap().to_owned()
+            String::from_utf8_lossy(head["location"].as_bytes()).into_owned()
         };
         assert_eq!(moved("/login?next=/"), "/@b/app/login?next=/");
         assert_eq!(moved("http://app.b.agent.internal/x"), "/@b/app/x");
@@ -163,11 +205,35 @@ mod tests {
         let set = |text: &str| {
             let mut head = headers(&[("set-cookie", text)]);
             localise(&mut head, "/@b/app", &target);
-            head["set-cookie"].to_str().unwrap().to_owned()
+            String::from_utf8_lossy(head["set-cookie"].as_bytes()).into_owned()
         };
         assert_eq!(set("a=1; Path=/; HttpOnly"), "a=1; HttpOnly; Path=/@b/app/");
         assert_eq!(set("a=1;path=/x; Domain=example.com"), "a=1; Path=/@b/app/x");
         assert_eq!(set("a=b=c"), "a=b=c; Path=/@b/app/");
         assert_eq!(set("a=1; Path=x; Max-Age=5"), "a=1; Max-Age=5; Path=/@b/app/");
+        assert_eq!(moved("/Zürich"), "/@b/app/Zürich");
+        let long = format!("Path=/{}", "a".repeat(1_024));
+        for odd in
+            ["PATH\t= /x; path=/", "$Path=/", "Secure Path=/", "Path=/../c", "Domain =ü", &long]
+        {
+            assert_eq!(set(&format!("city=Zürich; {odd}")), "city=Zürich; Path=/@b/app/");
+        }
+    }
+
+    #[test]
+    fn a_response_cannot_act_on_other_services() {
+        let target = Target { peer: "b".parse().unwrap(), service: "app".parse().unwrap() };
+        let mut head = headers(&[
+            ("set-cookie", "a=1; Domain=agent.internal; Path=/domain"),
+            ("set-cookie2", "a=1"),
+            ("clear-site-data", "\"*\""),
+            ("service-worker-allowed", "/"),
+        ]);
+        let mut by_path = head.clone();
+        localise(&mut by_path, "/@b/app", &target);
+        assert_eq!(names(&by_path), ["content-security-policy", "set-cookie"]);
+        confine_to_host(&mut head);
+        assert_eq!(names(&head), ["service-worker-allowed", "set-cookie"]);
+        assert_eq!(head["set-cookie"], "a=1; Path=/domain");
     }
 }

@@ -101,7 +101,9 @@ async fn proxy(
         Destination::Mesh(target) => {
             guard::proxied_to_peer(request.headers(), authority.host(), port)?;
             let path = request.uri().path_and_query().cloned();
-            forward(gateway, request, &target, path, &host).await
+            let mut response = forward(gateway, request, &target, path, &host).await?;
+            headers::confine_to_host(response.headers_mut());
+            Ok(response)
         }
         Destination::External { host, .. } if mesh_only => Err(tunnel::blocked_host(&host)),
         Destination::External { .. } => {
