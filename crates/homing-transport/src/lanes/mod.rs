@@ -10,6 +10,7 @@
 //! is never required, and the stream outlives it: see `flow`, `spec/27-lanes.md` and decision 022.
 //! This file decides when to open one.
 
+mod addresses;
 mod control;
 mod flow;
 pub mod fuzzing;
@@ -24,7 +25,7 @@ mod tests;
 mod wire;
 
 use std::any::Any;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -192,7 +193,7 @@ impl Candidate {
             used.set_port(best.unwrap_or(&used).port());
             offered = vec![used];
         } else {
-            offered.retain(|address| !is_local(address.ip().to_canonical()));
+            offered.retain(|address| !addresses::is_local(address.ip()));
         }
         let doors = shared.doors.pair().map(|pair| pair.main.bound_sockets()).unwrap_or_default();
         let way = |to: SocketAddr| {
@@ -244,16 +245,6 @@ impl Candidate {
             setback.pause = Duration::ZERO;
         }
     }
-}
-
-/// Returns whether an address would lead to this host's own services, or to those of its cloud.
-fn is_local(ip: IpAddr) -> bool {
-    // Alibaba Cloud and AWS have metadata services outside the link-local ranges.
-    let is_cloud = match ip {
-        IpAddr::V4(v4) => v4.is_link_local() || v4.octets() == [100, 100, 100, 200],
-        IpAddr::V6(v6) => v6.is_unicast_link_local() || v6.segments()[..2] == [0xfd00, 0xec2],
-    };
-    is_cloud || ip.is_loopback() || ip.is_unspecified()
 }
 
 /// Offers a lane for an outgoing stream and runs it.
