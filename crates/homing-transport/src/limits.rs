@@ -30,7 +30,9 @@ pub const WELL_KNOWN_BYTES_MAX: usize = 4_096;
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum request header size at the local relay.
 pub const PROXY_HEAD_BYTES_MAX: usize = 4_096;
-/// Concurrent connections to the local relay. Further ones wait.
+/// Connections to the local relay that have not shown its password. The oldest is closed.
+pub const PROXY_STRANGERS_MAX: usize = 128;
+/// Concurrent connections that have shown it. Further ones wait.
 pub const PROXY_CONNECTIONS_MAX: usize = 64;
 /// The delay after the local relay fails to accept a connection.
 pub const PROXY_ACCEPT_BACKOFF: Duration = Duration::from_millis(100);

@@ -4,15 +4,18 @@
 //! leaves the relay's host name free to resolve to a real relay, for address discovery by UDP.
 //! The uplinks use the same port to reach `HTTPS_PROXY`, which could not resolve a pinned relay's alias.
 
-use std::future::ready;
+use std::collections::VecDeque;
+use std::future::{poll_fn, ready};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER};
+use futures_util::future::BoxFuture;
 use futures_util::{SinkExt, StreamExt};
 use homing_core::io::Door;
-use homing_http::server::Acceptor;
+use homing_system::task::SpawnBoxed;
 use hyper::header::{HeaderValue, SEC_WEBSOCKET_PROTOCOL};
 use iroh::{RelayUrl, SecretKey};
 use iroh_relay::KeyCache;
@@ -23,7 +26,8 @@ use iroh_relay::protos::streams::StreamError;
 use iroh_relay::server::streams::RelayedStream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 use tokio_websockets::{Config, Message, ServerBuilder};
 
 use super::Relays;
@@ -34,6 +38,9 @@ use crate::{limits, proxy};
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
 const PONG: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+
+/// A connection that has not sent its request yet.
+type Stranger = BoxFuture<'static, Option<(TcpStream, String)>>;
 
 /// Returns the relay's URL, which is the same on every node.
 pub(crate) fn url() -> RelayUrl {
@@ -73,24 +80,66 @@ impl Loopback {
 
     /// Serves the port until it is dropped.
     pub(crate) async fn serve(self, listener: TcpListener, relays: Arc<Relays>) {
-        let handle = |client: TcpStream| {
-            let (this, relays) = (self.clone(), relays.clone());
-            async move {
-                if let Err(error) = this.handle(client, &relays).await {
+        let mut strangers = VecDeque::new();
+        let mut tasks = JoinSet::new();
+        loop {
+            let (client, door, head) = self.next_caller(&listener, &mut strangers).await;
+            while tasks.try_join_next().is_some() {}
+            if tasks.len() >= limits::PROXY_CONNECTIONS_MAX {
+                tasks.join_next().await;
+            }
+            let relays = relays.clone();
+            tasks.spawn_boxed(async move {
+                if let Err(error) = Self::handle(client, door, &head, &relays).await {
                     tracing::debug!(error, "a connection to the local relay failed");
                 }
-            }
-        };
-        let acceptor = Acceptor::new(limits::PROXY_CONNECTIONS_MAX, limits::PROXY_ACCEPT_BACKOFF);
-        acceptor.serve(listener, handle).await;
+            });
+        }
     }
 
-    async fn handle(&self, mut client: TcpStream, relays: &Relays) -> Result<(), String> {
+    /// Returns the next connection that has the password, with its door and its request.
+    ///
+    /// Any local user can connect, so `strangers` never make a new connection wait. The oldest of
+    /// them gives way instead, and this node's own connections send their request at once.
+    async fn next_caller(
+        &self,
+        listener: &TcpListener,
+        strangers: &mut VecDeque<Stranger>,
+    ) -> (TcpStream, Door, String) {
+        loop {
+            tokio::select! {
+                biased;
+                request = poll_fn(|cx| poll_strangers(strangers, cx)) => {
+                    if let Some((client, head)) = request
+                        && let Some(door) = self.door_of(&head)
+                    {
+                        return (client, door, head);
+                    }
+                }
+                accepted = listener.accept() => {
+                    let Ok((client, _)) = accepted else {
+                        sleep(limits::PROXY_ACCEPT_BACKOFF).await;
+                        continue;
+                    };
+                    if strangers.len() == limits::PROXY_STRANGERS_MAX {
+                        strangers.pop_front();
+                    }
+                    strangers.push_back(Box::pin(first_request(client)));
+                    // The runtime must notice a request before a flood displaces its connection.
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+    }
+
+    async fn handle(
+        mut client: TcpStream,
+        door: Door,
+        head: &str,
+        relays: &Relays,
+    ) -> Result<(), String> {
         client.set_nodelay(true).ok();
-        let head = timeout(limits::PROXY_TIMEOUT, head(&mut client)).await.ok().flatten();
-        let head = head.ok_or("no request")?;
-        let door = self.door_of(&head).ok_or("the request is not from this node")?;
-        let Some((host, port)) = connect_target(&head) else {
+        let Some((host, port)) = connect_target(head) else {
             // iroh measures its relay now and then.
             return client.write_all(PONG).await.map_err(|e| e.to_string());
         };
@@ -119,6 +168,25 @@ impl Loopback {
             .into_iter()
             .find(|door| self.credentials(*door).as_bytes() == given)
     }
+}
+
+/// Removes a stranger that has sent its request or has failed to.
+fn poll_strangers(
+    strangers: &mut VecDeque<Stranger>,
+    cx: &mut Context<'_>,
+) -> Poll<Option<(TcpStream, String)>> {
+    for (at, stranger) in strangers.iter_mut().enumerate() {
+        if let Poll::Ready(request) = stranger.as_mut().poll(cx) {
+            strangers.remove(at);
+            return Poll::Ready(request);
+        }
+    }
+    Poll::Pending
+}
+
+async fn first_request(mut client: TcpStream) -> Option<(TcpStream, String)> {
+    let head = timeout(limits::PROXY_TIMEOUT, head(&mut client)).await.ok()??;
+    Some((client, head))
 }
 
 /// Reads the request header. A client sends nothing more until it gets a response.
@@ -199,6 +267,23 @@ async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn strangers_that_never_leave_do_not_keep_this_node_out() {
+        let (port, listener) = Loopback::bind().await.unwrap();
+        let silent = |_| -> Stranger { Box::pin(std::future::pending()) };
+        let mut strangers: VecDeque<_> = (0..limits::PROXY_STRANGERS_MAX).map(silent).collect();
+        let mut clients = Vec::new();
+        for user in ["Main:guess".to_owned(), port.credentials(Door::Front)] {
+            let given = BASE64.encode(user.as_bytes());
+            let head = format!("GET / HTTP/1.1\r\nProxy-Authorization: Basic {given}\r\n\r\n");
+            let mut client = TcpStream::connect(port.addr).await.unwrap();
+            client.write_all(head.as_bytes()).await.unwrap();
+            clients.push(client);
+        }
+        assert_eq!(port.next_caller(&listener, &mut strangers).await.1, Door::Front);
+        assert!(strangers.len() < limits::PROXY_STRANGERS_MAX);
+    }
 
     #[test]
     fn the_port_requires_its_password() {
