@@ -62,7 +62,9 @@ impl Framing {
 /// Returns whether a body has a content coding, such as gzip.
 pub fn is_encoded(headers: &HeaderMap) -> bool {
     let mut codings = headers.get_all(CONTENT_ENCODING).iter();
+    let mut transfer = headers.get_all("transfer-encoding").iter();
     codings.any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"identity"))
+        || transfer.any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked"))
 }
 
 /// What was seen of one message.
