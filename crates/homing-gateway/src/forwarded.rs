@@ -7,11 +7,13 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::affinity::Watcher;
+use crate::downstream::DeferredError;
 use crate::mesh::Replica;
 
 /// A peer's or host's response body.
 pub(crate) struct Forwarded {
     body: Incoming,
+    error: DeferredError<hyper::Error>,
     /// Counts the request as open at the member that serves it.
     pub(crate) replica: Option<Box<dyn Replica>>,
     /// Reads each piece before the client can act on it.
@@ -20,7 +22,7 @@ pub(crate) struct Forwarded {
 
 impl Forwarded {
     pub(crate) fn new(body: Incoming) -> Self {
-        Self { body, replica: None, watcher: None }
+        Self { body, error: DeferredError::default(), replica: None, watcher: None }
     }
 }
 
@@ -29,11 +31,12 @@ impl Body for Forwarded {
     type Error = hyper::Error;
 
     fn poll_frame(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if let (Some(watcher), Some(Ok(frame))) = (&mut self.watcher, &frame)
+        let Self { body, error, watcher, .. } = self.get_mut();
+        let frame = ready!(error.poll(body, cx));
+        if let (Some(watcher), Some(Ok(frame))) = (watcher, &frame)
             && let Some(data) = frame.data_ref()
         {
             watcher.push(data);

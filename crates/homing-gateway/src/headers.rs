@@ -2,8 +2,8 @@
 
 use hyper::HeaderMap;
 use hyper::header::{
-    CONTENT_LOCATION, CONTENT_SECURITY_POLICY, COOKIE, HeaderValue, LOCATION, PROXY_AUTHENTICATE,
-    PROXY_AUTHORIZATION, SET_COOKIE,
+    CONTENT_LOCATION, CONTENT_SECURITY_POLICY, COOKIE, HeaderValue, LOCATION, PROXY_AUTHORIZATION,
+    SET_COOKIE,
 };
 
 use crate::hop;
@@ -46,12 +46,6 @@ fn remove_console_cookies(headers: &mut HeaderMap) {
             headers.append(COOKIE, kept);
         }
     }
-}
-
-/// Prepares response headers for the client.
-pub(crate) fn of_response(headers: &mut HeaderMap, upgraded: bool) {
-    hop::of_response(headers, upgraded);
-    headers.remove(PROXY_AUTHENTICATE);
 }
 
 /// Confines redirects and cookies to `prefix`, and sandboxes pages because all peers share one

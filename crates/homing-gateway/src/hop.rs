@@ -1,9 +1,11 @@
 //! Handles hop-by-hop headers (RFC 9110 §7.6.1) for both the gateway and exposed services.
 
-use hyper::HeaderMap;
 use hyper::header::{
-    CONNECTION, COOKIE, HOST, HeaderName, HeaderValue, ORIGIN, TE, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, HeaderName, HeaderValue, ORIGIN, TE,
+    TRANSFER_ENCODING, UPGRADE,
 };
+use hyper::http::response::Parts;
+use hyper::{HeaderMap, StatusCode, Version};
 
 /// Marks the `target_down` response of a peer's daemon, whose program has not seen the request.
 /// It lasts one hop, so a program's own response never carries it.
@@ -19,10 +21,10 @@ pub fn of_request(
     headers: &mut HeaderMap,
     dropped: impl Fn(&HeaderName) -> bool,
 ) -> Option<HeaderValue> {
-    let upgrade = headers.get(UPGRADE).filter(|_| connection_names(headers, "upgrade")).cloned();
+    let upgrade = headers.get(UPGRADE).filter(|_| lists(headers, &CONNECTION, "upgrade")).cloned();
     // An h2c upgrade would let later headers bypass this filter. It can appear anywhere in a list.
     let upgrade = upgrade.filter(|to| to.to_str().is_ok_and(|to| !names_http2(to)));
-    let trailers = headers.get_all(TE).iter().any(|te| lists(te, "trailers"));
+    let trailers = lists(headers, &TE, "trailers");
     end_connection(headers);
     headers.remove(HTTP2_SETTINGS);
     join_cookies(headers);
@@ -36,14 +38,45 @@ pub fn of_request(
     upgrade
 }
 
-/// Prepares response headers for the next hop, keeping `Upgrade` if `switched`.
-pub fn of_response(headers: &mut HeaderMap, switched: bool) {
-    let to = headers.get(UPGRADE).cloned().filter(|_| switched);
+/// A response in a transfer coding that the client's version of HTTP cannot express.
+#[derive(Debug, thiserror::Error)]
+#[error("the response has a Transfer-Encoding other than chunked; request it with HTTP/1.1")]
+pub struct UnsupportedCoding;
+
+/// Prepares the head of a response for a client that speaks this version.
+///
+/// # Errors
+/// If the client would take a coded body for the content itself.
+pub fn of_response(head: &mut Parts, client: Version) -> Result<(), UnsupportedCoding> {
+    let Parts { status, headers, .. } = head;
+    // These two must name the protocol (RFC 9110 §7.8).
+    let names_protocol =
+        matches!(*status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED);
+    let to = headers.get(UPGRADE).filter(|_| names_protocol && client != Version::HTTP_2).cloned();
+    let codings = remaining_codings(headers);
     headers.remove(UNPROCESSED);
     end_connection(headers);
+    if *status == StatusCode::NO_CONTENT {
+        // HTTP/2 clients reject a length here (RFC 9110 §8.6).
+        headers.remove(CONTENT_LENGTH);
+    }
+    join_lengths(headers);
     if let Some(to) = to {
         switch(headers, to);
     }
+    if let Some(codings) = codings {
+        if client != Version::HTTP_11 {
+            return Err(UnsupportedCoding);
+        }
+        headers.insert(TRANSFER_ENCODING, codings);
+    }
+    Ok(())
+}
+
+/// Returns whether a client waits for `100 Continue` before it sends its body (RFC 9110 §10.1.1).
+#[must_use]
+pub fn expects_continue(headers: &HeaderMap) -> bool {
+    lists(headers, &EXPECT, "100-continue")
 }
 
 /// Removes every header or trailer that matches `dropped`.
@@ -64,16 +97,36 @@ fn join_cookies(headers: &mut HeaderMap) {
     }
 }
 
+/// Returns the transfer codings that still apply to a body. hyper removes only `chunked`, and adds
+/// it again for the next hop.
+fn remaining_codings(headers: &HeaderMap) -> Option<HeaderValue> {
+    let applies = |coding: &&[u8]| {
+        !coding.eq_ignore_ascii_case(b"chunked") && !coding.eq_ignore_ascii_case(b"identity")
+    };
+    let codings: Vec<_> = elements(headers, &TRANSFER_ENCODING).filter(applies).collect();
+    if codings.is_empty() {
+        return None;
+    }
+    HeaderValue::from_bytes(&codings.join(&b", "[..])).ok()
+}
+
+/// Replaces a repeated length with a single one (RFC 9110 §8.6). hyper refuses a body whose lengths
+/// differ, and drops a length that comes with `Transfer-Encoding`.
+fn join_lengths(headers: &mut HeaderMap) {
+    let repeated = elements(headers, &CONTENT_LENGTH).nth(1).map(HeaderValue::from_bytes);
+    if let Some(Ok(length)) = repeated {
+        headers.insert(CONTENT_LENGTH, length);
+    }
+}
+
 fn switch(headers: &mut HeaderMap, to: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, to);
 }
 
 fn end_connection(headers: &mut HeaderMap) {
-    let listed = headers.get_all(CONNECTION).iter().filter_map(|value| value.to_str().ok());
-    let listed: Vec<HeaderName> = listed
-        .flat_map(|list| list.split(','))
-        .filter_map(|name| name.trim().parse().ok())
+    let listed: Vec<HeaderName> = elements(headers, &CONNECTION)
+        .filter_map(|name| HeaderName::from_bytes(name).ok())
         // A client must not be able to strip these by listing them.
         .filter(|name| ![HOST, ORIGIN].contains(name))
         .collect();
@@ -90,11 +143,16 @@ fn names_http2(list: &str) -> bool {
     protocols.any(|to| to.get(..3).is_some_and(|to| to.eq_ignore_ascii_case("h2c")))
 }
 
-fn connection_names(headers: &HeaderMap, name: &str) -> bool {
-    headers.get_all(CONNECTION).iter().any(|value| lists(value, name))
+fn lists(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
+    elements(headers, name).any(|element| element.eq_ignore_ascii_case(wanted.as_bytes()))
 }
 
-fn lists(list: &HeaderValue, name: &str) -> bool {
-    let mut parts = list.to_str().unwrap_or_default().split(',');
-    parts.any(|part| part.trim().eq_ignore_ascii_case(name))
+/// Returns the elements of a field that is a list (RFC 9110 §5.6.1), which need not be text.
+fn elements<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let lines = headers.get_all(name).into_iter();
+    let elements = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    elements.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty())
 }

@@ -15,17 +15,18 @@ use data_encoding::BASE64;
 use homing_api::{ApiError, Code};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
-use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
+use hyper::header::{HOST, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
 use tracing::{Instrument, debug_span};
 
+use crate::external::ExternalHost;
 use crate::forwarded::Forwarded;
 use crate::problem::{self, Body};
 use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
-use crate::{guard, headers, tunnel};
+use crate::{guard, headers, hop, tunnel};
 
 /// The proxy user name that enables [`crate::Settings::mesh_only`] for one client, as in
 /// `http://mesh-only@127.0.0.1:7420`.
@@ -82,13 +83,8 @@ async fn proxy(
     mut request: Request<Incoming>,
     authority: &Authority,
 ) -> Result<Response<Body>, ApiError> {
-    if request.uri().scheme_str() == Some("ws") {
-        // aiohttp sends a WebSocket handshake with this scheme instead of using CONNECT.
-        let mut uri = request.uri().clone().into_parts();
-        uri.scheme = Some(Scheme::HTTP);
-        *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
-    }
-    if request.uri().scheme() != Some(&Scheme::HTTP) {
+    // aiohttp sends a WebSocket handshake with `ws` instead of using CONNECT.
+    if !matches!(request.uri().scheme_str(), Some("http" | "ws")) {
         return Err(ApiError::new(Code::Usage, "the proxy only accepts http:// and ws:// URLs")
             .hint("use CONNECT for HTTPS and other protocols"));
     }
@@ -97,22 +93,25 @@ async fn proxy(
         Destination::resolve(authority.host(), port, |name| gateway.mesh.is_fleet(name))?;
     let mesh_only = mesh_only(gateway, request.headers());
     let host = without_user(authority);
+    let path = request.uri().path_and_query().cloned();
     match destination {
         Destination::Mesh(target) => {
             guard::proxied_to_peer(request.headers(), authority.host(), port)?;
-            let path = request.uri().path_and_query().cloned();
             let mut response = forward(gateway, request, &target, path, &host).await?;
             headers::confine_to_host(response.headers_mut());
             Ok(response)
         }
         Destination::External { host, .. } if mesh_only => Err(tunnel::blocked_host(&host)),
-        Destination::External { .. } => {
+        Destination::External { host: name, port } => {
+            let external = ExternalHost::new(gateway, homing_http::Scheme::Http, &name, port)?;
+            let version = request.version();
+            *request.uri_mut() = url(&host, path)?;
             let upgrade = headers::of_request(request.headers_mut());
             let near = upgrade.map(|_| hyper::upgrade::on(&mut request));
             request.headers_mut().insert(HOST, header(&host)?);
             *request.version_mut() = Version::HTTP_11;
-            let response = gateway.upstream.send_external(&host, request).await?;
-            Ok(relay_response(gateway, response.map(Forwarded::new), near))
+            let response = Box::pin(external.send(gateway, request)).await?;
+            relay_response(gateway, response.map(Forwarded::new), version, near)
         }
     }
 }
@@ -142,32 +141,32 @@ async fn forward(
     path: Option<PathAndQuery>,
     host: &str,
 ) -> Result<Response<Body>, ApiError> {
-    let mut uri = hyper::http::uri::Parts::default();
-    uri.scheme = Some(Scheme::HTTP);
-    uri.authority = target.authority().parse().ok();
-    uri.path_and_query = path.or_else(|| Some(PathAndQuery::from_static("/")));
-    let uri = Uri::from_parts(uri)
-        .map_err(|why| ApiError::new(Code::Usage, "the URL is malformed").why(why.to_string()))?;
+    let version = request.version();
     let wanted = headers::of_request(request.headers_mut());
     let near = wanted.map(|_| hyper::upgrade::on(&mut request));
-    *request.uri_mut() = uri;
-    if request.version() != Version::HTTP_2 {
+    *request.uri_mut() = url(&target.authority(), path)?;
+    if version != Version::HTTP_2 {
         request.headers_mut().insert(HOST, header(host)?);
         *request.version_mut() = Version::HTTP_11;
     }
     let span = debug_span!("gateway", peer = %target.peer, service = %target.service);
     let response = pin!(gateway.upstream.to_peer(target, request)).instrument(span).await?;
-    Ok(relay_response(gateway, response, near))
+    relay_response(gateway, response, version, near)
 }
 
 /// Returns the response to the client and joins the connections after a 101 (RFC 9110 §7.8).
 fn relay_response(
     gateway: &Gateway,
-    mut response: Response<Forwarded>,
+    response: Response<Forwarded>,
+    client: Version,
     near: Option<hyper::upgrade::OnUpgrade>,
-) -> Response<Body> {
+) -> Result<Response<Body>, ApiError> {
+    let (mut head, body) = response.into_parts();
+    hop::of_response(&mut head, client)
+        .map_err(|error| ApiError::new(Code::StreamBroken, error.to_string()))?;
+    head.headers.remove(PROXY_AUTHENTICATE);
+    let mut response = Response::from_parts(head, body);
     let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-    headers::of_response(response.headers_mut(), switches);
     if let (true, Some(near)) = (switches, near) {
         let far = hyper::upgrade::on(&mut response);
         let held = (gateway.permit.clone(), response.body_mut().replica.take());
@@ -178,7 +177,7 @@ fn relay_response(
             }
         });
     }
-    response.map(Either::Left)
+    Ok(response.map(Either::Left))
 }
 
 /// Returns whether the settings or the proxy user name restrict this request to peers.
@@ -190,6 +189,12 @@ fn mesh_only(gateway: &Gateway, headers: &HeaderMap) -> bool {
         Some(credentials.split(|byte| *byte == b':').next()? == MESH_ONLY_USER.as_bytes())
     });
     gateway.settings.mesh_only || user == Some(true)
+}
+
+fn url(authority: &str, path: Option<PathAndQuery>) -> Result<Uri, ApiError> {
+    let path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
+    let url = Uri::builder().scheme(Scheme::HTTP).authority(authority).path_and_query(path).build();
+    url.map_err(|why| ApiError::new(Code::Usage, "the URL is malformed").why(why.to_string()))
 }
 
 fn without_user(authority: &Authority) -> String {

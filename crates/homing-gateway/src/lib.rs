@@ -10,8 +10,14 @@
 //! ```
 //! Only the daemon's user and root may connect (checked on Linux), and requests from web pages are
 //! refused. See `docs/reference/gateway.md`. Trust, names and transport are hidden behind [`Mesh`].
+//!
+//! Exposed services share the duties of a proxy: [`hop`], [`client`] and [`downstream`].
 
 mod affinity;
+pub mod client;
+mod connection;
+pub mod downstream;
+mod external;
 mod forwarded;
 mod guard;
 mod headers;

@@ -8,6 +8,22 @@ pub const CONNECTIONS_MAX: usize = 2_048;
 pub const LISTEN_QUEUE_MAX: i32 = 4_096;
 /// The maximum request header size, twice that of common servers. Larger requests get a 431.
 pub const HEAD_BYTES_MAX: usize = 64 * 1_024;
+/// The maximum size of a response's head or trailers, which is all that hyper's HTTP/1 buffer holds.
+pub const RESPONSE_HEAD_BYTES_MAX: usize = 408 * 1_024;
+/// The fields of an HTTP/1 head: 1,000, and room for those that the proxies add.
+pub const FIELDS_MAX: usize = 1_024;
+/// How long a body waits for `100 Continue`, which old servers never send. curl waits as long.
+pub const CONTINUE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long the rest of an upload is discarded after its response, as in nginx.
+pub const LINGER_MAX: Duration = Duration::from_secs(30);
+/// How long such an upload may pause.
+pub const LINGER_IDLE_MAX: Duration = Duration::from_secs(5);
+/// The silence after which an HTTP/2 server is pinged. gRPC servers end the calls of a client that
+/// pings more often than every five minutes.
+pub const HTTP2_PING: Duration = Duration::from_secs(6 * 60);
+/// The unread response data on one HTTP/2 connection. Clients share it, and each one that stops
+/// reading takes up to 2 MiB.
+pub const HTTP2_WINDOW_BYTES: u32 = 64 * 1_024 * 1_024;
 /// The timeout for request headers, including idle time between requests.
 pub const HEAD_MAX: Duration = Duration::from_secs(30);
 /// The timeout for the first byte, or for a whole SOCKS request.
@@ -23,6 +39,8 @@ pub const IDLE_MAX: Duration = Duration::from_secs(30);
 /// How long a stream may have been idle and still carry a request that cannot be retried. This is
 /// shorter than a daemon restart, but long enough for back-to-back requests to share a stream.
 pub const FRESH_IDLE_MAX: Duration = Duration::from_millis(50);
+/// The same for a connection to a web server. The shortest common keep-alive is gunicorn's 2 s.
+pub const SERVER_FRESH_IDLE_MAX: Duration = Duration::from_secs(1);
 /// How long requests may go on reaching the previous holder of a name over pooled streams.
 pub const HOLDER_CACHE: Duration = Duration::from_millis(50);
 /// Services of agents that have pools. At the limit, all pools are dropped and filled again.
@@ -33,6 +51,8 @@ pub const SWEEP_PERIOD: Duration = Duration::from_secs(1);
 pub const SHARE_WAIT_MAX: Duration = Duration::from_millis(250);
 /// The most of a request body that is kept for another attempt. Longer bodies are sent only once.
 pub const REPLAY_BYTES_MAX: usize = 1_024 * 1_024;
+/// The same for a request to a web server. It is less, because peers decide how many there are.
+pub const SERVER_REPLAY_BYTES_MAX: usize = 64 * 1_024;
 /// The members with a tag that one request is sent to.
 pub const ATTEMPTS_MAX: usize = 8;
 /// How often an idempotent request is repeated after a member may have seen it, in case it is the
@@ -54,4 +74,5 @@ pub const DRAIN_BYTES_MAX: u64 = 64 * 1_024;
 /// Attempts to find a connection in the socket table, which can skip rows while it changes.
 pub const OWNER_LOOKUPS_MAX: usize = 3;
 
+const _: () = assert!(HTTP2_PING.as_secs() > 5 * 60, "gRPC's shortest interval between pings");
 const _: () = assert!(HEAD_BYTES_MAX >= 8 * 1_024, "hyper's minimum buffer size");

@@ -6,26 +6,38 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use http_body_util::BodyExt;
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
-use crate::limits::REPLAY_BYTES_MAX;
+use crate::limits::CONTINUE_WAIT_MAX;
 
 /// What a kept frame counts for besides its data, which bounds the number of tiny ones.
 const FRAME_OVERHEAD_BYTES: usize = 256;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A request body as it comes from a client.
+pub type SourceBody = UnsyncBoxBody<Bytes, BoxError>;
 
 /// A client's request body; `None` if it is empty.
 pub(crate) struct Replay(Option<Arc<Mutex<Source>>>);
 
 struct Source {
-    body: Incoming,
+    /// `None` after its end, so that the memory it has reserved does not wait for the response.
+    body: Option<SourceBody>,
     length: Option<u64>,
     kept: Vec<Frame<Bytes>>,
     read_bytes: usize,
+    kept_bytes_max: usize,
     /// Whether a frame has been read that is not in `kept`.
     has_gap: bool,
-    has_ended: bool,
     has_failed: bool,
+    /// Why it has failed. HTTP/2 passes on the code of the client's reset.
+    cause: Option<BoxError>,
     /// The number of the attempt that may read.
     attempt: usize,
 }
@@ -36,26 +48,33 @@ pub(crate) struct Outgoing {
     attempt: usize,
     frames_sent: usize,
     bytes_sent: u64,
+    /// Nothing is read until this resolves.
+    hold: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
 }
 
 /// Why a request body has ended early.
 #[derive(Debug, thiserror::Error)]
 #[error("the request body is incomplete")]
-pub(crate) struct Incomplete;
+pub(crate) struct Incomplete(#[source] Option<BoxError>);
+
+pub(crate) fn boxed(body: Incoming) -> SourceBody {
+    body.map_err(BoxError::from).boxed_unsync()
+}
 
 impl Replay {
-    pub(crate) fn new(body: Incoming) -> Self {
+    pub(crate) fn new(body: SourceBody, kept_bytes_max: usize) -> Self {
         if body.is_end_stream() {
             return Self(None);
         }
         Self(Some(Arc::new(Mutex::new(Source {
             length: body.size_hint().exact(),
-            body,
+            body: Some(body),
             kept: Vec::new(),
             read_bytes: 0,
+            kept_bytes_max,
             has_gap: false,
-            has_ended: false,
             has_failed: false,
+            cause: None,
             attempt: 0,
         }))))
     }
@@ -86,33 +105,53 @@ impl Replay {
             source.attempt += 1;
             attempt = source.attempt;
         }
-        Some(Outgoing { source: self.0.clone(), attempt, frames_sent: 0, bytes_sent: 0 })
+        Some(Outgoing {
+            source: self.0.clone(),
+            attempt,
+            frames_sent: 0,
+            bytes_sent: 0,
+            hold: None,
+        })
     }
 }
 
 impl Source {
     fn is_full(&self) -> bool {
-        self.read_bytes > REPLAY_BYTES_MAX
+        self.read_bytes > self.kept_bytes_max
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Option<Frame<Bytes>>> {
-        if self.has_ended || self.has_failed {
-            return Poll::Ready(None);
-        }
-        let frame = match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        let frame = match ready!(Pin::new(&mut *body).poll_frame(cx)) {
             Some(Ok(frame)) => frame,
             end => {
-                (self.has_ended, self.has_failed) = (end.is_none(), end.is_some());
+                self.body = None;
+                self.has_failed = end.is_some();
+                self.cause = end.and_then(Result::err);
                 return Poll::Ready(None);
             }
         };
-        if self.is_full() {
-            (self.has_gap, self.kept) = (true, Vec::new());
+        if frame.is_trailers() || body.is_end_stream() {
+            self.body = None;
+        }
+        let bytes = frame.data_ref().map_or(0, Bytes::len);
+        self.has_gap |= self.is_full() || bytes > self.kept_bytes_max;
+        if self.has_gap {
+            self.kept = Vec::new();
         } else {
-            self.read_bytes += FRAME_OVERHEAD_BYTES + frame.data_ref().map_or(0, Bytes::len);
+            self.read_bytes += FRAME_OVERHEAD_BYTES + bytes;
             self.kept.push(copy(&frame));
         }
         Poll::Ready(Some(frame))
+    }
+}
+
+impl Outgoing {
+    /// Leaves the body unread until the server asks for it, or has been silent for too long.
+    pub(crate) fn hold_until(&mut self, continued: Arc<Notify>) {
+        self.hold = Some(Box::pin(async move {
+            timeout(CONTINUE_WAIT_MAX, continued.notified()).await.ok();
+        }));
     }
 }
 
@@ -125,17 +164,22 @@ impl Body for Outgoing {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Incomplete>>> {
         let this = self.get_mut();
+        if let Some(hold) = &mut this.hold {
+            ready!(hold.as_mut().poll(cx));
+            this.hold = None;
+        }
         let Some(source) = &this.source else { return Poll::Ready(None) };
         let mut source = source.lock();
         if source.attempt != this.attempt {
-            return Poll::Ready(Some(Err(Incomplete)));
+            return Poll::Ready(Some(Err(Incomplete(None))));
         }
         let frame = match source.kept.get(this.frames_sent).map(copy) {
             None => ready!(source.poll_read(cx)),
             kept => kept,
         };
         let Some(frame) = frame else {
-            return Poll::Ready(source.has_failed.then_some(Err(Incomplete)));
+            let cause = source.cause.take();
+            return Poll::Ready(source.has_failed.then_some(Err(Incomplete(cause))));
         };
         this.frames_sent += 1;
         this.bytes_sent += frame.data_ref().map_or(0, Bytes::len) as u64;
@@ -148,7 +192,7 @@ impl Body for Outgoing {
             source.attempt == self.attempt
                 && self.frames_sent >= source.kept.len()
                 && !source.has_failed
-                && (source.has_ended || source.body.is_end_stream())
+                && source.body.as_ref().is_none_or(Body::is_end_stream)
         })
     }
 

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_http::server::{self, Acceptor};
+use homing_http::server::Acceptor;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -18,12 +20,14 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::client::Client;
+use crate::downstream::{self, Close, LastRequest};
 use crate::guard::OwnNames;
 use crate::limits::{
     CONNECTIONS_MAX, DRAIN_BYTES_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, HEAD_MAX,
-    LISTEN_QUEUE_MAX, REQUESTS_PER_CONNECTION_MAX,
+    IDLE_STREAMS_MAX, LISTEN_QUEUE_MAX, REQUESTS_PER_CONNECTION_MAX,
 };
-use crate::mesh::Mesh;
+use crate::mesh::{Mesh, MeshStream};
 use crate::owner::Owners;
 use crate::upstream::Upstream;
 use crate::{problem, running, socks};
@@ -46,6 +50,8 @@ pub struct Settings {
 pub(crate) struct Gateway {
     pub(crate) mesh: Arc<dyn Mesh>,
     pub(crate) upstream: Upstream,
+    /// The client for hosts outside the mesh.
+    pub(crate) external: Client,
     pub(crate) names: Arc<OwnNames>,
     pub(crate) settings: Settings,
     /// Counts the connection towards the limit. Tunnels hold it after an upgrade.
@@ -75,8 +81,14 @@ pub async fn serve(
 ) -> io::Result<()> {
     let names = Arc::new(OwnNames::of(listener.local_addr()?));
     let owners = Arc::new(Owners::new(listener.local_addr()?));
-    let gateway =
-        Gateway { upstream: Upstream::new(mesh.clone()), mesh, names, settings, permit: None };
+    let gateway = Gateway {
+        upstream: Upstream::new(mesh.clone()),
+        external: Client::new(IDLE_STREAMS_MAX),
+        mesh,
+        names,
+        settings,
+        permit: None,
+    };
     let acceptor = Acceptor::new(CONNECTIONS_MAX, ACCEPT_BACKOFF);
     let mut open = JoinSet::new();
     let mut shutdown = pin!(shutdown);
@@ -131,12 +143,20 @@ async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
 
 /// Serves HTTP/1. Client disconnects are routine and are not logged.
 async fn http1(gateway: Gateway, stream: TcpStream) {
-    let service = service_fn(move |request| running::answer(gateway.clone(), request));
-    let _ = server::http1(HEAD_MAX)
-        .max_buf_size(HEAD_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), service)
-        .with_upgrades()
-        .await;
+    let last = LastRequest::default();
+    let service = service_fn(|request: Request<Incoming>| {
+        last.set(&request);
+        running::answer(gateway.clone(), request)
+    });
+    let mut served =
+        downstream::http1(HEAD_MAX).serve_connection(TokioIo::new(stream), service).with_upgrades();
+    let ended = (&mut served).await;
+    let Some(mut stream) = served.into_parts().map(|parts| parts.io.into_inner()) else { return };
+    match last.close(&ended) {
+        Close::Now => {}
+        Close::Reset => stream.abort(),
+        Close::Linger => downstream::linger(&mut stream).await,
+    }
 }
 
 async fn http2(gateway: Gateway, stream: TcpStream) {

@@ -1,13 +1,14 @@
 //! Raw TCP tunnels to peers and other hosts.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_http::{Connection, Outbound, Scheme};
+use homing_http::Scheme;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
 
-use crate::limits::{CHUNK_BYTES_MAX, CONNECT_MAX};
+use crate::external::ExternalHost;
+use crate::limits::CHUNK_BYTES_MAX;
 use crate::mesh::MeshStream;
 use crate::serve::Gateway;
 use crate::target::Destination;
@@ -21,7 +22,9 @@ pub(crate) async fn open(
     match destination {
         Destination::Mesh(target) => gateway.mesh.open(target).await,
         Destination::External { host, .. } if mesh_only => Err(blocked_host(host)),
-        Destination::External { host, port } => dial(gateway, host, *port).await,
+        Destination::External { host, port } => {
+            ExternalHost::new(gateway, Scheme::Https, host, *port)?.tunnel().await
+        }
     }
 }
 
@@ -32,23 +35,6 @@ pub(crate) fn blocked_host(host: &str) -> ApiError {
         format!("{host} is not an agent, and this proxy only connects to agents"),
     )
     .hint(format!("omit --mesh-only, or: {HOMING} config set gateway.mesh_only false"))
-}
-
-async fn dial(gateway: &Gateway, host: &str, port: u16) -> Result<Box<dyn MeshStream>, ApiError> {
-    let silent = |why: String| {
-        ApiError::new(Code::NoRoute, format!("{host} port {port} cannot be reached")).why(why)
-    };
-    let outbound = Outbound::current();
-    let proxy = outbound.route(Scheme::Https, host, port).map_err(|e| silent(e.to_string()))?;
-    // A shell that sends its programs through this gateway may also have started the daemon.
-    let proxy = proxy.filter(|proxy| !gateway.names.contain(&proxy.to_string()));
-    let connecting = homing_http::connect(proxy, &outbound.authorities, host, port);
-    match tokio::time::timeout(CONNECT_MAX, connecting).await {
-        Ok(Ok(Connection::Direct(stream))) => Ok(Box::new(stream)),
-        Ok(Ok(Connection::Tunnel(stream))) => Ok(Box::new(stream)),
-        Ok(Err(error)) => Err(silent(error.to_string())),
-        Err(_) => Err(ApiError::new(Code::Timeout, format!("{host} port {port} did not respond"))),
-    }
 }
 
 /// No abort is needed: HTTP/2 resets dropped streams, and upgraded protocols mark their own end.

@@ -1,4 +1,4 @@
-//! Sends requests to peers and other hosts, and decides what is retried and where.
+//! Sends requests to peers, and decides what is retried and where.
 //!
 //! | what happened | a name or address | a tag |
 //! |---|---|---|
@@ -11,7 +11,6 @@
 //! (RFC 9110 §9.2) use those that have been idle for long.
 
 use std::collections::HashMap;
-use std::error::Error;
 use std::sync::Arc;
 
 use homing_api::{ApiError, Code};
@@ -20,23 +19,21 @@ use hyper::body::Incoming;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode, Version};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::debug;
 
 use crate::affinity::{Affinities, Conversation};
+use crate::connection::{Connection, Form, Unanswered, find};
 use crate::forwarded::Forwarded;
 use crate::hop::UNPROCESSED;
 use crate::limits::{
-    ATTEMPTS_MAX, CONNECT_MAX, FRESH_IDLE_MAX, HOLDER_CACHE, IDLE_MAX, IDLE_STREAMS_MAX,
-    POOLED_PEERS_MAX, REPEATS_MAX,
+    ATTEMPTS_MAX, FRESH_IDLE_MAX, HOLDER_CACHE, IDLE_MAX, IDLE_STREAMS_MAX, POOLED_PEERS_MAX,
+    REPEATS_MAX, REPLAY_BYTES_MAX,
 };
 use crate::mesh::{Choice, Holder, Mesh, MeshStream, Replica};
-use crate::pool::{Connection, Key, Pool};
-use crate::replay::{Outgoing, Replay};
+use crate::pool::Pool;
+use crate::replay::{self, Outgoing, Replay};
 use crate::target::{Peer, Target};
 
 /// The response headers that name the member which served a request to a tag.
@@ -51,9 +48,16 @@ type Holders = HashMap<Peer, (Option<Holder>, Instant)>;
 pub(crate) struct Upstream {
     mesh: Arc<dyn Mesh>,
     holders: Arc<Mutex<Holders>>,
-    pool: Pool,
+    pool: Pool<Key>,
     affinities: Arc<Affinities>,
-    direct: Arc<Client<HttpConnector, Incoming>>,
+}
+
+/// What a pooled stream may be used for.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    target: Target,
+    holder: Option<Holder>,
+    http2: bool,
 }
 
 /// A request across its attempts.
@@ -90,28 +94,8 @@ enum Progress {
 
 impl Upstream {
     pub(crate) fn new(mesh: Arc<dyn Mesh>) -> Self {
-        let mut tcp = HttpConnector::new();
-        tcp.set_connect_timeout(Some(CONNECT_MAX));
-        tcp.set_nodelay(true);
-        let direct = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .pool_max_idle_per_host(IDLE_STREAMS_MAX)
-            .timer(TokioTimer::new())
-            .build(tcp);
-        let (holders, pool, affinities) = Default::default();
-        Self { mesh, holders, pool, affinities, direct: Arc::new(direct) }
-    }
-
-    /// Sends a request to a host outside the mesh.
-    pub(crate) async fn send_external(
-        &self,
-        host: &str,
-        request: Request<Incoming>,
-    ) -> Result<Response<Incoming>, ApiError> {
-        self.direct.request(request).await.map_err(|error| {
-            ApiError::new(Code::NoRoute, format!("{host} did not respond")).why(with_causes(&error))
-        })
+        let pool = Pool::new(IDLE_STREAMS_MAX);
+        Self { mesh, holders: Arc::default(), pool, affinities: Arc::default() }
     }
 
     /// Sends a request to a peer's service, keeping its HTTP version.
@@ -121,7 +105,8 @@ impl Upstream {
         request: Request<Incoming>,
     ) -> Result<Response<Forwarded>, ApiError> {
         let (head, body) = request.into_parts();
-        let mut call = Call { target, head, body: Replay::new(body), is_retry: false };
+        let body = Replay::new(replay::boxed(body), REPLAY_BYTES_MAX);
+        let mut call = Call { target, head, body, is_retry: false };
         if matches!(target.peer, Peer::Tag(_)) {
             return self.to_tag(call).await;
         }
@@ -233,22 +218,20 @@ impl Upstream {
         let mut key = Key { target: call.target.clone(), holder, http2 };
         let is_safe = call.head.method.is_safe() && call.body.is_empty();
         let idle_max = if is_safe { IDLE_MAX } else { FRESH_IDLE_MAX };
-        let mut pooled = if call.is_retry { None } else { self.pool.take(&key, idle_max) };
-        let mut turn = None;
-        if pooled.is_none() && http2 && !call.is_retry {
-            turn = self.pool.turn_to_open(&key).await;
-            pooled = self.pool.take(&key, idle_max);
-        }
-        let was_pooled = pooled.is_some();
-        let failure = |error: &hyper::Error, is_unsent| {
-            Failure::of_http(call.target, error, is_unsent, was_pooled)
+        let (pooled, turn) = if call.is_retry {
+            (None, None)
+        } else {
+            self.pool.take_or_turn(&key, idle_max, http2).await
         };
+        let was_pooled = pooled.is_some();
+        let failure =
+            |unanswered: Unanswered| Failure::of_http(call.target, &unanswered, was_pooled);
         let mut connection = match pooled {
             Some(connection) => connection,
             None => {
                 let stream = self.open(&mut key, recipient).await.map_err(Failure::no_stream)?;
-                let opened =
-                    Connection::over(stream, http2).await.map_err(|e| failure(&e, true))?;
+                stream.on_pooled();
+                let opened = Connection::over(Box::new(stream), http2).await.map_err(failure)?;
                 if let Some(shared) = opened.share() {
                     self.pool.put(key.clone(), shared, idle_max);
                 }
@@ -257,8 +240,9 @@ impl Upstream {
         };
         drop(turn);
         debug!(was_pooled, is_retry = call.is_retry, "waiting for the host's response");
-        let sent = connection.send(Request::from_parts(call.head.clone(), body)).await;
-        let response = sent.map_err(|e| failure(e.error(), e.message().is_some()))?;
+        let sent =
+            connection.send(Request::from_parts(call.head.clone(), body), Form::Origin).await;
+        let response = sent.map_err(failure)?;
         // A daemon that has not read a body may be about to close the stream.
         if call.body.is_empty() || !is_target_down(&response) {
             self.pool.put(key, connection, idle_max);
@@ -318,7 +302,8 @@ impl Failure {
         Self { error, progress: Progress::Unprocessed, was_pooled: false }
     }
 
-    fn of_http(target: &Target, cause: &hyper::Error, is_unsent: bool, was_pooled: bool) -> Self {
+    fn of_http(target: &Target, unanswered: &Unanswered, was_pooled: bool) -> Self {
+        let cause = &unanswered.cause;
         let error = find::<ApiError>(cause).cloned().unwrap_or_else(|| {
             ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
                 .why(with_causes(cause))
@@ -328,7 +313,7 @@ impl Failure {
         });
         // The peer's daemon resets a stream in these ways before its program is reached.
         let is_unreached = matches!(error.code, Code::TargetDown | Code::LimitReached);
-        let is_unprocessed = is_unsent || is_unreached || find(cause).is_some_and(is_refusal);
+        let is_unprocessed = unanswered.is_unprocessed || is_unreached;
         let progress = if is_unprocessed { Progress::Unprocessed } else { Progress::Unknown };
         Self { error, progress, was_pooled }
     }
@@ -379,16 +364,4 @@ fn session_ended(target: &Target, cause: &ApiError) -> ApiError {
 
 fn is_target_down(response: &Response<Incoming>) -> bool {
     response.status() == StatusCode::BAD_GATEWAY && response.headers().contains_key(UNPROCESSED)
-}
-
-/// Returns whether an HTTP/2 server has promised not to process a request (RFC 9113 §8.7).
-fn is_refusal(error: &h2::Error) -> bool {
-    let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
-    error.is_remote() && error.reason() == Some(reason)
-}
-
-/// Finds an error of one type among the causes of a failed request.
-fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
-    let wrapped = || error.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref::<E>();
-    error.downcast_ref::<E>().or_else(wrapped).or_else(|| find(error.source()?))
 }

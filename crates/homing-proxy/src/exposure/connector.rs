@@ -1,16 +1,16 @@
 //! Connects to an exposed target over TCP, TLS or a Unix socket.
 
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use async_trait::async_trait;
+use homing_gateway::client::Server;
 use homing_http::{Outbound, Stream, tls};
 use homing_streams::local::Local;
-use hyper::Uri;
-use hyper_util::client::legacy::connect::{Connected, Connection};
-use hyper_util::rt::TokioIo;
+use hyper::Version;
+use hyper::http::uri::Authority;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -54,13 +54,6 @@ pub(super) struct Wire {
     /// Whether ALPN selected HTTP/2.
     pub(super) http2: bool,
     _permit: OwnedSemaphorePermit,
-}
-
-impl Connection for Wire {
-    fn connected(&self) -> Connected {
-        let connected = Connected::new();
-        if self.http2 { connected.negotiated_h2() } else { connected }
-    }
 }
 
 impl AsyncRead for Wire {
@@ -152,17 +145,21 @@ impl Connector {
     }
 }
 
-impl tower_service::Service<Uri> for Connector {
-    type Response = TokioIo<Wire>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
+/// A target's connectors, which differ in the protocols that they offer over TLS.
+pub(super) struct WebServer {
+    pub(super) authority: Authority,
+    pub(super) http1: Connector,
+    pub(super) http2: Connector,
+}
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
+#[async_trait]
+impl Server for WebServer {
+    fn authority(&self) -> &Authority {
+        &self.authority
     }
 
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let connector = self.clone();
-        Box::pin(async move { connector.connect().await.map(TokioIo::new) })
+    async fn connect(&self, version: Version) -> io::Result<Box<dyn Stream>> {
+        let connector = if version == Version::HTTP_2 { &self.http2 } else { &self.http1 };
+        Ok(Box::new(connector.connect().await?))
     }
 }

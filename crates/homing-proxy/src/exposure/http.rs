@@ -1,11 +1,12 @@
 //! Serves HTTP on a peer's stream, from a web server, a directory or an MCP server on stdio.
 
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use homing_api::{ApiError, Code};
+use homing_gateway::downstream::{self, Close, DeferredError, LastRequest};
+use homing_gateway::limits::HEAD_BYTES_MAX;
 use homing_streams::streams::Activity;
 use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
@@ -20,7 +21,7 @@ use super::context::{Content, StreamContext};
 use super::detect::DetectedProtocol;
 use super::directory::{self, FileBody};
 use super::guard::{self, Refusal};
-use super::limits::{HEADER_BYTES_MAX, HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
+use super::limits::{HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
 use super::problem::problem;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
@@ -79,17 +80,18 @@ async fn connection(
             () = context.host.streams.may_close(&activity) => {}
         }
     };
-    let (host, knows_chunks) = (context.clone(), AtomicBool::new(true));
+    let last = LastRequest::default();
     let answer = service_fn(|request: Request<Incoming>| {
-        let (context, activity) = (host.clone(), activity.clone());
-        knows_chunks.fetch_and(request.version() != Version::HTTP_10, Ordering::Relaxed);
+        let context = context.clone();
+        let activity = activity.clone();
+        last.set(&request);
         async move { Ok::<_, Infallible>(answer_counted(request, &context, &activity).await) }
     });
     if first == DetectedProtocol::Http2 {
         let mut server = http2::Builder::new(TokioExecutor::new());
         let served = server
             .timer(TokioTimer::new())
-            .max_header_list_size(HEADER_BYTES_MAX as u32)
+            .max_header_list_size(HEAD_BYTES_MAX as u32)
             .max_concurrent_streams(REQUESTS_MAX)
             .keep_alive_interval(HTTP2_PING)
             .keep_alive_timeout(HTTP2_PING)
@@ -97,14 +99,18 @@ async fn connection(
         let mut served = pin!(served);
         return serve_or_drain!(served.as_mut(), closing);
     }
-    let mut server = homing_http::server::http1(HEADER_TIMEOUT);
+    let mut server = downstream::http1(HEADER_TIMEOUT);
     // A peer that half-closes after its request still expects the response.
-    server.half_close(true).max_buf_size(HEADER_BYTES_MAX);
-    let mut served = pin!(server.serve_connection(io, answer).with_upgrades());
-    let ended = serve_or_drain!(served.as_mut(), closing);
-    // A close-delimited response (RFC 9112 §6.3) needs a reset to show that it was truncated.
-    if ended.as_ref().is_err_and(hyper::Error::is_user) && !knows_chunks.load(Ordering::Relaxed) {
-        context.cut(ApiError::new(Code::StreamBroken, "the response was truncated"));
+    server.half_close(true);
+    let mut served = server.serve_connection(io, answer).with_upgrades();
+    let ended = serve_or_drain!(Pin::new(&mut served), closing);
+    let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner()) else { return ended };
+    match last.close(&ended) {
+        Close::Now => {}
+        Close::Reset => {
+            context.cut(ApiError::new(Code::StreamBroken, "the response was truncated"))
+        }
+        Close::Linger => downstream::linger(&mut io).await,
     }
     ended
 }
@@ -134,7 +140,12 @@ async fn answer_counted(
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     record.on_response(&response, is_events);
-    response.map(|body| RecordedBody { body, record, _running: running })
+    response.map(|body| RecordedBody {
+        body,
+        error: DeferredError::default(),
+        record,
+        _running: running,
+    })
 }
 
 /// Applies the caller's rules to a request, and passes it on if they allow it.

@@ -24,8 +24,6 @@ pub(super) const STDERR_LINES_MAX: usize = 1_000;
 pub(super) const STDERR_LINE_BYTES_MAX: u64 = 1_024;
 /// How long a process may keep running after both its input and its output have ended.
 pub(super) const PROCESS_END_TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum size of the request line and headers.
-pub(super) const HEADER_BYTES_MAX: usize = 64 * 1_024;
 /// The most bytes read to detect HTTP.
 pub(super) const FIRST_LINE_BYTES_MAX: usize = 8 * 1_024;
 /// The timeout for request headers, including idle time between requests.
@@ -47,9 +45,7 @@ pub(super) const PROBE_INTERVAL_SHARE: u32 = 30;
 pub(super) const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Idle connections pooled per target.
 pub(super) const IDLE_CONNECTIONS_MAX: usize = 64;
-/// How long a pooled connection may be idle.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The interval and timeout of HTTP/2 pings.
+/// The interval and timeout of HTTP/2 pings to callers.
 pub(super) const HTTP2_PING: Duration = Duration::from_secs(20);
 /// How long to cache whether a target supports HTTP/2.
 pub(super) const HTTP2_PROBE_TTL: Duration = Duration::from_secs(60);
@@ -61,4 +57,4 @@ pub(super) const DISK_THREADS_MAX: usize = 16;
 pub(super) const FILE_CHUNK_BYTES_MAX: usize = 64 * 1_024;
 
 const _: () = assert!(REQUESTS_PER_PEER_MAX * 2 + IDLE_CONNECTIONS_MAX < CONNECTIONS_MAX);
-const _: () = assert!(FIRST_LINE_BYTES_MAX < HEADER_BYTES_MAX);
+const _: () = assert!(FIRST_LINE_BYTES_MAX < homing_gateway::limits::HEAD_BYTES_MAX);

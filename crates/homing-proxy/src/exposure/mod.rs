@@ -22,6 +22,7 @@ mod directory;
 mod down;
 mod file;
 mod forwarded;
+mod framing;
 mod guard;
 mod headers;
 mod hold;

@@ -10,6 +10,7 @@ use futures_util::future::{BoxFuture, Shared};
 use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
 use homing_base::Mono;
+use homing_gateway::client::{Client, SendError, SourceBody};
 use homing_gateway::hop;
 use homing_system::shares::Shares;
 use homing_system::task;
@@ -17,11 +18,10 @@ use homing_transport::reset::ResetCause;
 use http_body_util::{Either, Full};
 use hyper::body::Bytes;
 use hyper::header::{HOST, HeaderValue};
-use hyper::http::uri::{Authority, PathAndQuery, Scheme};
+use hyper::http::uri::{PathAndQuery, Scheme};
 use hyper::upgrade::OnUpgrade;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
-use hyper_util::client::legacy::{Client, Error};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Mutex, Semaphore};
 use tracing::debug;
@@ -29,20 +29,19 @@ use url::Url;
 
 use super::address::TargetAddress;
 use super::announced::{AnnouncedPaths, UpstreamBody};
-use super::connector::Connector;
+use super::connector::{Connector, WebServer};
 use super::context::StreamContext;
 use super::detect::PREFACE;
 use super::forwarded::ForwardedBody;
 use super::guard::{self, Refusal};
-use super::headers;
 use super::limits::{
-    CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PING, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX,
-    IDLE_TIMEOUT, REQUESTS_PER_PEER_MAX,
+    CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX, REQUESTS_PER_PEER_MAX,
 };
 use super::origin::{FOREIGN_ORIGIN, OwnName};
 use super::probe::Upstream;
 use super::problem::problem;
 use super::roots::FilteredBody;
+use super::{framing, headers};
 
 /// The target's response or an error response.
 pub(super) type Answer = Response<Either<UpstreamBody, Full<Bytes>>>;
@@ -72,16 +71,13 @@ type Location = (TargetAddress, Option<String>, String, String);
 /// A web server behind a service.
 pub(super) struct Proxy {
     pub(super) upstream: Upstream,
-    http1: Client<Connector, ForwardedBody>,
-    http2: Client<Connector, ForwardedBody>,
-    /// The connector used to probe for HTTP/2.
-    second: Connector,
+    server: WebServer,
+    client: Client,
     /// The probe's result and expiry, since the server behind a port can change.
     speaks_http2: Mutex<Option<(bool, Mono)>>,
     requests: Arc<Shares>,
     scheme: Scheme,
     announced: AnnouncedPaths,
-    authority: Authority,
     /// The path of the exposed URL, to which `/` maps. Empty for ports and sockets.
     pub(super) base: String,
     /// The replacement `Host` and `Origin`, unless they are kept.
@@ -125,7 +121,7 @@ impl Proxy {
         let (place, tls_host, authority, base) = location;
         let Capacity { requests, connections: room } = capacity;
         let upstream = Upstream::new(place);
-        let (first, second) = match &tls_host {
+        let (http1, http2) = match &tls_host {
             None => {
                 let plain = Connector::plain(upstream.clone(), room);
                 (plain.clone(), plain)
@@ -143,14 +139,16 @@ impl Proxy {
         let mut origins = same_machine(&scheme, &authority, origin);
         origins.push(FOREIGN_ORIGIN.to_owned());
         Ok(Self {
-            http1: client(first, false),
-            http2: client(second.clone(), true),
-            second,
+            server: WebServer {
+                authority: authority.parse().map_err(|_| "its host is invalid")?,
+                http1,
+                http2,
+            },
+            client: Client::new(IDLE_CONNECTIONS_MAX),
             upstream,
             speaks_http2: Mutex::default(),
             requests,
             origins,
-            authority: authority.parse().map_err(|_| "its host is invalid")?,
             scheme,
             base,
             announced: AnnouncedPaths::default(),
@@ -170,6 +168,7 @@ impl Proxy {
             return error_response(StatusCode::TOO_MANY_REQUESTS, "rate_limited", why);
         };
         let version = request.version();
+        let is_waiting = version == Version::HTTP_11 && hop::expects_continue(request.headers());
         let public = request.uri().clone();
         let switch = hyper::upgrade::on(&mut request);
         let wanted = match self.prepare(&mut request, context) {
@@ -178,33 +177,33 @@ impl Proxy {
         };
         let root = self.announced.reroute(context.peer, &public, &mut request);
         let grpc = is_grpc(request.headers());
-        let is_overridden = form.is_some().then(Arc::<AtomicBool>::default);
-        let request = request.map(|body| ForwardedBody::new(body, is_overridden.clone()));
-        let sent = match version {
-            Version::HTTP_2 if wanted.is_none() => match self.supports_http2(grpc, context).await {
-                Ok(true) => {
-                    let sent = self.http2.request(request).await;
-                    if sent.is_err() {
-                        *self.speaks_http2.lock().await = None;
-                    }
-                    sent
-                }
-                Ok(false) => {
-                    debug!(reason = "the target has no HTTP/2", "falling back to HTTP/1.1");
-                    self.http1.request(request).await
-                }
+        let http2 = match version {
+            Version::HTTP_2 => match self.supports_http2(grpc, context).await {
+                Ok(speaks) => speaks,
                 Err(error) => return self.down(&error),
             },
-            _ => self.http1.request(request).await,
+            _ => false,
         };
+        if http2 {
+            framing::for_http2(&mut request);
+        } else {
+            framing::for_http1(&mut request, is_waiting);
+        }
+        let is_overridden = form.is_some().then(Arc::<AtomicBool>::default);
+        let request = request.map(|body| ForwardedBody::new(body, is_overridden.clone()));
+        let sent = self.client.send(&self.server, request.map(SourceBody::new)).await;
+        if http2 && sent.is_err() {
+            *self.speaks_http2.lock().await = None;
+        }
         if let Some((refusal, is_overridden)) = form.zip(is_overridden)
             && is_overridden.load(Ordering::Acquire)
         {
             return refusal.into_response().map(Either::Right);
         }
         match sent.map(|response| self.announced.observe(root, response)) {
-            Ok(response) => self.received(response, wanted.map(|_| switch), context),
-            Err(error) => self.failed(&error),
+            Ok(response) => self.received(response, version, wanted.map(|_| switch), context),
+            Err(SendError::Connect(error)) => self.down(&error),
+            Err(SendError::Http(error)) => broken(&error),
         }
     }
 
@@ -224,7 +223,6 @@ impl Proxy {
         // HTTP/2 names the host in the URI only.
         let host = request.uri().authority().and_then(|a| HeaderValue::from_str(a.as_str()).ok());
         *request.uri_mut() = uri;
-        *request.version_mut() = Version::HTTP_11;
         let headers = request.headers_mut();
         let wanted = headers::of_request(headers);
         if let Some(host) = host {
@@ -238,7 +236,8 @@ impl Proxy {
         let path = asked.path_and_query().cloned();
         let mut path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
         if !self.base.is_empty() {
-            if leaves(path.path()) {
+            // `*` means the whole server (RFC 9112 §3.2.4), of which only a part may be exposed.
+            if leaves(path.path()) || (path == "*" && self.base != "/") {
                 return Err("the path is outside the exposed URL");
             }
             // Many servers distinguish `/mcp` from `/mcp/`, so keep the exposed spelling.
@@ -250,7 +249,7 @@ impl Proxy {
         }
         Uri::builder()
             .scheme(self.scheme.clone())
-            .authority(self.authority.clone())
+            .authority(self.server.authority.clone())
             .path_and_query(path)
             .build()
             .map_err(|_| "the path is invalid")
@@ -270,12 +269,15 @@ impl Proxy {
             return Ok(speaks);
         }
         let speaks = self.probe_http2().await?;
+        if !speaks {
+            debug!(reason = "the target has no HTTP/2", "falling back to HTTP/1.1");
+        }
         *known = Some((speaks, now.after(HTTP2_PROBE_TTL)));
         Ok(speaks)
     }
 
     async fn probe_http2(&self) -> std::io::Result<bool> {
-        let mut wire = self.second.connect().await?;
+        let mut wire = self.server.http2.connect().await?;
         if self.scheme == Scheme::HTTPS {
             return Ok(wire.http2);
         }
@@ -293,10 +295,16 @@ impl Proxy {
 
     fn received(
         &self,
-        mut response: Response<UpstreamBody>,
+        response: Response<UpstreamBody>,
+        client: Version,
         switch: Option<OnUpgrade>,
         context: &Arc<StreamContext>,
     ) -> Answer {
+        let (mut head, body) = response.into_parts();
+        if let Err(error) = hop::of_response(&mut head, client) {
+            return error_response(StatusCode::BAD_GATEWAY, "target_broken", &error.to_string());
+        }
+        let mut response = Response::from_parts(head, body);
         let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let theirs = switched.then(|| hyper::upgrade::on(&mut response));
         match (theirs, switch) {
@@ -311,25 +319,14 @@ impl Proxy {
         }
         // The peer's HTTP version is independent of the target's.
         *response.version_mut() = Version::HTTP_11;
-        hop::of_response(response.headers_mut(), switched);
         response.headers_mut().remove(guard::RULE);
         let base = self.base.trim_end_matches('/');
         headers::relocate(response.headers_mut(), &self.origins, base);
         response.map(Either::Left)
     }
 
-    fn failed(&self, error: &Error) -> Answer {
-        let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref());
-        if let Some(cause) = cause.filter(|_| error.is_connect()) {
-            return self.down(cause);
-        }
-        debug!(error = homing_base::with_causes(error), "the target closed the connection");
-        let text = "the exposed program closed the connection without a valid HTTP response";
-        error_response(StatusCode::BAD_GATEWAY, "target_broken", text)
-    }
-
     fn down(&self, error: &std::io::Error) -> Answer {
-        debug!(%error, authority = %self.authority, "cannot connect to the target");
+        debug!(%error, authority = %self.server.authority, "cannot connect to the target");
         let (code, text) = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(_)) => (
                 "target_tls",
@@ -358,6 +355,16 @@ impl Proxy {
     }
 }
 
+fn broken(error: &hyper::Error) -> Answer {
+    debug!(error = homing_base::with_causes(error), "the target closed the connection");
+    let text = if error.is_parse_too_large() {
+        "the exposed program's response has too many or too large headers"
+    } else {
+        "the exposed program closed the connection without a valid HTTP response"
+    };
+    error_response(StatusCode::BAD_GATEWAY, "target_broken", text)
+}
+
 fn error_response(status: StatusCode, code: &str, text: &str) -> Answer {
     problem(status, code, text).map(Either::Right)
 }
@@ -381,20 +388,6 @@ fn same_machine(scheme: &Scheme, authority: &str, origin: String) -> Vec<String>
         Some(port) => names.iter().map(|name| format!("{scheme}://{name}{port}")).collect(),
         None => vec![origin],
     }
-}
-
-fn client(connector: Connector, http2: bool) -> Client<Connector, ForwardedBody> {
-    let mut builder = Client::builder(TokioExecutor::new());
-    builder
-        .pool_timer(TokioTimer::new())
-        .timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE_TIMEOUT)
-        .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-        .set_host(false);
-    if http2 {
-        builder.http2_only(true).http2_keep_alive_interval(HTTP2_PING);
-    }
-    builder.build(connector)
 }
 
 fn is_grpc(headers: &HeaderMap) -> bool {
@@ -475,5 +468,8 @@ mod tests {
         assert_eq!(asked("http://a/app/", "/"), "/app/");
         assert_eq!(asked("http://a/app/", "/css/a.css?v=1"), "/app/css/a.css?v=1");
         assert_eq!(asked("http://a", "/b/"), "/b/");
+        assert_eq!(asked("http://a", "*"), "*");
+        let part = Proxy::new(&Target::Url { url: "http://a/app".into() }, false).unwrap().unwrap();
+        assert!(part.uri(&Uri::from_static("*")).is_err());
     }
 }

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome};
 use homing_base::permit::Permit;
+use homing_gateway::downstream::DeferredError;
 use homing_streams::calls::{CallSource, RunningCall};
 use homing_streams::streams::RunningRequest;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
@@ -119,6 +120,7 @@ impl Drop for Record {
 /// which holds hyper's connection is `Send`.
 pub(super) struct RecordedBody {
     pub(super) body: ResponseBody<super::http::Body>,
+    pub(super) error: DeferredError<BoxError>,
     pub(super) record: Record,
     pub(super) _running: RunningRequest,
 }
@@ -131,8 +133,8 @@ impl Body for RecordedBody {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let Self { body, record, .. } = self.get_mut();
-        let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+        let Self { body, error, record, .. } = self.get_mut();
+        let frame = ready!(error.poll(body, cx));
         let is_last = match &frame {
             Some(Ok(frame)) => {
                 if let Err(error) = record.check_permit() {

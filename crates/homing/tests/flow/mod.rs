@@ -20,6 +20,7 @@ mod evidence;
 mod expose;
 mod fleet;
 mod forward;
+mod framing;
 mod gateway;
 mod gossip;
 mod guides;

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use homing_testing::{ReservedPort, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
+use super::framing::wire::{self, Message};
 use crate::support::{Finished, Home, finished, relay};
 
 /// A forward proxy that connects every host name to loopback, and records the requests.
@@ -145,6 +146,44 @@ fn an_unusable_proxy_stops_only_a_daemon_whose_relay_needs_it() {
     assert!(refused.code == 10 && !refused.stderr.contains("hunter2"), "{refused:?}");
     succeed(&home, &[socks, ("no_proxy", "example.test, 127.0.0.0/8")], &up);
     home.until_ok(&["wait", "online", "--timeout", "1s"]);
+}
+
+#[test]
+fn plain_http_through_the_gateway_uses_the_daemons_proxy() {
+    let reporter = || {
+        wire::server(|socket| {
+            let request = Message::read_head(socket)?;
+            let status = if request.line.contains("/locked") { 407 } else { 200 };
+            let credentials = request.field("proxy-authorization").unwrap_or("nobody");
+            wire::write(
+                socket,
+                &format!("HTTP/1.0 {status} \r\n\r\n{} by {credentials}", request.line),
+            )
+        })
+    };
+    let home = Home::new();
+    let proxy = format!("http://me:hunter2@{}", reporter());
+    // This address leads to this machine, but unlike loopback it is not exempt from the proxy.
+    let proxied = reporter().replace("127.0.0.1", "0.0.0.0");
+    let excepted = reporter().replace("127.0.0.1", "0.0.0.0");
+    let shell = [("HTTP_PROXY", proxy.as_str()), ("NO_PROXY", &excepted)];
+    succeed(&home, &shell, &["up", "--listen", "127.0.0.1:0"]);
+    let info = home.json(&["info"]);
+    let get = |host: &str, path: &str| {
+        let mut socket = wire::connect(info["gateway"]["listen"].as_str().unwrap());
+        let request = format!("GET http://{host}{path} HTTP/1.1\r\nHost: {host}\r\n\r\n");
+        wire::write(&mut socket, &request).unwrap();
+        let mut response = Message::read_head(&mut socket).unwrap();
+        response.read_body(&mut socket).unwrap();
+        String::from_utf8(response.body).unwrap()
+    };
+
+    let expected = format!("GET http://{proxied}/a?b HTTP/1.1 by Basic bWU6aHVudGVyMg==");
+    assert_eq!(get(&proxied, "/a?b"), expected);
+    assert_eq!(get(&excepted, "/a"), "GET /a HTTP/1.1 by nobody");
+    assert_eq!(get(&reporter(), "/a"), "GET /a HTTP/1.1 by nobody");
+    let refused = get(&proxied, "/locked");
+    assert!(refused.contains("HTTP_PROXY") && !refused.contains("hunter2"), "{refused}");
 }
 
 #[test]

@@ -1,0 +1,205 @@
+//! One HTTP connection to the next hop: a peer's daemon, an exposed server or another host.
+
+use std::error::Error;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use homing_http::Stream;
+use hyper::body::{Body, Incoming};
+use hyper::client::conn::{http1, http2};
+use hyper::header::{CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
+use hyper::{Request, Response, StatusCode, Uri};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Notify;
+
+use crate::hop;
+use crate::limits::{FIELDS_MAX, HTTP2_PING, HTTP2_WINDOW_BYTES, RESPONSE_HEAD_BYTES_MAX};
+use crate::replay::Outgoing;
+
+/// The sending end of a connection.
+pub(crate) enum Connection {
+    Http1(http1::SendRequest<Outgoing>),
+    Http2(http2::SendRequest<Outgoing>),
+}
+
+/// How an HTTP/1 request line names its target (RFC 9112 §3.2).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// By its path, for a server.
+    Origin,
+    /// By its whole URL, for a proxy.
+    Absolute,
+}
+
+/// A request that got no response.
+pub(crate) struct Unanswered {
+    pub(crate) cause: hyper::Error,
+    /// Whether the next hop has provably not acted on it.
+    pub(crate) is_unprocessed: bool,
+}
+
+impl Connection {
+    /// Starts HTTP on a stream. It stays open until this is dropped and its requests have ended.
+    pub(crate) async fn over(stream: Box<dyn Stream>, http2: bool) -> Result<Self, Unanswered> {
+        let unsent = |cause| Unanswered { cause, is_unprocessed: true };
+        let io = TokioIo::new(ReadFirst { stream, may_answer: !http2 });
+        if http2 {
+            let mut builder = http2::Builder::new(TokioExecutor::new());
+            builder
+                .timer(TokioTimer::new())
+                .keep_alive_interval(HTTP2_PING)
+                .initial_connection_window_size(HTTP2_WINDOW_BYTES)
+                .max_header_list_size(RESPONSE_HEAD_BYTES_MAX as u32);
+            let (sender, connection) = builder.handshake(io).await.map_err(unsent)?;
+            tokio::spawn(connection);
+            return Ok(Self::Http2(sender));
+        }
+        let mut builder = http1::Builder::new();
+        builder
+            .max_headers(FIELDS_MAX)
+            .max_header_size(RESPONSE_HEAD_BYTES_MAX)
+            // A proxy repairs these in a response (RFC 9112 §5.1, §5.2).
+            .allow_spaces_after_header_name_in_responses(true)
+            .allow_obsolete_multiline_headers_in_responses(true);
+        let (sender, connection) = builder.handshake(io).await.map_err(unsent)?;
+        tokio::spawn(connection.with_upgrades());
+        Ok(Self::Http1(sender))
+    }
+
+    /// Sends a request that has an absolute URI.
+    pub(crate) async fn send(
+        &mut self,
+        mut request: Request<Outgoing>,
+        form: Form,
+    ) -> Result<Response<Incoming>, Unanswered> {
+        let sent = match self {
+            Self::Http1(sender) => {
+                prepare_http1(&mut request, form);
+                sender.try_send_request(request).await
+            }
+            Self::Http2(sender) => sender.try_send_request(request).await,
+        };
+        sent.map_err(|error| Unanswered {
+            is_unprocessed: error.message().is_some()
+                || find(error.error()).is_some_and(is_refusal),
+            cause: error.into_error(),
+        })
+    }
+
+    /// Returns another handle, if the connection carries several requests at once.
+    pub(crate) fn share(&self) -> Option<Self> {
+        match self {
+            Self::Http1(_) => None,
+            Self::Http2(sender) => Some(Self::Http2(sender.clone())),
+        }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        match self {
+            Self::Http1(sender) => sender.is_closed(),
+            Self::Http2(sender) => sender.is_closed(),
+        }
+    }
+}
+
+fn prepare_http1(request: &mut Request<Outgoing>, form: Form) {
+    if form == Form::Origin {
+        let path = request.uri().path_and_query().cloned();
+        *request.uri_mut() = path.map(Uri::from).unwrap_or_default();
+    }
+    if request.body().is_end_stream() {
+        return;
+    }
+    // Unless it is told to use chunks, hyper drops such a body from a GET.
+    if !request.headers().contains_key(CONTENT_LENGTH)
+        && request.body().size_hint().exact().is_none()
+    {
+        request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+    }
+    // Reading the body tells the client to continue, which is the server's decision.
+    if hop::expects_continue(request.headers()) {
+        let continued = Arc::new(Notify::new());
+        request.body_mut().hold_until(continued.clone());
+        hyper::ext::on_informational(request, move |response| {
+            if response.status() == StatusCode::CONTINUE {
+                continued.notify_one();
+            }
+        });
+    }
+}
+
+/// Returns whether an HTTP/2 server has promised not to process a request (RFC 9113 §8.7).
+fn is_refusal(error: &h2::Error) -> bool {
+    let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
+    error.is_remote() && error.reason() == Some(reason)
+}
+
+/// Finds an error of one type among the causes of a failed request.
+pub(crate) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
+    let wrapped = || error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<E>();
+    error.downcast_ref::<E>().or_else(wrapped).or_else(|| find(error.source()?))
+}
+
+/// A stream that reports failed writes only once it has been read to its end.
+///
+/// An HTTP/1 server may answer during an upload and close (RFC 9112 §9.5). hyper gives up at the
+/// first failed write, even if that answer is waiting.
+struct ReadFirst {
+    stream: Box<dyn Stream>,
+    may_answer: bool,
+}
+
+impl ReadFirst {
+    fn excuse<T>(&self, written: io::Result<T>, all: impl FnOnce() -> T) -> io::Result<T> {
+        if written.is_err() && self.may_answer { Ok(all()) } else { written }
+    }
+}
+
+impl AsyncRead for ReadFirst {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
+        self.may_answer &= buffer.filled().len() > before;
+        Poll::Ready(read)
+    }
+}
+
+impl AsyncWrite for ReadFirst {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes));
+        Poll::Ready(self.excuse(written, || bytes.len()))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, slices));
+        Poll::Ready(self.excuse(written, || slices.iter().map(|slice| slice.len()).sum()))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = ready!(Pin::new(&mut self.stream).poll_flush(cx));
+        Poll::Ready(self.excuse(flushed, || ()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,102 @@
+//! What both proxies do on a client's connection, so that a response arrives as the server gave it.
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use hyper::body::{Body, Frame, Incoming};
+use hyper::server::conn::http1::Builder;
+use hyper::{Request, Version};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::time::timeout;
+
+use crate::limits::{CHUNK_BYTES_MAX, FIELDS_MAX, HEAD_BYTES_MAX, LINGER_IDLE_MAX, LINGER_MAX};
+
+/// Returns an HTTP/1 server with the limits on a request's head and trailers.
+#[must_use]
+pub fn http1(head_timeout: Duration) -> Builder {
+    let mut server = homing_http::server::http1(head_timeout);
+    server.max_buf_size(HEAD_BYTES_MAX).max_header_size(HEAD_BYTES_MAX).max_headers(FIELDS_MAX);
+    server
+}
+
+/// How an HTTP/1 connection must be closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Close {
+    /// At once.
+    Now,
+    /// With a reset, which alone shows that a close-delimited body is truncated (RFC 9112 §8).
+    Reset,
+    /// After [`linger`], because the client may still be sending.
+    Linger,
+}
+
+/// The facts about a connection's latest request that decide how it is closed.
+#[derive(Debug, Default)]
+pub struct LastRequest {
+    is_http10: AtomicBool,
+    has_body: AtomicBool,
+}
+
+impl LastRequest {
+    /// Notes a request.
+    pub fn set(&self, request: &Request<Incoming>) {
+        self.is_http10.store(request.version() == Version::HTTP_10, Relaxed);
+        self.has_body.store(!request.body().is_end_stream(), Relaxed);
+    }
+
+    /// Decides how to close the connection once hyper has ended with this result.
+    pub fn close(&self, ended: &hyper::Result<()>) -> Close {
+        match ended {
+            Err(error) if error.is_user() && self.is_http10.load(Relaxed) => Close::Reset,
+            Err(error) if error.is_parse_too_large() => Close::Linger,
+            Ok(()) if self.has_body.load(Relaxed) => Close::Linger,
+            _ => Close::Now,
+        }
+    }
+}
+
+/// Discards input until the client closes. Closing with unread input resets the connection, and the
+/// client loses the response (RFC 9112 §9.6).
+pub async fn linger(client: &mut (impl AsyncRead + Unpin)) {
+    let mut buffer = Vec::with_capacity(CHUNK_BYTES_MAX);
+    let discard = async {
+        while let Ok(Ok(1..)) = timeout(LINGER_IDLE_MAX, client.read_buf(&mut buffer)).await {
+            buffer.clear();
+        }
+    };
+    timeout(LINGER_MAX, discard).await.ok();
+}
+
+/// Holds a response body's error back for one poll. hyper discards what it has buffered when a body
+/// fails, which is the end of what the server did send, and possibly the status.
+#[derive(Debug)]
+pub struct DeferredError<E>(Option<E>);
+
+impl<E> Default for DeferredError<E> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<E> DeferredError<E> {
+    /// Polls a body for its next frame.
+    pub fn poll<B: Body<Error = E> + Unpin>(
+        &mut self,
+        body: &mut B,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, E>>> {
+        if let Some(error) = self.0.take() {
+            return Poll::Ready(Some(Err(error)));
+        }
+        match ready!(Pin::new(body).poll_frame(cx)) {
+            Some(Err(error)) => {
+                self.0 = Some(error);
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }
+            frame => Poll::Ready(frame),
+        }
+    }
+}
