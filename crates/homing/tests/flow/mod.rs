@@ -28,6 +28,7 @@ mod history;
 mod homes;
 mod keys;
 mod launchd;
+mod local_servers;
 mod mcp;
 mod mcp_bridge;
 mod mcp_transports;

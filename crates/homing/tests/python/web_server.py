@@ -30,6 +30,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         seen = {"method": self.command, "path": self.path, "body": body, "headers": self.headers.items()}
         answer = json.dumps(seen).encode()
         self.send_response(200)
+        if self.path.endswith("/session"):
+            self.send_header("Mcp-Session-Id", "one")
         self.send_header("Content-Length", str(len(answer)))
         self.end_headers()
         self.wfile.write(answer)
