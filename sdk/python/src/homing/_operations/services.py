@@ -105,18 +105,20 @@ class ServiceOperations(Operations):
         unlisted: bool = False,
         shared: bool = False,
         shutdown_timeout: float = SHUTDOWN_SECONDS,
+        allow_roots: bool = False,
     ) -> Opening[Server]:
         """Serves an ASGI application, with the authenticated caller in `scope["peer"]`.
 
         `Host` is rewritten to `localhost` unless `keep_host` is set, which an application needs to
-        build links to itself. See `serve` for the last two options. This needs the `asgi` extra.
+        build links to itself. See `serve` for `shared` and `shutdown_timeout`, and `expose` for
+        `allow_roots`. This needs the `asgi` extra.
         """
         from .. import _asgi
 
         _asgi.check(app)
         name = _name_of(app, type(app).__qualname__)
         offer = Offer(str(service), name, shared, shutdown_timeout)
-        options = {"mode": "http", "keep_host": keep_host, "unlisted": unlisted}
+        options = _options("http", keep_host, unlisted, allow_roots)
 
         @contextlib.asynccontextmanager
         async def running() -> AsyncIterator[asyncio.Task[None]]:
@@ -163,11 +165,14 @@ class ServiceOperations(Operations):
         mode: models.Mode = "auto",
         keep_host: bool = False,
         unlisted: bool = False,
+        allow_roots: bool = False,
     ) -> models.Exposed:
-        """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`."""
-        request = _exposure(
-            "/v1/services", name, target, mode=mode, keep_host=keep_host, unlisted=unlisted
-        )
+        """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
+
+        An MCP server receives its callers' roots only with `allow_roots`.
+        """
+        options = _options(mode, keep_host, unlisted, allow_roots)
+        request = _exposure("/v1/services", name, target, **options)
         return await self._call(models.Exposed, request)
 
     def expose_held(
@@ -180,13 +185,14 @@ class ServiceOperations(Operations):
         unlisted: bool = False,
         shared: bool = False,
         shutdown_timeout: float = SHUTDOWN_SECONDS,
+        allow_roots: bool = False,
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
 
         Running streams then have `shutdown_timeout` to finish. See `serve` for `shared`.
         """
         offer = Offer(str(name), None, shared, shutdown_timeout)
-        options = {"mode": mode, "keep_host": keep_host, "unlisted": unlisted}
+        options = _options(mode, keep_host, unlisted, allow_roots)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
     async def unexpose(self, name: str | int) -> models.Done:
@@ -246,6 +252,12 @@ def _name_of(handler: object, default: object) -> object:
     while isinstance(handler, functools.partial):
         handler = handler.func
     return getattr(handler, "__qualname__", default)
+
+
+def _options(mode: str, keep_host: bool, unlisted: bool, allow_roots: bool) -> dict[str, Any]:
+    # An older daemon refuses a field that it does not know.
+    roots = {"allow_roots": True} if allow_roots else {}
+    return {"mode": mode, "keep_host": keep_host, "unlisted": unlisted, **roots}
 
 
 def _exposure(path: str, name: str | int, target: Target, **options: object) -> Request:
