@@ -7,7 +7,7 @@ use crate::keys::KeyCertificate;
 use crate::schema::described;
 use crate::trust::{
     ApproveRequest, FleetStanding, GrantEffect, HandshakeRequest, Pending, PendingRequest,
-    ServiceLimits, TrustChange, TrustEntry, TrustList, TrustShow,
+    RequestTerms, ServiceLimits, TrustChange, TrustEntry, TrustList, TrustShow,
 };
 
 /// The request body of `POST /v1/handshake`.
@@ -57,13 +57,23 @@ pub struct FullApproval {
     /// services keep their earlier limits; an empty list removes them all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<Vec<ServiceLimits>>,
+    /// The `terms.id` of the request that was reviewed. If another is pending, the approval fails
+    /// with `stale_sequence`. Without it, whatever is pending is approved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub terms: Option<String>,
 }
 
 impl FullApproval {
     /// Adds the choice whether to go beyond a fleet's policy.
     #[must_use]
     pub fn new(request: ConditionalApproval, beyond_policy: bool) -> Self {
-        Self { approval: request.approval, require: request.require, beyond_policy, limits: None }
+        Self {
+            approval: request.approval,
+            require: request.require,
+            beyond_policy,
+            limits: None,
+            terms: None,
+        }
     }
 }
 
@@ -93,6 +103,9 @@ pub struct WithFleet<T> {
     /// Whether the peer's statement waits for its owner's confirmation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unconfirmed_by_peer: bool,
+    /// What approving the peer's request would grant; absent unless one is pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub terms: Option<RequestTerms>,
 }
 
 impl<T> WithFleet<T> {
@@ -106,6 +119,7 @@ impl<T> WithFleet<T> {
             certificate: None,
             unconfirmed: false,
             unconfirmed_by_peer: false,
+            terms: None,
         }
     }
 
@@ -119,6 +133,7 @@ impl<T> WithFleet<T> {
             certificate: self.certificate.clone(),
             unconfirmed: self.unconfirmed,
             unconfirmed_by_peer: self.unconfirmed_by_peer,
+            terms: self.terms.clone(),
         }
     }
 

@@ -4,12 +4,14 @@
 pub mod exceptions;
 mod fleet;
 mod limits;
+mod terms;
 
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
 pub use self::fleet::{FleetStanding, GrantEffect, NameHolder};
 pub use self::limits::{RequestLimits, ServiceLimits};
+pub use self::terms::RequestTerms;
 pub use crate::compat::trust::{
     FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList, FullTrustShow,
     WithFleet,

@@ -59,6 +59,12 @@ pub fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
                 .why(format!("it allows: {scope}"))
                 .hint(format!("request access: {HOMING} handshake {what} --allow {service}"))
         }
+        Failure::RequestChanged { what } => ApiError::new(
+            Code::StaleSequence,
+            format!("the request from {what} has changed since it was shown"),
+        )
+        .why("it may ask for more now, so nothing was approved")
+        .hint(format!("review it again: {HOMING} pending")),
         Failure::NoRequest { what } => ApiError::new(
             Code::NotFound,
             format!("no pending request from {what}"),

@@ -123,6 +123,9 @@ impl Agent {
                     "only a handshake or approval can have limits or go beyond a policy".into(),
                 ))
             }
+            Command::Answering(..) => {
+                Err(Failure::Invalid("only an approval can answer a request".into()))
+            }
             // These can wait, so their parts reply to them.
             Command::Handshake { .. }
             | Command::BeyondPolicy(_)

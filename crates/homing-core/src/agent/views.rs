@@ -24,8 +24,8 @@ use crate::io::{
 use crate::limits::RECORDS_PUBLIC_MAX;
 use crate::links::Link;
 use crate::trust::access::{open_request, services_of};
-use crate::trust::is_undelivered;
-use crate::view::{Counters, KeyView, LinkView, Namesake, PeerView, TrustView, Usage};
+use crate::trust::{is_undelivered, request};
+use crate::view::{Counters, KeyView, LinkView, Namesake, PeerView, RequestView, TrustView, Usage};
 
 impl Agent {
     /// Returns this agent's node ID.
@@ -479,6 +479,12 @@ impl TrustView {
     #[must_use]
     pub fn effective_state(&self) -> TrustState {
         if let Relation::Untrusted(state) = self.relation { state } else { TrustState::Mutual }
+    }
+
+    /// Returns what approving the peer's pending request would grant, if there is one.
+    #[must_use]
+    pub fn request(&self) -> Option<RequestView> {
+        request::pending(self.state, self.ours.as_ref(), self.theirs.as_ref())
     }
 
     /// Returns the services of the peer's pending request, if any. `Some(None)` means all services.

@@ -99,6 +99,9 @@ pub enum Command {
     /// Runs a handshake or approval whose grant limits the calls to some services. Other services
     /// keep their limits, unless none is listed.
     Limited(GrantLimits, Box<Command>),
+    /// Runs an approval that answers only the request with this [ID](crate::view::RequestView::id).
+    /// Without an ID it answers none, and only changes a grant that is in force.
+    Answering(Option<String>, Box<Command>),
     /// Looks up a peer's current record.
     Resolve {
         /// The target peer.
@@ -431,6 +434,11 @@ pub enum Failure {
     },
     /// The peer has no pending request.
     NoRequest {
+        /// The peer as given.
+        what: String,
+    },
+    /// The peer's request is not the one that [`Command::Answering`] names.
+    RequestChanged {
         /// The peer as given.
         what: String,
     },

@@ -9,6 +9,7 @@
 //! This module does no I/O. The caller persists each statement before adding it here.
 
 pub(crate) mod access;
+pub(crate) mod request;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;

@@ -209,6 +209,7 @@ pub fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::ConfirmStatements(_)
         | Command::BeyondPolicy(_)
         | Command::Limited(..)
+        | Command::Answering(..)
         | Command::Alias { .. }
         | Command::Send { .. }
         | Command::Reference(_)

@@ -5,8 +5,8 @@ use std::time::Duration;
 use homing_api::attestation::{ConditionalApproval, NO_REQUIREMENT};
 use homing_api::trust::{
     ApproveRequest, FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList,
-    FullTrustShow, HandshakeRequest, Pending, PendingRequest, ServiceLimits, StatementFacts,
-    TrustChange, TrustEntry, TrustList, TrustShow, WithFleet,
+    FullTrustShow, HandshakeRequest, Pending, PendingRequest, RequestTerms, ServiceLimits,
+    StatementFacts, TrustChange, TrustEntry, TrustList, TrustShow, WithFleet,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp, words};
 use homing_base::attestation::Requirement;
@@ -16,7 +16,7 @@ use homing_control::agent::{expect_answer, peer_ref};
 use homing_control::events::summary_of;
 use homing_control::problem::keys::is_unconfirmed;
 use homing_core::io::{PeerRef, TrustState};
-use homing_core::view::PeerView;
+use homing_core::view::{PeerView, RequestView};
 use homing_core::{Agent, Answer, Command};
 
 use super::standing::standing;
@@ -74,22 +74,22 @@ impl Node {
     /// # Errors
     /// The same as [`Node::approve_if`]; also `ambiguous_name` for a member's name that another
     /// requester claims, and `usage` for widening a member's full grant without saying so.
+    /// `stale_sequence` if the pending request is not the one that `terms` names.
     pub async fn full_approve(&self, request: FullApproval) -> Result<FullTrustChange, ApiError> {
         let ApproveRequest { peer, services, lifetime_s } = request.approval;
-        let mut services = with_limited(services, request.limits.as_deref());
+        let services = with_limited(services, request.limits.as_deref());
         self.check_requester(&peer).await?;
+        let trust = self.view(&peer).await.ok().map(|view| view.trust);
+        let state = trust.as_ref().map(|trust| trust.state);
         // Changing the expiry, requirement or limits must not also grant a request for more access.
-        if services.is_none()
-            && (lifetime_s.is_some() || request.require.is_some() || request.limits.is_some())
-            && let Ok(view) = self.view(&peer).await
-            && view.trust.state == TrustState::Mutual
-            && view.trust.pending_services().is_some()
-            && let Some(Scope::Only(approved)) = view.trust.ours.map(|ours| ours.approved_scope())
-        {
-            services = Some(approved.into_iter().collect());
-        }
-        let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
-        let command = match request.require {
+        let is_change = state == Some(TrustState::Mutual)
+            && (lifetime_s.is_some() || request.require.is_some() || request.limits.is_some());
+        // The configured lifetime must not give a request longer than it was shown with.
+        let end = trust.and_then(|trust| trust.request()?.expires);
+        let left = end.map_or(Duration::MAX, |end| end.since(self.now().wall));
+        let configured = self.shared.config.trust.lifetime.map(|lifetime| lifetime.min(left));
+        let lifetime = lifetime_s.map(Duration::from_secs).or(configured);
+        let mut command = match request.require {
             None => Command::Approve { peer: peer_ref(&peer)?, services, lifetime },
             Some(text) => {
                 let parsed =
@@ -102,6 +102,9 @@ impl Node {
                 Command::ApproveIf { peer: peer_ref(&peer)?, services, lifetime, requirement }
             }
         };
+        if is_change || request.terms.is_some() {
+            command = Command::Answering(request.terms, Box::new(command));
+        }
         let command = limited_to(request.limits.as_deref(), command);
         self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
     }
@@ -293,7 +296,20 @@ fn about(agent: &Agent, now: Now, view: &PeerView) -> WithFleet<()> {
     about.certificate = view.record.as_ref().and_then(|it| it.certificate()).map(Into::into);
     about.unconfirmed = is_unconfirmed(view.trust.ours.as_ref());
     about.unconfirmed_by_peer = is_unconfirmed(view.trust.theirs.as_ref());
+    about.terms = view.trust.request().map(terms_of);
     about
+}
+
+fn terms_of(request: RequestView) -> RequestTerms {
+    let mut terms = RequestTerms::default();
+    terms.id = request.id;
+    if let Scope::Only(services) = request.scope {
+        terms.services = Some(services.into_iter().collect());
+    }
+    terms.limits = ServiceLimits::list(&request.limits);
+    terms.require = request.require;
+    terms.required_by_peer = request.required_by_peer;
+    terms
 }
 
 /// Adds the services that are listed with limits to those of a request.
@@ -323,7 +339,7 @@ fn pending_of(view: &PeerView) -> Option<PendingRequest> {
     Some(PendingRequest {
         peer: summary_of(view),
         services,
-        expires: asked.expires.map(Stamp),
+        expires: view.trust.request()?.expires.map(Stamp),
         reason: asked.reason.clone(),
         asked: Stamp(asked.issued),
         seen_before: view.trust.ours.is_some() || view.alias.is_some(),

@@ -7,13 +7,14 @@ use homing_base::permit::{CallLimits, GrantLimits};
 use homing_base::statement::{Deference, SignedStatement};
 use homing_base::{NodeId, Now, Scope, Seq, Service, StatementError, StatementKind, Wall};
 
+use super::options::Answers;
 use super::{GrantOptions, Statements};
 use crate::agent::context::{Context, Outcome};
 use crate::agent::naming;
 use crate::io::{Answer, Failure, Output, PeerRef, TrustState};
-use crate::trust::Terms;
 use crate::trust::access::{scope_of, services_of, union};
 use crate::trust::state::{is_consent, is_exception, is_reset};
+use crate::trust::{Terms, request};
 
 impl Context<'_, Statements> {
     pub(super) fn handshake(
@@ -34,7 +35,7 @@ impl Context<'_, Statements> {
         let is_mutual = state == TrustState::Mutual;
         if is_mutual && (!beyond_policy || ours.is_some_and(is_exception)) {
             let old = ours.map(|s| s.limits().clone()).unwrap_or_default();
-            if options.limits_for(&Scope::All, &[ours]) != old {
+            if options.limits_for(&Scope::All, ours, None) != old {
                 let problem = "trust is mutual, so only `approve` can change the peer's limits";
                 return Err(Failure::Invalid(problem.into()));
             }
@@ -49,7 +50,7 @@ impl Context<'_, Statements> {
         let scope = scope.or(ours.map(|s| s.scope())).unwrap_or(Scope::All);
         let services = services_of(scope.clone());
         let deference = self.access(now, peer).new_deference(beyond_policy);
-        let limits = options.limits_for(&scope, &[ours]);
+        let limits = options.limits_for(&scope, ours, None);
         let adds_limits = ours.is_some_and(|s| adds_limits(s, &limits));
         let is_repeated = ours.is_some_and(|s| {
             s.kind == StatementKind::Request
@@ -104,24 +105,18 @@ impl Context<'_, Statements> {
         let beyond_policy = options.beyond_policy;
         let pair = self.statements.trust.pair(peer).cloned().unwrap_or_default();
         let state = pair.state(now);
+        let request = request::pending(state, pair.ours.as_ref(), pair.theirs.as_ref());
+        options.answers.check(reference, state, request.as_ref())?;
         let scope = checked_scope(services)?;
         let new_condition = require.clone().is_some_and(|new| new.map(Ok) != pair.required);
         let deference = self.access(now, peer).new_deference(beyond_policy);
-        let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs) {
-            // Renewing a grant must not lift its limits, which a grant of all services cannot have.
-            (TrustState::Pending, Some(ours), Some(asked))
-                if asked.services.is_none() && !ours.limits().is_empty() =>
-            {
+        let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs, &request) {
+            (TrustState::Pending, .., Some(request)) => (request.scope.clone(), request.expires),
+            (TrustState::Expired, Some(ours), Some(asked), _) if asked.consents(now) => {
                 (ours.approved_scope(), asked.expires)
             }
-            (TrustState::Pending, _, Some(asked)) => {
-                (asked.services.clone().map_or(Scope::All, scope_of), asked.expires)
-            }
-            (TrustState::Expired, Some(ours), Some(asked)) if asked.consents(now) => {
-                (ours.approved_scope(), asked.expires)
-            }
-            (TrustState::Mutual, Some(ours), _) => {
-                let more = pair.requested_by_peer(now);
+            (TrustState::Mutual, Some(ours), ..) => {
+                let more = request.as_ref().map(|request| request.scope.clone());
                 let same_scope = scope.as_ref().is_none_or(|s| *s == ours.approved_scope());
                 let is_lifted = beyond_policy && !is_exception(ours);
                 if same_scope
@@ -129,23 +124,24 @@ impl Context<'_, Statements> {
                     && lifetime.is_none()
                     && !new_condition
                     && !is_lifted
-                    && options.limits_for(&ours.scope(), &[Some(ours)]) == *ours.limits()
+                    && options.limits_for(&ours.scope(), Some(ours), None) == *ours.limits()
                 {
                     return self.answer(peer, false);
                 }
                 match (ours.approved_scope(), more) {
                     // Within a policy, `all` meant no limit of our own rather than every service.
                     (Scope::All, Some(more)) if is_lifted => (more, ours.expires),
+                    (granted, _) if options.answers == Answers::Nothing => (granted, ours.expires),
                     (granted, more) => (union(granted, more), ours.expires),
                 }
             }
             _ => return Err(Failure::NoRequest { what: reference.to_string() }),
         };
-        // Approving a request as it is also takes over the limits that it names.
-        let asked =
-            pair.theirs.as_ref().filter(|_| state == TrustState::Pending && scope.is_none());
+        // Choosing among the services that were shown does not lift the limits shown with them.
+        let is_choice = options.answers != Answers::Any && scope != Some(Scope::All);
+        let asked = request.as_ref().filter(|_| scope.is_none() || is_choice);
         let scope = scope.unwrap_or(default_scope);
-        let limits = options.limits_for(&scope, &[asked, pair.ours.as_ref()]);
+        let limits = options.limits_for(&scope, pair.ours.as_ref(), asked);
         let adds_limits = pair.ours.as_ref().is_some_and(|old| adds_limits(old, &limits));
         let mut terms = Terms {
             kind: StatementKind::Grant,

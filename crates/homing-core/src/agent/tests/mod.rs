@@ -1,5 +1,6 @@
 //! Tests of several agents connected in memory.
 
+mod approvals;
 mod attestation;
 mod availability;
 mod cards;

@@ -1,0 +1,98 @@
+//! An approval grants what was shown, or nothing.
+
+use homing_base::Scope;
+use homing_base::permit::{CallLimits, Filter, GrantLimits};
+
+use super::world::*;
+use crate::io::*;
+use crate::view::RequestView;
+
+fn limits(tools: &str, methods: &str, paths: &str, rate: &str) -> GrantLimits {
+    let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+    let filter = Filter::new(list(tools), list(methods), list(paths));
+    [("mcp".parse().unwrap(), CallLimits::new(filter, rate.parse().ok()))].into()
+}
+
+fn request(services: &str, seconds: Option<u64>) -> Command {
+    Command::Handshake {
+        peer: PeerRef::NodeId(id(2)),
+        reason: None,
+        services: Some(services.split(' ').map(|name| name.parse().unwrap()).collect()),
+        lifetime: seconds.map(secs),
+    }
+}
+
+fn limited(limits: GrantLimits) -> Command {
+    Command::Limited(limits, Box::new(request("mcp", None)))
+}
+
+fn ask(world: &mut World, request: Command) -> RequestView {
+    world.command(1, request).unwrap();
+    world.run_for(secs(2));
+    world.view(2, 1).unwrap().trust.request().unwrap()
+}
+
+fn answer(world: &mut World, shown: Option<&RequestView>) -> Result<Answer, Failure> {
+    let id = shown.map(|shown| shown.id.clone());
+    let answer = world.command(2, Command::Answering(id, Box::new(approve(1))));
+    world.run_for(secs(2));
+    answer
+}
+
+fn assert_grants(world: &mut World, shown: &RequestView) {
+    answer(world, Some(shown)).unwrap();
+    let grant = world.view(2, 1).unwrap().trust.ours.unwrap();
+    assert_eq!(grant.scope(), shown.scope);
+    assert_eq!(*grant.limits(), shown.limits);
+    assert_eq!(grant.expires, shown.expires);
+}
+
+#[test]
+fn a_change_to_any_term_voids_an_approval_of_the_earlier_request() {
+    for (narrow, wide) in [
+        (request("mcp", None), request("mcp ssh", None)),
+        (request("mcp", Some(3_600)), request("mcp", Some(7_200))),
+        (limited(limits("search", "", "", "")), limited(GrantLimits::new())),
+        (limited(limits("", "GET", "", "")), limited(limits("", "GET PUT", "", ""))),
+        (limited(limits("", "", "/a/b", "")), limited(limits("", "", "/a", ""))),
+        (limited(limits("", "", "", "1/m")), limited(limits("", "", "", "1/s"))),
+    ] {
+        let mut world = World::pair();
+        let shown = ask(&mut world, narrow);
+        let current = ask(&mut world, wide);
+        for stale in [Some(&shown), None] {
+            assert!(matches!(answer(&mut world, stale), Err(Failure::RequestChanged { .. })));
+        }
+        assert_grants(&mut world, &current);
+        let repeated = answer(&mut world, Some(&current));
+        assert!(matches!(repeated, Ok(Answer::Trust { changed: false, .. })));
+    }
+}
+
+#[test]
+fn a_request_for_less_does_not_bring_back_a_revoked_grants_tools() {
+    let mut world = World::pair();
+    let first = ask(&mut world, limited(limits("delete search", "", "", "")));
+    assert_grants(&mut world, &first);
+    world.command(2, revoke(1)).unwrap();
+    world.run_for(secs(2));
+    let second = ask(&mut world, limited(limits("search", "", "", "")));
+    assert_eq!(second.limits, limits("search", "", "", ""));
+    assert_grants(&mut world, &second);
+}
+
+#[test]
+fn a_request_for_more_is_not_shown_with_the_limits_of_the_other_direction() {
+    let mut world = World::pair();
+    ask(&mut world, limited(limits("search", "", "", "")));
+    let services = Some(vec!["ping".parse().unwrap()]);
+    let peer = PeerRef::NodeId(id(1));
+    world.command(2, Command::Approve { peer, services, lifetime: None }).unwrap();
+    world.run_for(secs(2));
+    let shown = ask(&mut world, request("mcp", None));
+    assert!(shown.limits.is_empty());
+    ask(&mut world, request("all", None));
+    assert!(matches!(answer(&mut world, Some(&shown)), Err(Failure::RequestChanged { .. })));
+    answer(&mut world, None).unwrap();
+    assert_ne!(world.view(2, 1).unwrap().trust.ours.unwrap().scope(), Scope::All);
+}

@@ -1,0 +1,67 @@
+//! What approving a peer's request would grant. Listings show it and approvals sign it, so the two
+//! cannot differ.
+
+use data_encoding::HEXLOWER;
+use homing_base::Scope;
+use homing_base::permit::GrantLimits;
+use homing_base::statement::SignedStatement;
+use sha2::{Digest, Sha256};
+
+use super::access::{open_request, scope_of};
+use crate::io::TrustState;
+use crate::view::RequestView;
+
+/// The requester chooses both the terms that are shown and those that replace them, so an ID has to
+/// resist collisions.
+const ID_BYTES: usize = 16;
+
+/// Describes the peer's request, if it awaits a decision.
+pub(crate) fn pending(
+    state: TrustState,
+    ours: Option<&SignedStatement>,
+    theirs: Option<&SignedStatement>,
+) -> Option<RequestView> {
+    let theirs = theirs?;
+    let mut request = RequestView {
+        id: String::new(),
+        scope: theirs.services.clone().map_or(Scope::All, scope_of),
+        limits: GrantLimits::new(),
+        expires: theirs.expires,
+        require: ours.and_then(requirement),
+        required_by_peer: requirement(theirs),
+    };
+    match (state, ours) {
+        // The limits and the end of the peer's own grant say nothing about what it asks for.
+        (TrustState::Mutual, Some(ours)) => {
+            request.scope = open_request(theirs, ours)?;
+            request.expires = ours.expires;
+        }
+        // Renewing a grant must not lift its limits, which a grant of all services cannot have.
+        (TrustState::Pending, Some(ours))
+            if theirs.services.is_none() && !ours.limits().is_empty() =>
+        {
+            request.scope = ours.approved_scope();
+        }
+        (TrustState::Pending, _) => request.limits.clone_from(theirs.limits()),
+        _ => return None,
+    }
+    // Our earlier limits stay, unless the peer asks for less.
+    for (service, earlier) in ours.into_iter().flat_map(SignedStatement::limits) {
+        let is_less = request.limits.get(service).is_some_and(|asked| asked.is_within(earlier));
+        if request.scope.covers(service) && !is_less {
+            request.limits.insert(service.clone(), earlier.clone());
+        }
+    }
+    // `Debug` covers any term that is added later. Should its form change with a new version, an
+    // earlier ID only stops matching.
+    let terms = format!("{} {state:?} {:?} {request:?}", theirs.from, theirs.deference());
+    request.id = HEXLOWER.encode(&Sha256::digest(terms)[..ID_BYTES]);
+    Some(request)
+}
+
+fn requirement(statement: &SignedStatement) -> Option<String> {
+    match statement.requirement() {
+        Ok(requirement) => requirement.map(|requirement| requirement.to_string()),
+        Err(_) => Some("unsupported".to_owned()),
+    }
+}
