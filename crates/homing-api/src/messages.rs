@@ -86,7 +86,7 @@ impl BodyKind {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {
-    /// The recipient is offline or draining.
+    /// The message cannot be sent yet, for the reason in `why`.
     Waiting,
     /// The message was sent but is not yet acknowledged.
     Sending,
@@ -134,8 +134,11 @@ pub struct OutboxMessage {
     pub to: PeerSummary,
     /// The delivery state of a message.
     pub state: DeliveryState,
-    /// `inbox_full`, `not_trusted`, `scope_denied`, `too_large`, `file_changed`, `file_corrupt`, `gave_up`,
-    /// `expired`, `cancelled` or `draining`.
+    /// What holds the message: `offline`, `draining`, `inbox_full`, `disk_full`, `not_trusted`,
+    /// `trust_expired`, `revoked`, `not_a_member`, `scope_denied`, `policy_denied`,
+    /// `attestation_pending`, `attestation_rejected`, `key_unchecked`, `retired` or `superseded`.
+    /// Or why it failed: `too_large`, `file_changed`, `file_corrupt`, `gave_up`, `expired` or
+    /// `cancelled`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
     /// The type of the body; unknown once the message has left the outbox.

@@ -50,8 +50,8 @@ pub use fleets::{
 pub use gossip::{GossipSettings, GossipStats, GossipView};
 pub use messages::{
     Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand, MessageEvent,
-    MessageKind, MessageSummary, MessageWrite, MessagesView, Outgoing, OutgoingState, Placement,
-    StoredMessages, StoredReceipt, Stranded, Subscription, Verdict,
+    MessageKind, MessageSummary, MessageWrite, MessagesView, Obstacle, Outgoing, OutgoingState,
+    Placement, StoredMessages, StoredReceipt, Stranded, Subscription, Verdict,
 };
 pub use ports::{PortCounts, PortEvent, PortRequest};
 pub use references::{

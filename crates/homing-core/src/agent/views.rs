@@ -10,7 +10,7 @@ use homing_base::{
 
 use super::access::{Access, Relation};
 use super::dialer::SeedTarget;
-use super::protocols::{availability, dht, gossip};
+use super::protocols::{availability, dht, gossip, mail};
 use super::{Agent, authorization, naming, statements};
 use crate::audit::NoteKey;
 use crate::audit::history::LogEvidence;
@@ -18,7 +18,7 @@ use crate::fleets::limits::{CARRIED_MAX, CONTACTS_MAX, MEMBERS_MAX};
 use crate::gossip::limits::{ENTRY_BYTES_PUBLIC_MAX, PEERS_MAX};
 use crate::io::{
     AttestationView, Challenge, DhtView, Failure, FleetView, GossipView, Incoming, LinkId,
-    Outgoing, OutgoingState, PeerRef, ReferenceKey, ReferenceView, RosterEntry, Stranded,
+    Obstacle, Outgoing, OutgoingState, PeerRef, ReferenceKey, ReferenceView, RosterEntry, Stranded,
     Subscription, TrustState,
 };
 use crate::limits::RECORDS_PUBLIC_MAX;
@@ -440,6 +440,12 @@ impl Agent {
     #[must_use]
     pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {
         self.state.mail.machine.outgoing(id)
+    }
+
+    /// Returns what this agent knows to be in the way of an undelivered message.
+    #[must_use]
+    pub fn obstacle(&self, now: Now, message: &Outgoing) -> Option<Obstacle> {
+        mail::obstacle(&self.state, now, message)
     }
 
     /// Lists the messages that should go to another member, or returns `None` if the outbox has no

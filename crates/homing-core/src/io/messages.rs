@@ -430,6 +430,56 @@ pub enum OutgoingState {
     NoSpace,
 }
 
+/// What the sender knows to be in the way of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// A newer instance of this identity has taken over.
+    Superseded,
+    /// The receiver's address is retired.
+    Retired,
+    /// Trust has expired.
+    TrustExpired,
+    /// This agent has revoked or rejected trust.
+    Revoked,
+    /// One of the two has lost its membership.
+    NotAMember,
+    /// Trust is not mutual for another reason.
+    NotTrusted,
+    /// The fleet's policy denies messages.
+    PolicyDenied,
+    /// The receiver's grant does not cover messages.
+    ScopeDenied,
+    /// There is no link to the receiver.
+    Offline,
+    /// No relay has said yet whether the receiver's key is still in force.
+    KeyUnchecked,
+    /// The receiver's evidence has not arrived, or has expired.
+    EvidencePending,
+    /// The receiver's evidence does not meet the requirements.
+    EvidenceRejected,
+}
+
+impl Obstacle {
+    /// Returns the machine-readable name.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Superseded => "superseded",
+            Self::Retired => "retired",
+            Self::TrustExpired => "trust_expired",
+            Self::Revoked => "revoked",
+            Self::NotAMember => "not_a_member",
+            Self::NotTrusted => "not_trusted",
+            Self::PolicyDenied => "policy_denied",
+            Self::ScopeDenied => "scope_denied",
+            Self::Offline => "offline",
+            Self::KeyUnchecked => "key_unchecked",
+            Self::EvidencePending => "attestation_pending",
+            Self::EvidenceRejected => "attestation_rejected",
+        }
+    }
+}
+
 /// Counters and sizes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MessagesView {

@@ -15,7 +15,8 @@ use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{MessageId, NodeId, Topic};
 use homing_control::agent::{expect_answer, peer_ref, tag_ref};
 use homing_core::io::{
-    Draft, Incoming, MessageCommand, MessageKind, Outgoing, OutgoingState, PeerRef, Subscription,
+    Draft, Incoming, MessageCommand, MessageKind, Obstacle, Outgoing, OutgoingState, PeerRef,
+    Subscription,
 };
 use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
 use homing_core::messages::wire::file_offer;
@@ -103,12 +104,13 @@ impl Node {
     /// # Errors
     /// If the agent has stopped.
     pub async fn outbox(&self) -> Result<OutboxList, ApiError> {
-        let held = |agent: &Agent| -> Vec<_> {
-            agent.outbox().map(|(message, state)| (message.clone(), state)).collect()
+        let now = self.now();
+        let held = move |agent: &Agent| -> Vec<_> {
+            agent.outbox().map(|(m, state)| (m.clone(), state, agent.obstacle(now, m))).collect()
         };
         let mut messages = Vec::new();
-        for (message, state) in self.query(held).await? {
-            messages.push(self.outbox_entry(&message, state).await?);
+        for (message, state, obstacle) in self.query(held).await? {
+            messages.push(self.outbox_entry(&message, state, obstacle).await?);
         }
         Ok(OutboxList { schema: Schema::new(), messages })
     }
@@ -118,9 +120,12 @@ impl Node {
     /// # Errors
     /// `not_found` if the message is neither queued nor among the recent outcomes.
     pub async fn outbox_message(&self, id: MessageId) -> Result<OutboxMessage, ApiError> {
-        let held = move |agent: &Agent| agent.outgoing(id).map(|(m, state)| (m.clone(), state));
-        if let Some((message, state)) = self.query(held).await? {
-            return self.outbox_entry(&message, state).await;
+        let now = self.now();
+        let held = move |agent: &Agent| {
+            agent.outgoing(id).map(|(m, state)| (m.clone(), state, agent.obstacle(now, m)))
+        };
+        if let Some((message, state, obstacle)) = self.query(held).await? {
+            return self.outbox_entry(&message, state, obstacle).await;
         }
         let outcome = self.shared.message_state.outcome(id).ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
@@ -150,10 +155,12 @@ impl Node {
         &self,
         message: &Outgoing,
         state: OutgoingState,
+        obstacle: Option<Obstacle>,
     ) -> Result<OutboxMessage, ApiError> {
         let parcel = &message.parcel;
         let (state, why) = match state {
             OutgoingState::Waiting => (DeliveryState::Waiting, None),
+            OutgoingState::Sending if obstacle.is_some() => (DeliveryState::Waiting, None),
             OutgoingState::Sending => (DeliveryState::Sending, None),
             OutgoingState::Refused(verdict) => (DeliveryState::Refused, Some(verdict.label())),
             OutgoingState::Draining => (DeliveryState::Waiting, Some("draining")),
@@ -166,7 +173,7 @@ impl Node {
             id: parcel.id,
             to: self.summary(message.to).await?,
             state,
-            why: why.map(str::to_owned),
+            why: obstacle.map(Obstacle::label).or(why).map(str::to_owned),
             kind: Some(kind_of(parcel.kind)),
             topic: parcel.topic.clone(),
             created: Some(Stamp(parcel.created)),

@@ -150,8 +150,23 @@ async fn check_evidence(session: &Session, message: &OutboxMessage) -> Result<()
 /// Explains why a message has not been delivered.
 fn explanation(message: &OutboxMessage) -> String {
     let reason = message.why.as_deref().unwrap_or(message.state.as_str());
+    let peer = message.to.node_id.fmt_short();
     let text = match reason {
         "waiting" => "the peer is offline or no longer trusted",
+        "offline" => "the peer is not connected; the message is sent once it is",
+        "trust_expired" => &format!("trust has expired; to renew it: {HOMING} handshake {peer}"),
+        "revoked" => &format!("this agent has ended the trust; see: {HOMING} trust show {peer}"),
+        "not_a_member" => "the peer or this agent is no longer a member of the fleet",
+        "policy_denied" => "the fleet's policy does not allow messages to the peer",
+        "attestation_pending" => {
+            &format!("the peer has no current evidence: {HOMING} attest status")
+        }
+        "attestation_rejected" => {
+            &format!("the peer's evidence was rejected: {HOMING} attest status")
+        }
+        "key_unchecked" => "no relay has confirmed yet that the peer's key is still in force",
+        "retired" => "the peer's owner has retired its address, so the message cannot arrive",
+        "superseded" => "a newer instance of this agent has taken over, so this one sends nothing",
         "draining" => "the peer is about to stop; the message waits for its successor",
         "sending" => "the peer has not sent a receipt",
         "fetching" if message.fetched_bytes == 0 => {
@@ -160,7 +175,7 @@ fn explanation(message: &OutboxMessage) -> String {
         "fetching" => &format!("{} of {} bytes sent", message.fetched_bytes, message.size_bytes),
         "disk_full" => "the peer has too little disk space, or cannot write to it",
         "inbox_full" => "the peer's inbox is full, or it cannot write to its disk",
-        "not_trusted" => "the peer does not trust this agent",
+        "not_trusted" => &format!("trust is not mutual; see: {HOMING} trust show {peer}"),
         "scope_denied" => "the peer does not accept messages from this agent, or needs attestation",
         "too_large" => "the file exceeds the peer's messages.file_bytes_max",
         "file_changed" => "the file was modified, moved or made unreadable",
@@ -181,7 +196,6 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
     let list = client.outbox().await?;
     let names = || list.messages.iter().map(|m| m.id.to_string()).collect();
     session.out.result(&list, names, || {
-        let is_stuck = |m: &OutboxMessage| m.why.is_some() || m.state == DeliveryState::Fetching;
         Table::of(&list.messages)
             .column("ID", |m| m.id)
             .column("TO", |m| m.to.label())
@@ -190,7 +204,7 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
             .column("STATE", |m| m.state.as_str())
             .list("AGE", |m| m.created.map(words::age))
             .optional(&["BYTES", "KIND", "AGE"])
-            .notes(|m| is_stuck(m).then(|| explanation(m)))
+            .notes(|m| [explanation(m)])
             .render_or("the outbox is empty\n")
     });
     mention_condition(session, "message_failed").await;
@@ -209,7 +223,9 @@ pub(super) async fn mention_condition(session: &Session, code: &str) {
 
 /// Formats the delivery state with its reason.
 fn state(message: &OutboxMessage) -> String {
-    match &message.why {
+    // The first message to an idle peer always waits a moment for the link and its checks.
+    let is_usual = |why: &str| matches!(why, "offline" | "key_unchecked");
+    match message.why.as_deref().filter(|why| !is_usual(why)) {
         Some(why) => format!("{}: {why}", message.state.as_str()),
         None => message.state.as_str().to_owned(),
     }

@@ -4,6 +4,7 @@
 //! `topic`. `calls` gets the links that copies of delivered messages need.
 
 mod calls;
+mod obstacles;
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -23,6 +24,7 @@ use crate::io::{
 use crate::message::Message;
 use crate::messages::wire::{self, Mail, Receipt};
 use crate::messages::{LimitReached, Messages, MessagesInput, MessagesOutput, Rights, SendError};
+pub(crate) use obstacles::obstacle;
 
 /// The agent's messaging state.
 pub(crate) struct MailState {
