@@ -25,7 +25,7 @@ use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::error::{ApiError, Code};
 use crate::events::Event;
@@ -68,6 +68,8 @@ pub const SOCKET_PATH_BYTES_MAX: usize = if cfg!(target_os = "linux") { 107 } el
 const LIVENESS_CHECK_DELAY: Duration = Duration::from_secs(5);
 /// The timeout of that check; generous, so that a loaded machine is not mistaken for a hung daemon.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of a second check, since this process may have been suspended during the first.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Client {
     /// Creates a client for the daemon at `socket`, without connecting.
@@ -171,14 +173,9 @@ impl Client {
             .body(Full::new(Bytes::from(body)))
             .map_err(|e| ApiError::new(Code::Usage, format!("the request is malformed: {e}")))?;
         let mut sender = self.connect_daemon().await?;
-        let mut answer = std::pin::pin!(sender.send_request(request));
-        let response = loop {
-            match timeout(LIVENESS_CHECK_DELAY, &mut answer).await {
-                Ok(response) => break response.map_err(|e| hung_up(&e))?,
-                // Some operations are slow, so keep waiting as long as the daemon is alive.
-                Err(_) if self.is_alive().await => {}
-                Err(_) => return Err(self.is_stuck()),
-            }
+        let response = tokio::select! { biased;
+            response = sender.send_request(request) => response.map_err(|e| hung_up(&e))?,
+            () = self.until_silent() => return Err(self.is_stuck()),
         };
         self.check_version(&response)?;
         Ok(response)
@@ -196,14 +193,33 @@ impl Client {
         Ok(sender)
     }
 
-    /// Returns whether the daemon responds to a trivial request.
-    async fn is_alive(&self) -> bool {
+    /// Completes once the daemon has stopped responding. Some operations are slow, so a request
+    /// has no other deadline.
+    async fn until_silent(&self) {
+        loop {
+            sleep(LIVENESS_CHECK_DELAY).await;
+            if !self.responds_within(ALIVE_TIMEOUT).await
+                && !self.responds_within(RECHECK_TIMEOUT).await
+            {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the daemon responds to a trivial request. A failure always takes the whole
+    /// `limit`, because a daemon that stops closes its socket before its last answers are read.
+    async fn responds_within(&self, limit: Duration) -> bool {
+        let deadline = Instant::now() + limit;
         let asked = async {
             let mut sender = self.connect_daemon().await.ok()?;
             let request = Request::get(op::VERSION).header(HOST, "homing");
             sender.send_request(request.body(Full::new(Bytes::new())).ok()?).await.ok()
         };
-        timeout(ALIVE_TIMEOUT, asked).await.is_ok_and(|answer| answer.is_some())
+        let responds = timeout(limit, asked).await.is_ok_and(|answer| answer.is_some());
+        if !responds {
+            sleep_until(deadline).await;
+        }
+        responds
     }
 
     fn is_stuck(&self) -> ApiError {
@@ -358,6 +374,27 @@ mod tests {
         assert_eq!(with_query("/v1/status", &[("peer", None)]), "/v1/status");
         let query = [("peer", Some("fd3a::1")), ("service", Some("a b"))];
         assert_eq!(with_query("/v1/connect", &query), "/v1/connect?peer=fd3a%3A%3A1&service=a%20b");
+    }
+
+    #[tokio::test]
+    async fn an_answer_counts_even_if_the_daemon_has_dropped_a_liveness_check() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+        let socket = std::env::temp_dir().join(format!("homing-{}.sock", std::process::id()));
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let client = Client::new(&socket);
+        let daemon = async {
+            let mut request = listener.accept().await.unwrap().0;
+            let mut check = listener.accept().await.unwrap().0;
+            std::fs::remove_file(&socket).unwrap();
+            check.shutdown().await.unwrap();
+            check.read_to_end(&mut Vec::new()).await.unwrap();
+            let answer = format!("HTTP/1.1 204 No Content\r\n{HEADER_API}: {API_MAJOR}\r\n\r\n");
+            request.write_all(answer.as_bytes()).await.unwrap();
+            request
+        };
+        let (response, _open) = tokio::join!(client.raw("POST", op::DRAIN, None), daemon);
+        assert_eq!(response.unwrap().status, 204);
     }
 
     #[tokio::test]
