@@ -15,7 +15,7 @@
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::streams::FullStreamOutcome;
+pub use crate::compat::streams::{FullStreamOutcome, StreamReport};
 use crate::error::ApiError;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};

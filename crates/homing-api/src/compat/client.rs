@@ -17,6 +17,7 @@ use crate::messages::InboxList;
 use crate::network::Netcheck;
 use crate::operations as op;
 use crate::peers::{Resolution, Status};
+use crate::streams::FullStreamOutcome;
 use crate::trust::{
     ApproveRequest, FullApproval, HandshakeRequest, Pending, TrustChange, TrustList, TrustShow,
 };
@@ -117,6 +118,11 @@ impl Client {
     /// Works like [`Client::full_services`] without saying which services receive MCP roots.
     pub async fn services(&self) -> Result<Services, ApiError> {
         Ok(self.full_services().await?.list)
+    }
+
+    /// Works like [`Client::stream_report`] without saying whether the peer's program exited.
+    pub async fn full_stream_outcome(&self, id: u64) -> Result<FullStreamOutcome, ApiError> {
+        Ok(self.stream_report(id).await?.rest)
     }
 
     /// Lists unacknowledged messages.

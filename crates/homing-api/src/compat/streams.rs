@@ -6,7 +6,7 @@ use crate::fleets::Membership;
 use crate::schema::described;
 use crate::streams::{IncomingStream, StreamOutcome};
 
-/// The response to `GET /v1/streams/{id}`.
+/// A stream's state, and whether its peer is about to stop.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "StreamOutcome"))]
 pub struct FullStreamOutcome {
@@ -17,6 +17,25 @@ pub struct FullStreamOutcome {
     /// a new stream.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub peer_is_leaving: bool,
+}
+
+/// The response to `GET /v1/streams/{id}`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "StreamOutcome"))]
+#[non_exhaustive]
+pub struct StreamReport {
+    /// The other fields.
+    #[serde(flatten)]
+    pub rest: FullStreamOutcome,
+    /// Whether the stream broke because the peer's program exited. Absent unless it is broken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer_exited: Option<bool>,
+}
+
+impl From<FullStreamOutcome> for StreamReport {
+    fn from(rest: FullStreamOutcome) -> Self {
+        Self { rest, peer_exited: None }
+    }
 }
 
 /// The `stream` event of `POST /v1/listen`: an incoming stream and its caller's memberships.
@@ -41,5 +60,6 @@ impl std::ops::Deref for StreamArrival {
 
 described! {
     FullStreamOutcome => "homing.stream/v1",
+    StreamReport => "homing.stream/v1",
     StreamArrival => "homing.incoming_stream/v1",
 }

@@ -123,8 +123,8 @@ operations! {
     STREAM_TAKE = POST "/v1/streams/{id}" -> RawStream
         fn accept_stream(..);
     /// Get the outcome of a stream
-    STREAM = GET "/v1/streams/{id}" -> FullStreamOutcome
-        fn stream_outcome as full_stream_outcome(id: u64);
+    STREAM = GET "/v1/streams/{id}" -> StreamReport
+        fn stream_outcome as stream_report(id: u64);
     /// Abort a stream so that the peer sees an error
     /// Closing the socket would look like a normal end.
     STREAM_ABORT = POST "/v1/streams/{id}/abort" ?[cause] -> Done

@@ -11,7 +11,7 @@ use axum::extract::{Path, Query, Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::Response;
 use homing_api::agent::Done;
-use homing_api::streams::{FullStreamOutcome, Protocol, StreamOutcome};
+use homing_api::streams::{FullStreamOutcome, Protocol, StreamOutcome, StreamReport};
 use homing_api::{
     ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
     HEADER_STREAM, Schema, UPGRADE_PROTOCOL, UPGRADE_SOCKET, handover,
@@ -135,7 +135,7 @@ pub(super) async fn abort_stream(
 pub(super) async fn stream_outcome(
     State(state): AppState,
     Path(id): Path<String>,
-) -> Answer<FullStreamOutcome> {
+) -> Answer<StreamReport> {
     let id = number(&id)?;
     let outcome = state.node.shared.streams.find(id).ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("unknown stream {id}"))
@@ -145,6 +145,8 @@ pub(super) async fn stream_outcome(
     let is_leaving =
         state.node.query(move |agent| endpoint.is_some_and(|at| agent.is_leaving(peer, at)));
     let peer_is_leaving = is_leaving.await?;
+    let has_exited = outcome.facts.peer_cause == Some(ResetCause::Exited);
+    let peer_exited = outcome.facts.error.is_some().then_some(has_exited);
     let outcome = StreamOutcome {
         schema: Schema::new(),
         id,
@@ -155,7 +157,9 @@ pub(super) async fn stream_outcome(
         received_bytes: outcome.received,
         sent_bytes: outcome.sent,
     };
-    Ok(Json(FullStreamOutcome { outcome, peer_is_leaving }))
+    let mut report = StreamReport::from(FullStreamOutcome { outcome, peer_is_leaving });
+    report.peer_exited = peer_exited;
+    Ok(Json(report))
 }
 
 /// A pending connection upgrade.

@@ -200,7 +200,7 @@ impl Transfer<'_> {
             None => return Ok(()),
             Some(CLOSED) => {}
             Some(code) if code == ResetCause::Unread.code() => self.on_undelivered(),
-            Some(code) => return Err(ResetCause::from_code(code).error()),
+            Some(code) => return Err(self.entry.on_peer_reset(ResetCause::from_code(code))),
         }
         // Keep reading: a program that is blocked writing would never read the peer's response.
         buffer.resize(CHUNK_BYTES_MAX, 0);
@@ -310,7 +310,7 @@ impl Transfer<'_> {
 
     fn read_error(&self, error: &ReadError) -> ApiError {
         match error {
-            ReadError::Reset(code) => ResetCause::from_code(*code).error(),
+            ReadError::Reset(code) => self.entry.on_peer_reset(ResetCause::from_code(*code)),
             other => self.connection_error(other),
         }
     }

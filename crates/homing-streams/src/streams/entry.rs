@@ -36,6 +36,8 @@ pub(crate) struct Entry {
     pub(super) end: Mutex<Option<Result<(), ApiError>>>,
     /// The reason sent to the peer if the stream breaks.
     pub(super) cause: OnceLock<ResetCause>,
+    /// The reason that the peer has sent.
+    peer_cause: OnceLock<ResetCause>,
     pub(super) severed: watch::Sender<bool>,
     /// The stream's own record, until it ends.
     record: Mutex<Option<RunningCall>>,
@@ -68,6 +70,7 @@ impl Entry {
             switch,
             end: Mutex::new(None),
             cause: OnceLock::new(),
+            peer_cause: OnceLock::new(),
             severed: watch::Sender::new(false),
             record: Mutex::new(is_recorded.then(|| calls.begin(CallKind::Stream))),
             tap: Mutex::new(tap),
@@ -129,7 +132,9 @@ impl Entry {
 
     pub(super) fn outcome(&self) -> Outcome {
         let ((state, error), (received, sent)) = (self.state(), self.bytes());
-        let facts = Facts { peer: self.peer, service: self.service.clone(), state, error };
+        let peer_cause = self.peer_cause.get().copied();
+        let facts =
+            Facts { peer: self.peer, service: self.service.clone(), state, error, peer_cause };
         Outcome { id: self.id, received, sent, facts: Arc::new(facts) }
     }
 
@@ -155,6 +160,12 @@ impl Entry {
     pub(super) fn reset(&self, cause: ResetCause, why: ApiError) {
         self.cause.get_or_init(|| cause);
         self.cut(why);
+    }
+
+    /// Records why the peer has reset the stream, and returns that as an error.
+    pub(super) fn on_peer_reset(&self, cause: ResetCause) -> ApiError {
+        self.peer_cause.get_or_init(|| cause);
+        cause.error()
     }
 
     pub(super) fn cut(&self, why: ApiError) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use homing_api::ApiError;
 use homing_api::streams::StreamState;
 use homing_base::{NodeId, Service};
+use homing_transport::reset::ResetCause;
 
 /// The number of closed streams whose outcome is kept.
 pub const OUTCOMES_MAX: usize = 8_192;
@@ -39,6 +40,8 @@ pub struct Facts {
     pub state: StreamState,
     /// Why the stream failed, if it did.
     pub error: Option<ApiError>,
+    /// The cause that the peer gave for resetting the stream.
+    pub peer_cause: Option<ResetCause>,
 }
 
 /// The outcomes of closed streams, oldest first.

@@ -133,7 +133,7 @@ pub(crate) async fn abort(client: &Client, id: u64, cause: ResetCause) {
 }
 
 /// Asks the daemon for a stream's byte counts and whether it is broken.
-pub(crate) async fn outcome(client: &Client, id: u64) -> (ByteCounts, Result<(), ApiError>) {
+async fn outcome(client: &Client, id: u64) -> (ByteCounts, Result<(), ApiError>) {
     match client.stream_outcome(id).await {
         Ok(StreamOutcome { error, received_bytes, sent_bytes, .. }) => {
             (ByteCounts { sent_bytes, received_bytes }, error.map_or(Ok(()), Err))

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::ByteCounts;
-use super::carry::{abort, local_error, outcome};
+use super::carry::{abort, local_error};
 use super::dial::Dialer;
 use super::end::End;
 
@@ -33,6 +33,8 @@ const EXIT_LINGER: Duration = Duration::from_millis(250);
 /// How long to wait for a new stream after the peer's process closed one in mid-session. That
 /// usually means it was killed, but older versions also close a stream before replacing it.
 const RECONNECT_MAX: Duration = Duration::from_secs(3);
+/// How the daemons that lack `peer_exited` report it. They are released, so this cannot change.
+const EXITED_BEFORE_FIELD: &str = "the peer's program exited in mid-transfer";
 
 /// Runs the opener's side, giving up after `detached_max` without a stream.
 pub(crate) async fn open(
@@ -337,12 +339,14 @@ impl<'a> Pipe<'a> {
         self.outbox = WriteBuffer::default();
         self.session.detach(now);
         let Some(stream) = self.stream.take() else { return Ok(()) };
-        let peer_exited = match outcome(&self.client, stream.id).await.1 {
-            Err(error) if is_trust(&error) && matches!(self.streams, Streams::Accepted(_)) => {
+        // A session outlives the local daemon, which then knows nothing of the stream.
+        let Ok(report) = self.client.stream_report(stream.id).await else { return Ok(()) };
+        let peer_exited = match report.rest.outcome.error {
+            Some(error) if is_trust(&error) && matches!(self.streams, Streams::Accepted(_)) => {
                 return Err(error);
             }
-            Err(error) => error == ResetCause::Exited.error(),
-            Ok(()) => true,
+            Some(error) => report.peer_exited.unwrap_or(error.message == EXITED_BEFORE_FIELD),
+            None => true,
         };
         if peer_exited && !self.session.is_complete() {
             self.reconnect_by = Some(Instant::now() + RECONNECT_MAX);
