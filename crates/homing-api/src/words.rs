@@ -173,6 +173,9 @@ pub fn trust(facts: &TrustFacts) -> String {
     let mut text = trust_state(facts.state).to_owned();
     if let Some(granted @ [_, ..]) = facts.allowed.as_deref() {
         text += &format!(" ({})", scope(Some(granted)));
+    } else if facts.state == TrustState::Mutual && facts.allowed.is_some() {
+        // Without a list, the word would stand for all services.
+        text += " (no services granted)";
     }
     if let (TrustState::Mutual, Some(end)) = (facts.state, facts.expires) {
         text += &format!(", {}", left(end));

@@ -47,6 +47,12 @@ use homing_transport::paths::{self, PathConditions, Reason};
 
 use crate::node::{Node, Shared};
 
+/// Lists the services that a consent opens. Asking for a peer's console does not offer one's own.
+fn offered(statement: &SignedStatement) -> Option<Vec<Service>> {
+    let scope = statement.approved_scope();
+    Some(statement.services.as_ref()?.iter().filter(|name| scope.covers(name)).cloned().collect())
+}
+
 /// Summarises the trust with a peer.
 fn trust_facts(trust: &TrustView) -> TrustFacts {
     let is_consent =
@@ -54,7 +60,7 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
     let services = |statement: &Option<SignedStatement>| -> Option<Vec<Service>> {
         // One side's consent alone allows nothing.
         match statement.as_ref().filter(|_| trust.is_mutual && trust.relation.is_trusted()) {
-            Some(statement) if !statement.is_within_policy() => statement.services.clone(),
+            Some(statement) if !statement.is_within_policy() => offered(statement),
             // Without a list of its own, a grant that narrows leaves everything to the policy.
             Some(statement) if trust.is_member => {
                 Some(statement.services.clone().unwrap_or_default())
