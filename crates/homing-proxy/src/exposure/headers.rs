@@ -127,7 +127,8 @@ fn is_claim(name: &HeaderName) -> bool {
 
 /// Rewrites a redirect to one of the target's own `origins` as a path within the service.
 pub(super) fn relocate(headers: &mut HeaderMap, origins: &[String], base: &str) {
-    let Some(location) = headers.get(LOCATION).and_then(|value| value.to_str().ok()) else {
+    let Some(location) = headers.get(LOCATION).and_then(|to| str::from_utf8(to.as_bytes()).ok())
+    else {
         return;
     };
     let absolute = origins.iter().find_map(|origin| {
@@ -143,7 +144,7 @@ pub(super) fn relocate(headers: &mut HeaderMap, origins: &[String], base: &str) 
     if path.starts_with("//") {
         return;
     }
-    if let Ok(value) = path.parse() {
+    if let Ok(value) = HeaderValue::from_bytes(path.as_bytes()) {
         headers.insert(LOCATION, value);
     }
 }
@@ -159,7 +160,7 @@ mod tests {
     fn headers(list: &[(&'static str, &str)]) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for (name, value) in list {
-            headers.append(*name, value.parse().unwrap());
+            headers.append(*name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         headers
     }
@@ -231,6 +232,7 @@ mod tests {
             ("https://example.org/", "", "https://example.org/"),
             ("/app/x", "/app", "/x"),
             ("/app", "/app", "/"),
+            ("http://localhost:80/app/café", "/app", "/café"),
             ("/apple", "/app", "/apple"),
             ("//evil/x", "", "//evil/x"),
             ("/app//evil/x", "/app", "/app//evil/x"),
