@@ -3,11 +3,17 @@
 //! A grant or a fleet's policy yields a [`Permit`], and the serving agent asks it about each
 //! request. The first clause that matches decides. Where several grants or policies have a say,
 //! their permits are joined with [`Permit::and`] and [`Permit::or`].
+//!
+//! Where a request can be read in several ways, a denial matches if any reading does, and an
+//! allowance only if all do.
 
+mod backend;
 mod endpoints;
 mod example;
 mod limits;
+mod matching;
 mod path;
+mod prediction;
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,9 +21,13 @@ use std::time::Duration;
 
 use minicbor::{Decode, Encode};
 
+use matching::View;
+
+pub use backend::Backend;
 pub use example::ExampleRequest;
 pub use limits::{CallLimits, GrantLimits, describe_limits};
 pub use path::plain_path;
+pub use prediction::Prediction;
 
 /// The clauses that apply to one caller and service, in the order they are tried.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +36,8 @@ pub struct Permit {
     clauses: Vec<Clause>,
     /// The two permits that decide in its place. `clauses` then lists those of both.
     parts: Option<Box<(Join, Permit, Permit)>>,
+    /// What is behind the service. Only its host knows that.
+    backend: Option<Backend>,
 }
 
 /// How many of two permits have to allow a request.
@@ -50,7 +62,7 @@ pub struct Clause {
 }
 
 /// Selects requests. An empty list places no condition.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 #[non_exhaustive]
 pub struct Filter {
     /// The names of MCP tools; a `*` at the end stands for any rest.
@@ -67,7 +79,7 @@ pub struct Filter {
 /// One request, as far as rules depend on it. The default stands for raw bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ask<'a> {
-    /// The method and the [`plain_path`], if it came over HTTP.
+    /// The method and the path without its query, if it came over HTTP. The path may have escapes.
     pub http: Option<(&'a str, &'a str)>,
     /// What it asks of an MCP server, if it is an MCP message.
     pub mcp: Option<McpAsk<'a>>,
@@ -103,13 +115,13 @@ impl Permit {
             Some(last) => clauses.truncate(last + 1),
             None => clauses.push(Clause::new(false, fallback)),
         }
-        Self { clauses, parts: None }
+        Self { clauses, parts: None, backend: None }
     }
 
     /// Builds a permit that allows or denies everything.
     #[must_use]
     pub fn whole(allows: bool, rule: &str) -> Self {
-        Self { clauses: vec![Clause::new(allows, rule)], parts: None }
+        Self { clauses: vec![Clause::new(allows, rule)], parts: None, backend: None }
     }
 
     /// Returns a permit for the requests that both allow, at the lower of their rates.
@@ -137,7 +149,8 @@ impl Permit {
             return self;
         }
         let clauses = [self.clauses(), other.clauses()].concat();
-        Self { clauses, parts: Some(Box::new((join, self, other))) }
+        let backend = self.backend.clone();
+        Self { clauses, parts: Some(Box::new((join, self, other))), backend }
     }
 
     /// Lists every clause that can decide. Only [`Permit::decide`] knows which one does.
@@ -149,38 +162,54 @@ impl Permit {
     /// Returns the clause that decides on a request.
     #[must_use]
     pub fn decide(&self, ask: &Ask<'_>) -> &Clause {
-        self.first(&|clause| clause.matches(ask))
+        if self.is_open() {
+            return self.for_stream();
+        }
+        let views = self.views(ask);
+        self.pick(&|clauses| matching::decide(clauses, &views))
     }
 
     /// Returns the clause whose rate an allowed request counts against. That is the one that decides,
     /// unless the request is another spelling of what a clause with a rate selects.
     #[must_use]
     pub fn meter(&self, ask: &Ask<'_>) -> &Clause {
-        let is_evaded = |c: &&Clause| c.rate.is_some() && !c.matches(ask) && c.selects(ask, true);
-        self.clauses.iter().find(is_evaded).unwrap_or_else(|| self.decide(ask))
+        let deciding = self.decide(ask);
+        if self.is_open() {
+            return deciding;
+        }
+        let views = self.views(ask);
+        let evaded =
+            self.clauses.iter().filter(|c| c.rate.is_some() && matching::evades(c, &views));
+        evaded.chain([deciding]).min_by_key(|clause| clause.leniency()).unwrap_or(deciding)
     }
 
     /// Returns the clause that decides on the stream as a whole: the first that allows anything.
     #[must_use]
     pub fn for_stream(&self) -> &Clause {
-        self.first(&|clause| clause.allows)
+        self.pick(&|clauses| clauses.iter().position(|clause| clause.allows))
     }
 
     /// Lists the clauses that are tried for a request before one matches, in each joined permit.
     #[must_use]
     pub fn passed_over(&self, ask: &Ask<'_>) -> Vec<&Clause> {
-        match self.parts.as_deref() {
-            Some((_, left, right)) => [left.passed_over(ask), right.passed_over(ask)].concat(),
-            None => self.clauses.iter().take_while(|clause| !clause.matches(ask)).collect(),
-        }
+        self.before(&self.views(ask))
     }
 
-    fn first(&self, fits: &dyn Fn(&Clause) -> bool) -> &Clause {
+    fn before(&self, views: &[View<'_>]) -> Vec<&Clause> {
+        if let Some((_, left, right)) = self.parts.as_deref() {
+            return [left.before(views), right.before(views)].concat();
+        }
+        let last = views.iter().filter_map(|view| view.first_match(&self.clauses)).max();
+        self.clauses[..last.unwrap_or(0)].iter().collect()
+    }
+
+    /// Joins the clauses that `choose` finds in each list. The last one stands in for `None`.
+    fn pick(&self, choose: &dyn Fn(&[Clause]) -> Option<usize>) -> &Clause {
         let Some((join, left, right)) = self.parts.as_deref() else {
-            let last = &self.clauses[self.clauses.len() - 1];
-            return self.clauses.iter().find(|clause| fits(clause)).unwrap_or(last);
+            return &self.clauses[choose(&self.clauses).unwrap_or(self.clauses.len() - 1)];
         };
-        let (left, right) = (left.first(fits), right.first(fits));
+        let left = left.pick(choose);
+        let right = right.pick(choose);
         let is_right = match join {
             Join::Both => right.leniency() < left.leniency(),
             Join::Either => right.leniency() > left.leniency(),
@@ -205,6 +234,18 @@ impl Permit {
     pub fn names_tools(&self) -> bool {
         self.clauses.iter().any(|clause| !clause.filter.tools.is_empty())
     }
+
+    /// Returns whether any clause depends on methods or paths.
+    #[must_use]
+    pub fn names_http(&self) -> bool {
+        self.clauses.iter().any(|c| !c.filter.methods.is_empty() || !c.filter.paths.is_empty())
+    }
+
+    /// Returns the clause that forbids bytes to pass unread, because it cannot be applied to them.
+    #[must_use]
+    pub fn against_bytes(&self) -> Option<&Clause> {
+        self.clauses.iter().find(|clause| !clause.filter.is_empty())
+    }
 }
 
 impl Clause {
@@ -218,37 +259,6 @@ impl Clause {
     pub(crate) fn leniency(&self) -> (bool, u64) {
         let hourly = |rate: CallRate| u64::from(rate.calls) * 3_600 / rate.per.as_secs().max(1);
         (self.allows, self.rate.map_or(u64::MAX, hourly))
-    }
-
-    pub(crate) fn matches(&self, ask: &Ask<'_>) -> bool {
-        self.selects(ask, !self.allows)
-    }
-
-    /// With `is_loose`, it also selects what some servers treat alike: other spellings of a path,
-    /// and `HEAD` for `GET`.
-    fn selects(&self, ask: &Ask<'_>, is_loose: bool) -> bool {
-        let is_under = if is_loose { path::may_be_under } else { path::is_under };
-        let is_named = |listed: &str, method: &str| {
-            let is_head = || method.eq_ignore_ascii_case("HEAD");
-            listed.eq_ignore_ascii_case(method)
-                || (is_loose && listed.eq_ignore_ascii_case("GET") && is_head())
-        };
-        let Filter { tools, methods, paths } = &self.filter;
-        let is_tool = match ask.mcp {
-            Some(McpAsk::Tool(name)) => tools.iter().any(|tool| is_tool(tool, name)),
-            Some(McpAsk::Session) => self.allows,
-            Some(McpAsk::Other) | None => false,
-        };
-        let (is_method, is_path) = match ask.http {
-            Some((method, path)) => (
-                methods.iter().any(|listed| is_named(listed, method)),
-                paths.iter().any(|prefix| is_under(prefix, path)),
-            ),
-            None => (false, false),
-        };
-        (tools.is_empty() || is_tool)
-            && (methods.is_empty() || is_method)
-            && (paths.is_empty() || is_path)
     }
 }
 

@@ -115,7 +115,7 @@ pub enum Reason {
         /// The rule's position, starting at 1.
         number: usize,
     },
-    /// The service is `tun`, which would get past the limits of a rule.
+    /// The service is `tun`, which would get past a rule's limits or denial.
     BypassesLimits {
         /// The rule's position, starting at 1.
         number: usize,
@@ -181,7 +181,7 @@ impl fmt::Display for Reason {
                 write!(f, "rule {number} requires other attestation than an earlier rule")
             }
             Self::BypassesLimits { number } => {
-                write!(f, "tun reaches every port, and would get past the limits of rule {number}")
+                write!(f, "tun reaches every port, and would get past rule {number}")
             }
             Self::Default(action) => write!(f, "no rule matches, and the default is {action}"),
             Self::Sensitive => f.write_str("this service is only allowed by a rule that names it"),

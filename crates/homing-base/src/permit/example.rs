@@ -16,7 +16,7 @@ impl ExampleRequest {
     /// stdio. Otherwise the method defaults to `GET`, or `POST` for a tool, and the path to `/`.
     ///
     /// # Errors
-    /// Explains a part that no request can have, or that a server with rules refuses.
+    /// Explains a part that no request can have.
     pub fn new(
         tool: Option<&str>,
         method: Option<&str>,
@@ -27,9 +27,10 @@ impl ExampleRequest {
             return Err(problem);
         }
         let written = path.and_then(|path| path.split('?').next()).unwrap_or("/");
-        let plain = plain_path(written).ok_or_else(|| {
-            format!("{written:?} is not a plain path such as /api/items, so path rules refuse it")
-        })?;
+        if !written.starts_with('/') {
+            return Err(format!("the path {written:?} does not start with a slash"));
+        }
+        let plain = plain_path(written).unwrap_or_else(|| written.to_owned());
         let usual = if tool.is_some() { "POST" } else { "GET" };
         let http = method.or(path).map(|_| (method.unwrap_or(usual).to_ascii_uppercase(), plain));
         Ok((tool.is_some() || http.is_some()).then(|| Self { tool: tool.map(str::to_owned), http }))

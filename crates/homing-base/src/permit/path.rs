@@ -1,23 +1,25 @@
 //! Reads a request's path as rules see it.
 //!
 //! Servers disagree about dot segments, doubled slashes, parameters and repeated decoding. Picking
-//! one reading would let a caller use another, so such a path has no plain form at all.
+//! one reading would let a caller use another, so such a path has no plain form, and [`Readings`]
+//! answers for all of its readings at once.
 
-/// Characters that end or split a path for some server. The last ones become a dot or a slash under
-/// Unicode normalisation or Windows' best-fit mapping.
-const AMBIGUOUS: [char; 14] = [
-    '%', '\\', ';', '?', '#', '\u{2024}', '\u{2025}', '\u{2215}', '\u{2216}', '\u{fe52}',
-    '\u{fe68}', '\u{ff0e}', '\u{ff0f}', '\u{ff3c}',
-];
+/// What some server takes for a slash, after Unicode normalisation or Windows' best-fit mapping.
+const SLASHES: [char; 6] = ['\\', '\u{2215}', '\u{2216}', '\u{fe68}', '\u{ff0f}', '\u{ff3c}'];
+/// The same for dots.
+const DOTS: [char; 4] = ['\u{2024}', '\u{2025}', '\u{fe52}', '\u{ff0e}'];
+/// What ends the name of a segment for some server.
+const ENDS: [char; 3] = [';', '?', '#'];
+/// How often a path is decoded. One that still has escapes then could lead anywhere.
+const DECODINGS_MAX: usize = 4;
 
 /// Returns a request's path with its escapes decoded, or `None` if servers could read it in several
 /// ways. The path must not include a query.
 #[must_use]
 pub fn plain_path(path: &str) -> Option<String> {
     let plain = decode(path)?;
-    let is_dots = |segment: &str| !segment.is_empty() && stem(segment).is_empty();
     let is_plain = plain.starts_with('/')
-        && !plain.contains(|c: char| c.is_control() || AMBIGUOUS.contains(&c))
+        && !plain.contains(|c: char| c.is_control() || is_ambiguous(c))
         && !plain.contains("//")
         && !plain.split('/').any(is_dots);
     is_plain.then_some(plain)
@@ -38,18 +40,130 @@ fn decode(path: &str) -> Option<String> {
     String::from_utf8(plain).ok()
 }
 
-/// Returns whether `path` begins with the segments of `prefix`.
-pub(super) fn is_under(prefix: &str, path: &str) -> bool {
-    let rest = path.strip_prefix(prefix.trim_end_matches('/'));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// What the servers' readings of one path have in common, and how far they can differ.
+pub(super) struct Readings {
+    /// The leading segments on which all agree, decoded.
+    agreed: String,
+    /// The path as the most lenient server decodes it; `None` if it could lead anywhere.
+    lenient: Option<String>,
 }
 
-/// Returns whether a server that ignores case, and dots and spaces at the end of a segment, would
-/// find `path` under `prefix`.
-pub(super) fn may_be_under(prefix: &str, path: &str) -> bool {
-    let mut segments = path.split('/');
-    let mut wanted = prefix.trim_end_matches('/').split('/');
-    wanted.all(|wanted| segments.next().is_some_and(|segment| folded(segment).eq(folded(wanted))))
+impl Readings {
+    pub(super) fn of(path: &str) -> Self {
+        let lenient = decode_fully(path).filter(|lenient| {
+            lenient.starts_with('/')
+                && !lenient.contains(char::is_control)
+                && !lenient.split('/').any(|segment| is_dots(name(segment)))
+        });
+        let mut agreed = String::new();
+        if lenient.is_some() {
+            let plain = |segment| decode(segment).filter(|plain| !plain.contains(is_ambiguous));
+            for segment in path.split('/').skip(1).map_while(plain) {
+                agreed.push('/');
+                agreed.push_str(&segment);
+            }
+        }
+        Self { agreed, lenient }
+    }
+
+    /// Returns whether every reading begins with the segments of `prefix`.
+    pub(super) fn are_under(&self, prefix: &str) -> bool {
+        let rest = self.agreed.strip_prefix(prefix.trim_end_matches('/'));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Returns whether some reading does, for a server that also ignores case, and dots and spaces
+    /// at the end of a segment.
+    pub(super) fn may_be_under(&self, prefix: &str) -> bool {
+        let Some(path) = &self.lenient else { return true };
+        let prefix: String = prefix.chars().map(narrow).collect();
+        let mut wanted = prefix.split('/').filter(|segment| !segment.is_empty()).peekable();
+        // A URL parser takes what follows two slashes for a host.
+        let mut may_skip = path.starts_with("//");
+        for segment in path.split('/') {
+            let Some(next) = wanted.peek() else { break };
+            let name = name(segment);
+            // What invalid UTF-8 stands for depends on the server's character set.
+            if let Some((start, _)) = name.split_once(char::REPLACEMENT_CHARACTER)
+                && folded(start).zip(folded(next)).all(|(a, b)| a == b)
+            {
+                return true;
+            }
+            if folded(name).eq(folded(next)) {
+                wanted.next();
+            } else if !name.is_empty() && !may_skip {
+                return false;
+            }
+            // A parameter is dropped together with any escaped slashes in it.
+            may_skip |= segment.contains(';');
+        }
+        wanted.peek().is_none()
+    }
+
+    pub(super) fn may_be_root(&self) -> bool {
+        self.lenient.as_ref().is_none_or(|path| name(path.trim_start_matches('/')).is_empty())
+    }
+}
+
+/// Decodes until nothing changes, and leaves broken escapes as they are.
+fn decode_fully(path: &str) -> Option<String> {
+    let mut path = path.to_owned();
+    for _ in 0..=DECODINGS_MAX {
+        let bytes: Vec<u8> = unescape(path.as_bytes())?;
+        // Overlong UTF-8 can spell a dot or a slash.
+        let is_overlong =
+            |pair: &[u8]| matches!(pair, [0xc0 | 0xc1, _] | [0xe0 | 0xf0 | 0xf8 | 0xfc, 0x80]);
+        if bytes.windows(2).any(is_overlong) {
+            return None;
+        }
+        let next: String = String::from_utf8_lossy(&bytes).chars().map(narrow).collect();
+        if next == path {
+            return Some(path);
+        }
+        path = next;
+    }
+    None
+}
+
+/// Decodes the valid escapes. Fails on those of IIS, such as `%u002e`.
+fn unescape(mut rest: &[u8]) -> Option<Vec<u8>> {
+    let number = |digits: &[u8]| {
+        digits.iter().try_fold(0, |sum, digit| Some(sum * 16 + char::from(*digit).to_digit(16)?))
+    };
+    let mut bytes = Vec::with_capacity(rest.len());
+    while let [byte, after @ ..] = rest {
+        if matches!(rest, [b'%', b'u' | b'U', ..]) && rest.get(2..6).and_then(number).is_some() {
+            return None;
+        }
+        let escaped: Option<u32> = after.get(..2).filter(|_| *byte == b'%').and_then(number);
+        bytes.push(escaped.map_or(*byte, |escaped| escaped as u8));
+        rest = if escaped.is_some() { &after[2..] } else { after };
+    }
+    Some(bytes)
+}
+
+/// Replaces a look-alike or a full-width form with its ASCII character.
+fn narrow(c: char) -> char {
+    match c {
+        _ if SLASHES.contains(&c) => '/',
+        _ if DOTS.contains(&c) => '.',
+        '\u{ff01}'..='\u{ff5e}' => char::from_u32(u32::from(c) - 0xfee0).unwrap_or(c),
+        _ => c,
+    }
+}
+
+fn is_ambiguous(c: char) -> bool {
+    c == '%' || ENDS.contains(&c) || SLASHES.contains(&c) || DOTS.contains(&c)
+}
+
+/// Returns whether a segment may be `.` or `..`, also to a server that drops invalid bytes.
+fn is_dots(segment: &str) -> bool {
+    let mut kept = segment.chars().filter(|c| *c != char::REPLACEMENT_CHARACTER).peekable();
+    kept.peek().is_some() && kept.all(|c| c == '.' || c.is_whitespace())
+}
+
+fn name(segment: &str) -> &str {
+    segment.split(ENDS).next().unwrap_or(segment)
 }
 
 fn folded(segment: &str) -> impl Iterator<Item = char> {
@@ -74,10 +188,7 @@ mod tests {
     }
 
     fn allows(permit: &Permit, method: &str, path: &str) -> bool {
-        let decide = |path: String| {
-            permit.decide(&Ask { http: Some((method, path.as_str())), mcp: None }).allows
-        };
-        plain_path(path).is_some_and(decide)
+        permit.decide(&Ask { http: Some((method, path)), mcp: None }).allows
     }
 
     /// Reads a path as the most lenient server would.
@@ -131,6 +242,28 @@ mod tests {
         {
             assert!(!allows(&allowing, method, path), "{method} {path}");
         }
+    }
+
+    #[test]
+    fn an_odd_name_passes_unless_a_reading_of_it_gets_past_a_rule() {
+        let denying = vec![clause(false, &[], "/m/org/secret"), Clause::new(true, "rest")];
+        let denying = Permit::new(denying, "default");
+        let allowing = Permit::new(vec![clause(true, &[], "/m")], "default");
+        let odd = "org%2Fmodel C%23.md 100%25 100% a;b why%3F... caf%C3%A9 caf%E9 a%5Cb \
+                   https%3A%2F%2Fa a//b a%EF%BC%8Fb org/secret%25";
+        for path in odd.split(' ').map(|name| format!("/m/{name}")) {
+            assert!(allows(&denying, "GET", &path) && allows(&allowing, "GET", &path), "{path}");
+        }
+        let denied = "/m/org%2Fsecret /m/org%252fsecret /m;a%2Fb/org/secret /m/org/secret%23a \
+                      //host/m/org/secret /m//org%5Csecret /m/org/sec%FFret /%EF%BD%8D/org/secret";
+        for path in denied.split(' ') {
+            assert!(!allows(&denying, "GET", path), "{path}");
+        }
+        let leaving = "..%2Fa ..;/a %252e%252e/a .%09./a .%FF./a %c0%ae%c0%ae/a %u002e%u002e/a";
+        for path in leaving.split(' ').map(|name| format!("/m/{name}")) {
+            assert!(!allows(&denying, "GET", &path) && !allows(&allowing, "GET", &path), "{path}");
+        }
+        assert!(!allows(&allowing, "GET", "/m%2Fa") && !allows(&allowing, "GET", "/m;a"));
     }
 
     #[test]

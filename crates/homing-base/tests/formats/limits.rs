@@ -2,7 +2,7 @@
 
 use data_encoding::HEXLOWER;
 use homing_base::fleet::{Action, Party, Policy, Reason, Rule, Verdict};
-use homing_base::permit::{Ask, CallLimits, ExampleRequest, Filter, GrantLimits, McpAsk};
+use homing_base::permit::{Ask, Backend, CallLimits, ExampleRequest, Filter, GrantLimits, McpAsk};
 use homing_base::sign1::{self, Domain};
 use homing_base::statement::SignedStatement;
 use homing_base::{
@@ -183,6 +183,45 @@ fn limits_close_tun_and_leave_the_other_built_in_services_alone() {
     assert!(decide(&closed, "message", &[]).permit(&lab()).is_unlimited());
     rules.insert(0, json!({"services": "*"}));
     assert!(decide(&policy("allow", &rules), "tun", &[]).allowed);
+}
+
+#[test]
+fn a_denied_port_closes_tun_but_a_final_denial_of_all_does_not() {
+    let is_open = |denied: &str| {
+        let rules = [json!({"services": "tun"}), json!({"services": denied, "action": "deny"})];
+        decide(&policy("allow", &rules), "tun", &[]).allowed
+    };
+    assert_eq!(["22", "ssh", "*", "message"].map(is_open), [false, false, true, true]);
+}
+
+#[test]
+fn a_denial_holds_under_every_name_of_its_place() {
+    let web = |base: &str, inherited: &str| Backend::Web {
+        base: base.to_owned(),
+        inherited: vec![inherited.to_owned()],
+    };
+    for (denied, backend, path, expected) in [
+        ("/mcp", Backend::Stdio, None, false),
+        ("/mcp", Backend::Stdio, Some("/"), false),
+        ("/mcp", web("/mcp", ""), None, false),
+        ("/mcp", Backend::Bytes, Some("/other"), false),
+        ("/app/admin", web("/app", ""), Some("/admin/users"), false),
+        ("/app/admin", web("/app", ""), Some("/public"), true),
+        ("/app/admin", web("", ""), Some("/admin"), true),
+        ("/app", web("/app", ""), Some("/public"), false),
+        ("/admin", web("", "/app"), Some("/app/admin"), false),
+    ] {
+        for tools in [None, Some("delete")] {
+            let mut rule = json!({"services": "mcp", "paths": denied, "action": "deny"});
+            if let Some(tools) = tools {
+                rule["tools"] = json!(tools);
+            }
+            let permit = decide(&policy("allow", &[rule]), "mcp", &[]).permit(&lab());
+            let example = ExampleRequest::new(Some("delete"), None, path).unwrap();
+            let allowed = permit.at(Some(backend.clone())).predict(example.as_ref()).allowed;
+            assert_eq!(allowed, expected, "{denied} {tools:?} {backend:?} {path:?}");
+        }
+    }
 }
 
 #[test]

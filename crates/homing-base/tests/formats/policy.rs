@@ -101,6 +101,18 @@ fn reference(
         let is_listed =
             listed.iter().any(|s| s == called || port.is_some_and(|port| *s == port.to_string()));
         if is_listed && has(file, &rule["from"], from) && has(file, &rule["to"], to) {
+            let is_tun_open = called == "tun" && allows(&rule["action"]);
+            let denial = |other: &&str| match reference(file, [from, to], other, None) {
+                (false, Some(number)) => {
+                    let mut entries = texts(&file["rule"][number - 1]["services"]);
+                    entries.all(|entry| entry != "*").then_some(number)
+                }
+                _ => None,
+            };
+            let others = CALLED.iter().filter(|it| is_tun_open && !["tun", "console"].contains(it));
+            if let Some(number) = others.filter_map(denial).min() {
+                return (false, Some(number));
+            }
             return (allows(&rule["action"]), Some(index + 1));
         }
     }

@@ -5,11 +5,11 @@
 
 use serde::{Deserialize, Deserializer};
 
-use super::{Action, Party, Policy, PolicyTest, Rule};
+use super::{Action, Party, Policy, PolicyTest, Rule, services};
 use crate::Service;
 use crate::fleet::verdict::Step;
 use crate::fleet::{Reason, Verdict};
-use crate::permit::{CallLimits, Clause, ExampleRequest, Filter};
+use crate::permit::{CallLimits, Clause, ExampleRequest, Filter, plain_path};
 
 /// A requirement that no evidence meets, because no report has this measurement. Only the target
 /// checks requirements, so older targets refuse while older callers still call.
@@ -69,6 +69,14 @@ impl PolicyTest {
     /// # Errors
     /// Explains an invalid tool, method or path.
     pub fn request(&self) -> Result<Option<ExampleRequest>, String> {
+        // Older members would take any other path for a fault in the policy.
+        if let Some(path) = self.path.as_deref().and_then(|path| path.split('?').next())
+            && plain_path(path).is_none()
+        {
+            return Err(format!(
+                "{path:?} is not a plain path such as /api/items; try it with `fleet policy test`"
+            ));
+        }
         ExampleRequest::new(self.tool.as_deref(), self.method.as_deref(), self.path.as_deref())
     }
 
@@ -111,16 +119,21 @@ impl Policy {
         }
     }
 
-    /// Finds a rule that limits what `from` may do at some service of `to`.
+    /// Finds a rule that limits what `from` may do at some service of `to`, or denies it by name or
+    /// number. A denial of `*` only closes what no earlier rule has opened.
     pub(super) fn limiting_rule(&self, from: Party<'_>, to: Party<'_>) -> Option<usize> {
         let applies = |rule: &Rule| self.selects(&rule.from, from) && self.selects(&rule.to, to);
         let rules: Vec<_> = (1..).zip(&self.rules).filter(|(_, rule)| applies(rule)).collect();
-        let limited = rules.iter().filter(|(_, rule)| rule.has_limits());
+        let restricts = |rule: &Rule| {
+            rule.has_limits() || (rule.denies() && !services::has_wildcard(&rule.services))
+        };
+        let limited = rules.iter().filter(|(_, rule)| restricts(rule));
         let entries = limited.flat_map(|(_, rule)| &rule.services);
-        entries.flat_map(|entry| self.samples(entry)).find_map(|service| {
+        let numbers = entries.flat_map(|entry| self.samples(entry)).filter_map(|service| {
             let (number, first) = rules.iter().find(|(_, rule)| rule.covers(&service))?;
-            first.has_limits().then_some(*number)
-        })
+            (service.takes_limits() && restricts(first)).then_some(*number)
+        });
+        numbers.min()
     }
 }
 
