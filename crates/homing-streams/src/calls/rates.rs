@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use homing_base::permit::{Ask, CallRate, Clause, McpAsk, Permit};
+use homing_base::permit::{Ask, CallRate, Clause, Filter, McpAsk, Permit};
 use homing_base::{Mono, NodeId, Service};
 use parking_lot::Mutex;
 
@@ -32,7 +32,8 @@ struct Buckets {
 struct Key {
     peer: NodeId,
     service: Service,
-    rule: String,
+    /// Stands for the rule, whose number changes when another is inserted above it.
+    filter: Filter,
     rate: CallRate,
 }
 
@@ -61,8 +62,8 @@ impl CallSource {
         let is_free = ask.mcp == Some(McpAsk::Session)
             && (ask.http.is_none() || !meter.filter.tools.is_empty());
         if let Some(rate) = meter.rate.filter(|_| !is_free) {
-            let (service, rule) = (self.service.clone(), meter.rule.clone());
-            let key = Key { peer: self.peer, service, rule, rate };
+            let service = self.service.clone();
+            let key = Key { peer: self.peer, service, filter: meter.filter.clone(), rate };
             let limited = |wait| Denial { rule: meter.rule.clone(), retry_after: Some(wait) };
             self.rates.take(self.clock.mono(), key).map_err(limited)?;
         }
@@ -85,8 +86,8 @@ impl Rates {
         service: &Service,
         clause: &Clause,
     ) -> Option<Duration> {
-        let (service, rule) = (service.clone(), clause.rule.clone());
-        let key = Key { peer, service, rule, rate: clause.rate? };
+        let filter = clause.filter.clone();
+        let key = Key { peer, service: service.clone(), filter, rate: clause.rate? };
         let known = self.0.lock().full_at.get(&key).copied();
         after_call(now.since(Mono::default()), known, key.rate).err()
     }
@@ -134,7 +135,7 @@ mod tests {
         let mut id = [0; 32];
         id[..8].copy_from_slice(&(peer as u64).to_be_bytes());
         let (service, rate) = ("web".parse().unwrap(), rate.parse().unwrap());
-        Key { peer: NodeId(id), service, rule: "grant".into(), rate }
+        Key { peer: NodeId(id), service, filter: Filter::default(), rate }
     }
 
     fn at(seconds: u64) -> Mono {
