@@ -64,6 +64,7 @@ impl View<'_> {
             return None;
         }
         let path = format!("/{}", real.strip_prefix(self.root).unwrap_or(real).display());
+        let path = path.replace('%', "%25");
         let ask = Ask { http: Some((self.method, path.as_str())), mcp: None };
         Some(self.permit.decide(&ask)).filter(|clause| !clause.allows)
     }

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 
 use super::headers;
-use super::overrides::FieldScanner;
+use super::method_field::FieldScanner;
 use super::roots::FilteredBody;
 
 /// A request body without identity fields in its trailers.
@@ -18,10 +18,10 @@ pub(super) struct ForwardedBody {
 }
 
 impl ForwardedBody {
-    /// Wraps a body. With `is_overridden`, it sets that flag and fails before the value of a form's
-    /// `_method` field is passed on.
-    pub(super) fn new(body: FilteredBody, is_overridden: Option<Arc<AtomicBool>>) -> Self {
-        Self { body, form: is_overridden.map(|flag| (FieldScanner::new(), flag)) }
+    /// Wraps a body. With a `form`, it sets that flag and fails before a forbidden value of the
+    /// `_method` field has been passed on.
+    pub(super) fn new(body: FilteredBody, form: Option<(FieldScanner, Arc<AtomicBool>)>) -> Self {
+        Self { body, form }
     }
 }
 

@@ -1,24 +1,29 @@
 //! Applies a caller's rules for methods, paths and rates to an HTTP request.
 //!
-//! A caller whose permit has a filter is also refused whatever could make the target see another
-//! request than the one that was judged. Not here: tools ([`super::tools`]), and links in a
-//! directory ([`super::directory`]).
+//! A caller whose permit has a filter is also refused whatever could make the target see a request
+//! that the permit denies. Not here: the readings of a path ([`homing_base::permit`]), tools
+//! ([`super::tools`]), and links in a directory ([`super::directory`]).
 
-use homing_api::Code;
-use homing_base::permit::{Ask, Clause, Filter, McpAsk, Permit, plain_path};
+use std::sync::Arc;
+
+use homing_api::{ApiError, Code};
+use homing_base::permit::{Ask, Clause, McpAsk, Permit, plain_path};
 use homing_streams::calls::{CallSource, Denial};
 use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::header::{CONTENT_ENCODING, HOST, HeaderName, HeaderValue, RETRY_AFTER, UPGRADE};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::header::{CONTENT_TYPE, HOST, HeaderName, HeaderValue, RETRY_AFTER, UPGRADE};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use percent_encoding::{CONTROLS, utf8_percent_encode};
 
-use super::overrides::{self, FieldScanner};
+use super::method_field::FieldScanner;
+use super::overrides;
 use super::problem::problem;
 
 /// Names the rule behind a refusal. A target's own responses never carry it.
 pub(super) const RULE: HeaderName = HeaderName::from_static(homing_streams::calls::RULE_HEADER);
 
 const FORBIDDEN: &str = "does not allow this request";
+const AMBIGUOUS: &str = "does not allow this request, or one that a server could take it for";
 const OVERRIDDEN: &str = "does not allow a request that overrides its method or path";
 
 /// A request that a rule does not let through.
@@ -38,23 +43,44 @@ impl Refusal {
         Self { denial: Denial { rule: clause.rule.clone(), retry_after: None }, why }
     }
 
+    fn wait_seconds(&self) -> Option<u64> {
+        self.denial.retry_after.map(|wait| wait.as_secs() + u64::from(wait.subsec_nanos() > 0))
+    }
+
+    fn detail(&self) -> String {
+        let rule = &self.denial.rule;
+        match self.wait_seconds() {
+            None => format!("{rule} {}; ask the owner of the service", self.why),
+            Some(seconds) => format!("{rule} limits your rate; try again in {seconds} s"),
+        }
+    }
+
+    /// Builds the response for a gRPC client, which shows nothing of an HTTP error but its status.
+    pub(super) fn into_grpc_response(self, kind: HeaderValue) -> Response<Full<Bytes>> {
+        const PERMISSION_DENIED: u16 = 7;
+        const RESOURCE_EXHAUSTED: u16 = 8;
+        let status = self.wait_seconds().map_or(PERMISSION_DENIED, |_| RESOURCE_EXHAUSTED);
+        let message = utf8_percent_encode(&self.detail(), CONTROLS).to_string();
+        let mut response = self.into_response().map(|_| Full::default());
+        *response.status_mut() = StatusCode::OK;
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, kind);
+        headers.insert("grpc-status", status.into());
+        headers.insert("grpc-message", message.parse().expect("it is printable ASCII"));
+        response
+    }
+
     /// Builds the 403 or 429, which carries this refusal as an extension for the call's record.
     pub(super) fn into_response(self) -> Response<Full<Bytes>> {
-        let Denial { rule, retry_after } = &self.denial;
-        let mut response = match retry_after {
-            None => {
-                let detail = format!("{rule} {}; ask the owner of the service", self.why);
-                problem(StatusCode::FORBIDDEN, Code::PolicyDenied.as_str(), &detail)
-            }
-            Some(wait) => {
-                let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-                let detail = format!("{rule} limits your rate; try again in {seconds} s");
-                let code = Code::RateLimited.as_str();
-                let mut response = problem(StatusCode::TOO_MANY_REQUESTS, code, &detail);
-                response.headers_mut().insert(RETRY_AFTER, seconds.into());
-                response
-            }
+        let (status, code) = match self.denial.retry_after {
+            None => (StatusCode::FORBIDDEN, Code::PolicyDenied),
+            Some(_) => (StatusCode::TOO_MANY_REQUESTS, Code::RateLimited),
         };
+        let mut response = problem(status, code.as_str(), &self.detail());
+        if let Some(seconds) = self.wait_seconds() {
+            response.headers_mut().insert(RETRY_AFTER, seconds.into());
+        }
+        let rule = &self.denial.rule;
         let printable = rule.replace(|c: char| !(' '..='~').contains(&c), "?");
         let value = HeaderValue::from_str(&printable).expect("it is printable ASCII");
         response.headers_mut().insert(RULE, value);
@@ -69,108 +95,173 @@ impl From<Denial> for Refusal {
     }
 }
 
-/// Judges a request to a service whose `/` is `base` on its target. Returns the rule that allows it,
-/// or `None` if that depends on the tools that it calls.
+/// What is needed to check a form as it passes.
+pub(super) struct FormCheck {
+    pub(super) scanner: FieldScanner,
+    /// The answer if the scanner finds a forbidden method.
+    pub(super) refusal: Refusal,
+}
+
+/// What a connection carries after a request has upgraded it.
+pub(super) enum Upgrade {
+    /// A WebSocket, which stays with the handler of this path.
+    WebSocket(String),
+    /// Another protocol, which may carry requests of its own.
+    Other,
+}
+
+impl Upgrade {
+    pub(super) fn of<B>(request: &Request<B>) -> Option<Self> {
+        let offers = request.headers().get_all(UPGRADE);
+        let is_only =
+            |name: &[u8]| offers.iter().all(|to| to.as_bytes().eq_ignore_ascii_case(name));
+        // The proxy drops an offer of h2c, which some clients make with every request.
+        if is_only(b"h2c") {
+            None
+        } else if is_only(b"websocket") && request.method() == Method::GET {
+            Some(Self::WebSocket(request.uri().path().to_owned()))
+        } else {
+            Some(Self::Other)
+        }
+    }
+
+    /// Resolves once the caller's rules forbid it.
+    pub(super) async fn forbidden(self, calls: Arc<CallSource>) -> ApiError {
+        match self {
+            Self::WebSocket(path) => calls.websocket_forbidden(&path).await,
+            Self::Other => calls.filtered().await,
+        }
+    }
+}
+
+/// Returns the content type of a gRPC request.
+pub(super) fn grpc_type(headers: &HeaderMap) -> Option<HeaderValue> {
+    headers
+        .get(CONTENT_TYPE)
+        .filter(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        .cloned()
+}
+
+/// Judges a request. Returns the rule that allows it, or `None` if that depends on the tools that
+/// it calls.
 pub(super) fn admit<B>(
     request: &Request<B>,
     permit: &Permit,
-    base: &str,
     calls: &CallSource,
 ) -> Result<Option<String>, Refusal> {
-    let plain = if permit.is_open() { None } else { inspect(request, permit, base)? };
+    inspect(request, permit)?;
     if permit.names_tools() {
         return Ok(None);
     }
-    let path = plain.as_deref().unwrap_or(request.uri().path());
-    let admitted = calls.admit(&Ask { http: Some((request.method().as_str(), path)), mcp: None });
-    admitted.map(Some).map_err(Refusal::from)
+    let path = request.uri().path();
+    match calls.admit(&Ask { http: Some((request.method().as_str(), path)), mcp: None }) {
+        Ok(rule) => Ok(Some(rule)),
+        Err(denial) if plain_path(path).is_some() => Err(denial.into()),
+        Err(denial) => Err(Refusal { denial, why: AMBIGUOUS }),
+    }
 }
 
-/// Returns the refusal that is due if the request's body turns out to override its method.
-pub(super) fn form_refusal<B>(request: &Request<B>, permit: &Permit) -> Option<Refusal> {
-    let clause = naming(permit, |filter| &filter.methods)?;
-    let is_form = request.method() == Method::POST && overrides::is_form(request.headers());
-    is_form.then(|| Refusal::because(clause, OVERRIDDEN))
+/// Prepares the check of a body that could override its request's method with a forbidden one.
+pub(super) fn form_check<B>(request: &Request<B>, permit: &Permit) -> Option<FormCheck> {
+    if permit.is_open()
+        || request.method() != Method::POST
+        || !overrides::is_form(request.headers())
+    {
+        return None;
+    }
+    let (clause, methods) = forbidden_methods(permit, "POST", request.uri().path())?;
+    let scanner = FieldScanner::of_form(request.headers(), methods);
+    Some(FormCheck { scanner, refusal: Refusal::because(clause, OVERRIDDEN) })
 }
 
 /// Returns the clause of a changed permit that forbids a running request, whatever tool it calls.
 pub(super) fn revoking<'a>(permit: &'a Permit, method: &str, path: &str) -> Option<&'a Clause> {
-    let plain = plain_path(path);
-    if let (None, Some(clause)) = (&plain, naming(permit, |filter| &filter.paths)) {
-        return Some(clause);
-    }
-    let http = Some((method, plain.as_deref().unwrap_or(path)));
-    Some(permit.decide(&Ask { http, mcp: Some(McpAsk::Session) })).filter(|clause| !clause.allows)
+    let ask = Ask { http: Some((method, path)), mcp: Some(McpAsk::Session) };
+    Some(permit.decide(&ask)).filter(|clause| !clause.allows)
 }
 
-/// Refuses a request that cannot be judged. Returns its plain path if any rule depends on that.
-fn inspect<B>(
-    request: &Request<B>,
-    permit: &Permit,
-    base: &str,
-) -> Result<Option<String>, Refusal> {
-    if let Some(why) = evasion(request) {
-        return Err(Refusal::because(&permit.clauses()[0], why));
+/// Refuses a request that the target could take for one that the permit denies.
+fn inspect<B>(request: &Request<B>, permit: &Permit) -> Result<(), Refusal> {
+    let Some(filter) = permit.against_bytes() else { return Ok(()) };
+    let uri = request.uri();
+    let headers = request.headers();
+    let upgrade = Upgrade::of(request);
+    if request.method() == Method::CONNECT || matches!(upgrade, Some(Upgrade::Other)) {
+        let why = "does not allow a tunnel, whose contents cannot be checked";
+        return Err(Refusal::because(filter, why));
     }
-    if request.headers().contains_key(CONTENT_ENCODING)
-        && let Some(refusal) = form_refusal(request, permit)
-    {
-        return Err(Refusal { why: "does not allow a compressed form", ..refusal });
+    if !uri.path().starts_with('/') {
+        return Err(Refusal::because(filter, "does not allow a request without a path"));
     }
-    let Some(clause) = naming(permit, |filter| &filter.paths) else { return Ok(None) };
-    let Some(plain) = plain_path(request.uri().path()) else {
-        let why = "does not allow a path that servers read in different ways";
-        return Err(Refusal::because(clause, why));
-    };
-    match denial_on_target(permit, request.method().as_str(), base, &plain) {
-        Some(clause) => Err(Refusal::by(clause)),
-        None => Ok(Some(plain)),
+    if let Some(clause) = upgrade.and_then(|_| permit.against_websocket(uri.path())) {
+        return Err(Refusal::because(clause, "does not allow a WebSocket at this path"));
     }
-}
-
-/// Returns how a request could get past any filter, if it could.
-fn evasion<B>(request: &Request<B>) -> Option<&'static str> {
-    let (method, uri, headers) = (request.method(), request.uri(), request.headers());
-    // The proxy drops an offer of h2c, which some clients make with every request.
-    let is_h2c = |to: &HeaderValue| to.as_bytes().eq_ignore_ascii_case(b"h2c");
     // Some servers build a URL from the host and the path, and then parse it.
     let has_path = |host: &HeaderValue| host.as_bytes().iter().any(|b| b"/\\?#".contains(b));
-    if method == Method::CONNECT || !headers.get_all(UPGRADE).iter().all(is_h2c) {
-        Some("does not allow a tunnel or a WebSocket, whose contents cannot be checked")
-    } else if !uri.path().starts_with('/') {
-        Some("does not allow a request without a path")
-    } else if overrides::has_header(headers)
-        || headers.get(HOST).is_some_and(has_path)
-        || uri.query().is_some_and(|query| FieldScanner::new().finds(query.as_bytes()))
+    let depends_on_path = |c: &&Clause| !c.filter.paths.is_empty() || !c.filter.tools.is_empty();
+    if (overrides::names_path(headers) || headers.get(HOST).is_some_and(has_path))
+        && let Some(clause) = permit.clauses().iter().find(depends_on_path)
     {
-        Some(OVERRIDDEN)
-    } else {
-        None
+        return Err(Refusal::because(clause, OVERRIDDEN));
     }
+    inspect_method(request, permit)
 }
 
-/// Finds a denial that names the path as the target sees it, such as `/app/admin` for `/admin`.
-fn denial_on_target<'a>(
+fn inspect_method<B>(request: &Request<B>, permit: &Permit) -> Result<(), Refusal> {
+    let method = request.method();
+    let query = request.uri().query().unwrap_or_default().as_bytes();
+    let by_header = overrides::named_methods(request.headers());
+    let is_unreadable = method == Method::POST && overrides::is_compressed_form(request.headers());
+    if by_header.is_empty() && !is_unreadable && !FieldScanner::new().finds(query) {
+        return Ok(());
+    }
+    let Some((clause, methods)) = forbidden_methods(permit, method.as_str(), request.uri().path())
+    else {
+        return Ok(());
+    };
+    if is_unreadable {
+        let why = "does not allow a compressed form, so give a file its own Content-Type";
+        return Err(Refusal::because(clause, why));
+    }
+    let is_named =
+        !by_header.is_ascii() || methods.iter().any(|it| by_header.contains(it.as_str()));
+    if is_named || FieldScanner::of_query(methods).finds(query) {
+        return Err(Refusal::because(clause, OVERRIDDEN));
+    }
+    Ok(())
+}
+
+/// Lists, in lower case, the methods that a request must not turn into because they are denied or
+/// have another rate, with a clause that says so.
+fn forbidden_methods<'a>(
     permit: &'a Permit,
-    method: &str,
-    base: &str,
+    own: &str,
     path: &str,
-) -> Option<&'a Clause> {
-    let base = plain_path(base.trim_end_matches('/'))?;
-    let is_below = |prefix: &String| prefix.strip_prefix(&base).is_some_and(|rest| rest.len() > 1);
-    let whole = format!("{base}{path}");
-    let clause = permit.decide(&Ask { http: Some((method, whole.as_str())), mcp: None });
-    (!clause.allows && clause.filter.paths.iter().any(is_below)).then_some(clause)
-}
-
-/// Returns the first clause in which `list` is not empty.
-fn naming(permit: &Permit, list: fn(&Filter) -> &Vec<String>) -> Option<&Clause> {
-    permit.clauses().iter().find(|clause| !list(&clause.filter).is_empty())
+) -> Option<(&'a Clause, Vec<String>)> {
+    let own_meter = permit.meter(&Ask { http: Some((own, path)), mcp: None });
+    let named = permit.clauses().iter().flat_map(|clause| &clause.filter.methods);
+    let mut cause = None;
+    let mut methods = Vec::new();
+    for method in named.map(String::as_str).chain(overrides::METHODS.split(' ')) {
+        let ask = Ask { http: Some((method, path)), mcp: None };
+        // The meter of a denied request is the clause that denies it.
+        let is_stricter = |c: &&Clause| !c.allows || (c.rate.is_some() && *c != own_meter);
+        let by_tool = || permit.against_some_tool(&ask).filter(|_| permit.names_http());
+        if !method.eq_ignore_ascii_case(own)
+            && let Some(clause) = Some(permit.meter(&ask)).filter(is_stricter).or_else(by_tool)
+        {
+            cause.get_or_insert(clause);
+            methods.push(method.to_ascii_lowercase());
+        }
+    }
+    Some((cause?, methods))
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use homing_base::permit::Filter;
 
     use super::*;
 
@@ -190,39 +281,49 @@ mod tests {
         request.body(()).unwrap()
     }
 
+    fn passes(permit: &Permit, line: &str, headers: &[(&str, &str)]) -> bool {
+        let request = request(line, headers);
+        inspect(&request, permit).is_ok()
+            && revoking(permit, request.method().as_str(), request.uri().path()).is_none()
+    }
+
     #[test]
     fn a_request_that_the_target_could_read_differently_is_refused() {
         let permit = denying(&["DELETE"], &["/admin"]);
-        let is_refused = |line, headers| inspect(&request(line, headers), &permit, "").is_err();
-        for line in ["OPTIONS *", "CONNECT a:1", "GET a", "GET /a/../b", "POST /?a&_method=PUT"] {
-            assert!(is_refused(line, &[]), "{line}");
+        for line in
+            ["OPTIONS *", "CONNECT a:1", "GET a", "DELETE /a/../b", "POST /admin?a&_method=DELETE"]
+        {
+            assert!(!passes(&permit, line, &[]), "{line}");
         }
-        for header in &[
-            [("upgrade", "websocket")],
-            [("x-original-url", "/admin")],
-            [("host", "a/admin?")],
-            [("content-encoding", "gzip")],
+        for headers in [
+            &[("upgrade", "websocket")][..],
+            &[("x-original-url", "/admin")],
+            &[("x-http-method-override", "Delete")],
+            &[("host", "a/admin?")],
+            &[("content-encoding", "gzip"), ("content-type", "application/x-www-form-urlencoded")],
         ] {
-            assert!(inspect(&request("POST /", header), &permit, "").is_err(), "{header:?}");
+            assert!(!passes(&permit, "POST /admin", headers), "{headers:?}");
         }
-        let ordinary = request("GET http://a/%62?next=/../", &[("upgrade", "h2c")]);
-        assert_eq!(inspect(&ordinary, &permit, ""), Ok(Some("/b".to_owned())));
+        assert!(!passes(&permit, "GET /", &[("upgrade", "websocket, TLS/1.0")]));
+    }
+
+    #[test]
+    fn a_request_passes_if_none_of_its_readings_is_denied() {
+        let permit = denying(&["DELETE"], &["/admin"]);
+        for (line, header) in [
+            ("GET http://a/%62?next=/../", ("upgrade", "h2c")),
+            ("GET /live", ("upgrade", "WebSocket")),
+            ("POST /admin?_method=PUT", ("x-http-method-override", "PATCH")),
+            ("POST /notes?_method=DELETE", ("x-http-method-override", "DELETE")),
+            ("POST /admin", ("content-encoding", "gzip")),
+        ] {
+            assert!(passes(&permit, line, &[header]), "{line}");
+        }
     }
 
     #[test]
     fn any_path_passes_if_no_rule_names_paths() {
-        let permit = denying(&["DELETE"], &[]);
-        assert_eq!(inspect(&request("GET /projects/a%2Fb", &[]), &permit, ""), Ok(None));
-    }
-
-    #[test]
-    fn a_denial_holds_under_the_path_that_the_target_sees() {
-        let is_denied = |prefix, base, path| {
-            denial_on_target(&denying(&[], &[prefix]), "GET", base, path).is_some()
-        };
-        assert!(is_denied("/app/admin", "/app/", "/admin/users"));
-        assert!(!is_denied("/app/admin", "/app/", "/public"));
-        assert!(!is_denied("/app", "/app", "/public") && !is_denied("/app/admin", "/", "/admin"));
+        assert!(passes(&denying(&["DELETE"], &[]), "GET /projects/../a%2Fb", &[]));
     }
 
     #[test]

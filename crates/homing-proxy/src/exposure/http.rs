@@ -20,7 +20,7 @@ use tracing::{Instrument, Span, debug};
 use super::context::{Content, StreamContext};
 use super::detect::DetectedProtocol;
 use super::directory::{self, FileBody};
-use super::guard::{self, Refusal};
+use super::guard::{self, FormCheck, Refusal};
 use super::limits::{HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
 use super::problem::problem;
 use super::record::{Record, RecordedBody};
@@ -126,6 +126,7 @@ async fn answer_counted(
     let mut record = Record::begin(&context.calls, &mut request);
     let (is_get, is_http1) =
         (request.method() == Method::GET, request.version() != Version::HTTP_2);
+    let grpc = guard::grpc_type(request.headers());
     let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
     let mut response = pin!(answer(request, context, &mut record)).instrument(span.clone()).await;
     span.in_scope(|| debug!(status = response.status().as_u16(), "sending the response"));
@@ -140,6 +141,11 @@ async fn answer_counted(
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     record.on_response(&response, is_events);
+    if let Some(kind) = grpc
+        && let Some(refusal) = response.extensions_mut().remove::<Refusal>()
+    {
+        response = own(refusal.into_grpc_response(kind)).map(Either::Left);
+    }
     response.map(|body| RecordedBody {
         body,
         error: DeferredError::default(),
@@ -158,16 +164,12 @@ async fn answer(
         debug!(peer = %context.peer.fmt_short(), why, "an ambiguous request was refused");
         return own(problem(StatusCode::BAD_REQUEST, "usage", why)).map(Either::Left);
     }
-    let base = match &context.host.content {
-        Content::Proxy(proxy) => proxy.base.as_str(),
-        _ => "",
-    };
-    match (guard::admit(&request, &record.permit, base, &context.calls), &mut record.call) {
+    match (guard::admit(&request, &record.permit, &context.calls), &mut record.call) {
         (Err(refusal), _) => return own(refusal.into_response()).map(Either::Left),
         (Ok(Some(rule)), Some(call)) => call.rule = Some(rule),
         (Ok(_), _) => {}
     }
-    let form = guard::form_refusal(&request, &record.permit);
+    let form = guard::form_check(&request, &record.permit);
     let request = request.map(|body| RequestBody::new(body, record.received.clone()));
     let forward = |request| forward(request, context, form);
     let (peer, calls, state) = (context.peer, &context.calls, &context.host.tools);
@@ -178,12 +180,12 @@ async fn answer(
     tools::answer(request, &scope, &mut record.call, forward).await
 }
 
-/// Passes a request to what is behind the service. `form` is the answer to a form that overrides
+/// Passes a request to what is behind the service. `form` checks a form that may override
 /// the request's method.
 async fn forward(
     request: Request<RequestBody>,
     context: &Arc<StreamContext>,
-    form: Option<Refusal>,
+    form: Option<FormCheck>,
 ) -> Response<Body> {
     let request = match roots::of_request(request, &context.host.entry) {
         Ok(request) => request,

@@ -29,6 +29,7 @@ mod hold;
 mod http;
 mod limits;
 mod listing;
+mod method_field;
 mod origin;
 mod overrides;
 mod ports;

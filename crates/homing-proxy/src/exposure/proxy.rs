@@ -20,7 +20,7 @@ use hyper::body::Bytes;
 use hyper::header::{HOST, HeaderValue};
 use hyper::http::uri::{PathAndQuery, Scheme};
 use hyper::upgrade::OnUpgrade;
-use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
+use hyper::{Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Mutex, Semaphore};
@@ -33,7 +33,7 @@ use super::connector::{Connector, WebServer};
 use super::context::StreamContext;
 use super::detect::PREFACE;
 use super::forwarded::ForwardedBody;
-use super::guard::{self, Refusal};
+use super::guard::{self, FormCheck, Upgrade};
 use super::limits::{
     CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX, REQUESTS_PER_PEER_MAX,
 };
@@ -79,7 +79,7 @@ pub(super) struct Proxy {
     scheme: Scheme,
     announced: AnnouncedPaths,
     /// The path of the exposed URL, to which `/` maps. Empty for ports and sockets.
-    pub(super) base: String,
+    base: String,
     /// The replacement `Host` and `Origin`, unless they are kept.
     local: Option<OwnName>,
     /// The origins that the target may use for itself in redirects.
@@ -156,12 +156,12 @@ impl Proxy {
         })
     }
 
-    /// Forwards a request to the target. `form` is the answer to a form that overrides the method.
+    /// Forwards a request to the target. `form` checks a form that may override the method.
     pub(super) async fn answer(
         &self,
         mut request: Request<FilteredBody>,
         context: &Arc<StreamContext>,
-        form: Option<Refusal>,
+        form: Option<FormCheck>,
     ) -> Answer {
         let Some(_share) = self.requests.take(context.peer) else {
             let why = "too many pending requests from this peer";
@@ -171,12 +171,13 @@ impl Proxy {
         let is_waiting = version == Version::HTTP_11 && hop::expects_continue(request.headers());
         let public = request.uri().clone();
         let switch = hyper::upgrade::on(&mut request);
+        let upgrade = Upgrade::of(&request);
         let wanted = match self.prepare(&mut request, context) {
             Ok(wanted) => wanted,
             Err(why) => return error_response(StatusCode::BAD_REQUEST, "usage", why),
         };
         let root = self.announced.reroute(context.peer, &public, &mut request);
-        let grpc = is_grpc(request.headers());
+        let grpc = guard::grpc_type(request.headers()).is_some();
         let http2 = match version {
             Version::HTTP_2 => match self.supports_http2(grpc, context).await {
                 Ok(speaks) => speaks,
@@ -190,7 +191,9 @@ impl Proxy {
             framing::for_http1(&mut request, is_waiting);
         }
         let is_overridden = form.is_some().then(Arc::<AtomicBool>::default);
-        let request = request.map(|body| ForwardedBody::new(body, is_overridden.clone()));
+        let (scanner, form) = form.map(|form| (form.scanner, form.refusal)).unzip();
+        let request =
+            request.map(|body| ForwardedBody::new(body, scanner.zip(is_overridden.clone())));
         let sent = self.client.send(&self.server, request.map(SourceBody::new)).await;
         if http2 && sent.is_err() {
             *self.speaks_http2.lock().await = None;
@@ -201,7 +204,9 @@ impl Proxy {
             return refusal.into_response().map(Either::Right);
         }
         match sent.map(|response| self.announced.observe(root, response)) {
-            Ok(response) => self.received(response, version, wanted.map(|_| switch), context),
+            Ok(response) => {
+                self.received(response, version, wanted.map(|_| switch).zip(upgrade), context)
+            }
             Err(SendError::Connect(error)) => self.down(&error),
             Err(SendError::Http(error)) => broken(&error),
         }
@@ -297,7 +302,7 @@ impl Proxy {
         &self,
         response: Response<UpstreamBody>,
         client: Version,
-        switch: Option<OnUpgrade>,
+        switch: Option<(OnUpgrade, Upgrade)>,
         context: &Arc<StreamContext>,
     ) -> Answer {
         let (mut head, body) = response.into_parts();
@@ -308,8 +313,11 @@ impl Proxy {
         let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let theirs = switched.then(|| hyper::upgrade::on(&mut response));
         match (theirs, switch) {
-            (Some(theirs), Some(ours)) => {
-                task::spawn_in(context.calls.span.clone(), tunnel(ours, theirs, context.clone()));
+            (Some(theirs), Some((ours, upgrade))) => {
+                task::spawn_in(
+                    context.calls.span.clone(),
+                    tunnel(ours, theirs, upgrade, context.clone()),
+                );
             }
             (Some(_), None) => {
                 let why = "the target sent an unrequested protocol upgrade";
@@ -390,11 +398,6 @@ fn same_machine(scheme: &Scheme, authority: &str, origin: String) -> Vec<String>
     }
 }
 
-fn is_grpc(headers: &HeaderMap) -> bool {
-    let kind = headers.get(hyper::header::CONTENT_TYPE);
-    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-}
-
 /// Returns whether a path contains a `..` segment in any encoding.
 fn leaves(path: &str) -> bool {
     let plain = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
@@ -403,8 +406,8 @@ fn leaves(path: &str) -> bool {
     plain.split(['/', '\\']).any(bare)
 }
 
-/// Joins two upgraded connections until they close, trust ends or the caller's permit has a filter.
-async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, context: Arc<StreamContext>) {
+/// Joins two upgraded connections until they close, trust ends or the caller's rules forbid it.
+async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, upgrade: Upgrade, context: Arc<StreamContext>) {
     let carried = async {
         let (ours, theirs) = tokio::try_join!(ours, theirs).map_err(std::io::Error::other)?;
         let (mut ours, mut theirs) = (TokioIo::new(ours), TokioIo::new(theirs));
@@ -412,7 +415,7 @@ async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, context: Arc<StreamContext>)
     };
     // The stream is reset before it is dropped, or the peer would see a clean end.
     let filtered = async {
-        let error = context.calls.clone().filtered().await;
+        let error = upgrade.forbidden(context.calls.clone()).await;
         context.host.streams.cut(context.id, ResetCause::Filtered, error);
     };
     tokio::select! {

@@ -78,6 +78,7 @@ impl Exposures {
 
     /// Starts every service, and returns the commands that must precede the agent's first input.
     pub fn restore(self: &Arc<Self>, fleet_activity: watch::Receiver<()>) -> Vec<Command> {
+        self.report_backends(None);
         let mut failed = Vec::new();
         for exposure in self.table.lock().values_mut() {
             let entry = &exposure.entry;

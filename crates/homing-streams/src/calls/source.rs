@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use homing_api::calls::{Call, CallKind, CallRoute, Direction};
-use homing_base::permit::Permit;
+use homing_api::{ApiError, Code};
+use homing_base::permit::{Backend, Permit};
 use homing_base::{Mono, NodeId, Now, Service};
 use homing_calls::CallLog;
 use homing_control::events::summary;
 use homing_control::memberships::shared_memberships;
 use homing_core::Agent;
+use homing_system::boxed;
 use homing_system::clock::Clock;
 use iroh::endpoint::{Connection, WeakConnectionHandle};
 use parking_lot::Mutex;
@@ -54,6 +56,11 @@ impl Party {
         let name = summary(agent, peer, now).name.or(member_name).map(|name| name.to_string());
         let tags = memberships.into_iter().flat_map(|membership| membership.tags).collect();
         Self { peer, name, tags, permit: Arc::new(decision.permit) }
+    }
+
+    /// Tells the permit what is behind its service.
+    pub(crate) fn at(self, backend: Option<Backend>) -> Self {
+        Self { permit: Arc::new(Arc::unwrap_or_clone(self.permit).at(backend)), ..self }
     }
 
     /// Fills in the other side of a call, and the rule for the service as a whole.
@@ -131,6 +138,23 @@ impl CallSource {
         }
     }
 
+    /// Resolves once a rule forbids the caller a WebSocket at `path`, with the reason to end it.
+    #[boxed]
+    pub async fn websocket_forbidden(&self, path: &str) -> ApiError {
+        let mut party = self.party.subscribe();
+        loop {
+            let permit = party.borrow_and_update().permit.clone();
+            // If the caller has lost the whole service, the core ends its streams with the cause.
+            if permit.for_stream().allows
+                && let Some(clause) = permit.against_websocket(path)
+            {
+                let message = format!("{} does not allow this WebSocket", clause.rule);
+                return ApiError::new(Code::ScopeDenied, message);
+            }
+            party.changed().await.expect("this source holds the sender");
+        }
+    }
+
     /// Resolves once the caller's permit has a rate and no filter.
     pub fn rated(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut party = self.party.subscribe();
@@ -170,9 +194,11 @@ impl CallSource {
         known.map(|(_, route)| route)
     }
 
-    /// Reads the other side's name, tags and permit again.
-    pub fn refresh(&self, agent: &Agent, now: Now) {
-        let current = Party::read(agent, now, self.peer, &self.service, self.direction);
+    /// Reads the other side's name, tags and permit again. Without a `backend`, it keeps its own,
+    /// because a stream can outlast its service.
+    pub fn refresh(&self, agent: &Agent, now: Now, backend: Option<Backend>) {
+        let backend = backend.or_else(|| self.permit().backend().cloned());
+        let current = Party::read(agent, now, self.peer, &self.service, self.direction).at(backend);
         self.party.send_if_modified(|party| std::mem::replace(party, current) != *party);
     }
 }

@@ -159,7 +159,8 @@ impl Exchange {
 
     fn on_response(&mut self, status: StatusCode, head: &Head<'_>) {
         let refusal = head.header(RULE_HEADER).map(|rule| {
-            let is_rate = status == StatusCode::TOO_MANY_REQUESTS;
+            let is_rate =
+                status == StatusCode::TOO_MANY_REQUESTS || head.header("retry-after").is_some();
             (if is_rate { Code::RateLimited } else { Code::PolicyDenied }, rule)
         });
         if let Some(call) = &mut self.origin.request {

@@ -32,6 +32,7 @@ use std::time::Duration;
 use homing_api::calls::{CallKind, Direction};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
+use homing_base::permit::Backend;
 use homing_base::{InstanceId, NodeId, Scope, Service};
 use homing_calls::CallLog;
 use homing_control::agent::AgentHandle;
@@ -245,6 +246,8 @@ pub struct Streams {
     /// Set unless `transport.tcp` is off.
     pub lanes: OnceLock<LaneAccess>,
     rates: Arc<Rates>,
+    /// What is behind each exposed service.
+    backends: Mutex<BTreeMap<Service, Backend>>,
     /// How often the core has said that permits have changed.
     permit_changes: AtomicU64,
 }
@@ -264,6 +267,7 @@ impl Streams {
             calls: Arc::default(),
             lanes: OnceLock::new(),
             rates: Arc::default(),
+            backends: Mutex::default(),
             permit_changes: AtomicU64::new(0),
         })
     }

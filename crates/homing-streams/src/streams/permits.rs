@@ -1,12 +1,14 @@
 //! Gives each stream its caller's permit, and keeps that current.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_api::calls::Direction;
-use homing_base::permit::Clause;
+use homing_api::streams::Protocol;
+use homing_base::permit::{Backend, Clause};
 use homing_base::{NodeId, Now, Service};
 use homing_core::Agent;
 use homing_system::{boxed, task};
@@ -48,8 +50,28 @@ impl Streams {
         connection: Option<&Connection>,
         span: Span,
     ) -> Arc<CallSource> {
+        let party = party.at(self.exposed_backend(service, direction));
         let shared = (self.calls.clone(), self.rates.clone(), self.agent.clock);
         Arc::new(CallSource::new(shared, party, service.clone(), direction, connection, span))
+    }
+
+    /// Replaces what is known to be behind the exposed services.
+    pub fn set_backends(&self, backends: BTreeMap<Service, Backend>) {
+        *self.backends.lock() = backends;
+    }
+
+    /// Returns what is behind a service of this agent, whether it is exposed or a program listens.
+    pub fn backend_of(&self, service: &Service) -> Option<Backend> {
+        self.exposed_backend(service, Direction::In).or_else(|| {
+            Some(match self.protocol_of(service)? {
+                Protocol::Http => Backend::Web { base: String::new(), inherited: Vec::new() },
+                _ => Backend::Bytes,
+            })
+        })
+    }
+
+    fn exposed_backend(&self, service: &Service, direction: Direction) -> Option<Backend> {
+        self.backends.lock().get(service).filter(|_| direction == Direction::In).cloned()
     }
 
     /// Returns how long a caller has to wait for a clause's rate, if that is used up.
@@ -61,14 +83,19 @@ impl Streams {
     pub fn refresh_permits(&self, now: Now, agent: &Agent) {
         let tables = self.tables();
         self.permit_changes.fetch_add(1, Ordering::Release);
-        tables.open.values().for_each(|entry| entry.calls.refresh(agent, now));
+        for entry in tables.open.values() {
+            let calls = &entry.calls;
+            calls.refresh(agent, now, self.exposed_backend(&calls.service, calls.direction));
+        }
     }
 
     /// Reads a new stream's permit again, if permits have changed since it was read.
     pub(super) fn recheck_permit(&self, entry: &Entry, changes: u64) {
         if changes != self.permit_changes.load(Ordering::Acquire) {
             let (handle, now, source) = (self.agent.clone(), self.agent.now(), entry.calls.clone());
-            task::spawn(async move { handle.query(move |agent| source.refresh(agent, now)).await });
+            task::spawn(async move {
+                handle.query(move |agent| source.refresh(agent, now, None)).await
+            });
         }
     }
 }

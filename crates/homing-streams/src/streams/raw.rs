@@ -72,7 +72,7 @@ impl CallSource {
 
     fn filter_error(&self) -> Option<ApiError> {
         let permit = self.permit();
-        let rule = &permit.clauses().iter().find(|clause| !clause.filter.is_empty())?.rule;
+        let rule = &permit.against_bytes()?.rule;
         let error = ApiError::new(Code::ScopeDenied, format!("{rule} does not allow raw bytes"));
         let why = "it names tools, methods or paths, which only HTTP and MCP have";
         Some(error.why(why).hint(FILTER_HINT))

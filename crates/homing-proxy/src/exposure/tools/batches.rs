@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use homing_base::permit::{Ask, plain_path};
+use homing_base::permit::Ask;
 use homing_mcp::observe::{Framing, Observer};
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
 use homing_streams::calls::Origin;
@@ -44,7 +44,10 @@ pub(super) fn may_hold<B>(request: &Request<B>, scope: &Scope<'_>) -> bool {
     let permit = scope.calls.permit();
     permit.clauses().iter().any(|clause| clause.rate.is_some())
         && (scope.is_mcp || request.headers().get_all(CONTENT_TYPE).iter().any(is_json))
-        && permit.meter(&Ask { http: Some(("POST", &path_of(request))), mcp: None }).rate.is_some()
+        && permit
+            .meter(&Ask { http: Some(("POST", request.uri().path())), mcp: None })
+            .rate
+            .is_some()
 }
 
 /// Counts the further calls of a request that has counted as one, and takes out those over the rate.
@@ -82,14 +85,9 @@ pub(super) async fn count(
     let doubtful = |doubt| Refusal::Doubt(doubt, bytes.clone());
     request::check_head(request.headers_mut()).map_err(doubtful)?;
     let batch = Batch::parse(&bytes).map_err(doubtful)?;
-    let ruling = judge(&batch, Some(("POST", &path_of(request))), true, origin);
+    let ruling = judge(&batch, Some(("POST", request.uri().path())), &[], true, origin);
     let refused = request::apply(ruling, batch.is_array, request, &bytes, memory)?;
     Ok(Admission { is_judged: true, needs_mcp: false, refused })
-}
-
-fn path_of<B>(request: &Request<B>) -> String {
-    let path = request.uri().path();
-    plain_path(path).unwrap_or_else(|| path.to_owned())
 }
 
 fn calls_a_tool(bytes: &[u8]) -> bool {

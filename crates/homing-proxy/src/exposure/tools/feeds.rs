@@ -20,6 +20,8 @@ use super::limits::ENDPOINT_BYTES_MAX;
 
 /// An open event stream.
 pub(super) struct Feed {
+    /// The path at which it was opened.
+    path: String,
     pub(super) pending: Arc<Pending>,
     /// Events to insert into it.
     pub(super) refusals: mpsc::Sender<Bytes>,
@@ -39,6 +41,17 @@ impl Feeds {
         feeds.get(&(peer, uri.path_and_query()?.as_str().to_owned()))?.upgrade()
     }
 
+    /// Lists the paths of the feeds to which a request may belong. Servers accept many spellings of
+    /// an announced URL, so one that matches none may belong to any of the peer's.
+    pub(super) fn paths(&self, peer: NodeId, uri: &Uri) -> Vec<String> {
+        if let Some(feed) = self.find(peer, uri) {
+            return vec![feed.path.clone()];
+        }
+        let feeds = self.0.lock();
+        let own = feeds.range((peer, String::new())..).take_while(|((owner, _), _)| *owner == peer);
+        own.filter_map(|(_, feed)| Some(feed.upgrade()?.path.clone())).collect()
+    }
+
     /// Returns a watcher for the event stream at `uri`. It idles unless an endpoint is announced.
     pub(super) fn watcher(
         self: Arc<Self>,
@@ -46,7 +59,8 @@ impl Feeds {
         uri: Uri,
         refusals: mpsc::Sender<Bytes>,
     ) -> impl FnMut(&[u8]) + Send + Unpin + 'static {
-        let feed = Arc::new(Feed { pending: Arc::default(), refusals });
+        let feed =
+            Arc::new(Feed { path: uri.path().to_owned(), pending: Arc::default(), refusals });
         let mut decoder = Some(SseDecoder::with_limit(ENDPOINT_BYTES_MAX));
         let mut observer = None;
         move |bytes: &[u8]| {

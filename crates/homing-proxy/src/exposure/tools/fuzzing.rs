@@ -5,7 +5,7 @@ use hyper::body::Bytes;
 
 use super::sieve::Sieve;
 use super::strict::{self, Batch};
-use crate::exposure::overrides::FieldScanner;
+use crate::exposure::method_field::FieldScanner;
 
 /// Returns the method and tool of each message in a body, or `None` if the body is refused.
 #[must_use]

@@ -30,10 +30,12 @@ pub(super) struct Ruling<'a> {
 }
 
 /// Judges a batch. If its HTTP request `is_counted` against the rate already, that covers the first
-/// call and the messages of the session.
+/// call and the messages of the session. A tool that is denied at the path of one of the `feeds`
+/// is denied here too.
 pub(super) fn judge<'a>(
     batch: &Batch<'a>,
     http: Option<(&str, &str)>,
+    feeds: &[String],
     is_counted: bool,
     origin: &mut Origin,
 ) -> Ruling<'a> {
@@ -43,7 +45,12 @@ pub(super) fn judge<'a>(
         let ask = Ask { http, mcp: Some(message.ask()) };
         let is_covered = is_counted && (message.ask() == McpAsk::Session || take(&mut is_first));
         let source = &origin.source;
-        let admitted = if is_covered { source.decide(&ask) } else { source.admit(&ask) };
+        let admitted = match feeds.iter().find_map(|path| tool_denial(source, path, message.ask()))
+        {
+            Some(denial) => Err(denial),
+            None if is_covered => source.decide(&ask),
+            None => source.admit(&ask),
+        };
         match admitted {
             Ok(rule) => {
                 origin.on_admitted(rule);
@@ -65,6 +72,13 @@ pub(super) fn judge<'a>(
         }
     }
     ruling
+}
+
+fn tool_denial(source: &CallSource, path: &str, mcp: McpAsk<'_>) -> Option<Denial> {
+    let permit = source.permit();
+    let clause = permit.decide(&Ask { http: Some(("POST", path)), mcp: Some(mcp) });
+    let is_denied = !clause.allows && !clause.filter.tools.is_empty();
+    is_denied.then(|| Denial { rule: clause.rule.clone(), retry_after: None })
 }
 
 /// Refuses what cannot be judged, and returns the response. `seen` is what it seems to hold.

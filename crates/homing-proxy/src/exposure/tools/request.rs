@@ -6,11 +6,11 @@
 //! | GET of events, or DELETE of a session, at an MCP endpoint | part of the session |
 //! | anything else | plain HTTP, which no rule for tools allows |
 //!
-//! Not here: upgrades and ambiguous paths, which `guard` has refused before.
+//! Not here: upgrades and overrides, which `guard` has judged before.
 
 use std::sync::Arc;
 
-use homing_base::permit::{Ask, McpAsk, Permit, plain_path};
+use homing_base::permit::{Ask, McpAsk, Permit};
 use homing_mcp::headers::{METHOD, NAME, SESSION_ID};
 use homing_mcp::observe::{Framing, is_encoded};
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
@@ -67,9 +67,7 @@ pub(super) async fn admit(
     scope: &Scope<'_>,
 ) -> Result<Admission, Refusal> {
     let unread = |doubt| Refusal::Doubt(doubt, Bytes::new());
-    // An ambiguous path gets this far only if no rule names paths.
-    let path = request.uri().path();
-    let path = plain_path(path).unwrap_or_else(|| path.to_owned());
+    let path = request.uri().path().to_owned();
     let (method, permit) = (request.method().clone(), origin.source.permit());
     let plain = Ask { http: Some((method.as_str(), path.as_str())), mcp: None };
     let is_endpoint = is_announced || permit.is_mcp_endpoint(&path);
@@ -101,7 +99,8 @@ pub(super) async fn admit(
         return Err(doubtful(Doubt::Encoding));
     }
     batch.check_headers(headers).map_err(doubtful)?;
-    let ruling = judge::judge(&batch, plain.http, false, origin);
+    let feeds = scope.state.feeds.paths(scope.peer, request.uri());
+    let ruling = judge::judge(&batch, plain.http, &feeds, false, origin);
     let refused = apply(ruling, batch.is_array, request, &body, memory)?;
     Ok(Admission { is_judged: true, needs_mcp: !is_open, refused })
 }
@@ -132,10 +131,7 @@ fn ask(origin: &mut Origin, ask: &Ask<'_>, needs_mcp: bool) -> Result<Admission,
 
 /// Returns whether a request is allowed as plain HTTP, but might not be as a call of some tool.
 fn is_restricted_by_tools(permit: &Permit, plain: &Ask<'_>) -> bool {
-    let deciding = permit.decide(plain);
-    let mut earlier = permit.passed_over(plain).into_iter();
-    deciding.allows
-        && earlier.any(|c| !c.filter.tools.is_empty() && (!c.allows || c.rate.is_some()))
+    permit.decide(plain).allows && permit.against_some_tool(plain).is_some()
 }
 
 fn is_of_session(method: &Method, headers: &HeaderMap) -> bool {

@@ -4,7 +4,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use homing_base::permit::plain_path;
 use homing_mcp::observe::{Framing, Observer, is_encoded};
 use homing_streams::calls::{CallSource, Denial, Origin, Pending};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -235,7 +234,7 @@ impl<B> Filtered<B> {
             framing,
             sieve: Sieve::new(framing),
             source: scope.calls.clone(),
-            path: plain_path(uri.path()).unwrap_or_else(|| uri.path().to_owned()),
+            path: uri.path().to_owned(),
             refusals: Vec::new(),
             inserted: None,
         }

@@ -155,7 +155,7 @@ impl Lines {
             Ok(batch) => batch,
             Err(doubt) => return self.refuse(doubt, judge::observe(line)),
         };
-        let ruling = judge::judge(&batch, None, false, &mut self.origin);
+        let ruling = judge::judge(&batch, None, &[], false, &mut self.origin);
         if ruling.denial.is_none() {
             self.passed.extend_from_slice(line);
         } else if !ruling.allowed.is_empty() {

@@ -36,7 +36,7 @@ to = '*'
 services = ['rare']
 rate = '1/h'
 ";
-const UPGRADE: &str = "GET /socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\n\
+const UPGRADE: &str = "GET /admin/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\n\
                        Upgrade: websocket\r\nSec-WebSocket-Key: a\r\n\r\n";
 
 #[test]
