@@ -9,8 +9,8 @@ use homing_streams::calls::{CallSource, Denial, Origin, Pending};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Bytes, Frame, SizeHint};
-use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
-use hyper::{Response, StatusCode, Uri};
+use hyper::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
+use hyper::{HeaderMap, Response, StatusCode, Uri};
 use tokio::sync::mpsc;
 
 use super::feeds::Feed;
@@ -91,7 +91,7 @@ impl Exchange {
             return response.map(|body| Either::Right(Watched { body, watcher }.boxed_unsync()));
         }
         // A server may answer any request with a list, if the client gives two the same ID.
-        response.headers_mut().remove(CONTENT_LENGTH);
+        mark_filtered(response.headers_mut());
         response.map(|body| {
             let mut body = Filtered::new(Watched { body, watcher }, framing, &uri, scope);
             body.refusals = refusals;
@@ -116,7 +116,7 @@ where
     match (scope.calls.permit().names_tools(), is_encoded(response.headers())) {
         (true, true) => return compressed().map(Either::Right),
         (false, true) => return response.map(Either::Left),
-        (true, false) => drop(response.headers_mut().remove(CONTENT_LENGTH)),
+        (true, false) => mark_filtered(response.headers_mut()),
         (false, false) => {}
     }
     let (refusals, inserted) = mpsc::channel(REFUSALS_QUEUED_MAX);
@@ -126,6 +126,17 @@ where
         body.inserted = Some(inserted);
         Either::Right(body.boxed_unsync())
     })
+}
+
+/// Removes what describes the server's own bytes, and keeps caches from storing this caller's.
+fn mark_filtered(headers: &mut HeaderMap) {
+    headers.remove(CONTENT_LENGTH);
+    let validators = ["etag", "last-modified", "content-digest", "repr-digest"];
+    for name in validators.into_iter().chain(["expires", "cdn-cache-control", "surrogate-control"])
+    {
+        headers.remove(name);
+    }
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("private, no-store, no-transform"));
 }
 
 /// Answers a request of which nothing was forwarded.

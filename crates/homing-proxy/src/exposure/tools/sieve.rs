@@ -194,15 +194,17 @@ fn filter_list(response: &str, shows: Shows<'_>) -> Option<String> {
         serde_json::from_str(result.get("tools").copied()?.get()).ok()?;
     let all = tools.len();
     tools.retain(|tool| serde_json::from_str::<Tool>(tool.get()).is_ok_and(|t| shows(&t.name)));
-    if tools.len() == all {
+    // The list is this caller's own, even a page that lost nothing, so no cache may share it. Clients
+    // take a lifetime without a scope for public (MCP 2026-07-28).
+    let is_cacheable = result.contains_key("cacheScope") || result.contains_key("ttlMs");
+    if tools.len() == all && !is_cacheable {
         return None;
     }
     let (tools, private) = (to_raw_value(&tools).ok()?, to_raw_value("private").ok()?);
     let mut result: Object<'_> = result;
     result.insert("tools".to_owned(), &*tools);
-    // The list is this caller's own, so no cache may share it (MCP 2026-07-28).
-    if let Some(scope) = result.get_mut("cacheScope") {
-        *scope = &*private;
+    if is_cacheable {
+        result.insert("cacheScope".to_owned(), &*private);
     }
     let result = to_raw_value(&result).ok()?;
     let mut envelope: Object<'_> = envelope;

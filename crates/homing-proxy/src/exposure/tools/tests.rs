@@ -123,6 +123,14 @@ fn forbidden_tools_vanish_in_every_framing_and_split() {
 }
 
 #[test]
+fn a_list_under_a_rule_is_private_even_if_it_loses_nothing() {
+    for hint in [r#""ttlMs":9"#, r#""cacheScope":"public""#] {
+        let list = format!(r#"{{"id":1,"result":{{{hint},"tools":[{{"name":"search"}}]}}}}"#);
+        assert!(sift(Framing::Json, &list, 7).contains(r#""cacheScope":"private""#), "{hint}");
+    }
+}
+
+#[test]
 fn a_list_that_cannot_be_filtered_fails_its_request() {
     let large = format!("\"{}\"", "x".repeat(MESSAGE_BYTES_MAX));
     for value in ["NaN", large.as_str()] {
