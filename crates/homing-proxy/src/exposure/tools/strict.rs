@@ -158,8 +158,11 @@ pub(super) fn is_other_data(bytes: &[u8]) -> bool {
         Ok(whole) => !may_be_call(whole),
         // Lenient parsers skip comments and junk, and detect UTF-16 and UTF-32.
         Err(_) => {
-            let letters: Vec<u8> =
-                bytes.iter().filter(|byte| **byte != 0).map(u8::to_ascii_lowercase).collect();
+            let letters: Vec<u8> = bytes
+                .iter()
+                .filter(|byte| !b"\0\\".contains(byte))
+                .map(u8::to_ascii_lowercase)
+                .collect();
             !matches!(letters.trim_ascii_start(), [b'{' | b'[' | b'/' | 0xef | 0xfe, ..])
                 && !letters.starts_with(&[0xff, 0xfe])
                 && !letters.windows(CALL_TOOL.len()).any(|word| word == CALL_TOOL.as_bytes())
@@ -171,10 +174,11 @@ fn items(array: &RawValue) -> Result<Vec<&RawValue>, Doubt> {
     serde_json::from_str(array.get()).map_err(|_| Doubt::Shape)
 }
 
-/// Decodes the name of a method or tool. Python escapes all that is not ASCII, which is accepted.
+/// Decodes the name of a method or tool. It accepts the escapes that Python writes for all that is
+/// not ASCII, and PHP for slashes.
 fn name(raw: &RawValue) -> Result<String, Doubt> {
     let text: String = serde_json::from_str(raw.get()).map_err(|_| Doubt::Shape)?;
-    let escapes = raw.get().matches('\\').count();
+    let escapes = raw.get().matches('\\').count() - raw.get().matches("\\/").count();
     let wide = text.encode_utf16().filter(|unit| *unit > 0x7f).count();
     let is_plain = (escapes == 0 || (escapes == wide && raw.get().is_ascii()))
         && (1..=TEXT_BYTES_MAX).contains(&text.len())

@@ -39,6 +39,7 @@ fn each_message_asks_for_the_session_a_tool_or_something_else() {
     let search = call(r#"{"name":"search","arguments":{"name":"delete","name":1e999}}"#);
     for (text, ask) in [
         (search.as_str(), McpAsk::Tool("search")),
+        (search.replace('/', r"\/").as_str(), McpAsk::Tool("search")),
         (call(r#"{"name":"caf\u00e9"}"#).as_str(), McpAsk::Tool("café")),
         (r#"{"id":1,"method":"tools/list"}"#, McpAsk::Session),
         (r#"{"method":"notifications/initialized"}"#, McpAsk::Session),
@@ -63,7 +64,7 @@ fn what_servers_could_read_differently_is_refused() {
         (call(r#"{"name":"d\u0065lete"}"#), Doubt::Name),
         (call(r#"{"name":"delete\u0000"}"#), Doubt::Name),
         (call(r#"{"name":"delete "}"#), Doubt::Name),
-        (good.replace("tools/", r"tools\/"), Doubt::Name),
+        (good.replace("tools/", r"tools\u002f"), Doubt::Name),
         (good.replace("tools/", "Tools/"), Doubt::Name),
         (call(r#"{"name":["delete"]}"#), Doubt::Shape),
         (call(r#"["delete"]"#), Doubt::Shape),
