@@ -216,7 +216,10 @@ async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
             }
             if let Some(wanted) = readiness::requested(request.uri().path()) {
                 let (agent, exposures) = (&cards.agent, &cards.exposures);
-                let state = readiness::of_service(agent, &streams, exposures, peer, &wanted).await;
+                let example = request.uri().query().and_then(readiness::example_in);
+                let example = example.as_ref();
+                let state =
+                    readiness::of_service(agent, &streams, exposures, peer, &wanted, example).await;
                 return Ok(reports::response(state.ok().flatten()));
             }
             if let Some(wanted) = homing_streams::service_list::requested(request.uri().path()) {

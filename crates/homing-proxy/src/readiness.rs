@@ -3,18 +3,19 @@
 //! See `spec/24-reports.md`.
 
 use homing_api::ApiError;
-use homing_base::permit::{CallRate, Clause};
+use homing_base::permit::{CallRate, Clause, ExampleRequest, McpAsk, Prediction};
 use homing_base::{NodeId, Service};
 use homing_control::agent::AgentHandle;
 use homing_core::io::EvidenceStatus;
 use homing_streams::streams::Streams;
 use homing_system::boxed;
 use serde::{Deserialize, Serialize};
+use url::form_urlencoded;
 
 use crate::exposure::Exposures;
 
 /// The request path, followed by the service's name.
-pub const PATH: &str = "/.well-known/homing/readiness/";
+const PATH: &str = "/.well-known/homing/readiness/";
 
 /// The state of a service for one permitted caller. `None` means that the host cannot tell.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -34,6 +35,26 @@ pub struct Readiness {
     pub target_up: Option<bool>,
     /// The rate limits that would refuse the caller's next call.
     pub spent_rates: Vec<SpentRate>,
+    /// What the host's rules say about the request in question.
+    pub ruling: Option<Ruling>,
+}
+
+/// The verdict of a host, which alone knows what is behind a service and what other names it has.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Ruling {
+    /// Whether the request would reach the program.
+    pub allowed: bool,
+    /// The rule that decides.
+    pub rule: String,
+    /// Whether it is refused because the rule cannot be applied to raw bytes.
+    pub unreadable: bool,
+}
+
+impl From<Prediction<'_>> for Ruling {
+    fn from(prediction: Prediction<'_>) -> Self {
+        let rule = prediction.clause.rule.clone();
+        Self { allowed: prediction.allowed, rule, unreadable: prediction.is_unreadable }
+    }
 }
 
 /// A rate that the caller has used up.
@@ -52,6 +73,28 @@ pub fn requested(path: &str) -> Option<Service> {
     path.strip_prefix(PATH)?.parse().ok()
 }
 
+/// Returns the path and query that ask about a service, or about one request to it.
+pub fn target(service: &Service, example: Option<&ExampleRequest>) -> String {
+    let Some(ask) = example.map(ExampleRequest::ask) else { return format!("{PATH}{service}") };
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    if let Some(McpAsk::Tool(tool)) = ask.mcp {
+        query.append_pair("tool", tool);
+    }
+    if let Some((method, path)) = ask.http {
+        query.append_pair("method", method).append_pair("path", path);
+    }
+    format!("{PATH}{service}?{}", query.finish())
+}
+
+/// Returns the request that the query of a [`target`] names.
+pub fn example_in(query: &str) -> Option<ExampleRequest> {
+    let [tool, method, path] = ["tool", "method", "path"].map(|wanted| {
+        let mut pairs = form_urlencoded::parse(query.as_bytes());
+        pairs.find(|(name, _)| name == wanted).map(|(_, value)| value)
+    });
+    ExampleRequest::new(tool.as_deref(), method.as_deref(), path.as_deref()).ok()?
+}
+
 /// Returns `None` if `peer` may not use the service, so that it learns nothing about it.
 #[boxed]
 pub async fn of_service(
@@ -60,6 +103,7 @@ pub async fn of_service(
     exposures: &Exposures,
     peer: NodeId,
     service: &Service,
+    example: Option<&ExampleRequest>,
 ) -> Result<Option<Readiness>, ApiError> {
     let has_listener = streams.services().contains(service);
     let is_console = service.is_console() && !has_listener;
@@ -72,6 +116,7 @@ pub async fn of_service(
         is_permitted.then_some((decision.evidence, decision.permit))
     });
     let Some((evidence, permit)) = decision.await? else { return Ok(None) };
+    let permit = permit.at(streams.backend_of(service));
     let spent = |clause: &Clause| {
         let wait = streams.rate_wait(peer, service, clause)?;
         let retry_after_ms = wait.as_micros().div_ceil(1_000) as u64;
@@ -95,5 +140,6 @@ pub async fn of_service(
             false => (has_listener || is_in_core).then_some(true),
         },
         spent_rates: permit.clauses().iter().filter_map(spent).collect(),
+        ruling: Some(permit.predict(example).into()),
     }))
 }

@@ -1,10 +1,12 @@
 //! Explains why a call does or does not work, without making it.
 //!
 //! This file finds the two agents. `own` checks a call of which this agent is an end, `others` one
-//! between two other members, and `steps` has the words.
+//! between two other members, and `steps` has the words. `policy_test` answers for the rules alone.
 
 mod others;
 mod own;
+mod policy_test;
+mod request;
 mod steps;
 
 use homing_api::explain::{ExplainRequest, Explanation};
@@ -15,7 +17,8 @@ use homing_control::agent::{peer_ref, tag_ref};
 use homing_core::io::{PeerRef, RosterEntry};
 
 use crate::node::Node;
-use steps::{Case, End, Finding, Request, Step, Steps};
+use request::Request;
+use steps::{Case, End, Finding, Step, Steps};
 
 /// What users write for this agent.
 const SELF: &str = "self";

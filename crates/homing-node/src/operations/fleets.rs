@@ -11,19 +11,16 @@ use homing_api::fleet_admin::{
 };
 use homing_api::fleet_services::FleetServices;
 use homing_api::fleets::{
-    ApplyUpdate, ExplainedVerdict, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember,
-    FleetMembers, FullTestPolicy, JoinFleet, LeaveFleet, PolicyVerdict, TestPolicy,
+    ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember, FleetMembers, JoinFleet,
+    LeaveFleet,
 };
 use homing_api::peers::Path;
-use homing_api::{ApiError, Schema, Stamp, words};
+use homing_api::{ApiError, Schema, Stamp};
 use homing_base::fleet::{FleetError, FleetId, short_key};
 use homing_base::{Address, NodeId, RelayRef};
-use homing_control::agent::peer_ref;
-use homing_control::events::state_of;
 use homing_control::problem::fleet as problem;
 use homing_core::Command;
-use homing_core::access::{Basis, GRANT_RULE, Relation};
-use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry, TrustState};
+use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry};
 use homing_fleet::monitor::Monitor;
 use homing_fleet::oidc::limits::SHORT_WAIT;
 use homing_fleet::oidc::workload::Workload;
@@ -52,60 +49,6 @@ impl Node {
     #[must_use]
     pub fn fleet_admin(&self) -> Admin<'_> {
         Admin::new(Keyring::of(self.home()), Some(self))
-    }
-
-    /// Explains whether one member may use a service of another. If this agent is one of the two,
-    /// its statements with the other can replace the policy in force.
-    pub(crate) async fn test_fleet_policy(
-        &self,
-        request: FullTestPolicy,
-    ) -> Result<ExplainedVerdict, ApiError> {
-        let ports = self.shared.exposures.ports().remove(&request.test.service).unwrap_or_default();
-        let exposed = Some((self.node_id(), &ports[..]));
-        let verdict = self.fleet_admin().explain_request(&request, exposed).await?;
-        let example = homing_fleet::example_of(&request)?;
-        let (now, TestPolicy { from, to, service, policy, .. }) = (self.now(), request.test);
-        let decide = self.query(move |agent| {
-            let find = |text: &str| agent.resolve_locally(now, &peer_ref(text).ok()?).ok();
-            match (find(&from)?, find(&to)?) {
-                (from, to) if to == agent.node_id() => {
-                    Some(agent.access(now, from).incoming(&service))
-                }
-                (from, to) if from == agent.node_id() => {
-                    Some(agent.access(now, to).outgoing(&service))
-                }
-                _ => None,
-            }
-        });
-        // A grant that replaces the policy in force would replace a draft too.
-        let decision = decide.await?.filter(|it| policy.is_none() || it.replaces_policy);
-        let Some(decision) = decision else { return Ok(verdict) };
-        let clause = match &example {
-            Some(example) => decision.permit.decide(&decision.permit.as_judged(example.ask())),
-            None => decision.permit.for_stream(),
-        };
-        let allowed = decision.is_permitted() && clause.allows;
-        let reason = match (&decision.basis, decision.relation) {
-            _ if decision.is_permitted() && !allowed && clause.rule == GRANT_RULE => {
-                "the limits of a handshake leave this request out".to_owned()
-            }
-            (Basis::Grant(scope), _) if decision.replaces_policy => {
-                format!("a handshake goes beyond the policy and replaces it; it allows: {scope}")
-            }
-            (Basis::Grant(scope), _) => format!("a handshake limits the policy to: {scope}"),
-            (_, Relation::Untrusted(state)) if state != TrustState::None => {
-                format!(
-                    "trust between the two overrides the policy: {}",
-                    words::trust_state(state_of(state))
-                )
-            }
-            _ if decision.is_permitted() && !allowed && verdict.verdict.allowed => {
-                format!("{} denies it under another name for the same port", clause.rule)
-            }
-            _ => return Ok(verdict),
-        };
-        let verdict = PolicyVerdict { allowed, rule: None, reason, ..verdict.verdict };
-        Ok(ExplainedVerdict::new(verdict, "trust"))
     }
 
     /// Lists the fleets that this agent has joined or administers.

@@ -6,6 +6,7 @@ use homing_core::access::Basis;
 use homing_core::io::{ReplicaHealth, RosterEntry};
 
 use super::own::both_members;
+use super::request::EXPOSURE_UNKNOWN;
 use super::steps::{Case, Finding, Step, Steps};
 use crate::node::Node;
 
@@ -24,9 +25,9 @@ impl Node {
         let (verdicts, former) = read.await?;
         let fleets: Vec<Name> = verdicts.iter().map(|(fleet, _)| fleet.clone()).collect();
         // One fleet that allows the request is enough.
-        let best = verdicts.into_iter().max_by_key(|(fleet, verdict)| {
-            case.request.clause(&verdict.permit(fleet)).is_some_and(|clause| clause.allows)
-        });
+        let best = verdicts
+            .into_iter()
+            .max_by_key(|(fleet, verdict)| case.request.clause(&verdict.permit(fleet)).allows);
         let Some((fleet, verdict)) = best else {
             let mut ends = [&case.from, &case.to].into_iter().zip(former);
             let finding = match ends.find_map(|(end, former)| Some((end, former?))) {
@@ -46,6 +47,9 @@ impl Node {
         let rule = case.rule(&permit, &basis).noting("a handshake between them is not known here");
         if !steps.set(Step::Rule, rule) {
             return Ok(());
+        }
+        if !permit.is_open() {
+            steps.amend(Step::Rule, |rule| rule.noting(EXPOSURE_UNKNOWN));
         }
         if let Some(requirement) = requirement {
             let detail = format!("the rule requires {requirement}, which the target checks");

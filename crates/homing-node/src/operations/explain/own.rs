@@ -60,7 +60,10 @@ impl Node {
             Err(error) => steps.set(step_of(error), Finding::of_error(error).naming(other)),
         };
         if !is_caller {
-            let own = readiness::of_service(agent, streams, exposures, peer, &case.service).await?;
+            let example = case.request.example();
+            let own =
+                readiness::of_service(agent, streams, exposures, peer, &case.service, example)
+                    .await?;
             set_readiness(case, &permit, own, steps);
         } else if let Ok(card) = card {
             self.ask_host(case, &permit, card, steps).await;
@@ -70,8 +73,8 @@ impl Node {
 
     async fn ask_host(&self, case: &Case, permit: &Permit, card: Stream, steps: &mut Steps) {
         let to = &case.to;
-        let why = match reports::fetch(card, &format!("{}{}", readiness::PATH, case.service)).await
-        {
+        let target = readiness::target(&case.service, case.request.example());
+        let why = match reports::fetch(card, &target).await {
             Ok(Reply::Report(state)) => return set_readiness(case, permit, Some(state), steps),
             Ok(Reply::Refused) => return set_readiness(case, permit, None, steps),
             Ok(Reply::TooOld) => format!("{} runs a version that cannot tell", to.label),
@@ -122,6 +125,9 @@ fn set_readiness(case: &Case, permit: &Permit, state: Option<Readiness>, steps: 
         steps.set(Step::Rule, Finding::failed(detail).hint(case.command_on(to)));
         return;
     };
+    if let Some(ruling) = &state.ruling {
+        steps.amend(Step::Rule, |rule| case.ruled(rule, ruling));
+    }
     steps.amend(Step::Rule, |rule| case.within_rates(rule, permit, &state.spent_rates));
     let evidence = match state.attested {
         Some(true) if state.requires_evidence => {

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use homing_api::explain::{ExplainRequest, ExplainedStep, Explanation, StepState};
+use homing_api::explain::{ExplainedStep, Explanation, StepState};
 use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code};
 use homing_base::attestation::printable;
-use homing_base::permit::{Ask, Clause, McpAsk, Permit, plain_path};
+use homing_base::permit::{Clause, Permit, plain_path};
 use homing_base::{NodeId, Service};
 use homing_core::access::Basis;
-use homing_proxy::readiness::SpentRate;
+use homing_proxy::readiness::{Ruling, SpentRate};
+
+use super::request::{self, Request};
 
 /// What a call needs, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,63 +134,6 @@ pub(super) struct End {
     pub(super) found: String,
 }
 
-/// The tool call or HTTP request in question; with neither, the service as a whole.
-#[derive(Clone)]
-pub(super) struct Request {
-    tool: Option<String>,
-    /// The method, and the path without its query.
-    http: Option<(String, String)>,
-}
-
-impl Request {
-    pub(super) fn parse(request: &ExplainRequest) -> Result<Self, ApiError> {
-        let ExplainRequest { tool, method, path, .. } = request;
-        let has_http = method.is_some() || path.is_some();
-        let method = method.as_deref().unwrap_or(if tool.is_some() { "POST" } else { "GET" });
-        let path = path.as_deref().and_then(|path| path.split('?').next()).unwrap_or("/");
-        if !path.starts_with('/') {
-            let message = format!("the path {path:?} does not start with a slash");
-            return Err(ApiError::new(Code::Usage, message));
-        }
-        let http = has_http.then(|| (method.to_ascii_uppercase(), path.to_owned()));
-        Ok(Self { tool: tool.clone(), http })
-    }
-
-    fn is_whole(&self) -> bool {
-        self.tool.is_none() && self.http.is_none()
-    }
-
-    /// Returns the clause that decides, or `None` for a path that rules refuse to read.
-    pub(super) fn clause<'p>(&self, permit: &'p Permit) -> Option<&'p Clause> {
-        self.select(permit, Permit::decide)
-    }
-
-    /// Lists the clauses that may count the request against a rate, whether they have one or not.
-    fn meters<'p>(&self, permit: &'p Permit) -> Vec<&'p Clause> {
-        if self.is_whole() && !permit.is_open() {
-            return permit.clauses().iter().filter(|clause| clause.allows).collect();
-        }
-        self.select(permit, Permit::meter).into_iter().collect()
-    }
-
-    fn select<'p>(
-        &self,
-        permit: &'p Permit,
-        pick: fn(&'p Permit, &Ask<'_>) -> &'p Clause,
-    ) -> Option<&'p Clause> {
-        if self.is_whole() || permit.is_open() || !permit.for_stream().allows {
-            return Some(permit.for_stream());
-        }
-        let http = match &self.http {
-            Some((method, path)) => Some((method.as_str(), plain_path(path)?)),
-            None => None,
-        };
-        let http = http.as_ref().map(|(method, path)| (*method, path.as_str()));
-        let ask = Ask { http, mcp: self.tool.as_deref().map(McpAsk::Tool) };
-        Some(pick(permit, &permit.as_judged(ask)))
-    }
-}
-
 /// One call.
 pub(super) struct Case {
     pub(super) from: End,
@@ -203,10 +148,10 @@ impl Case {
         let Self { from, to, service, request } = self;
         let mut command =
             format!("on {}: homing explain {} {} {service}", end.label, from.label, to.label);
-        if let Some(tool) = &request.tool {
+        if let Some(tool) = request.tool() {
             command.push_str(&format!(" --tool {}", shell_quote(tool)));
         }
-        if let Some((method, path)) = &request.http {
+        if let Some((method, path)) = request.http() {
             let (method, path) = (shell_quote(method), shell_quote(path));
             command.push_str(&format!(" --method {method} --path {path}"));
         }
@@ -215,20 +160,9 @@ impl Case {
 
     /// Describes what the permit says about the request.
     pub(super) fn rule(&self, permit: &Permit, basis: &Basis) -> Finding {
-        let Some(clause) = self.request.clause(permit) else {
-            return Finding::failed(
-                "servers could read this path in several ways, so it is refused",
-            )
-            .hint("write the path without dots, doubled slashes or encoded slashes");
-        };
-        let what = match (&self.request.tool, &self.request.http) {
-            (Some(tool), _) => format!("the tool {tool}"),
-            (None, Some((method, path))) => format!("{method} {path}"),
-            (None, None) => self.service.to_string(),
-        };
-        let has_http = |it: &Clause| !it.filter.methods.is_empty() || !it.filter.paths.is_empty();
-        let is_tool_alone = self.request.tool.is_some() && self.request.http.is_none();
-        if is_tool_alone && permit.for_stream().allows && permit.clauses().iter().any(has_http) {
+        let clause = self.request.clause(permit);
+        let what = self.what();
+        if self.request.needs_host(permit) {
             return Finding::unknown(format!("whether {what} is allowed depends on the request"))
                 .hint("add the --path at which the MCP server is called");
         }
@@ -240,7 +174,10 @@ impl Case {
             _ => String::new(),
         };
         if !clause.allows {
-            let denied = Finding::failed(format!("{what} is denied by {rule}{why}"));
+            let mut denied = Finding::failed(format!("{what} is denied by {rule}{why}"));
+            if self.request.http().is_some_and(|(_, path)| plain_path(path).is_none()) {
+                denied = denied.noting("servers read this path in several ways, and each counts");
+            }
             return denied.hint(match basis {
                 Basis::Policy { fleet, .. } if rule.starts_with(&format!("{fleet} ")) => {
                     format!("on the machine with the fleet key: homing fleet policy edit {fleet}")
@@ -258,6 +195,30 @@ impl Case {
                 .hint("to check one, add --tool, or --method and --path");
         }
         Finding::ok(format!("{what} is {detail}"))
+    }
+
+    fn what(&self) -> String {
+        match (self.request.tool(), self.request.http()) {
+            (Some(tool), _) => format!("the tool {tool}"),
+            (None, Some((method, path))) => format!("{method} {path}"),
+            (None, None) => self.service.to_string(),
+        }
+    }
+
+    /// Corrects the result of [`Case::rule`] by what the host says.
+    pub(super) fn ruled(&self, finding: Finding, ruling: &Ruling) -> Finding {
+        let to = &self.to.label;
+        let detail = format!("{} is {}", self.what(), request::describe(ruling, to));
+        if ruling.allowed {
+            return if finding.state == StepState::Ok { finding } else { Finding::ok(detail) };
+        }
+        Finding::failed(detail).hint(if ruling.unreadable {
+            "expose a web server without --tcp, give a command a rule for tools, or remove the \
+             rule's limits"
+                .to_owned()
+        } else {
+            format!("compare the rule with the targets on {to}: homing expose list")
+        })
     }
 
     /// Adds to the result of [`Case::rule`] the rates that the host reports as used up.
@@ -307,6 +268,7 @@ impl Case {
 
 #[cfg(test)]
 mod tests {
+    use homing_api::explain::ExplainRequest;
     use homing_base::Scope;
     use homing_base::permit::Filter;
 

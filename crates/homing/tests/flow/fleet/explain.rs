@@ -90,6 +90,10 @@ fn a_call_is_explained_at_both_ends_and_by_the_key_holder() {
         assert!(text(&steps[2]["detail"]).contains("research rule 1"), "{steps}");
         until_steps(home, "worker-3 db-1 mcp --tool delete", "++x????");
     }
+    let steps = until_steps(&worker, "self db-1 mcp --tool search", "++x+++~");
+    assert!(text(&steps[2]["detail"]).contains("raw bytes"), "{steps}");
+    db.json(&["expose", "rm", "mcp"]);
+    assert_eq!(db.run(&["expose", "--name", "mcp", "--", "cat"]).code, 0);
     until_steps(&worker, "self db-1 mcp --tool search", "++++++~");
     until_steps(&worker, "self db-1 nothing", "+++++x?");
     until_steps(&worker, "self nobody web", "x??????");

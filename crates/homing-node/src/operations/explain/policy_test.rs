@@ -1,0 +1,147 @@
+//! Tests a call against a fleet's policy, and corrects that by what the call's two ends know.
+
+use homing_api::fleets::{ExplainedVerdict, FullTestPolicy, PolicyVerdict, TestPolicy};
+use homing_api::{ApiError, words};
+use homing_base::{NodeId, Service};
+use homing_control::agent::peer_ref;
+use homing_control::events::state_of;
+use homing_core::access::{Basis, Decision, GRANT_RULE, Relation};
+use homing_core::io::TrustState;
+use homing_proxy::readiness::{self, Readiness, Ruling};
+use homing_streams::reports::{self, Reply};
+
+use super::request::{self, EXPOSURE_UNKNOWN, Request};
+use crate::node::Node;
+
+/// This agent's part in a call.
+enum Role {
+    /// It is the caller or the host.
+    End { host: NodeId, decision: Box<Decision> },
+    /// It is neither. Says whether rules name tools, methods or paths for the call.
+    Bystander { has_filter: bool },
+}
+
+impl Node {
+    /// Explains whether one member may use a service of another. If this agent is one of the two,
+    /// its statements with the other can replace the policy in force, and the host has the last word.
+    pub(crate) async fn test_fleet_policy(
+        &self,
+        test: FullTestPolicy,
+    ) -> Result<ExplainedVerdict, ApiError> {
+        let TestPolicy { service, to, policy: draft, .. } = &test.test;
+        let ports = self.shared.exposures.ports().remove(service).unwrap_or_default();
+        let exposed = Some((self.node_id(), &ports[..]));
+        let mut explained = self.fleet_admin().explain_request(&test, exposed).await?;
+        let request = Request(homing_fleet::example_of(&test)?);
+        let (host, decision) = match self.role_in(test.test.clone()).await? {
+            // A grant that replaces the policy in force would replace a draft too.
+            Some(Role::End { host, decision }) if draft.is_none() || decision.replaces_policy => {
+                (host, decision)
+            }
+            Some(Role::Bystander { has_filter: true }) if explained.verdict.allowed => {
+                explained.verdict.reason += &format!("; {EXPOSURE_UNKNOWN}");
+                return Ok(explained);
+            }
+            _ => return Ok(explained),
+        };
+        let mut explained = within_trust(explained, &decision, &request);
+        let permit = &decision.permit;
+        let may_change = explained.verdict.allowed || request.needs_host(permit);
+        if !decision.is_permitted() || !may_change || (request.is_whole() && permit.is_open()) {
+            return Ok(explained);
+        }
+        let reply: Option<Ruling> = if host == self.node_id() {
+            let permit = permit.clone().at(self.shared.streams.backend_of(service));
+            Some(permit.predict(request.example()).into())
+        } else {
+            Box::pin(self.ruling_of(host, service, &request)).await
+        };
+        match reply {
+            Some(ruling) if ruling.allowed == explained.verdict.allowed => {}
+            Some(ruling) => {
+                let reason = format!("it is {}", request::describe(&ruling, to));
+                explained = overruled(explained, ruling.allowed, reason, "rule");
+            }
+            None => explained.verdict.reason += &format!("; {to} could not confirm that"),
+        }
+        Ok(explained)
+    }
+
+    /// Returns `None` unless both ends are known agents.
+    async fn role_in(&self, test: TestPolicy) -> Result<Option<Role>, ApiError> {
+        let now = self.now();
+        let read = self.query(move |agent| {
+            let find = |text: &str| agent.resolve_locally(now, &peer_ref(text).ok()?).ok();
+            let caller = find(&test.from)?;
+            let host = find(&test.to)?;
+            let decision = if host == agent.node_id() {
+                agent.access(now, caller).incoming(&test.service)
+            } else if caller == agent.node_id() {
+                agent.access(now, host).outgoing(&test.service)
+            } else {
+                let verdicts = agent.fleet_verdicts(now, caller, host, &test.service);
+                let has_filter = verdicts.iter().any(|(fleet, it)| !it.permit(fleet).is_open());
+                return Some(Role::Bystander { has_filter });
+            };
+            Some(Role::End { host, decision: Box::new(decision) })
+        });
+        read.await
+    }
+
+    /// Asks a host. Returns `None` if it is offline, or too old to tell.
+    async fn ruling_of(
+        &self,
+        host: NodeId,
+        service: &Service,
+        request: &Request,
+    ) -> Option<Ruling> {
+        let card = self.shared.dialer.open_card(host).await.ok()?;
+        let target = readiness::target(service, request.example());
+        match reports::fetch::<Readiness>(card, &target).await.ok()? {
+            Reply::Report(state) => state.ruling,
+            Reply::Refused => {
+                let rule = "the host's copy of the policy".to_owned();
+                Some(Ruling { allowed: false, rule, unreadable: false })
+            }
+            Reply::TooOld => None,
+        }
+    }
+}
+
+/// Applies the statements between the two ends.
+fn within_trust(
+    explained: ExplainedVerdict,
+    decision: &Decision,
+    request: &Request,
+) -> ExplainedVerdict {
+    let clause = request.clause(&decision.permit);
+    let allowed = decision.is_permitted() && clause.allows;
+    let is_left_out = decision.is_permitted() && !allowed;
+    let reason = match (&decision.basis, decision.relation) {
+        _ if is_left_out && clause.rule == GRANT_RULE => {
+            "the limits of a handshake leave this request out".to_owned()
+        }
+        (Basis::Grant(scope), _) if decision.replaces_policy => {
+            format!("a handshake goes beyond the policy and replaces it; it allows: {scope}")
+        }
+        (Basis::Grant(scope), _) => format!("a handshake limits the policy to: {scope}"),
+        (_, Relation::Untrusted(state)) if state != TrustState::None => {
+            let state = words::trust_state(state_of(state));
+            format!("trust between the two overrides the policy: {state}")
+        }
+        _ if is_left_out && explained.verdict.allowed => {
+            format!("{} denies it under another name for the same port", clause.rule)
+        }
+        _ => return explained,
+    };
+    overruled(explained, allowed, reason, "trust")
+}
+
+fn overruled(
+    explained: ExplainedVerdict,
+    allowed: bool,
+    reason: String,
+    by: &str,
+) -> ExplainedVerdict {
+    ExplainedVerdict::new(PolicyVerdict { allowed, rule: None, reason, ..explained.verdict }, by)
+}
