@@ -2,6 +2,8 @@
 
 mod fleet;
 mod limits;
+mod pending;
+mod shown;
 
 use std::time::Duration;
 
@@ -9,9 +11,8 @@ use clap::{Args, Subcommand};
 use homing_api::attestation::ConditionalApproval;
 use homing_api::peers::PeerSummary;
 use homing_api::trust::{
-    ApproveRequest, FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList,
-    FullTrustShow, GrantEffect, HandshakeRequest, PendingRequest, StatementFacts, TrustEntry,
-    TrustState, WithFleet,
+    ApproveRequest, FullApproval, FullHandshake, FullTrustChange, FullTrustList, FullTrustShow,
+    GrantEffect, HandshakeRequest, StatementFacts, TrustEntry, TrustState, WithFleet,
 };
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::Service;
@@ -22,10 +23,12 @@ use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::options::whole_seconds;
 use crate::output;
-use crate::render::{Table, fields, identity, words, yes_no};
+use crate::render::{Table, fields, identity, words};
 use crate::session::Session;
 pub(crate) use fleet::{report_at_join, report_outliving};
 use limits::LimitArgs;
+pub(crate) use pending::pending;
+pub(crate) use shown::Shown;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -64,6 +67,10 @@ pub(crate) struct ApproveArgs {
     /// Name, address or node ID; several may be given
     #[arg(required = true)]
     peers: Vec<String>,
+    /// Approve only the request with these terms, as `homing pending` prints them [default: those
+    /// that it last showed for the peer, if any]
+    #[arg(long, value_name = "ID")]
+    terms: Option<String>,
     /// Allow exactly these services or ports, or `all`; may be repeated [default: as requested]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
@@ -287,60 +294,6 @@ fn is_approved(entry: &TrustEntry, is_granted: bool, deadline: Instant) -> Resul
         .hint(hint))
 }
 
-pub(crate) async fn pending(session: &Session) -> Outcome {
-    let pending = session.client()?.full_pending().await?;
-    let names = || pending.requests.iter().map(|r| r.peer.node_id.to_string()).collect();
-    session.out.result(&pending, names, || pending_text(&pending));
-    if !pending.requests.is_empty() && !session.out.format.is_json() {
-        let first = unique_label(session, &pending).await?;
-        output::inform(&format!(
-            "approve with: {HOMING} approve {first} (add --allow SERVICE to limit access)"
-        ));
-    }
-    Ok(OK)
-}
-
-/// Returns the first requester's name, or its node ID if the name is ambiguous.
-async fn unique_label(session: &Session, pending: &FullPending) -> Result<String, ApiError> {
-    let first = &pending.requests[0].peer;
-    let trusted = session.client()?.trust_list().await?.entries;
-    let others =
-        pending.requests[1..].iter().map(|r| &r.peer).chain(trusted.iter().map(|t| &t.peer));
-    let mut others = others.filter(|other| other.node_id != first.node_id);
-    let taken = first.name.is_some() && others.any(|other| other.name == first.name);
-    Ok(if taken || !pending.requests[0].warnings().is_empty() {
-        first.node_id.fmt_short()
-    } else {
-        first.label()
-    })
-}
-
-fn pending_text(pending: &FullPending) -> String {
-    peer_table(&pending.requests, |r| &r.peer)
-        .column("ASKS FOR", |r| {
-            limits::after(words::scope(r.services.as_deref()), &r.limits_by_peer)
-        })
-        .column("EXPIRES", |r| expiry(r.expires))
-        .list("REASON", |r| &r.reason)
-        .column("AGE", |r| words::age(r.asked))
-        .column("SEEN BEFORE", |r| yes_no(r.seen_before))
-        .optional(&["ADDRESS", "AGE", "SEEN BEFORE"])
-        .notes(request_notes)
-        .render_or("no pending requests\n")
-}
-
-fn request_notes(request: &WithFleet<PendingRequest>) -> Vec<String> {
-    let mut notes = warnings(request);
-    if let Some(fleet) = request.fleet.as_ref().and_then(|fleet| fleet.member_of.first()) {
-        notes.push(if request.our_effect() == Some(GrantEffect::BeyondPolicy) {
-            format!("member of fleet {fleet}: widening its grant takes --beyond-policy")
-        } else {
-            format!("member of fleet {fleet}: approving only narrows the policy, unless you add --beyond-policy")
-        });
-    }
-    notes
-}
-
 fn warnings<T>(about: &WithFleet<T>) -> Vec<String> {
     about.warnings().iter().map(|warning| format!("warning: {warning}")).collect()
 }
@@ -372,6 +325,11 @@ fn expiry(end: Option<Stamp>) -> String {
 
 pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
     let (services, limits) = args.limits.granted(&args.allow)?;
+    if args.terms.is_some() && args.peers.len() > 1 {
+        return Err(ApiError::new(Code::Usage, "--terms names the request of one peer")
+            .hint("approve each peer with a command of its own"));
+    }
+    let shown = Shown::read(&session.home);
     for peer in &args.peers {
         let approval = ApproveRequest {
             peer: peer.clone(),
@@ -381,6 +339,8 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
         let request = ConditionalApproval { approval, require: args.require.for_approval()? };
         let mut request = FullApproval::new(request, args.beyond_policy);
         request.limits.clone_from(&limits);
+        request.terms.clone_from(&args.terms);
+        shown.bind(session.client()?, &mut request).await?;
         let change = session.client()?.full_approve(&request).await?;
         let entry =
             entry_of(&session.client()?.full_trust_show(&change.peer.node_id.to_string()).await?);

@@ -136,3 +136,32 @@ fn an_ambiguous_name_lists_the_latest_claimant_first() {
     let why = error["why"].as_str().unwrap();
     assert!(why.starts_with(&format!("{} (published ", running.node_id())), "{why}");
 }
+
+#[test]
+fn a_request_that_was_widened_after_it_was_shown_is_not_approved() {
+    let (_relay, url) = relay();
+    let a = agent("planner", &url);
+    let b = agent("worker", &url);
+    a.until_ok(&["handshake", "worker", "--service", "mcp", "--tool", "search"]);
+    let shown = pending_request(&b)["terms"].take();
+    a.json(&["trust", "revoke", "worker", "--yes"]);
+    b.until_json(&["pending"], |pending| pending["requests"] == json!([]));
+    a.json(&["handshake", "worker", "--allow", "ssh", "--service", "mcp", "--tool", "read_*"]);
+    b.until_json(&["trust", "show", "planner"], |entry| entry["trust"]["state"] == "pending");
+    b.run(&["pending", "-o", "name"]);
+    let refusal = b.failure(&["approve", "planner"]);
+    assert_eq!(refusal["code"], "stale_sequence");
+
+    b.follow_hint(&refusal);
+    let stale = b.failure(&["approve", "planner", "--terms", shown["id"].as_str().unwrap()]);
+    assert_eq!(stale["code"], "stale_sequence");
+    let granted = b.json(&["approve", "planner", "--allow", "mcp"]);
+    assert_eq!(granted["limits"], json!([{"service": "mcp", "tools": ["read_*"]}]));
+
+    // A script that never lists the next request approves it as it is.
+    a.json(&["wait", "trusted", "worker"]);
+    a.json(&["handshake", "worker", "--allow", "web"]);
+    b.until_json(&["trust", "show", "planner"], |entry| entry["terms"].is_object());
+    b.json(&["approve", "planner"]);
+    assert_eq!(allowed(&b, "planner"), json!(["mcp", "web"]));
+}

@@ -4,6 +4,7 @@
 //! is a tool error with `homing.error/v1` as structured content, so that a model can read the code
 //! and hint. `--read-only` hides and refuses the tools that change state.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -18,9 +19,11 @@ use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
 use serde::Serialize;
 use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::sync::Mutex;
 
 use super::local::LocalClient;
 use super::wire;
+use crate::commands::trust::Shown;
 use crate::commands::{OK, Outcome};
 use crate::session::Session;
 
@@ -67,6 +70,8 @@ pub(super) struct Agent {
     pub(super) client: Client,
     /// `--timeout`, which limits each tool that contacts a peer.
     pub(super) timeout: Option<Duration>,
+    /// The trust requests that the model has seen.
+    pub(super) shown: Arc<Mutex<Shown>>,
     read_only: bool,
     reading: ToolRouter<Self>,
     writing: ToolRouter<Self>,
@@ -74,7 +79,14 @@ pub(super) struct Agent {
 
 impl Agent {
     fn new(client: Client, timeout: Option<Duration>, read_only: bool) -> Self {
-        Self { client, timeout, read_only, reading: Self::reading(), writing: Self::writing() }
+        Self {
+            client,
+            timeout,
+            shown: Arc::default(),
+            read_only,
+            reading: Self::reading(),
+            writing: Self::writing(),
+        }
     }
 
     fn tools(&self) -> Vec<Tool> {

@@ -73,6 +73,8 @@ pub(super) struct Handshake {
 pub(super) struct Approve {
     /// Name, address or node ID of the peer that asked
     peer: String,
+    /// The `terms.id` of the request that the user agreed to [default: as `pending` last listed it]
+    terms: Option<String>,
     /// Local services and ports that the peer may use [default: as requested]
     services: Option<Vec<String>>,
     /// Lifetime of the grant in seconds [default: as requested]
@@ -161,7 +163,7 @@ impl Agent {
         annotations(title = "Pending requests", read_only_hint = true, open_world_hint = false)
     )]
     async fn pending(&self) -> CallToolResult {
-        answer(self.client.full_pending().await)
+        answer(self.shown.lock().await.list(&self.client).await)
     }
 
     #[tool(
@@ -244,12 +246,18 @@ impl Agent {
         )
     )]
     async fn approve(&self, Parameters(what): Parameters<Approve>) -> CallToolResult {
-        let Approve { peer, services: names, lifetime_s, beyond_policy } = what;
+        let Approve { peer, terms, services: names, lifetime_s, beyond_policy } = what;
         let request = services(names).map(|services| ApproveRequest { peer, services, lifetime_s });
         let request = request.map(|approval| {
             FullApproval::new(ConditionalApproval { approval, require: None }, beyond_policy)
         });
-        answer(async { self.client.full_approve(&request?).await }.await)
+        let approval = async {
+            let mut request = request?;
+            request.terms = terms;
+            self.shown.lock().await.bind(&self.client, &mut request).await?;
+            self.client.full_approve(&request).await
+        };
+        answer(approval.await)
     }
 
     #[tool(
