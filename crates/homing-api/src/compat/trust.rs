@@ -7,7 +7,7 @@ use crate::keys::KeyCertificate;
 use crate::schema::described;
 use crate::trust::{
     ApproveRequest, FleetStanding, GrantEffect, HandshakeRequest, Pending, PendingRequest,
-    RequestTerms, ServiceLimits, TrustChange, TrustEntry, TrustList, TrustShow,
+    RequestTerms, ServiceLimits, TrustChange, TrustEntry, TrustList, TrustShow, TrustState,
 };
 
 /// The request body of `POST /v1/handshake`.
@@ -159,6 +159,19 @@ impl<T> WithFleet<T> {
 }
 
 impl WithFleet<TrustEntry> {
+    /// Returns whether a fleet's policy decides in the direction whose consent has this `effect`.
+    #[must_use]
+    pub fn is_left_to_policy(&self, effect: Option<GrantEffect>) -> bool {
+        // A request that is still open does not suspend the policy.
+        let is_open = match self.trust.state {
+            TrustState::Mutual => effect != Some(GrantEffect::BeyondPolicy),
+            TrustState::Requested => self.theirs.is_none() || self.their_effect().is_some(),
+            TrustState::Pending => self.ours.is_none() || self.our_effect().is_some(),
+            _ => false,
+        };
+        is_open && self.is_member()
+    }
+
     /// Returns whether our consent holds at `now` whether or not the peer is in a fleet. An open
     /// request counts, because the peer can approve it at any time.
     #[must_use]

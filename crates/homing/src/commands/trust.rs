@@ -8,7 +8,7 @@ mod shown;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_api::attestation::ConditionalApproval;
+use homing_api::attestation::{AttestationStatus, ConditionalApproval};
 use homing_api::peers::PeerSummary;
 use homing_api::trust::{
     ApproveRequest, FullApproval, FullHandshake, FullTrustChange, FullTrustList, FullTrustShow,
@@ -344,8 +344,7 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
         let change = session.client()?.full_approve(&request).await?;
         let entry =
             entry_of(&session.client()?.full_trust_show(&change.peer.node_id.to_string()).await?);
-        let allowed = fleet::access(&entry, entry.trust.allowed.as_deref(), entry.our_effect());
-        let allowed = limits::after(allowed, &entry.limits);
+        let allowed = may_use_here(&entry);
         print_change(session, &change, |c| {
             let (name, id) = (c.peer.label(), c.peer.node_id.fmt_short());
             let later = if c.delivered { "" } else { "; it will be notified when it is online" };
@@ -400,28 +399,37 @@ async fn list(session: &Session) -> Outcome {
     let trusted = list.entries.iter().filter(|e| e.trust.state == TrustState::Mutual);
     let names = || trusted.map(|e| e.peer.node_id.to_string()).collect();
     let empty = if note.is_some() { "no handshakes\n" } else { "no trusted peers yet\n" };
-    session.out.result(&list, names, || list_text(&list, empty));
+    let attestation = view::fetch(session).await;
+    session.out.result(&list, names, || list_text(&list, &attestation, empty));
     if let Some(note) = note {
         session.out.advise(&note);
     }
     Ok(OK)
 }
 
-fn list_text(list: &FullTrustList, empty: &str) -> String {
+fn list_text(list: &FullTrustList, attestation: &AttestationStatus, empty: &str) -> String {
     peer_table(&list.entries, |e| &e.peer)
         .column("TRUST", |e| words::trust_state(e.trust.state))
-        .column("MAY USE HERE", |e| {
-            limits::after(fleet::access(e, e.trust.allowed.as_deref(), e.our_effect()), &e.limits)
-        })
-        .column("MAY USE THERE", |e| {
-            let allowed = fleet::access(e, e.trust.allowed_by_peer.as_deref(), e.their_effect());
-            limits::after(allowed, &e.limits_by_peer)
-        })
+        .column("MAY USE HERE", may_use_here)
+        .column("MAY USE THERE", may_use_there)
         .column("EXPIRES", |e| expiry(e.trust.expires))
         .optional(&["ADDRESS", "EXPIRES"])
         .notes(warnings)
         .notes(key_note)
+        .notes(|e| {
+            let verdict = attestation.verdict_on(e.peer.node_id).filter(|v| !v.required.is_empty());
+            verdict.map(|verdict| format!("attestation {}", view::verdict_line(verdict)))
+        })
         .render_or(empty)
+}
+
+fn may_use_here(entry: &WithFleet<TrustEntry>) -> String {
+    fleet::access(entry, entry.trust.allowed.as_deref(), entry.our_effect(), &entry.limits)
+}
+
+fn may_use_there(entry: &WithFleet<TrustEntry>) -> String {
+    let services = entry.trust.allowed_by_peer.as_deref();
+    fleet::access(entry, services, entry.their_effect(), &entry.limits_by_peer)
 }
 
 async fn show(session: &Session, peer: &str) -> Outcome {
@@ -442,6 +450,8 @@ fn entry_of(shown: &FullTrustShow) -> WithFleet<TrustEntry> {
 fn entry_text(entry: &WithFleet<TrustEntry>) -> String {
     let mut trust = vec![
         ("trust", words::trust(&entry.trust)),
+        ("it may use", may_use_here(entry)),
+        ("we may use", may_use_there(entry)),
         ("we signed", limits::after(statement(&entry.ours, entry.our_effect()), &entry.limits)),
         (
             "it signed",

@@ -165,3 +165,35 @@ fn a_request_that_was_widened_after_it_was_shown_is_not_approved() {
     b.json(&["approve", "planner"]);
     assert_eq!(allowed(&b, "planner"), json!(["mcp", "web"]));
 }
+
+#[test]
+fn lists_say_what_each_side_may_use_and_what_holds_a_message() {
+    let (_relay, url) = relay();
+    let a = agent("auditor", &url);
+    let b = agent("server", &url);
+    a.until_ok(&["handshake", "server", "--allow", "console,message"]);
+    b.until_ok(&["approve", "auditor"]);
+    a.json(&["wait", "trusted", "server"]);
+    assert_eq!(allowed(&a, "server"), json!(["message"]));
+    assert_eq!(allowed(&b, "auditor"), json!(["console", "message"]));
+    for home in [&a, &b] {
+        assert_eq!(home.run(&["trust", "list"]).stdout.matches("console").count(), 1);
+    }
+
+    let is_held_by = |why: &str| {
+        a.until_json(&["outbox"], |outbox| outbox["messages"][0]["why"] == why);
+        assert!(a.run(&["outbox"]).stdout.contains(&format!("{why}: ")));
+    };
+    a.json(&["approve", "server", "--require", "sgx"]);
+    a.json(&["send", "server", "hello"]);
+    is_held_by("attestation_rejected");
+    assert!(a.run(&["trust", "list"]).stdout.contains("attestation rejected"));
+    b.json(&["approve", "auditor", "--allow", "console"]);
+    is_held_by("scope_denied");
+    b.json(&["approve", "auditor", "--allow", "message"]);
+    is_held_by("attestation_rejected");
+    b.json(&["down"]);
+    is_held_by("offline");
+    a.json(&["trust", "revoke", "server", "--yes"]);
+    is_held_by("revoked");
+}

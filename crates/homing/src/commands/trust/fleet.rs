@@ -1,6 +1,8 @@
 //! What the trust commands say about fleets, and `trust reset`.
 
-use homing_api::trust::{FullTrustChange, GrantEffect, TrustEntry, TrustState, WithFleet};
+use homing_api::trust::{
+    FullTrustChange, GrantEffect, ServiceLimits, TrustEntry, TrustState, WithFleet,
+};
 use homing_api::{ApiError, HOMING, Stamp};
 use homing_base::{Name, NodeId, Service};
 use homing_node::fleet::Daemon;
@@ -70,15 +72,16 @@ pub(super) fn access(
     entry: &WithFleet<TrustEntry>,
     services: Option<&[Service]>,
     effect: Option<GrantEffect>,
+    limits: &[ServiceLimits],
 ) -> String {
     let scope = words::scope(services);
-    match (services, effect) {
-        (Some([]), _) if entry.is_member() && entry.trust.state == TrustState::Mutual => {
-            "as the policy allows".to_owned()
-        }
-        (Some([]), _) | (_, None) => scope,
+    let services = match (services, effect) {
+        (Some([]), _) if entry.is_left_to_policy(effect) => "as the policy allows".to_owned(),
+        (Some([]), _) => return "nothing".to_owned(),
+        (_, None) => scope,
         (_, Some(effect)) => format!("{scope}, {}", words::grant_effect(effect)),
-    }
+    };
+    super::limits::after(services, limits)
 }
 
 /// Points to the members, which are trusted without appearing in `trust list`.
