@@ -2,7 +2,7 @@
 
 mod fleet;
 
-use homing_api::trust::{Pending, PendingRequest};
+use homing_api::trust::{FullPending, PendingRequest, TrustFacts, TrustList, WithFleet};
 use homing_api::{ApiError, Code, operations as op};
 use homing_base::Service;
 use homing_base::time::parse_duration;
@@ -36,8 +36,10 @@ fn done(message: &str) -> Markup {
 }
 
 /// Identifies a request together with its terms, so that a peer cannot widen them unseen.
-pub(crate) fn request_id(request: &PendingRequest) -> String {
-    let terms = hash(&json!([request.services, request.expires]).to_string());
+pub(crate) fn request_id(request: &WithFleet<PendingRequest>) -> String {
+    // A peer's daemon may be too old to send `terms`.
+    let terms = json!([request.terms, request.services, request.expires, request.limits_by_peer]);
+    let terms = hash(&terms.to_string());
     format!("{}-{terms}", request.peer.node_id)
 }
 
@@ -56,7 +58,7 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
     let (mut results, mut names) = (Notice::new(), Vec::new());
     for id in selected {
         // Fetched each time, because a request can change while earlier ones are being decided.
-        let pending = backend.fetch::<Pending>(op::PENDING).await?.requests;
+        let pending = backend.fetch::<FullPending>(op::PENDING).await?.requests;
         let Some(request) = pending.iter().find(|request| request_id(request) == id) else {
             let message = format!("the request from {id:.10} has changed or was already decided");
             results.push(Err(ApiError::new(Code::NotFound, message)));
@@ -64,6 +66,10 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
         };
         let mut body = terms.clone();
         body["peer"] = request.peer.node_id.to_string().into();
+        if approve && let Some(shown) = &request.terms {
+            // The daemon compares them as it signs, so a change after the check above fails too.
+            body["terms"] = shown.id.as_str().into();
+        }
         match backend.post(path, body).await {
             Ok(_) => names.push(request.peer.label()),
             Err(error) => results.push(Err(error)),
@@ -71,6 +77,23 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
     }
     results.extend((!names.is_empty()).then(|| Ok(done(&format!("{verb} {}", names.join(", "))))));
     Ok(results)
+}
+
+/// Identifies the access of a peer as a page shows it.
+pub(crate) fn access_id(trust: &TrustFacts) -> String {
+    hash(&json!([trust.state, trust.allowed]).to_string())
+}
+
+/// Keeps an old page from undoing a revocation, or from approving a request that came after it.
+async fn check_access(backend: &Backend, form: &Fields) -> Result<(), ApiError> {
+    let Some(shown) = form.optional("access") else { return Ok(()) };
+    let entries = backend.fetch::<TrustList>(op::TRUST).await?.entries;
+    let entry = entries.iter().find(|entry| entry.peer.node_id.to_string() == form.text("peer"));
+    if entry.is_some_and(|entry| access_id(&entry.trust) == shown) {
+        return Ok(());
+    }
+    let message = format!("trust in {} has changed since it was shown", form.text("name"));
+    Err(ApiError::new(Code::StaleSequence, message).hint("review it, then try again"))
 }
 
 async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, ApiError> {
@@ -95,6 +118,7 @@ async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, 
         "/plan" => (op::LAB_PLAN, plan(form)?, "Started the simulations".to_owned()),
         _ => return Err(ApiError::new(Code::NotFound, "this action does not exist")),
     };
+    check_access(backend, form).await?;
     backend.post(operation, body).await.map(|_| message)
 }
 

@@ -5,7 +5,7 @@ use homing_base::Service;
 use maud::{Markup, html};
 
 use crate::actions::request_id;
-use crate::ui::format::{time, untrusted};
+use crate::ui::format::{capitalize, time, untrusted};
 use crate::ui::{self, Tone, card, forms, peers};
 use crate::visit::Visit;
 
@@ -53,7 +53,8 @@ pub(super) fn beyond_policy() -> Markup {
 
 /// Says why a request must be approved alone and with a second click, if it must.
 fn risk(request: &WithFleet<PendingRequest>) -> Option<&'static str> {
-    let mut services = request.services.iter().flatten();
+    let granted = request.terms.as_ref().map_or(&request.services, |terms| &terms.services);
+    let mut services = granted.iter().flatten();
     if request.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_some()) {
         Some("This is not the member with that name. Check its address with its owner first.")
     } else if services.any(|service| service.as_str() == Service::CONSOLE_ADMIN) {
@@ -89,8 +90,10 @@ fn item(request: &WithFleet<PendingRequest>, is_admin: bool) -> Markup {
             }
             p.muted {
                 "Asked " (time(request.asked)) " for " (peers::scope(request.services.as_deref()))
+                (peers::limits(request.requested_limits()))
                 @if let Some(end) = request.expires { " expiring " (time(end)) } @else { " until revoked" }
             }
+            @for term in request.further_terms() { p.muted { (untrusted(&capitalize(&term))) } }
             @if let Some(reason) = &request.reason { blockquote { (untrusted(reason)) } }
         }
         @if is_admin { div.inline {

@@ -1,6 +1,8 @@
 //! Who can reach this agent, why, and until when.
 
-use homing_api::trust::{FullTrustList, GrantEffect, TrustEntry, TrustState, WithFleet};
+use homing_api::trust::{
+    FullTrustList, GrantEffect, ServiceLimits, TrustEntry, TrustState, WithFleet,
+};
 use homing_api::words::{count, grant_effect};
 use homing_api::{ApiError, operations as op};
 use homing_base::Service;
@@ -43,21 +45,31 @@ fn is_trusted(entry: &TrustEntry) -> bool {
     entry.trust.state == TrustState::Mutual
 }
 
+pub(super) fn may_use_here(entry: &WithFleet<TrustEntry>) -> Markup {
+    access(entry, entry.trust.allowed.as_deref(), entry.our_effect(), &entry.limits)
+}
+
+pub(super) fn may_use_there(entry: &WithFleet<TrustEntry>) -> Markup {
+    let services = entry.trust.allowed_by_peer.as_deref();
+    access(entry, services, entry.their_effect(), &entry.limits_by_peer)
+}
+
 /// Shows what one side may use, and how that relates to a fleet's policy.
 fn access(
     entry: &WithFleet<TrustEntry>,
     services: Option<&[Service]>,
     effect: Option<GrantEffect>,
+    limits: &[ServiceLimits],
 ) -> Markup {
     let services = if is_trusted(entry) { services } else { Some(&[][..]) };
-    let is_by_policy =
-        is_trusted(entry) && entry.is_member() && services.is_some_and(<[_]>::is_empty);
+    let is_by_policy = entry.is_left_to_policy(effect) && services.is_some_and(<[_]>::is_empty);
     let tone = if effect == Some(GrantEffect::BeyondPolicy) { Tone::Warn } else { Tone::Quiet };
     html! {
         @if is_by_policy { "as the policy allows" } @else {
             (peers::scope(services))
             @if let Some(effect) = effect { " " (ui::badge(tone, grant_effect(effect))) }
         }
+        @if is_by_policy || is_trusted(entry) { (peers::limits(limits)) }
     }
 }
 
@@ -73,8 +85,8 @@ fn table(visit: &Visit, entries: &[WithFleet<TrustEntry>]) -> Markup {
                 (peers::trust(entry.trust.state))
                 @if failed_attestation(visit, entry.peer.node_id).is_some() { (State::FailedAttestation) }
             } },
-            &access(entry, entry.trust.allowed.as_deref(), entry.our_effect()),
-            &access(entry, entry.trust.allowed_by_peer.as_deref(), entry.their_effect()),
+            &may_use_here(entry),
+            &may_use_there(entry),
             &untrusted(reason.unwrap_or(NONE)),
             &html! {
                 @if let Some(ours) = &entry.ours {

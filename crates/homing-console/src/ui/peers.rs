@@ -4,8 +4,9 @@
 use homing_api::events::Event;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{PeerSummary, Presence};
-use homing_api::trust::TrustState;
+use homing_api::trust::{ServiceLimits, TrustState};
 use homing_api::words;
+use homing_base::permit::describe_limits;
 use homing_base::{NodeId, Service};
 use maud::{Markup, html};
 
@@ -72,6 +73,16 @@ pub(crate) fn scope(services: Option<&[Service]>) -> Markup {
         None => span.service { "all services" },
         Some([]) => span.muted { "none" },
         Some(services) => @for service in services { span.service.warn[service.is_console()] { (service) } " " },
+    } }
+}
+
+/// Shows the tools, methods, paths and rates to which services are limited.
+pub(crate) fn limits(limits: &[ServiceLimits]) -> Markup {
+    let text = describe_limits(&ServiceLimits::by_service(limits));
+    html! { @if !limits.is_empty() {
+        " limited:"
+        // Untrusted text is cut short, which must not hide the end of a long list.
+        @for word in text.split(' ') { " " (untrusted(word)) }
     } }
 }
 

@@ -73,6 +73,19 @@ test("many requests are approved with one scope and expiry, but not one that arr
   assert.equal((await trustIn(late)).state, "rejected_by_us");
 });
 
+test("a request shows its limits, and its button goes stale when they are dropped", async () => {
+  const peer = await mesh.agent("limited");
+  await peer.ask(owner, "--service", "mcp", "--tool", "lookup");
+  const page = await browser.signIn(owner, { javaScriptEnabled: false });
+  await sees(page, "lookup");
+  await peer.run("handshake", owner.id, "--allow", "mcp", "--no-limits");
+  await eventually(async () => assert.doesNotMatch(await owner.run("pending"), /lookup/));
+  await press(page, "Approve limited");
+  await sees(page, "has changed or was already decided");
+  assert.equal((await trustIn(peer)).state, "pending");
+  await owner.run("reject", peer.id);
+});
+
 test("without JavaScript the approve button works, but only for the terms that were shown", async () => {
   const peer = await mesh.agent("plain");
   await peer.ask(owner, "--allow", "ping");

@@ -6,13 +6,15 @@ use homing_api::exposures::NOT_HTTP_PORTS;
 use homing_api::fleets::{FleetMember, PolicyVerdict};
 use homing_api::operations as op;
 use homing_api::peers::PeerStatus;
-use homing_api::trust::{TrustList, TrustState};
+use homing_api::trust::{FullTrustList, TrustState};
 use homing_base::{NodeId, Service};
 use maud::{Markup, html};
 use serde_json::json;
 
+use crate::actions::access_id;
 use crate::backend::parse;
 use crate::screens::requests;
+use crate::screens::trust::{may_use_here, may_use_there};
 use crate::ui::format::{self, untrusted};
 use crate::ui::{self, Tone, empty, forms, peers};
 use crate::visit::Visit;
@@ -60,8 +62,8 @@ async fn test(
 }
 
 /// Returns the shortest name that is sure to mean the agent, or else its address.
-pub(super) async fn name(
-    visit: &Visit,
+pub(super) fn name(
+    list: &FullTrustList,
     agent: &FullAgentDetails,
     member: Option<&FleetMember>,
 ) -> String {
@@ -69,9 +71,7 @@ pub(super) async fn name(
     if let Some(name) = member.and_then(|member| member.membership.full_name()) {
         return name;
     }
-    let is_unique = visit.fetch::<TrustList>(op::TRUST).await.is_ok_and(|list| {
-        list.entries.iter().filter(|entry| entry.peer.name == peer.name).count() == 1
-    });
+    let is_unique = list.entries.iter().filter(|entry| entry.peer.name == peer.name).count() == 1;
     match &peer.name {
         Some(name) if is_unique && member.is_none() && trust.state == TrustState::Mutual => {
             name.to_string()
@@ -133,6 +133,7 @@ fn verdict(verdicts: &[PolicyVerdict], from: &str, to: &str, service: &Service) 
 /// Shows what the agent may use here, with the forms that change it.
 pub(super) fn grants(
     visit: &Visit,
+    list: &FullTrustList,
     agent: &FullAgentDetails,
     caller: &str,
     verdicts: &Verdicts,
@@ -140,24 +141,28 @@ pub(super) fn grants(
     let PeerStatus { peer, trust, .. } = &agent.status.rest;
     let (id, name) = (peer.node_id.to_string(), peer.label());
     let values = [("peer", id.as_str()), ("name", name.as_str())];
+    let entry = list.entries.iter().find(|entry| entry.peer.node_id == peer.node_id);
+    // A revocation is right whatever has changed, so only the other forms are bound to the page.
+    let access = access_id(trust);
+    let bound = [values[0], values[1], ("access", access.as_str())];
     html! {
         p.inline {
             @if agent.fleets.is_empty() || trust.state != TrustState::None { (peers::trust(trust.state)) }
             @if trust.state == TrustState::Pending { a href="/trust" { "Review its request" } }
         }
         @if !agent.fleets.is_empty() && trust.state != TrustState::None && !trust.is_by_fleet() {
-            (forms::action(visit, "/reset", &values, html! { button { "Return to the fleet's policy" } }))
+            (forms::action(visit, "/reset", &bound, html! { button { "Return to the fleet's policy" } }))
         }
         @let is_open = matches!(trust.state, TrustState::None | TrustState::Requested | TrustState::Pending);
         @if trust.is_by_fleet() || (is_open && !agent.fleets.is_empty()) {
             p { "The " a href="/policy" { "fleet's policy" } " decides what it may use." }
-        } @else if trust.state == TrustState::Mutual {
+        } @else if let Some(entry) = entry.filter(|_| trust.state == TrustState::Mutual) {
             (ui::facts(&[
-                ("It may use", &peers::scope(trust.allowed.as_deref())),
-                ("We may use", &peers::scope(trust.allowed_by_peer.as_deref())),
+                ("It may use", &may_use_here(entry)),
+                ("We may use", &may_use_there(entry)),
                 ("Expires", &format::time_or(trust.expires, "never")),
             ]))
-            (forms::action(visit, "/grant", &values, html! { div.toolbar {
+            (forms::action(visit, "/grant", &bound, html! { div.toolbar {
                 (forms::field("Allowed services", "services", "", "unchanged"))
                 (forms::field("Expires after", "expiry", "", "unchanged"))
                 @if !agent.fleets.is_empty() { (requests::beyond_policy()) }

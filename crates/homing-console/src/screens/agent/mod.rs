@@ -41,7 +41,8 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
     });
     let members = all().count();
     let verdicts = access::Verdicts::load(visit, &agent, members).await;
-    let name = access::name(visit, &agent, member).await;
+    let trust_list = visit.fetch(op::TRUST).await?;
+    let name = access::name(&trust_list, &agent, member);
     let body = html! {
         p.inline {
             (state)
@@ -58,7 +59,7 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
             div.stack {
                 @for member in &memberships { (membership(member)) }
                 (card("Services", access::services(visit, &agent, &name, &verdicts)))
-                (card("Access", access::grants(visit, &agent, &name, &verdicts)))
+                (card("Access", access::grants(visit, &trust_list, &agent, &name, &verdicts)))
                 (attestation::of_peer(visit, id))
                 @if let Some(document) = &agent.card { (card("Agent card", agent_card(document))) }
             }
