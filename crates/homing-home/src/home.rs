@@ -21,6 +21,8 @@
 //! daemon.pid      the daemon's process ID and lock
 //! daemon.running  present from a start until a clean stop
 //! daemon.owners   the processes that the daemon stops with, if any
+//! restart.lock    held during a restart; `homing down` removes it to cancel that
+//! shown.json      the requests that `homing pending` has shown
 //! ```
 //! The kernel releases the `flock` when the process exits, so it is never stale. A stale socket is
 //! removed only under the lock. A directory named `.homing` is restricted to mode 0700. Others keep

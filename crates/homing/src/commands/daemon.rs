@@ -19,7 +19,7 @@ use crate::session::Session;
 /// Gives a daemon that has drained time to notify its peers.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for a daemon that got a signal, and so may still use its default grace period.
-const SIGNAL_TIMEOUT: Duration = Duration::from_secs(40);
+pub(super) const SIGNAL_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Manage this agent's daemon
 #[derive(Debug, Subcommand)]
@@ -83,8 +83,7 @@ struct Stopped {
 }
 
 pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
-    // A daemon that is draining for a restart must stay down.
-    restart::take_request(session);
+    restart::cancel(session);
     let was_waiting = lifecycle::cancel_restart(session).await?;
     let cut = drain_and_stop(session, grace).await?;
     let (changed, cut) = (was_waiting || cut.is_some(), cut.unwrap_or_default());

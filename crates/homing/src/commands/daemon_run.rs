@@ -186,7 +186,7 @@ pub(crate) async fn serve(
     }
     let client = session.client()?.clone();
     // Once an upgrade has replaced the binary, its path can no longer be looked up.
-    let program = std::env::current_exe();
+    let program = launch::program();
     lifecycle::take_over(session).await?;
     // A request left over from a crash is not meant for this process.
     restart::take_request(session);
@@ -201,6 +201,5 @@ pub(crate) async fn serve(
         return Ok(lifecycle::exit_status(cause));
     }
     systemd::notify("RELOADING=1", "restarting");
-    let program = program.map_err(launch::cannot_run)?;
-    Err(launch::cannot_run(last_start::restart_in_place(&program, &session.home)))
+    Err(launch::cannot_run(last_start::restart_in_place(&program?, &session.home)))
 }

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::drain::{DrainRequest, DrainStatus, GRACE_MAX};
-use homing_api::{ApiError, Code, HOMING, words};
+use homing_api::{ApiError, Client, Code, HOMING, words};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::Outcome;
+use super::launch::SLOW_START;
 use super::progress::Progress;
 use crate::output;
 use crate::session::Session;
@@ -15,11 +18,21 @@ use crate::session::Session;
 const PROGRESS_PERIOD: Duration = Duration::from_millis(500);
 
 // The flag that limits the wait. A doc comment would replace the help of its commands.
-#[derive(Clone, Copy, Debug, Default, Args)]
+#[derive(Clone, Copy, Debug, Default, Args, Serialize, Deserialize)]
 pub(crate) struct Grace {
     /// How long running requests may take to finish, 0 to 10m [default: drain.grace, 25s]
     #[arg(long, value_name = "DURATION", value_parser = parse_grace)]
     grace: Option<Duration>,
+}
+
+impl Grace {
+    /// Shortens the default period, because the daemon should be gone when `--timeout` ends.
+    pub(super) async fn within_timeout(self, session: &Session) -> Result<Self, ApiError> {
+        let timeout = session.timeout.filter(|timeout| !timeout.is_zero() && self.grace.is_none());
+        let Some(timeout) = timeout else { return Ok(self) };
+        let status = drain_status(session).await?;
+        Ok(Self { grace: status.map(|status| timeout.min(Duration::from_millis(status.grace_ms))) })
+    }
 }
 
 /// Take no new streams and let running requests finish
@@ -49,7 +62,8 @@ pub(crate) async fn run(session: &Session, args: &DrainArgs) -> Outcome {
     }
     let request =
         if args.cancel { DrainRequest::cancellation() } else { DrainRequest::new(args.wait.grace) };
-    let status = with_progress(session, &request).await?;
+    let client = session.client()?;
+    let status = with_progress(client, client.drain(&request)).await?;
     session.finish(&status, Vec::new, || describe(&status, args.cancel))
 }
 
@@ -83,14 +97,17 @@ pub(super) fn warn_if_cut(cut: u64) {
 }
 
 /// Has the daemon drain and stop, and returns how many requests it has cut.
-pub(super) async fn stop(session: &Session, Grace { grace }: Grace) -> Result<u64, ApiError> {
-    let Some(status) = drain_status(session).await? else {
+pub(super) async fn stop(session: &Session, grace: Grace) -> Result<u64, ApiError> {
+    let grace = grace.within_timeout(session).await?;
+    with_progress(session.client()?, request_stop(session, grace)).await
+}
+
+/// Works like [`stop`] without showing progress.
+pub(super) async fn request_stop(session: &Session, grace: Grace) -> Result<u64, ApiError> {
+    if drain_status(session).await?.is_none() {
         return session.client()?.stop().await.map(|_| 0);
-    };
-    // The daemon should be gone when `--timeout` ends.
-    let timeout = session.timeout.filter(|timeout| !timeout.is_zero());
-    let limit = timeout.map(|timeout| timeout.min(Duration::from_millis(status.grace_ms)));
-    Ok(with_progress(session, &DrainRequest::and_stop(grace.or(limit))).await?.cut)
+    }
+    Ok(session.client()?.drain(&DrainRequest::and_stop(grace.grace)).await?.cut)
 }
 
 /// Returns `None` for a daemon that is too old to know the operation.
@@ -101,20 +118,29 @@ async fn drain_status(session: &Session) -> Result<Option<DrainStatus>, ApiError
     }
 }
 
-async fn with_progress(session: &Session, request: &DrainRequest) -> Result<DrainStatus, ApiError> {
-    let (client, mut progress) = (session.client()?, Progress::prompt());
-    let mut drained = std::pin::pin!(client.drain(request));
+/// Shows what the daemon is waiting for until `work` is done.
+pub(super) async fn with_progress<T>(client: &Client, work: impl Future<Output = T>) -> T {
+    let started = Instant::now();
+    let mut progress = Progress::prompt();
+    let mut work = std::pin::pin!(work);
     loop {
         let next = async {
             tokio::time::sleep(PROGRESS_PERIOD).await;
-            client.drain_status().await.map_or(0, |status| status.running)
+            client.drain_status().await.map(|status| status.running)
         };
         let running = tokio::select! {
-            status = &mut drained => return status,
+            result = &mut work => return result,
             running = next => running,
         };
-        if running > 0 {
-            progress.show_text(format!("waiting for {}", words::count(running, "running request")));
+        match running {
+            Ok(running @ 1..) => {
+                let requests = words::count(running, "running request");
+                progress.show_text(format!("waiting for {requests}"));
+            }
+            Err(_) if started.elapsed() > SLOW_START => {
+                progress.show_text("waiting for the daemon".to_owned());
+            }
+            _ => {}
         }
     }
 }

@@ -38,6 +38,11 @@ impl JoinFlags {
         Self { join: Some(source), ephemeral, token: OnceLock::new() }
     }
 
+    /// Stands for flags whose token another process has already handed to the next daemon.
+    pub(super) fn staged(ephemeral: bool) -> Self {
+        Self { join: None, ephemeral, token: OnceLock::from(None) }
+    }
+
     /// Reads the token or join code from the flag or else the environment.
     pub(super) fn credential(&self) -> Result<Option<&Credential>, ApiError> {
         if let Some(credential) = self.token.get() {

@@ -18,7 +18,7 @@ use homing_node::home::Home;
 use serde::{Deserialize, Serialize};
 
 use super::start::Settings;
-use super::{config, process};
+use super::{config, launch, process};
 use crate::output;
 use crate::session::{Session, api_error};
 
@@ -43,7 +43,7 @@ pub(super) struct LastStart {
     /// The key file, if a flag, variable or credential names it.
     pub(super) identity: Option<PathBuf>,
     /// The daemon's working directory.
-    pub(super) directory: Option<PathBuf>,
+    directory: Option<PathBuf>,
 }
 
 impl LastStart {
@@ -105,6 +105,13 @@ impl LastStart {
         let _ = replace_file(&home.last_start(), &json);
     }
 
+    /// Changes to the daemon's directory if it still exists, as its flags may hold relative paths.
+    pub(super) fn enter_directory(&self) {
+        if let Some(directory) = &self.directory {
+            let _ = std::env::set_current_dir(directory);
+        }
+    }
+
     /// Records that the node of this process has started.
     pub(super) fn record(&self, home: &Home) {
         STARTED.store(true, Ordering::Relaxed);
@@ -152,13 +159,16 @@ pub(super) fn apply_rollback(home: &Home, layers: &mut Layers) -> Result<(), Api
 
 /// Replaces this process with `program` and the same arguments. Returns only if that fails.
 pub(super) fn restart_in_place(program: &Path, home: &Home) -> std::io::Error {
-    same_command(program).env(RESTARTED, home.dir()).exec()
+    let error = same_command(program).env(RESTARTED, home.dir()).exec();
+    let Some(running) = process::own_image() else { return error };
+    output::inform(&format!("warning: {}: {error}; keeping this version", program.display()));
+    same_command(&running).env(RESTARTED, home.dir()).exec()
 }
 
 /// If a restart in place has failed with `error`, starts once more with the previous settings.
 pub(crate) fn roll_back_in_place(error: &ApiError) {
     let home = std::env::var_os(RESTARTED).filter(|_| !STARTED.load(Ordering::Relaxed));
-    let (Some(home), Ok(program)) = (home, std::env::current_exe()) else { return };
+    let (Some(home), Ok(program)) = (home, launch::program()) else { return };
     let json = serde_json::to_vec(error).expect("errors serialise");
     let _ = replace_file(&Path::new(&home).join(FAILURE_FILE), &json);
     output::inform(&format!("warning: {}; returning to the previous settings", error.message));

@@ -3,10 +3,11 @@
 //! The daemon writes one line to stdout: [`Ready`] or a structured error. It keeps starting if the
 //! command that spawned it times out or is interrupted.
 
-use std::ffi::OsStr;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
 use std::process::Stdio;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use homing_api::agent::Info;
@@ -25,7 +26,7 @@ use crate::session::{Session, api_error};
 /// A start normally takes under a second, but a large registry or a slow disk can take minutes.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// A start that takes longer than this is reported as slow.
-const SLOW_START: Duration = Duration::from_secs(5);
+pub(super) const SLOW_START: Duration = Duration::from_secs(5);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The line with which a background daemon reports a successful start.
@@ -119,20 +120,35 @@ fn command(session: &Session, args: &StartArgs) -> Result<Command, ApiError> {
     let path = session.home.log();
     let log = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
     let log = log.map_err(|source| api_error(HomeError::Directory { path, source }))?;
-    let identity = session.identity_given.then(|| session.home.identity());
-    let mut command = Command::new(std::env::current_exe().map_err(cannot_run)?);
-    // Neither the daemon nor the programs that it runs may get at a root.
-    command.env_remove(OWNER_SECRET).env_remove(ROOT_PASSPHRASE);
+    let mut command = own_command(session)?;
     command
-        .arg("--home")
-        .arg(session.home.dir())
-        .args(identity.iter().flat_map(|file| [OsStr::new("--identity"), file.as_os_str()]))
         .args(["daemon", "run", "--detached", "--save"])
         .args(args.to_flags())
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(log);
     Ok(command)
+}
+
+/// Prepares to run this program for the session's agent.
+pub(super) fn own_command(session: &Session) -> Result<Command, ApiError> {
+    let mut command = Command::new(program()?);
+    // Neither the daemon nor the programs that it runs may get at a root.
+    command.env_remove(OWNER_SECRET).env_remove(ROOT_PASSPHRASE);
+    command.arg("--home").arg(session.home.dir());
+    if session.identity_given {
+        command.arg("--identity").arg(session.home.identity());
+    }
+    Ok(command)
+}
+
+/// Returns this program's path as it was at the first call, since it cannot be looked up once an
+/// upgrade has replaced the file. If the file is gone, the running version stands in for it.
+pub(super) fn program() -> Result<PathBuf, ApiError> {
+    static PATH: OnceLock<Option<PathBuf>> = OnceLock::new();
+    let path = PATH.get_or_init(|| std::env::current_exe().ok()).clone();
+    let path = path.filter(|path| path.exists()).or_else(super::process::own_image);
+    path.ok_or_else(|| cannot_run(std::io::ErrorKind::NotFound.into()))
 }
 
 pub(super) fn cannot_run(error: std::io::Error) -> ApiError {

@@ -17,6 +17,11 @@ pub(super) fn file(pid: u32, name: &str) -> PathBuf {
     format!("/proc/{pid}/{name}").into()
 }
 
+/// Returns a path that runs this process's program even after its file was removed.
+pub(super) fn own_image() -> Option<PathBuf> {
+    HAS_FILES.then(|| "/proc/self/exe".into())
+}
+
 /// Returns the words of a process's command line, if they can be read.
 pub(super) fn arguments(pid: u32) -> Option<Vec<String>> {
     if !HAS_FILES {

@@ -1,9 +1,12 @@
 //! `homing restart`: stops the daemon and starts it again without losing a setting.
 //!
-//! A background daemon is replaced by a new process. A foreground daemon belongs to systemd, a
-//! container or a terminal, so it re-executes itself with the same process ID, flags and environment.
+//! A background daemon is replaced by a new process ([`replacement`]). A foreground daemon belongs
+//! to systemd, a container or a terminal, so it re-executes itself with the same process ID, flags
+//! and environment.
 //! The daemon stops only once the next start has passed [`super::preflight`]. If that start fails
 //! all the same, the previous settings are brought back up ([`super::last_start`]).
+
+mod replacement;
 
 use std::path::PathBuf;
 
@@ -12,10 +15,10 @@ use homing_api::agent::{Info, Origin};
 use homing_api::{ApiError, Code, HOMING};
 use homing_http::{VARIABLES, Variables};
 use homing_node::config::keys::{KEYS, Key};
-use homing_node::config::variables::ROLLBACK;
 use homing_node::config::{ConfigError, outbound};
-use homing_node::fleet::startup::{self, JOIN_FILE_VARIABLE, JOIN_VARIABLE};
+use homing_node::fleet::startup;
 use homing_node::home::{Home, HomeError};
+use serde::{Deserialize, Serialize};
 
 use super::drain::{self, Grace};
 use super::last_start::{self, LastStart, REDACTED};
@@ -23,8 +26,9 @@ use super::preflight::NextStart;
 use super::process::{self, Process, lacks_flag};
 use super::service::lifecycle;
 use super::start::{self, Settings, StartArgs};
-use super::{Outcome, config, daemon, launch};
+use super::{Outcome, config, launch};
 use crate::session::{Session, api_error};
+use replacement::{Plan, Previous};
 
 /// Restart this agent to apply new settings or a new version
 #[derive(Debug, Args)]
@@ -37,10 +41,16 @@ pub(crate) struct RestartArgs {
     start: StartArgs,
     #[command(flatten)]
     grace: Grace,
+    /// Carry out the plan on stdin in a new session
+    #[arg(long, hide = true)]
+    detached: bool,
 }
 
 pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
-    let RestartArgs { start: mut args, grace } = args;
+    let RestartArgs { start: mut args, grace, detached } = args;
+    if detached {
+        return replacement::run(session, args).await;
+    }
     let running = match launch::running(session).await {
         Err(error) if error.code == Code::VersionIncompatible => None,
         running => running?,
@@ -48,17 +58,22 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
     let _kept_home = args.owner.inherit(&session.home, running.as_ref())?;
     let Some(info) = running else {
         args.prepare(session)?;
-        daemon::shut_down(session, grace).await?;
-        lifecycle::start(session, &args, &[]).await?;
+        if session.home.holder().is_some() {
+            let plan = Plan { grace, variables: Vec::new(), previous: None };
+            replacement::delegate(session, &args, &plan).await?;
+        } else {
+            lifecycle::start(session, &args, &[]).await?;
+        }
         return start::report_start(session, &args).await;
     };
     session.check_identity().await?;
     let last = LastStart::of_daemon(session, &info).await?;
+    let grace = grace.within_timeout(session).await?;
     let old = OldDaemon { backup: Backup::take(&session.home), info, last, grace };
     if lacks_flag(&old.info, "--detached") {
         in_place(session, &args, &old).await?;
     } else {
-        replace(session, &mut args, &old).await?;
+        replace(session, &mut args, old).await?;
     }
     start::report_start(session, &args).await
 }
@@ -91,21 +106,25 @@ impl OldDaemon {
 }
 
 /// The contents of the files that the flags of a restart change.
-struct Backup([(PathBuf, Option<Vec<u8>>); 2]);
+#[derive(Serialize, Deserialize)]
+struct Backup([Option<Vec<u8>>; 2]);
 
 impl Backup {
+    fn paths(home: &Home) -> [PathBuf; 2] {
+        [home.saved_flags(), home.saved_variables()]
+    }
+
     fn take(home: &Home) -> Self {
-        Self([home.saved_flags(), home.saved_variables()].map(|path| {
-            let contents = std::fs::read(&path).ok();
-            (path, contents)
-        }))
+        Self(Self::paths(home).map(|path| std::fs::read(path).ok()))
     }
 
     /// Restores what it can; the error that led here matters more than a failure to do so.
     fn restore(&self, home: &Home) {
         startup::unstage(home);
-        for (path, contents) in self.0.iter().filter(|(path, old)| std::fs::read(path).ok() != *old)
-        {
+        for (path, contents) in Self::paths(home).iter().zip(&self.0) {
+            if std::fs::read(path).ok() == *contents {
+                continue;
+            }
             let _ = match contents {
                 Some(contents) => homing_node::config::replace_file(path, contents),
                 None => std::fs::remove_file(path),
@@ -120,7 +139,7 @@ fn with_outcome(error: ApiError, outcome: &str) -> ApiError {
 }
 
 /// Replaces a background daemon with a new process.
-async fn replace(session: &Session, args: &mut StartArgs, old: &OldDaemon) -> Result<(), ApiError> {
+async fn replace(session: &Session, args: &mut StartArgs, old: OldDaemon) -> Result<(), ApiError> {
     let previous = old.last.effective_variables(&session.home);
     let prepared = async {
         args.prepare(session)?;
@@ -138,27 +157,11 @@ async fn replace(session: &Session, args: &mut StartArgs, old: &OldDaemon) -> Re
         };
         old.check(session, &next).await.map(|()| inherited)
     };
-    let mut variables = prepared.await.map_err(|error| old.keep(session, error))?;
-    daemon::shut_down(session, old.grace).await?;
-    let error = match lifecycle::start(session, args, &variables).await {
-        // After a timeout, the new daemon is still starting.
-        Err(error) if error.code != Code::Timeout || session.home.holder().is_none() => error,
-        started => return started,
-    };
-    old.backup.restore(&session.home);
-    old.last.write(&session.home);
-    let previous = previous.unwrap_or_default();
-    let value = |name| previous.value(name).unwrap_or_default().to_owned();
-    variables.extend(VARIABLES.map(|name| (name.to_owned(), value(name))));
-    variables.push((ROLLBACK.into(), "1".into()));
-    variables.extend([JOIN_VARIABLE, JOIN_FILE_VARIABLE].map(|name| (name.into(), String::new())));
-    let args = StartArgs { owner: args.owner, ..StartArgs::default() };
-    Err(match launch::spawn(session, &args, &variables).await {
-        Ok(()) => with_outcome(error, ROLLED_BACK),
-        Err(second) => {
-            with_outcome(error, &format!("the previous settings failed too: {}", second.message))
-        }
-    })
+    let variables = prepared.await.map_err(|error| old.keep(session, error))?;
+    let previous =
+        Previous { start: old.last, files: old.backup, outbound: previous.unwrap_or_default() };
+    let plan = Plan { grace: old.grace, variables, previous: Some(previous) };
+    replacement::delegate(session, args, &plan).await
 }
 
 const ROLLED_BACK: &str = "the daemon is running again with its previous settings";
@@ -224,8 +227,13 @@ async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Resul
     let path = request_file(session);
     std::fs::write(&path, "").map_err(|source| api_error(HomeError::Directory { path, source }))?;
     let client = session.client()?;
-    let cut = drain::stop(session, old.grace).await.inspect_err(|_| _ = take_request(session))?;
-    drain::warn_if_cut(cut);
+    match drain::stop(session, old.grace).await {
+        Ok(cut) => drain::warn_if_cut(cut),
+        // It may have closed the connection because it is restarting.
+        Err(error) if error.code == Code::DaemonNotRunning => {}
+        // The request stays, or a daemon that stops after all would stop for good.
+        Err(error) => return Err(with_outcome(error, "it will start again if it stops")),
+    }
     let is_back = async {
         while !client.info().await.is_ok_and(|info| info.instance != old.info.instance) {
             if !matches!(Process::find(old.info.pid), Ok(Some(_))) {
@@ -277,10 +285,7 @@ async fn prepare_in_place(
         token: args.join.required_token(session)?,
         home: old.last.identity.iter().fold(home, Home::with_identity),
     };
-    // The daemon's flags may hold relative paths.
-    if let Some(directory) = &old.last.directory {
-        let _ = std::env::set_current_dir(directory);
-    }
+    old.last.enter_directory();
     old.check(session, &next).await
 }
 
@@ -296,6 +301,12 @@ async fn overrides_saved_flags(
     let (given, running) = (args.settings(), session.client()?.config().await?.values);
     let mut variables = running.iter().filter(|setting| matches!(setting.origin, Origin::Env));
     Ok(has_flags || variables.any(|setting| given.iter().any(|(key, _)| *key == setting.key)))
+}
+
+/// Makes a daemon that is draining for a restart stay down.
+pub(super) fn cancel(session: &Session) {
+    take_request(session);
+    replacement::cancel(session);
 }
 
 /// Removes the request to restart in place, and returns whether there was one.

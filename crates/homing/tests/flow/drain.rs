@@ -2,10 +2,11 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 
 use homing_testing::{WAIT_LIMIT, until};
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
 
@@ -143,6 +144,51 @@ fn a_running_request_survives_a_drain_a_restart_and_down() {
     until_shown(host, "stopping");
     request.finish();
     assert_eq!(result_of(down)["cut"], 0);
+}
+
+#[test]
+fn a_restart_outlives_its_command_and_only_down_cancels_it() {
+    let world = World::new();
+    let host = &world.host;
+    let abandon_restart = || {
+        let request = world.request("POST");
+        let mut restart = Running(host.command(&["restart"]).process_group(0).spawn().unwrap());
+        until_shown(host, "stopping");
+        killpg(Pid::from_raw(restart.0.id().try_into().unwrap()), Signal::SIGKILL).unwrap();
+        restart.0.wait().unwrap();
+        request
+    };
+    let expect_restart = || {
+        let old = host.json(&["info"])["instance"].take();
+        abandon_restart().finish();
+        until("a new instance runs", || host.until_ok(&["info"])["instance"] != old);
+    };
+    // The first daemon runs in the foreground, and the second in the background.
+    expect_restart();
+    host.json(&["down"]);
+    host.json(&[
+        "up",
+        "--hostname",
+        "host",
+        "--listen",
+        "127.0.0.1:0",
+        "--relay",
+        &world.relay_url,
+    ]);
+    expect_restart();
+
+    let request = world.request("POST");
+    let restart = begin(host, &["restart"]);
+    until_shown(host, "stopping");
+    world.signal_host(Signal::SIGKILL);
+    assert_eq!(result_of(restart)["running"], true, "a daemon that dies is replaced too");
+    drop(request);
+
+    let _request = abandon_restart();
+    let replacement = std::fs::File::open(host.path("restart.lock")).unwrap();
+    host.json(&["down", "--grace", "0"]);
+    replacement.lock().unwrap();
+    assert_eq!(host.failure(&["info"])["code"], "daemon_not_running");
 }
 
 #[test]
