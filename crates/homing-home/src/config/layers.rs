@@ -32,10 +32,16 @@ impl Layers {
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         let mut layers = Self::default();
-        for (key, value) in reader::read(path)? {
+        let environment: BTreeMap<String, String> = environment.collect();
+        // A return to the previous settings gets all of them as flags, so it survives a file that
+        // was damaged while the old daemon drained.
+        let file = match reader::read(path) {
+            Err(_) if environment.contains_key(super::variables::ROLLBACK) => None,
+            read => Some(read?),
+        };
+        for (key, value) in file.into_iter().flatten() {
             layers.values.insert(key.name, (value, Origin::File));
         }
-        let environment: BTreeMap<String, String> = environment.collect();
         for key in KEYS {
             let variable = key.variable();
             if let Some(text) = environment.get(&variable).filter(|text| !text.is_empty()) {

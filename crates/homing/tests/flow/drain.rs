@@ -160,8 +160,12 @@ fn a_restart_outlives_its_command_and_only_down_cancels_it() {
     };
     let expect_restart = || {
         let old = host.json(&["info"])["instance"].take();
-        abandon_restart().finish();
+        let request = abandon_restart();
+        let config = std::fs::read(host.path("config.toml")).unwrap_or_default();
+        std::fs::write(host.path("config.toml"), "damaged after the checks").unwrap();
+        request.finish();
         until("a new instance runs", || host.until_ok(&["info"])["instance"] != old);
+        std::fs::write(host.path("config.toml"), config).unwrap();
     };
     // The first daemon runs in the foreground, and the second in the background.
     expect_restart();
