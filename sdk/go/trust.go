@@ -23,6 +23,9 @@ func (c *Client) Pending(ctx context.Context) (Pending, error) {
 // Approve approves a request, or changes what a trusted peer may use. A fellow member's grant
 // only narrows the fleet's policy, unless BeyondPolicy is set.
 //
+// Set Terms to the Terms.ID of a request from [Client.Pending] to approve only what it showed. That
+// fails with [ErrStaleSequence] if the peer has changed the request since.
+//
 // With Limits, the peer may use only those services and Services. A service keeps its limits until
 // new ones replace them, and an empty slice that is not nil removes them all.
 func (c *Client) Approve(ctx context.Context, request ApproveRequest) (TrustChange, error) {

@@ -57,8 +57,12 @@ class TrustOperations(Operations):
         require: str | None = None,
         beyond_policy: bool = False,
         limits: GrantLimits | None = None,
+        terms: str | None = None,
     ) -> models.TrustChange:
         """Approves a request, or changes what a trusted peer may use.
+
+        Pass a request from `pending` as `peer`, or its `terms.id` as `terms`, to approve only what
+        it showed. That raises `StaleSequence` if the peer has changed the request since.
 
         `require` is the evidence that the peer must present, such as `tdx,mrtd=HEX`, or `none`.
         A fellow member gets no more than the fleet's policy allows, unless `beyond_policy` is set.
@@ -67,6 +71,8 @@ class TrustOperations(Operations):
         only those services and `services`. A service keeps its limits until new ones replace them,
         and `{}` removes them all.
         """
+        if terms is None and isinstance(peer, models.PendingRequest) and peer.terms:
+            terms = peer.terms.id
         if require:
             # A daemon without attestation would ignore the condition, so make it fail first.
             await self._json(get("/v1/attestation"), repeatable=True)
@@ -76,6 +82,7 @@ class TrustOperations(Operations):
             **await self._scope(services, limits),
             lifetime_s=seconds(lifetime),
             require=require,
+            terms=terms,
             beyond_policy=beyond_policy or None,
         )
         return await self._call(models.TrustChange, request)
