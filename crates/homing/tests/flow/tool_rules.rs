@@ -142,7 +142,8 @@ fn over_http_a_batch_is_split_and_a_rule_for_tools_opens_nothing_else() {
         request(4, "resources/list", json!({})),
     ]);
     for version in VERSIONS {
-        let (_, body) = send(&url, "POST", &open_session(&url, version), &batch.to_string());
+        let (head, body) = send(&url, "POST", &open_session(&url, version), &batch.to_string());
+        assert!(head.contains("cache-control: private, no-store"), "{head}");
         let mut responses: Vec<Value> = serde_json::from_str(&body).unwrap();
         responses.sort_by_key(|response| response["id"].as_u64());
         assert_eq!(responses[0]["result"]["tools"], json!([]), "{body}");

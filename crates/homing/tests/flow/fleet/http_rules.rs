@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{Fleet, expose_echo, invite, member, open, set_policy, text, wait_until_closed};
 use crate::flow::expose::Web;
-use crate::support::{Home, converse_with, finished, listening};
+use crate::support::{Home, Running, converse_with, finished, listening};
 
 const HOST: &str = "db-1.research";
 const POLICY: &str = "default = 'allow'
@@ -49,15 +49,17 @@ fn rules_hold_on_every_route_to_a_service() {
     let _own = listening(&db, &["own"]);
     let stream = until("the stream opens", || open(admin, HOST, "echo"));
     assert_eq!(status(admin, "GET /a/../admin"), "200", "no rule applies yet");
-    let mut socket = send(admin, UPGRADE);
-    let mut line = String::new();
-    BufReader::new(socket.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-    assert!(line.contains(" 101 "), "{line}");
+    let mut socket = open_socket(admin, UPGRADE);
+    let mut allowed = Running(open_socket(admin, &UPGRADE.replace("/admin", "")));
 
     set_policy(admin, POLICY);
     wait_until_closed(&stream);
     let end = until("the WebSocket is cut", || socket.try_wait().unwrap().ok_or("it is open"));
     assert!(!end.success());
+    allowed.0.stdin.as_mut().unwrap().write_all(b"\x81\x81\0\0\0\0!").unwrap();
+    let mut echo = Vec::new();
+    BufReader::new(allowed.0.stdout.as_mut().unwrap()).read_until(b'!', &mut echo).unwrap();
+    assert!(echo.ends_with(b"!"), "a WebSocket at another path stays open");
 
     raw_bytes_are_refused_or_counted(admin);
     no_spelling_gets_past(admin);
@@ -67,6 +69,20 @@ fn rules_hold_on_every_route_to_a_service() {
     }
     curl_is_told_the_rule(admin);
     requests_are_recorded(&db);
+
+    let unrelated = "[[rule]]\nfrom = '*'\nto = '*'\nservices = 'other'\n[[rule]]";
+    set_policy(admin, &POLICY.replacen("[[rule]]", unrelated, 1));
+    let get = |path: &str| answer(admin, &format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n"));
+    until("the rules are renumbered", || get("/admin").contains("research rule 2"));
+    assert!(get("/slow").contains(" 429 "), "the rate stays used up");
+}
+
+fn open_socket(caller: &Home, request: &str) -> Child {
+    let mut socket = send(caller, request);
+    let mut line = String::new();
+    BufReader::new(socket.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    assert!(line.contains(" 101 "), "{line}");
+    socket
 }
 
 fn raw_bytes_are_refused_or_counted(caller: &Home) {
@@ -120,6 +136,13 @@ fn curl_is_told_the_rule(caller: &Home) {
     assert!(curl("slow", &[]).starts_with("http/1.1 200"));
     let limited = curl("SLOW", &[]);
     assert!(limited.starts_with("http/1.1 429") && limited.contains("retry-after: "), "{limited}");
+
+    let grpc = ["--http2-prior-knowledge", "-H", "content-type: application/grpc", "-d", ""];
+    for (path, status, rule) in [("admin/Call", 7, 1), ("slow/Call", 8, 3)] {
+        let refused = curl(path, &grpc);
+        assert!(refused.contains(&format!("grpc-status: {status}")), "{refused}");
+        assert!(refused.contains(&format!("grpc-message: research rule {rule}")), "{refused}");
+    }
 }
 
 fn requests_are_recorded(host: &Home) {
