@@ -16,7 +16,7 @@ const UNPRIVILEGED: &[&str] = &["--map-user=1000", "--map-group=1000"];
 const SEED: u64 = 2026;
 
 /// Runs the calling test again under `unshare FLAGS`. Returns true only in that second run.
-fn in_namespace(flags: &[&str]) -> bool {
+pub(super) fn in_namespace(flags: &[&str]) -> bool {
     if std::env::var_os("IN_TEST_NAMESPACE").is_some() {
         return true;
     }

@@ -18,6 +18,7 @@ mod oidc;
 mod policy;
 mod relays;
 mod removals;
+mod routes;
 mod scale;
 mod tags;
 mod token_files;
