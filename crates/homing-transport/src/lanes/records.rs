@@ -8,7 +8,7 @@
 
 use bytes::{Buf, BytesMut};
 use iroh::endpoint::Connection;
-use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce};
+use ring::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Prk};
 use zeroize::Zeroizing;
 
@@ -25,9 +25,14 @@ pub(super) type Token = [u8; 32];
 /// The keys of one direction, and the number of its next record.
 pub(super) struct Cipher {
     secret: Prk,
-    key: LessSafeKey,
-    iv: [u8; 32],
+    protection: Protection,
     next: u64,
+}
+
+/// The part that a lane has in common with TLS 1.3: one key, and a nonce for each record number.
+struct Protection {
+    key: LessSafeKey,
+    iv: [u8; NONCE_LEN],
 }
 
 /// A sealed record. Its parts are apart, so that the plaintext need not be moved.
@@ -70,7 +75,8 @@ impl Cipher {
 
     pub(super) fn new(secret: &[u8]) -> Self {
         let secret = Prk::new_less_safe(HKDF_SHA256, secret);
-        Self { key: key_of(&secret, 0), iv: expand(&secret, b"iv"), secret, next: 0 }
+        let iv = *expand(&secret, b"iv").first_chunk().expect("a hash is longer than an IV");
+        Self { protection: Protection { key: key_of(&secret, 0), iv }, secret, next: 0 }
     }
 
     pub(super) fn token(&self) -> Token {
@@ -80,31 +86,47 @@ impl Cipher {
     /// Encrypts 1 to [`RECORD_BYTES_MAX`] bytes.
     pub(super) fn seal(&mut self, mut body: BytesMut) -> Record {
         let head = (body.len() as u32).to_be_bytes();
-        let tag = self.key.seal_in_place_separate_tag(self.nonce(), Aad::from(head), &mut body);
-        let tag = tag.expect("a record is within the limit of AES-GCM");
+        let tag = self.protection.seal(self.next, &head, &mut body);
         self.advance();
-        Record { head, body, tag: tag.as_ref().try_into().expect("the tag of AES-GCM") }
+        Record { head, body, tag }
     }
 
     /// Decrypts one whole record. After a failure, the same record can be tried again.
     pub(super) fn open(&mut self, mut record: BytesMut) -> Result<BytesMut, Invalid> {
         let head = record.get_u32().to_be_bytes();
-        self.key.open_in_place(self.nonce(), Aad::from(head), &mut record).map_err(|_| Invalid)?;
+        let body = self.protection.open(self.next, &head, record)?;
         self.advance();
-        record.truncate(record.len() - TAG_BYTES);
-        Ok(record)
-    }
-
-    fn nonce(&self) -> Nonce {
-        let number = u128::from(self.next).to_be_bytes();
-        Nonce::assume_unique_for_key(std::array::from_fn(|at| self.iv[at] ^ number[4 + at]))
+        Ok(body)
     }
 
     fn advance(&mut self) {
-        self.next += 1;
+        // A number that wrapped would repeat a nonce (RFC 8446 §5.3).
+        self.next = self.next.checked_add(1).expect("no lane lasts for 2^64 records");
         if self.next.is_multiple_of(RECORDS_PER_KEY) {
-            self.key = key_of(&self.secret, self.next / RECORDS_PER_KEY);
+            self.protection.key = key_of(&self.secret, self.next / RECORDS_PER_KEY);
         }
+    }
+}
+
+impl Protection {
+    /// Encrypts `body`, and returns the tag that covers it and `head`.
+    fn seal(&self, number: u64, head: &[u8], body: &mut [u8]) -> [u8; TAG_BYTES] {
+        let tag = self.key.seal_in_place_separate_tag(self.nonce(number), Aad::from(head), body);
+        let tag = tag.expect("a record is within the limit of AES-GCM");
+        tag.as_ref().try_into().expect("the tag of AES-GCM")
+    }
+
+    /// Decrypts a body that is followed by its tag.
+    fn open(&self, number: u64, head: &[u8], mut body: BytesMut) -> Result<BytesMut, Invalid> {
+        let opened = self.key.open_in_place(self.nonce(number), Aad::from(head), &mut body);
+        let length = opened.map_err(|_| Invalid)?.len();
+        body.truncate(length);
+        Ok(body)
+    }
+
+    fn nonce(&self, number: u64) -> Nonce {
+        let number = u128::from(number).to_be_bytes();
+        Nonce::assume_unique_for_key(std::array::from_fn(|at| self.iv[at] ^ number[4 + at]))
     }
 }
 
@@ -119,3 +141,6 @@ fn key_of(secret: &Prk, index: u64) -> LessSafeKey {
     let info = [&b"key"[..], &index.to_be_bytes()];
     LessSafeKey::new(secret.expand(&info, &AES_128_GCM).expect("a key is a valid length").into())
 }
+
+#[cfg(test)]
+mod tests;

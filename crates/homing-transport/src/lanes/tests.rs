@@ -145,6 +145,19 @@ fn a_repeated_record_is_refused() {
     assert_eq!(opener.open(record), Err(Invalid));
 }
 
+/// TLS ends a connection at its first invalid record (RFC 8446 §5.2).
+#[test]
+fn a_forger_has_one_attempt() {
+    let [mut a, mut b] = pair();
+    a.write(b"pay");
+    let genuine: Vec<u8> = a.flow.unsent().flatten().copied().collect();
+    let mut forged = genuine.clone();
+    forged[4] ^= 1;
+    b.flow.space().0.extend(forged.iter().chain(&genuine));
+    assert_eq!([b.flow.read(), b.flow.read()], [Ok(None), Ok(None)]);
+    assert!(!b.flow.uses_tcp());
+}
+
 /// The spec's token and records were computed with Python's `cryptography`.
 #[test]
 fn the_examples_of_the_spec_hold() {
