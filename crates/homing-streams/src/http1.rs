@@ -172,9 +172,17 @@ impl Reader {
 
     /// Finds how a body is delimited (RFC 9112 §6.3).
     fn body_of(&self, head: &Head<'_>) -> State {
-        match (head.header("transfer-encoding"), head.header("content-length")) {
-            (Some(_), _) => State::ChunkSize,
-            (None, Some(length)) => length.trim().parse().map_or(State::Stopped, State::Body),
+        let mut headers = head.headers.iter();
+        let codings = headers.rfind(|header| header.name.eq_ignore_ascii_case("transfer-encoding"));
+        match (codings, head.header("content-length")) {
+            (Some(codings), _) if is_chunked(codings.value) => State::ChunkSize,
+            (Some(_), _) if self.reads_requests => State::Stopped,
+            (Some(_), _) => State::UntilClose,
+            (None, Some(lengths)) => {
+                // A proxy may have joined repeated headers (RFC 9110 §8.6).
+                let length = lengths.split_once(',').map_or(lengths, |(first, _)| first);
+                length.trim().parse().map_or(State::Stopped, State::Body)
+            }
             (None, None) if self.reads_requests => State::Body(0),
             (None, None) => State::UntilClose,
         }
@@ -204,19 +212,32 @@ impl Reader {
         self.partial.extend_from_slice(&bytes[..used]);
         if self.partial.ends_with(b"\n") {
             let is_empty = self.partial.trim_ascii().is_empty();
-            let next = match (self.state, httparse::parse_chunk_size(&self.partial)) {
+            let next = match (self.state, chunk_size(&self.partial)) {
                 (State::ChunkEnd, _) if is_empty => State::ChunkSize,
                 (State::Trailers, _) if is_empty => State::Body(0),
-                (State::Trailers, _) | (State::ChunkSize, Ok(Status::Complete((_, 0)))) => {
-                    State::Trailers
-                }
-                (State::ChunkSize, Ok(Status::Complete((_, size)))) => State::Chunk(size),
+                (State::Trailers, _) | (State::ChunkSize, Some(0)) => State::Trailers,
+                (State::ChunkSize, Some(size)) => State::Chunk(size),
                 _ => State::Stopped,
             };
             self.partial.clear();
             self.enter(next, parts);
         }
         used
+    }
+}
+
+/// Returns whether `chunked` is the last in a list of transfer codings.
+fn is_chunked(codings: &[u8]) -> bool {
+    let last = codings.rsplit(|byte| *byte == b',').next().unwrap_or_default();
+    codings.is_ascii() && last.trim_ascii().eq_ignore_ascii_case(b"chunked")
+}
+
+/// Parses a chunk's first line. Servers accept any number of leading zeros, and `httparse` does not.
+fn chunk_size(line: &[u8]) -> Option<u64> {
+    let zeros = line.windows(2).take_while(|pair| pair[0] == b'0' && pair[1].is_ascii_hexdigit());
+    match httparse::parse_chunk_size(&line[zeros.count()..]) {
+        Ok(Status::Complete((_, size))) => Some(size),
+        _ => None,
     }
 }
 
