@@ -1,2 +1,2 @@
 #![no_main]
-libfuzzer_sys::fuzz_target!(|data: &[u8]| homing_fuzz::node::fleet_oidc(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| homing_fuzz::oidc::fleet_oidc(data));

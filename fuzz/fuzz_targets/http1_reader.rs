@@ -1,2 +1,2 @@
 #![no_main]
-libfuzzer_sys::fuzz_target!(|data: &[u8]| homing_fuzz::calls::http1_reader(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| homing_fuzz::http1::http1_reader(data));

@@ -1,2 +1,2 @@
 #![no_main]
-libfuzzer_sys::fuzz_target!(|data: &[u8]| homing_fuzz::node::json_scan(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| homing_fuzz::json::json_scan(data));

@@ -11,7 +11,13 @@ pub mod core;
 #[cfg(feature = "node")]
 pub mod evidence;
 #[cfg(feature = "node")]
+pub mod http1;
+#[cfg(feature = "node")]
+pub mod json;
+#[cfg(feature = "node")]
 pub mod node;
+#[cfg(feature = "node")]
+pub mod oidc;
 #[cfg(feature = "node")]
 pub mod registry;
 pub mod replay;

@@ -6,7 +6,6 @@ use homing_attest::tpm::Quote;
 use homing_base::attestation::Requirement;
 use homing_base::cbor;
 use homing_node::fleet::{policy_file, update};
-use homing_node::mcp::scan;
 use homing_node::transport::stream::{StreamHeader, StreamReply};
 use homing_node::{config, identity_file, spelling};
 
@@ -19,10 +18,8 @@ pub const TARGETS: &[Target] = &[
     ("certificate_end", certificate_end),
     ("config_file", config_file),
     ("contract_event", contract_event),
-    ("fleet_oidc", fleet_oidc),
     ("fleet_update", fleet_update),
     ("fleet_policy_file", fleet_policy_file),
-    ("json_scan", json_scan),
     ("key_file", key_file),
     ("lane_frames", lane_frames),
     ("no_proxy", no_proxy),
@@ -56,20 +53,6 @@ pub fn no_proxy(data: &[u8]) {
 pub fn write_ahead_log(data: &[u8]) {
     use homing_node::store::log_is_damaged;
     assert!(log_is_damaged(data) || !log_is_damaged(&data[..data.len() / 2]));
-}
-
-/// Checks that outlines are bounded and that neither JSON scan damages valid input.
-pub fn json_scan(data: &[u8]) {
-    let parse = |bytes: &[u8]| serde_json::from_slice::<serde_json::Value>(bytes).ok();
-    let mut outline = scan::Outline::default();
-    outline.push(data);
-    let outline = outline.finish();
-    assert!(outline.len() <= scan::OUTLINE_BYTES_MAX);
-    let repaired = scan::replace_lone_surrogates(&String::from_utf8_lossy(data));
-    if let Some(value) = parse(data).filter(|_| data.len() <= scan::OUTLINE_BYTES_MAX) {
-        assert_eq!(repaired.as_bytes(), data);
-        assert_eq!(parse(&outline).expect("still JSON")["id"].as_i64(), value["id"].as_i64());
-    }
 }
 
 /// Checks that loading `config.toml` is deterministic and leaves the file unchanged.
@@ -112,26 +95,6 @@ pub fn sse_events(data: &[u8]) {
         std::iter::from_fn(|| decoder.poll_event()).collect::<Vec<_>>()
     };
     assert_eq!(decode(1), decode(usize::MAX));
-}
-
-/// Checks that join codes and the messages of a join survive a round trip, and that no OIDC token or
-/// key set causes a panic.
-pub fn fleet_oidc(data: &[u8]) {
-    use homing_node::fleet::oidc::jwt::{KeySet, UnverifiedJwt};
-    use homing_node::fleet::oidc::{JoinCode, wire};
-    let text = String::from_utf8_lossy(data);
-    if let Ok(printed) = text.parse::<JoinCode>().map(|code| code.to_string()) {
-        assert_eq!(printed.parse::<JoinCode>().map(|code| code.to_string()).ok(), Some(printed));
-    }
-    if let Some(request) = wire::Request::parse(data) {
-        assert_eq!(wire::Request::parse(&cbor::encode(&request)), Some(request));
-    }
-    if let Some(reply) = wire::Reply::parse(data) {
-        assert_eq!(wire::Reply::parse(&cbor::encode(&reply)), Some(reply));
-    }
-    let now = homing_base::Wall(1_795_230_000_000);
-    drop(UnverifiedJwt::parse(&text).and_then(|jwt| jwt.check(now, "https://issuer.test", "a")));
-    drop(KeySet::parse(data));
 }
 
 /// Checks that an accepted fleet update survives a round trip.

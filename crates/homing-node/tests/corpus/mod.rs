@@ -6,9 +6,18 @@ mod calls;
 #[path = "../../../../fuzz/src/evidence.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod evidence;
+#[path = "../../../../fuzz/src/http1.rs"]
+#[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
+mod http1;
+#[path = "../../../../fuzz/src/json.rs"]
+#[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
+mod json;
 #[path = "../../../../fuzz/src/node.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod node;
+#[path = "../../../../fuzz/src/oidc.rs"]
+#[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
+mod oidc;
 #[path = "../../../../fuzz/src/replay.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod replay;
@@ -17,5 +26,8 @@ mod replay;
 fn committed_inputs_keep_their_promises() {
     replay::replay(calls::TARGETS);
     replay::replay(evidence::TARGETS);
+    replay::replay(http1::TARGETS);
+    replay::replay(json::TARGETS);
     replay::replay(node::TARGETS);
+    replay::replay(oidc::TARGETS);
 }

@@ -1,15 +1,22 @@
 //! Feeds bytes to a lane's parsers, for tests and for the fuzz target `lane_frames`.
+//!
+//! The functions are `#[inline]`, so that only a program that calls them generates their code.
 
+use bytes::BytesMut;
 use homing_base::cbor;
 
-use super::flow::Flow;
+use super::flow::{Flow, Turn};
+use super::limits::STALL;
 use super::records::Cipher;
 use super::wire::{Kind, Offer};
 
 /// Reads `bytes` as an offer, and as the frames of a peer that has been sent a record.
 ///
+/// Between frames, a letter and a size stand for a local event or for bytes that arrive.
+///
 /// # Panics
-/// If an offer changes when it is encoded again, or a record opens without its key.
+/// If an offer changes when it is encoded again, or anything is read but the peer's next record.
+#[inline]
 pub fn read_lane(mut bytes: &[u8]) {
     if let Some(offer) = Offer::decode(bytes) {
         assert_eq!(Offer::decode(&cbor::encode(&offer)), Some(offer));
@@ -18,14 +25,44 @@ pub fn read_lane(mut bytes: &[u8]) {
     flow.start(0);
     flow.write("hello".into());
     flow.on_sent(20);
-    while let Some(rest) = feed_frame(&mut flow, bytes) {
-        assert!(!matches!(flow.read(), Ok(Some(_))));
+    let mut peer = Cipher::new(&[2; 32]);
+    let texts = ["one", "two", "three"];
+    let records = texts.map(|text| peer.seal(text.into()).parts().concat());
+    let mut expected = texts.into_iter();
+    while let Some(rest) =
+        feed_event(&mut flow, bytes, &records).or_else(|| feed_frame(&mut flow, bytes))
+    {
+        if let Ok(Some(body)) = flow.read() {
+            assert_eq!(Some(&body[..]), expected.next().map(str::as_bytes));
+        }
         flow.frames();
         bytes = rest;
     }
 }
 
+/// Makes the first event happen, and returns the rest unless there is none that can happen now.
+#[inline]
+fn feed_event<'a>(flow: &mut Flow, bytes: &'a [u8], records: &[Vec<u8>]) -> Option<&'a [u8]> {
+    let (&[event, size], mut rest) = bytes.split_first_chunk()?;
+    let size = usize::from(size);
+    let record = &records[size % records.len()];
+    match event {
+        b'a' => flow.abandon(),
+        b'c' => flow.close(),
+        b'e' => flow.end(),
+        b'j' if flow.uses_tcp() => flow.space().0.extend_from_slice(rest.split_off(..size)?),
+        b'r' if flow.uses_tcp() => flow.space().0.extend_from_slice(record),
+        b'r' => flow.on_frame(Kind::Data, record.len() as u64, record).ok()?,
+        b's' if flow.uses_tcp() => flow.on_sent(flow.unsent().flatten().take(size).count()),
+        b't' => flow.tick(size % 2 == 1, STALL),
+        b'w' if flow.turn() == Turn::Lane => flow.write(BytesMut::zeroed(size + 1)),
+        _ => return None,
+    }
+    Some(rest)
+}
+
 /// Gives `flow` the first frame, and returns the rest unless that frame is invalid.
+#[inline]
 pub(super) fn feed_frame<'a>(flow: &mut Flow, bytes: &'a [u8]) -> Option<&'a [u8]> {
     let (frame, rest) = bytes.split_first_chunk()?;
     let (kind, number) = Kind::parse(*frame)?;

@@ -1,0 +1,201 @@
+//! Compares the readers of JSON-RPC with `serde_json`, on the same bytes.
+
+use homing_node::fuzzing;
+use homing_node::mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
+use homing_node::mcp::scan::{OUTLINE_BYTES_MAX, Outline, replace_lone_surrogates};
+use homing_node::mcp::wire::Frame;
+use serde_json::{Value, json};
+
+use super::replay::Target;
+
+/// The targets in this file, keyed by corpus name.
+pub const TARGETS: &[Target] = &[
+    ("json_scan", json_scan),
+    ("mcp_observe", mcp_observe),
+    ("mcp_sieve", mcp_sieve),
+    ("mcp_strict", mcp_strict),
+];
+
+const FRAMINGS: [Framing; 3] = [Framing::Json, Framing::Lines, Framing::Events];
+/// With its feature `raw_value`, `serde_json` reads the string under this key as JSON.
+const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
+
+/// Checks that an outline is bounded and has the top-level members, and that the repair of
+/// surrogates and the parser of frames keep every value.
+pub fn json_scan(data: &[u8]) {
+    let outline = |piece_bytes| {
+        let mut outline = Outline::default();
+        data.chunks(piece_bytes).for_each(|piece| outline.push(piece));
+        outline.finish()
+    };
+    let whole = outline(usize::MAX);
+    assert!(whole.len() <= OUTLINE_BYTES_MAX);
+    assert_eq!(outline(1), whole);
+    let repaired = replace_lone_surrogates(&String::from_utf8_lossy(data));
+    assert_eq!(replace_lone_surrogates(&repaired), repaired);
+    let frame = Frame::parse(data);
+    let Some(value) = parse(data).filter(|_| data.len() <= OUTLINE_BYTES_MAX) else { return };
+    assert_eq!(repaired.as_bytes(), data);
+    assert!(frame.defect.is_none());
+    assert!(frame.messages.iter().map(|message| &message.value).eq(messages(&value)));
+    let outlined = parse(&whole).expect("still JSON");
+    assert_eq!(outlined["id"].as_i64(), value["id"].as_i64());
+    // No string of a short input is cut.
+    if data.len() <= TEXT_BYTES_MAX {
+        assert_eq!(outlined, emptied(&value, if value.is_array() { 2 } else { 1 }));
+    }
+}
+
+/// Checks that what is observed is bounded, does not depend on how the bytes are split, and is what
+/// the messages say.
+pub fn mcp_observe(data: &[u8]) {
+    for framing in FRAMINGS {
+        let whole = observe(framing, data, usize::MAX);
+        assert_eq!(observe(framing, data, 1), whole);
+        assert!(whole.iter().map(|seen| seen.bytes).sum::<u64>() <= data.len() as u64);
+        let texts = whole.iter().flat_map(|seen| [&seen.method, &seen.tool, &seen.task]);
+        assert!(texts.flatten().all(|text| text.chars().count() <= TEXT_BYTES_MAX));
+    }
+    let Some(body) = parse(data).filter(|_| data.len() <= TEXT_BYTES_MAX) else { return };
+    // A repeated key has no right reading.
+    if strings(data).count() != strings(body.to_string().as_bytes()).count() {
+        return;
+    }
+    // The observer spends no time on an array that turns out not to be a batch.
+    let expected: Vec<_> = messages(&body).iter().take_while(|item| item.is_object()).collect();
+    for framing in FRAMINGS {
+        let all = observe(framing, &framed(framing, data), usize::MAX);
+        assert_eq!(all.len(), expected.len());
+        for (seen, message) in all.iter().zip(&expected) {
+            let text = |path| message.pointer(path)?.as_str().filter(|text| !text.is_empty());
+            let id = message.get("id").filter(|id| id.is_string() || id.is_number());
+            assert_eq!(seen.id, id.map(Value::to_string));
+            assert_eq!(seen.method.as_deref(), text("/method"));
+            assert_eq!(seen.tool.as_deref(), tool(message).filter(|name| !name.is_empty()));
+            assert_eq!(seen.traceparent.as_deref(), text("/params/_meta/traceparent"));
+            assert_eq!(seen.error_code, message["error"]["code"].as_i64());
+            assert_eq!(seen.is_error, message["result"]["isError"] == true);
+        }
+    }
+}
+
+/// Checks that output without a rule keeps its bytes, that filtering does not depend on how they
+/// are split, and that a list loses its forbidden tool and nothing else.
+pub fn mcp_sieve(data: &[u8]) {
+    let sift = |framing, data: &[u8], size| fuzzing::sift(framing, data, size, Some("delete"));
+    for framing in FRAMINGS {
+        assert_eq!(fuzzing::sift(framing, data, 1, None), data);
+        assert_eq!(sift(framing, data, 1), sift(framing, data, usize::MAX));
+    }
+    // The server is trusted not to disguise its list with escapes.
+    if strings(data).any(|text| text != b"\"tools\"" && reads_as(text, "tools")) {
+        return;
+    }
+    let passed = parse(&sift(Framing::Json, data, usize::MAX)).unwrap_or_default();
+    let lists = messages(&passed).iter().filter_map(|item| item["result"]["tools"].as_array());
+    assert!(lists.flatten().all(|tool| tool["name"] != "delete"));
+    let Some(sent) = parse(data) else { return };
+    // A tool with two names is dropped too.
+    if strings(data).count() == strings(sent.to_string().as_bytes()).count() {
+        assert!(messages(&passed).iter().map(allowed).eq(messages(&sent).iter().map(allowed)));
+    }
+    for framing in [Framing::Lines, Framing::Events] {
+        let unit = sift(framing, &framed(framing, data), usize::MAX);
+        let lines = unit.split(|byte| *byte == b'\n');
+        let json: Vec<_> = lines.map(|line| line.strip_prefix(b"data:").unwrap_or(line)).collect();
+        assert_eq!(parse(&json.concat()).as_ref(), Some(&passed));
+    }
+}
+
+/// Checks that a server finds the judged methods and tools in a body that is accepted, and no call
+/// in one that passes as other data.
+pub fn mcp_strict(data: &[u8]) {
+    let judged = fuzzing::judge(data);
+    if fuzzing::is_other_data(data) {
+        assert!(judged.iter().flatten().all(|(method, _)| method.is_none()));
+        // A server may read one value after another, and ignore what follows them.
+        let bodies = serde_json::Deserializer::from_slice(data).into_iter::<Value>();
+        for body in bodies.map_while(Result::ok) {
+            assert!(messages(&body).iter().all(|message| tool(message).is_none()));
+        }
+    }
+    // Arguments may be deeper, and numbers larger, than a `Value` allows.
+    let (Some(judged), Ok(body)) = (judged, serde_json::from_slice(data)) else { return };
+    assert_eq!(messages(&body).len(), judged.len());
+    for (message, (method, name)) in messages(&body).iter().zip(judged) {
+        assert_eq!(message["method"].as_str(), method.as_deref());
+        assert_eq!(tool(message), name.as_deref());
+    }
+}
+
+/// Parses JSON that `serde_json` reads as every other parser does.
+fn parse(data: &[u8]) -> Option<Value> {
+    let value = serde_json::from_slice(data).ok()?;
+    (!strings(data).any(|text| reads_as(text, RAW_VALUE_KEY))).then_some(value)
+}
+
+/// Lists the strings of a JSON text as they are written, with their quotes.
+fn strings(mut json: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let start = json.iter().position(|byte| *byte == b'"')?;
+        let mut end = start + 1;
+        while *json.get(end)? != b'"' {
+            end += if json[end] == b'\\' { 2 } else { 1 };
+        }
+        json.split_off(..=end).map(|read| &read[start..])
+    })
+}
+
+fn reads_as(string: &[u8], text: &str) -> bool {
+    serde_json::from_slice::<String>(string).is_ok_and(|read| read == text)
+}
+
+fn messages(body: &Value) -> &[Value] {
+    body.as_array().map_or(std::slice::from_ref(body), Vec::as_slice)
+}
+
+fn tool(message: &Value) -> Option<&str> {
+    message["params"]["name"].as_str().filter(|_| message["method"] == "tools/call")
+}
+
+/// Returns a message without the parts that the sieve may change.
+fn allowed(message: &Value) -> Value {
+    let mut message = message.clone();
+    if let Some(Value::Array(tools)) = message.pointer_mut("/result/tools") {
+        tools.retain(|tool| tool["name"].as_str().is_some_and(|name| name != "delete"));
+        message["result"]["cacheScope"] = Value::Null;
+    }
+    message
+}
+
+/// Returns a value in which the arrays and objects below `levels` are empty.
+fn emptied(value: &Value, levels: usize) -> Value {
+    match value {
+        Value::Array(_) if levels == 0 => json!([]),
+        Value::Object(_) if levels == 0 => json!({}),
+        Value::Array(items) => items.iter().map(|item| emptied(item, levels - 1)).collect(),
+        Value::Object(members) => {
+            members.iter().map(|(key, member)| (key, emptied(member, levels - 1))).collect()
+        }
+        other => other.clone(),
+    }
+}
+
+/// Returns valid JSON as one body, line or event.
+fn framed(framing: Framing, json: &[u8]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(json);
+    match framing {
+        Framing::Json => json.to_vec(),
+        Framing::Lines => format!("{}\n", text.replace('\n', " ")).into(),
+        Framing::Events => format!("data:{}\n\n", text.replace(['\r', '\n'], "\r\ndata:")).into(),
+    }
+}
+
+fn observe(framing: Framing, data: &[u8], piece_bytes: usize) -> Vec<Seen> {
+    let mut observer = Observer::new(framing);
+    let mut all = Vec::new();
+    for piece in data.chunks(piece_bytes) {
+        observer.push(piece, |seen| all.push(seen));
+    }
+    all
+}
