@@ -48,6 +48,15 @@ struct Artifact {
     filenames: Vec<PathBuf>,
 }
 
+impl Artifact {
+    /// A macro is a shared object. One beside an rlib is for C, and rustc cannot read it.
+    fn library(&self) -> Option<&PathBuf> {
+        ["rlib", std::env::consts::DLL_EXTENSION].into_iter().find_map(|wanted| {
+            self.filenames.iter().find(|file| file.extension().is_some_and(|end| end == wanted))
+        })
+    }
+}
+
 /// Lists the examples of the promised crates in a commit.
 pub fn examples(root: &Path, commit: &str) -> Result<Vec<String>> {
     let mut git = run::program(root, "git", &["ls-tree", "--name-only", commit]);
@@ -74,15 +83,11 @@ impl Libraries {
             messages.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         // Cargo does not say which copy of a crate is for macros, but that one has fewer features.
         artifacts.sort_by_key(|artifact| artifact.features.len());
-        let is_library = |file: &&PathBuf| {
-            file.extension()
-                .is_some_and(|end| end == "rlib" || end == std::env::consts::DLL_EXTENSION)
-        };
         let members = resolve.nodes.into_iter().filter(|node| workspace_members.contains(&node.id));
         let mut libraries = BTreeMap::new();
         for Dependency { name, pkg } in members.flat_map(|member| member.deps) {
             let copies = artifacts.iter().filter(|artifact| artifact.package_id == pkg);
-            if let Some(file) = copies.flat_map(|copy| &copy.filenames).rfind(is_library) {
+            if let Some(file) = copies.rev().find_map(Artifact::library) {
                 libraries.insert(name, file.clone());
             }
         }
@@ -125,7 +130,7 @@ mod tests {
             {"id": "node", "deps": [{"name": "sha2", "pkg": "new"}]},
             {"id": "age", "deps": [{"name": "sha2", "pkg": "old"}]}]}}"#;
         let messages = r#"
-            {"package_id": "new", "features": ["std"], "filenames": ["ours.rlib", "ours.rmeta"]}
+            {"package_id": "new", "features": ["std"], "filenames": ["ours.rlib", "ours.so"]}
             {"package_id": "new", "features": ["std"], "filenames": ["build-script-build"]}
             {"package_id": "new", "features": [], "filenames": ["macros.rlib"]}
             {"package_id": "old", "features": ["std"], "filenames": ["old.rlib"]}"#;
