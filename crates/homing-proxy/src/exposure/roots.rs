@@ -1,20 +1,21 @@
 //! Withholds a caller's MCP roots from a server, unless its owner has allowed them.
 //!
 //! A server takes roots for folders of its own host, and some let them replace the folders that
-//! they were started with. No setting says that a service is MCP, so every POST and every command's
-//! input goes through a [`RootsFilter`], after the caller's rules have been applied.
+//! they were started with. No setting says that a service is MCP, so a [`RootsFilter`] reads every
+//! command's input and every POST that has a [`Sign`] of MCP, after the caller's rules.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use homing_api::exposures::Mode;
+use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_mcp::observe::roots::{RootsFilter, Unfit};
 use homing_mcp::observe::{Framing, is_encoded};
 use hyper::body::{Body, Buf, Bytes, Frame, SizeHint};
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method, Request};
+use percent_encoding::percent_decode_str;
 use tokio::io::AsyncWrite;
 use tracing::warn;
 
@@ -35,26 +36,55 @@ pub(super) fn of_request(
     request: Request<RequestBody>,
     entry: &Entry,
 ) -> Result<Request<FilteredBody>, &'static str> {
-    let mut filter = None;
-    if request.method() == Method::POST && !entry.allow_roots {
-        let is_mcp = is_mcp(&request, entry);
-        if is_mcp && !is_plain_utf8(request.headers()) {
+    let is_read = request.method() == Method::POST && !entry.allow_roots;
+    let filter = match is_read.then(|| Sign::of(&request, entry)).flatten() {
+        Some(Sign::Certain) if !is_plain_utf8(request.headers()) => {
             return Err("an MCP message must be in UTF-8 and not compressed");
         }
-        filter = Some(RootsFilter::of_body(is_mcp));
-    }
+        sign => sign.map(|sign| RootsFilter::of_body(sign == Sign::Certain)),
+    };
     Ok(request.map(|body| FilteredBody { body, filter, end: None }))
 }
 
-/// Returns whether a POST is for an MCP server. One with roots has to name its session or its
-/// version in a header, or, for HTTP+SSE, its session in the query.
-fn is_mcp(request: &Request<RequestBody>, entry: &Entry) -> bool {
-    let headers = request.headers();
-    let is_feed = request.uri().query().is_some_and(|query| query.contains("sessionId="))
-        && request.uri().path().to_ascii_lowercase().contains("/message");
-    let is_json = Framing::declared(headers) == Some(Framing::Json);
-    headers.keys().any(|name| name.as_str().starts_with("mcp-"))
-        || (is_json && (is_feed || entry.name.as_str() == "mcp"))
+/// How clearly the head of a POST shows that it is for an MCP server.
+#[derive(Clone, Copy, PartialEq)]
+enum Sign {
+    Certain,
+    /// The body decides.
+    Possible,
+}
+
+impl Sign {
+    /// A caller cannot avoid every sign: a server accepts a list of roots only with its session or
+    /// version in a header, or, for HTTP+SSE, its session in the query.
+    fn of(request: &Request<RequestBody>, entry: &Entry) -> Option<Self> {
+        let headers = request.headers();
+        let plain = |text: &str| percent_decode_str(text).decode_utf8_lossy().to_ascii_lowercase();
+        let path = plain(request.uri().path());
+        let has_session =
+            request.uri().query().is_some_and(|query| plain(query).contains("session"));
+        let is_json = Framing::declared(headers) == Some(Framing::Json);
+        let is_named = entry.name.as_str() == "mcp" && path == "/";
+        if matches!(entry.target, Target::Command { .. })
+            || headers.keys().any(|name| name.as_str().starts_with("mcp-"))
+            || (is_json && (is_named || (has_session && path.contains("/message"))))
+        {
+            return Some(Self::Certain);
+        }
+        let endpoint = match &entry.target {
+            Target::Url { url } if path == "/" => url,
+            _ => &path,
+        };
+        let accepts = |kind: &str| {
+            let mut lists = headers.get_all(ACCEPT).iter();
+            lists.any(|list| list.to_str().is_ok_and(|list| list.contains(kind)))
+        };
+        let is_possible = has_session
+            || is_named
+            || endpoint.trim_end_matches('/').ends_with("/mcp")
+            || (accepts("application/json") && accepts("text/event-stream"));
+        is_possible.then_some(Self::Possible)
+    }
 }
 
 /// Returns whether a server reads a body as the bytes that it has, in UTF-8.
@@ -139,7 +169,7 @@ impl<'a, W: AsyncWrite + Unpin> FilteredInput<'a, W> {
     /// Resets the stream, and lets nothing more through.
     fn refuse(&mut self, unfit: Unfit) -> io::Error {
         let service = &self.context.host.entry.name;
-        warn!(%service, "{unfit}; if the command is not an MCP server, expose it with --tcp");
+        warn!(%service, "{unfit}; if the command is not an MCP server, expose it with --allow-roots");
         self.context.cut(ApiError::new(Code::StreamBroken, unfit.to_string()));
         self.filter = Some(Err(unfit));
         io::Error::other(unfit)

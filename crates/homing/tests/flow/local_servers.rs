@@ -79,18 +79,26 @@ fn a_web_server_gets_neither_roots_nor_another_peers_session() {
     b.json(&["expose", &web.port.to_string(), "--name", "web"]);
     b.json(&["expose", &web.port.to_string(), "--name", "open", "--allow-roots"]);
     let (_forward, place) = forward(&a, &["0", "agent-b:web"]);
-    let (status, body) = request(&place, "POST /", LOCAL, &roots());
-    assert!(status == 200 && body.contains("roots") && !body.contains("file:"), "{body}");
-    let plain = roots().replace("jsonrpc", "other");
-    assert!(request(&place, "POST /", LOCAL, &plain).1.contains("file:"));
     let session = "mcp-session-id: one\r\n";
+    let received = |line: &str, headers: &str, body: &str| {
+        let seen: Value = serde_json::from_str(&request(&place, line, headers, body).1).unwrap();
+        seen["body"].as_str().unwrap().to_owned()
+    };
+    for (line, headers) in
+        [("POST /mcp", LOCAL), ("POST /a", session), ("POST /?%73ession_id=1", "")]
+    {
+        assert!(received(line, headers, &roots()).contains(r#""roots":[] "#), "{line}");
+    }
+    assert_eq!(received("POST /upload", LOCAL, &roots()), roots());
+    let plain = roots().replace("jsonrpc", "other");
+    assert_eq!(received("POST /?session=1", LOCAL, &plain), plain);
     let compressed = format!("{session}content-encoding: gzip\r\n");
     assert_eq!(request(&place, "POST /", &compressed, "").0, 415);
 
     let other = agent("other", &url);
     establish_trust(&other, &b, "agent-b");
     let (_forward, others) = forward(&other, &["0", "agent-b:open"]);
-    assert!(request(&others, "POST /", LOCAL, &roots()).1.contains("file:"));
+    assert!(request(&others, "POST /mcp", LOCAL, &roots()).1.contains("file:"));
     assert_eq!(request(&place, "GET /session", LOCAL, "").0, 200);
     assert_eq!([&place, &others].map(|to| request(to, "GET /", session, "").0), [200, 404]);
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use homing_base::permit::{Ask, McpAsk, Permit};
 use homing_mcp::headers::{METHOD, NAME, SESSION_ID};
-use homing_mcp::observe::{Framing, is_encoded};
+use homing_mcp::observe::Framing;
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
 use homing_streams::calls::{Denial, Origin};
 use http_body_util::BodyExt;
@@ -30,6 +30,7 @@ use super::judge::{self, Ruling, joined};
 use super::limits::BODY_TIMEOUT;
 use super::scope::Scope;
 use super::strict::{Batch, Doubt, is_other_data};
+use crate::exposure::roots::is_plain_utf8;
 
 /// How a request was admitted.
 #[derive(Debug, Default)]
@@ -142,13 +143,7 @@ fn is_of_session(method: &Method, headers: &HeaderMap) -> bool {
 
 /// Refuses a request whose bytes the server would read differently, and asks for a plain response.
 pub(super) fn check_head(headers: &mut HeaderMap) -> Result<(), Doubt> {
-    let is_utf8 = |kind: &HeaderValue| {
-        let kind = String::from_utf8_lossy(kind.as_bytes()).to_ascii_lowercase().replace('"', "");
-        let mut charsets = kind.split(';').map(str::trim).filter(|part| part.contains("charset"));
-        charsets.all(|charset| matches!(charset, "charset=utf-8" | "charset=utf8"))
-    };
-    let kinds = headers.get_all(CONTENT_TYPE);
-    if is_encoded(headers) || kinds.iter().count() > 1 || !kinds.iter().all(is_utf8) {
+    if headers.get_all(CONTENT_TYPE).iter().count() > 1 || !is_plain_utf8(headers) {
         return Err(Doubt::Encoding);
     }
     headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
