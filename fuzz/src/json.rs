@@ -1,5 +1,6 @@
 //! Compares the readers of JSON-RPC with `serde_json`, on the same bytes.
 
+use homing_mcp::observe::roots::RootsFilter;
 use homing_node::fuzzing;
 use homing_node::mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
 use homing_node::mcp::scan::{OUTLINE_BYTES_MAX, Outline, replace_lone_surrogates};
@@ -12,6 +13,7 @@ use super::replay::Target;
 pub const TARGETS: &[Target] = &[
     ("json_scan", json_scan),
     ("mcp_observe", mcp_observe),
+    ("mcp_roots", mcp_roots),
     ("mcp_sieve", mcp_sieve),
     ("mcp_strict", mcp_strict),
 ];
@@ -19,6 +21,37 @@ pub const TARGETS: &[Target] = &[
 const FRAMINGS: [Framing; 3] = [Framing::Json, Framing::Lines, Framing::Events];
 /// With its feature `raw_value`, `serde_json` reads the string under this key as JSON.
 const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
+
+/// Checks that the filter keeps the length, and that `serde_json` finds no roots in its output,
+/// however that is split into messages.
+pub fn mcp_roots(data: &[u8]) {
+    for piece_bytes in [1, usize::MAX] {
+        let mut filter = RootsFilter::of_stdio(true);
+        let pieces = data.chunks(piece_bytes).map(|piece| filter.push(piece.to_vec()));
+        let Ok(pieces) = pieces.collect::<Result<Vec<_>, _>>() else { return };
+        let Ok(rest) = filter.finish() else { return };
+        let output = [pieces.concat(), rest].concat();
+        assert_eq!(output.len(), data.len());
+        for breaks in ["", "\n", "\r\n"] {
+            let lines = output.split(|byte| breaks.as_bytes().contains(byte));
+            for value in lines.filter_map(|line| serde_json::from_slice::<Value>(line).ok()) {
+                for message in value.as_array().into_iter().flatten().chain([&value]) {
+                    assert_no_roots(message);
+                }
+            }
+        }
+    }
+}
+
+fn assert_no_roots(message: &Value) {
+    let params = &message["params"];
+    assert!(params["capabilities"]["roots"].is_null());
+    assert!(params["_meta"]["io.modelcontextprotocol/clientCapabilities"]["roots"].is_null());
+    let responses = params["inputResponses"].as_object().into_iter().flat_map(|all| all.values());
+    for result in responses.chain([&message["result"]]) {
+        assert!(result["roots"][0].is_null());
+    }
+}
 
 /// Checks that an outline is bounded and has the top-level members, and that the repair of
 /// surrogates and the parser of frames keep every value.
