@@ -150,6 +150,8 @@ pub fn mcp_strict(data: &[u8]) {
         let bodies = serde_json::Deserializer::from_slice(data).into_iter::<Value>();
         for body in bodies.map_while(Result::ok) {
             assert!(messages(&body).iter().all(|message| tool(message).is_none()));
+            // A derived struct also takes its fields from an array, by position.
+            assert!(body.as_array().into_iter().flatten().all(|field| field != "tools/call"));
         }
     }
     // Arguments may be deeper, and numbers larger, than a `Value` allows.

@@ -21,6 +21,8 @@ use super::{Member, Place, Scanner, TEXT_BYTES_MAX};
 /// The most that is held back. A list of a thousand roots is far smaller.
 const HELD_BYTES_MAX: usize = 1_024 * 1_024;
 const LIST_CHANGED: &str = "notifications/roots/list_changed";
+/// The [`folded`] key under which `serde_json` reads a string as JSON, which could hide roots.
+const RAW_VALUE: &str = "SERDEJSONPRIVATERAWVALUE";
 const WITHHELD: &str = r#""notifications/homing/withheld""#;
 
 /// Why input must not reach the server.
@@ -145,6 +147,7 @@ impl Object {
     pub(super) fn member(self, key: &str) -> Member {
         let object = |object| Member::Object(Place::Client(object));
         match (self, folded(key).as_str()) {
+            (Self::Result, "ROOTS") | (_, RAW_VALUE) => Member::Client(Field::Roots),
             (Self::Message, "JSONRPC") => Member::Client(Field::Version),
             (Self::Message, "METHOD") => Member::Client(Field::Method),
             (Self::Message, "PARAMS") => object(Self::Params),
@@ -155,7 +158,6 @@ impl Object {
             | (Self::Meta, "IOMODELCONTEXTPROTOCOLCLIENTCAPABILITIES") => {
                 Member::Client(Field::Capabilities)
             }
-            (Self::Result, "ROOTS") => Member::Client(Field::Roots),
             _ => Member::Other,
         }
     }
@@ -176,7 +178,7 @@ impl Field {
                     return Some("{}".to_owned());
                 };
                 let announced = all.len();
-                all.retain(|key, _| folded(key) != "ROOTS");
+                all.retain(|key, _| !matches!(folded(key).as_str(), "ROOTS" | RAW_VALUE));
                 (all.len() < announced).then(|| serde_json::to_string(&all).expect("it is JSON"))
             }
             (Self::Roots, [b'[' | b'{' | b'"', _, _, ..]) => Some("[]".to_owned()),

@@ -21,6 +21,9 @@ use super::limits::BATCH_MAX;
 /// The requests that any client needs to reach a tool.
 const SESSION_METHODS: [&str; 4] = [INITIALIZE, "server/discover", "ping", LIST_TOOLS];
 const ENVELOPE_KEYS: [&str; 6] = ["jsonrpc", "id", "method", "params", "result", "error"];
+/// The [`folded`] keys that can make an object a call. `serde_json` reads the string under the second
+/// as JSON if it has its feature `raw_value`, which `axum` turns on.
+const CALL_KEYS: [&str; 2] = ["method", "serdejsonprivaterawvalue"];
 
 /// Why a request cannot be judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -148,7 +151,11 @@ impl<'a> Message<'a> {
 /// Returns whether no server would take a body for JSON-RPC, even if it ignores `Content-Type`.
 pub(super) fn is_other_data(bytes: &[u8]) -> bool {
     let may_be_call = |raw: &RawValue| match serde_json::from_str::<Members<'_>>(raw.get()) {
-        Ok(members) => members.0.iter().any(|(key, _)| folded(key) == "method"),
+        Ok(members) => members.0.iter().any(|(key, _)| CALL_KEYS.contains(&folded(key).as_str())),
+        // Serde fills a struct from an array by position, so the method needs no key.
+        Err(_) if raw.get().starts_with('"') => {
+            serde_json::from_str::<String>(raw.get()).is_ok_and(|text| text == CALL_TOOL)
+        }
         Err(_) => raw.get().starts_with(['{', '[']),
     };
     match serde_json::from_slice::<&RawValue>(bytes) {
@@ -158,16 +165,29 @@ pub(super) fn is_other_data(bytes: &[u8]) -> bool {
         Ok(whole) => !may_be_call(whole),
         // Lenient parsers skip comments and junk, and detect UTF-16 and UTF-32.
         Err(_) => {
-            let letters: Vec<u8> = bytes
-                .iter()
-                .filter(|byte| !b"\0\\".contains(byte))
-                .map(u8::to_ascii_lowercase)
-                .collect();
+            let letters = letters(bytes);
             !matches!(letters.trim_ascii_start(), [b'{' | b'[' | b'/' | 0xef | 0xfe, ..])
                 && !letters.starts_with(&[0xff, 0xfe])
                 && !letters.windows(CALL_TOOL.len()).any(|word| word == CALL_TOOL.as_bytes())
         }
     }
+}
+
+/// Returns text in lower case, without zeros and backslashes, and with escapes of ASCII decoded.
+fn letters(bytes: &[u8]) -> Vec<u8> {
+    let mut letters = Vec::with_capacity(bytes.len());
+    for mut byte in bytes.iter().copied() {
+        while let [.., b'u', b'0', b'0', high @ b'0'..=b'7'] = letters[..]
+            && let Some(low) = char::from(byte).to_digit(16)
+        {
+            letters.truncate(letters.len() - 4);
+            byte = (high - b'0') * 16 + low as u8;
+        }
+        if !matches!(byte, 0 | b'\\') {
+            letters.push(byte.to_ascii_lowercase());
+        }
+    }
+    letters
 }
 
 fn items(array: &RawValue) -> Result<Vec<&RawValue>, Doubt> {
