@@ -1,2 +1,2 @@
 #![no_main]
-libfuzzer_sys::fuzz_target!(|data: &[u8]| homing_fuzz::calls::http_rules(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| homing_fuzz::rules::http_rules(data));

@@ -3,6 +3,9 @@
 //! Run one with `cargo +nightly fuzz run NAME`, and minimise its corpus with `cargo +nightly fuzz
 //! cmin NAME` before committing. Add crashing inputs to the corpus along with the fix. Each crate's
 //! `tests/corpus` replays the corpora on stable Rust.
+//!
+//! The first line of each file in `dictionaries/` names the targets that it helps. Pass it as
+//! `-- -dict=fuzz/dictionaries/json.dict`.
 
 pub mod base;
 #[cfg(feature = "node")]
@@ -21,3 +24,5 @@ pub mod oidc;
 #[cfg(feature = "node")]
 pub mod registry;
 pub mod replay;
+#[cfg(feature = "node")]
+pub mod rules;

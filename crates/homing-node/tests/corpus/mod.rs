@@ -21,6 +21,9 @@ mod oidc;
 #[path = "../../../../fuzz/src/replay.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod replay;
+#[path = "../../../../fuzz/src/rules.rs"]
+#[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
+mod rules;
 
 #[test]
 fn committed_inputs_keep_their_promises() {
@@ -30,4 +33,5 @@ fn committed_inputs_keep_their_promises() {
     replay::replay(json::TARGETS);
     replay::replay(node::TARGETS);
     replay::replay(oidc::TARGETS);
+    replay::replay(rules::TARGETS);
 }
