@@ -1,5 +1,7 @@
 //! Tests a call against a fleet's policy, and corrects that by what the call's two ends know.
 
+use std::time::Duration;
+
 use homing_api::fleets::{ExplainedVerdict, FullTestPolicy, PolicyVerdict, TestPolicy};
 use homing_api::{ApiError, words};
 use homing_base::{NodeId, Service};
@@ -9,9 +11,13 @@ use homing_core::access::{Basis, Decision, GRANT_RULE, Relation};
 use homing_core::io::TrustState;
 use homing_proxy::readiness::{self, Readiness, Ruling};
 use homing_streams::reports::{self, Reply};
+use tokio::time::timeout;
 
 use super::request::{self, EXPOSURE_UNKNOWN, Request};
 use crate::node::Node;
+
+/// How long a test waits for the host, before it answers from the rules alone.
+const HOST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// This agent's part in a call.
 enum Role {
@@ -47,14 +53,18 @@ impl Node {
         let mut explained = within_trust(explained, &decision, &request);
         let permit = &decision.permit;
         let may_change = explained.verdict.allowed || request.needs_host(permit);
-        if !decision.is_permitted() || !may_change || (request.is_whole() && permit.is_open()) {
+        if !decision.is_permitted() || !may_change {
             return Ok(explained);
         }
         let reply: Option<Ruling> = if host == self.node_id() {
             let permit = permit.clone().at(self.shared.streams.backend_of(service));
             Some(permit.predict(request.example()).into())
+        } else if request.is_whole() {
+            // The console asks this of every service on a page, and must not wait for a peer.
+            return Ok(explained);
         } else {
-            Box::pin(self.ruling_of(host, service, &request)).await
+            let asking = Box::pin(self.ruling_of(host, service, &request));
+            timeout(HOST_TIMEOUT, asking).await.ok().flatten()
         };
         match reply {
             Some(ruling) if ruling.allowed == explained.verdict.allowed => {}
