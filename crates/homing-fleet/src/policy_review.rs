@@ -1,7 +1,9 @@
 //! Finds what is valid in a policy but probably not what its author meant.
 
+use std::collections::BTreeSet;
+
 use homing_api::fleets::FleetMember;
-use homing_base::fleet::{Ledger, Policy, PolicyPart, Rule, Selector};
+use homing_base::fleet::{Ledger, Policy, PolicyPart, Reason, Rule, Selector};
 use homing_base::{NodeId, Service};
 use serde::Serialize;
 
@@ -58,6 +60,7 @@ impl PolicyReview {
                     .to_owned(),
             );
         }
+        review.check_tun(policy, &subjects);
         review.check_versions(policy, members);
         review.check_limits(policy, members);
         review
@@ -94,6 +97,35 @@ impl PolicyReview {
                 _ => continue,
             };
             self.warnings.push(format!("rule {number} lists {service}, {remark}"));
+        }
+    }
+
+    /// Warns of each denial that takes `tun` from callers whom another rule allows it.
+    fn check_tun(&mut self, policy: &Policy, members: &[Subject]) {
+        let tun: Service = Service::TUN.parse().expect("a valid name");
+        // One member of both sets stands for all, whether it is known or only could exist.
+        let in_both = |a: &Selector, b: &Selector| {
+            let possible = policy.expand(a).chain(policy.expand(b)).map(Subject::matching);
+            let mut all = possible.chain(members.iter().cloned());
+            all.find(|it| policy.selects(a, it.party()) && policy.selects(b, it.party()))
+        };
+        let mut closing = BTreeSet::new();
+        for open in policy.rules.iter().filter(|it| !it.denies() && it.services.contains(&tun)) {
+            for denial in policy.rules.iter().filter(|rule| rule.denies()) {
+                if let Some(from) = in_both(&open.from, &denial.from)
+                    && let Some(to) = in_both(&open.to, &denial.to)
+                    && let Reason::BypassesLimits { number } =
+                        policy.decide(from.party(), to.party(), &tun).reason
+                {
+                    closing.insert(number);
+                }
+            }
+        }
+        for number in closing {
+            self.warnings.push(format!(
+                "rule {number} also takes tun from its callers, because packets would get past it; \
+                 to keep tun, remove the rule and use a firewall"
+            ));
         }
     }
 

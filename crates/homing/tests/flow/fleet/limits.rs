@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Fleet, LOOPBACK, set_policy};
+use super::{Fleet, LOOPBACK, set_policy, write};
 use crate::support::{Home, establish_trust, relay};
 
 #[test]
@@ -23,6 +23,15 @@ fn a_policy_shows_and_tests_its_limits() {
     assert_eq!(exit(&["--path", "/v1/items"]), 0);
     assert_eq!(exit(&["--path", "/v10"]), 5);
     assert_eq!(exit(&["--method", "POST", "--path", "/v1/items"]), 5);
+}
+
+#[test]
+fn a_denial_that_closes_tun_is_pointed_out() {
+    let home = Home::new();
+    let policy = "default = 'deny'\n[[rule]]\nfrom = '*'\nto = '*'\nservices = 'tun'\n\
+        [[rule]]\nfrom = 'tag:ci'\nto = '*'\nservices = 22\naction = 'deny'\n";
+    let review = home.json(&["fleet", "policy", "check", &write(&home, "policy.toml", policy)]);
+    assert!(review["warnings"].to_string().contains("rule 2 also takes tun"), "{review}");
 }
 
 #[test]
