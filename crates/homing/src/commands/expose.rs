@@ -221,6 +221,27 @@ async fn show(session: &Session, exposed: &Exposed) {
         }
         output::print(&usage(&me, service));
     }
+    warn_of_other_names(session, service).await;
+}
+
+/// Says that rules for one name of a target leave its other names open.
+pub(super) async fn warn_of_other_names(session: &Session, service: &ServiceView) {
+    let Ok(client) = session.client() else { return };
+    let Ok(services) = client.full_services().await else { return };
+    let port = service.target.port();
+    let is_same = |other: &&ServiceView| {
+        other.name != service.name
+            && (other.target == service.target || (port.is_some() && other.target.port() == port))
+    };
+    let others = services.list.services.iter().filter(is_same);
+    let others: Vec<_> = others.map(|other| other.name.as_str()).collect();
+    if !others.is_empty() {
+        session.out.advise(&format!(
+            "note: the same {} is exposed as {}; a rule that denies something must list each name",
+            if port.is_some() { "port" } else { "target" },
+            others.join(", ")
+        ));
+    }
 }
 
 /// Returns the commands and the URL with which a peer reaches the service.

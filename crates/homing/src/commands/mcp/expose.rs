@@ -49,6 +49,7 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     let request = FullExposeRequest::new(request, args.allow_roots);
     let exposed = session.client()?.full_expose(&request).await?;
     report(session, &exposed);
+    crate::commands::expose::warn_of_other_names(session, &exposed.service).await;
     if let Some(url) = &args.url
         && let Some(error) = connection_error(url).await
     {

@@ -45,6 +45,8 @@ fn rules_hold_on_every_route_to_a_service() {
     let db = member("db-1", &invite(admin, &["--tag", "db"]));
     let web = Web::start(&db.path("gate"));
     db.json(&["expose", &web.port.to_string(), "--name", "web"]);
+    let second = db.run(&["expose", &web.port.to_string(), "--name", "second"]);
+    assert!(second.stderr.contains("the same port is exposed as web"), "{second:?}");
     expose_echo(&db, &["echo", "rare"]);
     let _own = listening(&db, &["own"]);
     let stream = until("the stream opens", || open(admin, HOST, "echo"));
