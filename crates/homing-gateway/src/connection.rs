@@ -3,18 +3,17 @@
 use std::error::Error;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use homing_http::Stream;
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper::header::{CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
-use hyper::{Request, Response, StatusCode, Uri};
+use hyper::{Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::Notify;
 
+use crate::expectation::Expectation;
 use crate::hop;
 use crate::limits::{FIELDS_MAX, HTTP2_PING, HTTP2_WINDOW_BYTES, RESPONSE_HEAD_BYTES_MAX};
 use crate::replay::Outgoing;
@@ -77,8 +76,13 @@ impl Connection {
     ) -> Result<Response<Incoming>, Unanswered> {
         let sent = match self {
             Self::Http1(sender) => {
-                prepare_http1(&mut request, form);
-                sender.try_send_request(request).await
+                let expectation = prepare_http1(&mut request, form);
+                let sent = sender.try_send_request(request).await;
+                let status = sent.as_ref().ok().map(Response::status);
+                if let Some((expectation, status)) = expectation.zip(status) {
+                    expectation.on_response(status).await;
+                }
+                sent
             }
             Self::Http2(sender) => sender.try_send_request(request).await,
         };
@@ -105,13 +109,13 @@ impl Connection {
     }
 }
 
-fn prepare_http1(request: &mut Request<Outgoing>, form: Form) {
+fn prepare_http1(request: &mut Request<Outgoing>, form: Form) -> Option<Expectation> {
     if form == Form::Origin {
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = path.map(Uri::from).unwrap_or_default();
     }
     if request.body().is_end_stream() {
-        return;
+        return None;
     }
     // Unless it is told to use chunks, hyper drops such a body from a GET.
     if !request.headers().contains_key(CONTENT_LENGTH)
@@ -119,16 +123,12 @@ fn prepare_http1(request: &mut Request<Outgoing>, form: Form) {
     {
         request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
-    // Reading the body tells the client to continue, which is the server's decision.
-    if hop::expects_continue(request.headers()) {
-        let continued = Arc::new(Notify::new());
-        request.body_mut().hold_until(continued.clone());
-        hyper::ext::on_informational(request, move |response| {
-            if response.status() == StatusCode::CONTINUE {
-                continued.notify_one();
-            }
-        });
+    if !hop::expects_continue(request.headers()) {
+        return None;
     }
+    let (expectation, hold) = Expectation::new(request);
+    request.body_mut().hold = Some(hold);
+    Some(expectation)
 }
 
 /// Returns whether an HTTP/2 server has promised not to process a request (RFC 9113 §8.7).

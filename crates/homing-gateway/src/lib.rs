@@ -17,6 +17,7 @@ mod affinity;
 pub mod client;
 mod connection;
 pub mod downstream;
+mod expectation;
 mod external;
 mod forwarded;
 mod guard;

@@ -10,7 +10,8 @@ pub const LISTEN_QUEUE_MAX: i32 = 4_096;
 pub const HEAD_BYTES_MAX: usize = 64 * 1_024;
 /// The maximum size of a response's head or trailers, which is all that hyper's HTTP/1 buffer holds.
 pub const RESPONSE_HEAD_BYTES_MAX: usize = 408 * 1_024;
-/// The fields of an HTTP/1 head: 1,000, and room for those that the proxies add.
+/// The fields of an HTTP/1 head: 1,000, and room for those that the proxies add. hyper does not
+/// initialise its table of them, so unused ones cost no time.
 pub const FIELDS_MAX: usize = 1_024;
 /// How long a body waits for `100 Continue`, which old servers never send. curl waits as long.
 pub const CONTINUE_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -10,10 +10,8 @@ use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tokio::time::timeout;
 
-use crate::limits::CONTINUE_WAIT_MAX;
+use crate::expectation::Hold;
 
 /// What a kept frame counts for besides its data, which bounds the number of tiny ones.
 const FRAME_OVERHEAD_BYTES: usize = 256;
@@ -48,8 +46,7 @@ pub(crate) struct Outgoing {
     attempt: usize,
     frames_sent: usize,
     bytes_sent: u64,
-    /// Nothing is read until this resolves.
-    hold: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
+    pub(crate) hold: Option<Hold>,
 }
 
 /// Why a request body has ended early.
@@ -146,15 +143,6 @@ impl Source {
     }
 }
 
-impl Outgoing {
-    /// Leaves the body unread until the server asks for it, or has been silent for too long.
-    pub(crate) fn hold_until(&mut self, continued: Arc<Notify>) {
-        self.hold = Some(Box::pin(async move {
-            timeout(CONTINUE_WAIT_MAX, continued.notified()).await.ok();
-        }));
-    }
-}
-
 impl Body for Outgoing {
     type Data = Bytes;
     type Error = Incomplete;
@@ -165,9 +153,9 @@ impl Body for Outgoing {
     ) -> Poll<Option<Result<Frame<Bytes>, Incomplete>>> {
         let this = self.get_mut();
         if let Some(hold) = &mut this.hold {
-            ready!(hold.as_mut().poll(cx));
-            this.hold = None;
+            ready!(hold.released.as_mut().poll(cx));
         }
+        let _hold = this.hold.take();
         let Some(source) = &this.source else { return Poll::Ready(None) };
         let mut source = source.lock();
         if source.attempt != this.attempt {
