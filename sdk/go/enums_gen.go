@@ -162,7 +162,7 @@ const (
 type DeliveryState string
 
 const (
-	// The recipient is offline or draining.
+	// The message cannot be sent yet, for the reason in why.
 	DeliveryStateWaiting DeliveryState = "waiting"
 	// The message was sent but is not yet acknowledged.
 	DeliveryStateSending DeliveryState = "sending"

@@ -157,6 +157,9 @@ type ApproveRequest struct {
 	// Services to allow within limits. With any, only these and services are allowed. Other
 	// services keep their earlier limits; an empty list removes them all.
 	Limits []ServiceLimits `json:"limits,omitzero"`
+	// The terms.id of the request that was reviewed. If another is pending, the approval fails
+	// with stale_sequence. Without it, whatever is pending is approved.
+	Terms string `json:"terms,omitzero"`
 }
 
 // Asked is a registry that was asked.
@@ -859,6 +862,8 @@ type ExposeRequest struct {
 	KeepHost bool `json:"keep_host,omitzero"`
 	// Whether to omit the service from the agent record.
 	Unlisted bool `json:"unlisted,omitzero"`
+	// Whether an MCP server receives its callers' roots, which it takes for folders of this host.
+	AllowRoots bool `json:"allow_roots,omitzero"`
 }
 
 // Exposed is the result of exposing a service.
@@ -1154,7 +1159,7 @@ type FleetPolicy struct {
 
 // FleetPreview: What a change to a fleet would do.
 type FleetPreview struct {
-	// The number of the new policy's tests, all of which hold.
+	// The number of the new policy's tests that passed. warnings names any others.
 	Tests uint64 `json:"tests"`
 	// The known members that would lose their membership.
 	Removed []string `json:"removed"`
@@ -1224,10 +1229,16 @@ type FleetServices struct {
 type FleetStanding struct {
 	// The fleets in which both the peer and this agent are members.
 	MemberOf []string `json:"member_of"`
-	// How our request or grant relates to the policy; unset without one.
+	// How our request or grant relates to the policy; unset without one, or until a policy
+	// applies.
 	Ours GrantEffect `json:"ours,omitzero"`
-	// How the peer's request or grant relates to the policy; unset without one.
+	// How the peer's request or grant relates to the policy; unset without one, or until a policy
+	// applies.
 	Theirs GrantEffect `json:"theirs,omitzero"`
+	// Whether our request or grant allows this member something that the policy does not.
+	OursExceedsPolicy bool `json:"ours_exceeds_policy,omitzero"`
+	// Whether its grant allows this agent something that the policy does not.
+	TheirsExceedsPolicy bool `json:"theirs_exceeds_policy,omitzero"`
 	// The member whose name the peer claims; unset unless that is another identity.
 	NameHolder *NameHolder `json:"name_holder,omitzero"`
 	// What to tell the user before trusting the peer.
@@ -1835,8 +1846,10 @@ type OutboxMessage struct {
 	To PeerSummary `json:"to"`
 	// The delivery state of a message.
 	State DeliveryState `json:"state"`
-	// inbox_full, not_trusted, scope_denied, too_large, file_changed, file_corrupt, gave_up,
-	// expired, cancelled or draining.
+	// What holds the message: offline, draining, inbox_full, disk_full, not_trusted,
+	// trust_expired, revoked, not_a_member, scope_denied, policy_denied, attestation_pending,
+	// attestation_rejected, key_unchecked, retired or superseded. Or why it failed: too_large,
+	// file_changed, file_corrupt, gave_up, expired or cancelled.
 	Why string `json:"why,omitzero"`
 	// The type of the body; unknown once the message has left the outbox.
 	Kind BodyKind `json:"kind,omitzero"`
@@ -2035,6 +2048,8 @@ type PendingRequest struct {
 	Unconfirmed bool `json:"unconfirmed,omitzero"`
 	// Whether the peer's statement waits for its owner's confirmation.
 	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
+	// What approving the peer's request would grant; absent unless one is pending.
+	Terms *RequestTerms `json:"terms,omitzero"`
 }
 
 // PingRequest is the request body of POST /v1/ping.
@@ -2402,6 +2417,20 @@ type RemoveMember struct {
 	Member string `json:"member"`
 }
 
+// RequestTerms: What an approval without options would grant to a peer that has asked.
+type RequestTerms struct {
+	// Identifies the requester, these terms and the expiry. An approval passes it as terms.
+	ID string `json:"id"`
+	// The services that the peer would gain; unset means all.
+	Services []string `json:"services,omitzero"`
+	// The limits on its calls to them; absent without any.
+	Limits []ServiceLimits `json:"limits,omitzero"`
+	// The evidence that the peer would have to present; absent without any.
+	Require string `json:"require,omitzero"`
+	// The evidence that the peer requires of this agent; absent without any.
+	RequiredByPeer string `json:"required_by_peer,omitzero"`
+}
+
 // Resolution is the response to POST /v1/resolve, including its attestation and certificate
 // fields.
 type Resolution struct {
@@ -2599,6 +2628,8 @@ type ServiceView struct {
 type Services struct {
 	// The services, sorted by name.
 	Services []ServiceView `json:"services"`
+	// The services that receive their callers' MCP roots; absent if none does.
+	AllowRoots []string `json:"allow_roots,omitzero"`
 }
 
 // SetPolicy is the request body of POST /v1/fleets/policy.
@@ -2658,6 +2689,8 @@ type StreamOutcome struct {
 	// Whether the stream is open to an instance that drains or was replaced. New work should go on
 	// a new stream.
 	PeerIsLeaving bool `json:"peer_is_leaving,omitzero"`
+	// Whether the stream broke because the peer's program exited. Absent unless it is broken.
+	PeerExited *bool `json:"peer_exited,omitzero"`
 }
 
 // TakeReference is the request body of POST /v1/references/take.
@@ -2745,6 +2778,8 @@ type TrustChange struct {
 	Unconfirmed bool `json:"unconfirmed,omitzero"`
 	// Whether the peer's statement waits for its owner's confirmation.
 	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
+	// What approving the peer's request would grant; absent unless one is pending.
+	Terms *RequestTerms `json:"terms,omitzero"`
 }
 
 // TrustEntry: Everything known about trust with one peer.
@@ -2773,6 +2808,8 @@ type TrustEntry struct {
 	Unconfirmed bool `json:"unconfirmed,omitzero"`
 	// Whether the peer's statement waits for its owner's confirmation.
 	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
+	// What approving the peer's request would grant; absent unless one is pending.
+	Terms *RequestTerms `json:"terms,omitzero"`
 }
 
 // TrustFacts is a summary of trust with one peer.
@@ -2819,6 +2856,8 @@ type TrustShow struct {
 	Unconfirmed bool `json:"unconfirmed,omitzero"`
 	// Whether the peer's statement waits for its owner's confirmation.
 	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
+	// What approving the peer's request would grant; absent unless one is pending.
+	Terms *RequestTerms `json:"terms,omitzero"`
 }
 
 // TunFacts: This node's TUN interface and its traffic since the daemon started.

@@ -156,6 +156,7 @@ __all__ = [
     "ReferenceState",
     "ReferenceVersion",
     "RelayLink",
+    "RequestTerms",
     "Resolution",
     "Retirement",
     "Sent",
@@ -1523,7 +1524,7 @@ class FleetPreview(Model):
 
     schema = "homing.fleet_preview/v1"
     tests: int
-    """The number of the new policy's tests, all of which hold."""
+    """The number of the new policy's tests that passed. `warnings` names any others."""
     removed: list[str]
     """The known members that would lose their membership."""
     invitation: str | None = None
@@ -1607,9 +1608,15 @@ class FleetStanding(Model):
     member_of: list[str]
     """The fleets in which both the peer and this agent are members."""
     ours: GrantEffect | None = None
-    """How our request or grant relates to the policy; `None` without one."""
+    """How our request or grant relates to the policy; `None` without one, or until a policy
+    applies."""
     theirs: GrantEffect | None = None
-    """How the peer's request or grant relates to the policy; `None` without one."""
+    """How the peer's request or grant relates to the policy; `None` without one, or until a
+    policy applies."""
+    ours_exceeds_policy: bool = False
+    """Whether our request or grant allows this member something that the policy does not."""
+    theirs_exceeds_policy: bool = False
+    """Whether its grant allows this agent something that the policy does not."""
     name_holder: NameHolder | None = None
     """The member whose name the peer claims; `None` unless that is another identity."""
     warnings: list[str]
@@ -2194,8 +2201,11 @@ class OutboxMessage(Model):
     state: DeliveryState
     """The delivery state of a message."""
     why: str | None = None
-    """`inbox_full`, `not_trusted`, `scope_denied`, `too_large`, `file_changed`,
-    `file_corrupt`, `gave_up`, `expired`, `cancelled` or `draining`."""
+    """What holds the message: `offline`, `draining`, `inbox_full`, `disk_full`, `not_trusted`,
+    `trust_expired`, `revoked`, `not_a_member`, `scope_denied`, `policy_denied`,
+    `attestation_pending`, `attestation_rejected`, `key_unchecked`, `retired` or
+    `superseded`. Or why it failed: `too_large`, `file_changed`, `file_corrupt`, `gave_up`,
+    `expired` or `cancelled`."""
     kind: BodyKind | None = None
     """The type of the body; unknown once the message has left the outbox."""
     topic: str | None = None
@@ -2406,6 +2416,8 @@ class PendingRequest(Model):
     """Whether our statement is from an earlier key and waits for a confirmation."""
     unconfirmed_by_peer: bool = False
     """Whether the peer's statement waits for its owner's confirmation."""
+    terms: RequestTerms | None = None
+    """What approving the peer's request would grant; absent unless one is pending."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2718,6 +2730,22 @@ class RelayLink(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class RequestTerms(Model):
+    """What an approval without options would grant to a peer that has asked."""
+
+    id: str
+    """Identifies the requester, these terms and the expiry. An approval passes it as `terms`."""
+    services: list[str] | None = None
+    """The services that the peer would gain; `None` means all."""
+    limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits on its calls to them; absent without any."""
+    require: str | None = None
+    """The evidence that the peer would have to present; absent without any."""
+    required_by_peer: str | None = None
+    """The evidence that the peer requires of this agent; absent without any."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Resolution(Model):
     """The response to `POST /v1/resolve`, including its attestation and certificate fields."""
 
@@ -2901,6 +2929,8 @@ class Services(Model):
     schema = "homing.services/v1"
     services: list[ServiceView]
     """The services, sorted by name."""
+    allow_roots: list[str] = dataclasses.field(default_factory=list)
+    """The services that receive their callers' MCP roots; absent if none does."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2960,6 +2990,8 @@ class StreamOutcome(Model):
     peer_is_leaving: bool = False
     """Whether the stream is open to an instance that drains or was replaced. New work should
     go on a new stream."""
+    peer_exited: bool | None = None
+    """Whether the stream broke because the peer's program exited. Absent unless it is broken."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3030,6 +3062,8 @@ class TrustChange(Model):
     """Whether our statement is from an earlier key and waits for a confirmation."""
     unconfirmed_by_peer: bool = False
     """Whether the peer's statement waits for its owner's confirmation."""
+    terms: RequestTerms | None = None
+    """What approving the peer's request would grant; absent unless one is pending."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3060,6 +3094,8 @@ class TrustEntry(Model):
     """Whether our statement is from an earlier key and waits for a confirmation."""
     unconfirmed_by_peer: bool = False
     """Whether the peer's statement waits for its owner's confirmation."""
+    terms: RequestTerms | None = None
+    """What approving the peer's request would grant; absent unless one is pending."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3114,6 +3150,8 @@ class TrustShow(Model):
     """Whether our statement is from an earlier key and waits for a confirmation."""
     unconfirmed_by_peer: bool = False
     """Whether the peer's statement waits for its owner's confirmation."""
+    terms: RequestTerms | None = None
+    """What approving the peer's request would grant; absent unless one is pending."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
