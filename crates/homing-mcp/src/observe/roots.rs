@@ -101,7 +101,7 @@ impl RootsFilter {
     }
 }
 
-/// Where a server begins to read anew. A message that one server takes for part of a broken line
+/// Where a server starts a new message. A message that one server takes for part of a broken line
 /// is complete to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Split {

@@ -25,7 +25,7 @@ use super::context::StreamContext;
 use super::detect::{DetectedProtocol, PREFACE};
 use super::limits::{FIRST_LINE_BYTES_MAX, IDLE_MAX, SILENCE};
 use super::replay::ReplayStream;
-use super::roots::FilteredInput;
+use super::stdin::FilteredInput;
 use super::{http, tools};
 
 /// How long to wait for the rest of a request's head, or for an MCP client's first bytes.

@@ -13,9 +13,11 @@ use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_base::Service;
 use homing_gateway::hop;
+use homing_mcp::observe::is_encoded;
 use hyper::body::{Bytes, Frame};
 use hyper::header::{
-    CONTENT_LENGTH, EXPECT, HOST, HeaderName, HeaderValue, LOCATION, TRANSFER_ENCODING,
+    CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, HeaderName, HeaderValue, LOCATION,
+    TRANSFER_ENCODING,
 };
 use hyper::{HeaderMap, Version};
 
@@ -92,6 +94,16 @@ pub(super) fn ambiguity(version: Version, headers: &HeaderMap) -> Option<&'stati
         0 | 1 => None,
         _ => Some("the request has more than one Host header"),
     }
+}
+
+/// Returns whether a server reads a body as the bytes that it has, in UTF-8.
+pub(super) fn is_plain_utf8(headers: &HeaderMap) -> bool {
+    let is_utf8 = |kind: &HeaderValue| {
+        let kind = String::from_utf8_lossy(kind.as_bytes()).to_ascii_lowercase().replace('"', "");
+        let mut charsets = kind.split(';').map(str::trim).filter(|part| part.contains("charset"));
+        charsets.all(|charset| matches!(charset, "charset=utf-8" | "charset=utf8"))
+    };
+    !is_encoded(headers) && headers.get_all(CONTENT_TYPE).iter().all(is_utf8)
 }
 
 /// Prepares request headers for the target and returns the requested upgrade.

@@ -44,6 +44,7 @@ mod roots;
 mod serve;
 mod sessions;
 mod startup;
+mod stdin;
 #[cfg(test)]
 mod tests;
 pub mod tools;

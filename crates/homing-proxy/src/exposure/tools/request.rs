@@ -30,7 +30,7 @@ use super::judge::{self, Ruling, joined};
 use super::limits::BODY_TIMEOUT;
 use super::scope::Scope;
 use super::strict::{Batch, Doubt, is_other_data};
-use crate::exposure::roots::is_plain_utf8;
+use crate::exposure::headers::is_plain_utf8;
 
 /// How a request was admitted.
 #[derive(Debug, Default)]
