@@ -86,6 +86,19 @@ test("a request shows its limits, and its button goes stale when they are droppe
   await owner.run("reject", peer.id);
 });
 
+test("an old page cannot change access that has changed since", async () => {
+  const peer = await mesh.agent("narrowed");
+  await peer.ask(owner, "--allow", "ping,web");
+  await owner.run("approve", peer.id);
+  const page = await browser.signIn(owner, { javaScriptEnabled: false });
+  await page.goto(`/agents/${peer.id}`);
+  await owner.run("approve", peer.id, "--allow", "ping");
+  await page.getByLabel("Allowed services").fill("web");
+  await press(page, "Update access");
+  await sees(page, "has changed since it was shown");
+  assert.deepEqual((await trustIn(peer)).allowed, ["ping"]);
+});
+
 test("without JavaScript the approve button works, but only for the terms that were shown", async () => {
   const peer = await mesh.agent("plain");
   await peer.ask(owner, "--allow", "ping");

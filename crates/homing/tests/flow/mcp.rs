@@ -305,6 +305,9 @@ fn serve_offers_tools_and_read_only_mode_cannot_approve_peers() {
         assert_eq!(answers[5]["structuredContent"]["code"], "not_found");
         assert!(answers[6]["error"].is_object() || answers[6]["isError"] == true, "{}", answers[6]);
     }
+    let steps = json!([call("approve", json!({ "peer": id, "terms": "0".repeat(32) }))]);
+    let stale = ask(&b, "auto", &steps, &["mcp", "serve"]);
+    assert_eq!(stale[0]["structuredContent"]["code"], "stale_sequence");
     assert_eq!(b.json(&["trust", "show", &id])["trust"]["state"], "pending", "nobody was let in");
 
     let steps = json!([{ "do": "tools" }, call("approve", json!({ "peer": id, "services": ["mcp"] })),

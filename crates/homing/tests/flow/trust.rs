@@ -167,6 +167,21 @@ fn a_request_that_was_widened_after_it_was_shown_is_not_approved() {
 }
 
 #[test]
+fn the_configured_lifetime_does_not_lengthen_a_request() {
+    let (_relay, url) = relay();
+    let a = agent("planner", &url);
+    let b = agent("worker", &url);
+    b.json(&["config", "set", "trust.lifetime", "30d"]);
+    b.json(&["restart"]);
+    a.until_ok(&["handshake", "worker", "--expires", "1h"]);
+    let asked = pending_request(&b)["expires"].take();
+    b.json(&["approve", "planner"]);
+    let granted = b.json(&["trust", "show", "planner"])["ours"]["expires"].take();
+    let end = |time| serde_json::from_value::<homing_api::Stamp>(time).unwrap().0;
+    assert!(end(granted).since(end(asked)).as_secs() < 60);
+}
+
+#[test]
 fn lists_say_what_each_side_may_use_and_what_holds_a_message() {
     let (_relay, url) = relay();
     let a = agent("auditor", &url);
