@@ -60,24 +60,24 @@ impl Sign {
         let has_session =
             request.uri().query().is_some_and(|query| plain(query).contains("session"));
         let is_json = Framing::declared(headers) == Some(Framing::Json);
-        let is_named = entry.name.as_str() == "mcp" && path == "/";
+        let endpoint = match &entry.target {
+            Target::Url { url } if path == "/" => url,
+            _ => &path,
+        };
+        let is_named = (entry.name.as_str() == "mcp" && path == "/")
+            || endpoint.trim_end_matches('/').ends_with("/mcp");
         if matches!(entry.target, Target::Command { .. })
             || headers.keys().any(|name| name.as_str().starts_with("mcp-"))
             || (is_json && (is_named || (has_session && path.contains("/message"))))
         {
             return Some(Self::Certain);
         }
-        let endpoint = match &entry.target {
-            Target::Url { url } if path == "/" => url,
-            _ => &path,
-        };
         let accepts = |kind: &str| {
             let mut lists = headers.get_all(ACCEPT).iter();
             lists.any(|list| list.to_str().is_ok_and(|list| list.contains(kind)))
         };
         let is_possible = has_session
             || is_named
-            || endpoint.trim_end_matches('/').ends_with("/mcp")
             || (accepts("application/json") && accepts("text/event-stream"));
         is_possible.then_some(Self::Possible)
     }

@@ -94,6 +94,8 @@ fn a_web_server_gets_neither_roots_nor_another_peers_session() {
     assert_eq!(received("POST /?session=1", LOCAL, &plain), plain);
     let compressed = format!("{session}content-encoding: gzip\r\n");
     assert_eq!(request(&place, "POST /", &compressed, "").0, 415);
+    let wide = format!("{LOCAL}content-type: application/json;charset=utf-16le\r\n");
+    assert_eq!(request(&place, "POST /mcp", &wide, "").0, 415);
 
     let other = agent("other", &url);
     establish_trust(&other, &b, "agent-b");
