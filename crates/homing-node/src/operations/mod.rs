@@ -57,10 +57,13 @@ fn offered(statement: &SignedStatement) -> Option<Vec<Service>> {
 fn trust_facts(trust: &TrustView) -> TrustFacts {
     let is_consent =
         |s: &&SignedStatement| matches!(s.kind, StatementKind::Request | StatementKind::Grant);
-    let services = |statement: &Option<SignedStatement>| -> Option<Vec<Service>> {
-        // One side's consent alone allows nothing.
-        match statement.as_ref().filter(|_| trust.is_mutual && trust.relation.is_trusted()) {
-            Some(statement) if !statement.is_within_policy() => offered(statement),
+    // One side's consent alone allows nothing. After the other's reset it still limits the policy.
+    let counts = trust.state == homing_core::io::TrustState::Mutual
+        && trust.ours.is_some()
+        && trust.theirs.is_some();
+    let services = |statement: &Option<SignedStatement>, may_be_full: bool| {
+        match statement.as_ref().filter(|_| counts) {
+            Some(statement) if may_be_full && !statement.is_within_policy() => offered(statement),
             // Without a list of its own, a grant that narrows leaves everything to the policy.
             Some(statement) if trust.is_member => {
                 Some(statement.services.clone().unwrap_or_default())
@@ -74,8 +77,9 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
     let expires = ends.iter().filter_map(|s| end(s.as_ref().filter(is_consent)?)).min();
     TrustFacts {
         state: state_of(trust.state),
-        allowed: services(&trust.ours),
-        allowed_by_peer: services(&trust.theirs),
+        // A peer that has reset can put our full grant back in force by itself.
+        allowed: services(&trust.ours, true),
+        allowed_by_peer: services(&trust.theirs, trust.is_mutual),
         expires: expires.map(Stamp),
     }
 }

@@ -100,7 +100,14 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
     };
     let mut standing = FleetStanding::default();
     standing.member_of = access.shared_fleets();
-    (standing.ours, standing.theirs) = (effect(&view.trust.ours), effect(&view.trust.theirs));
+    standing.ours = effect(&view.trust.ours);
+    standing.theirs = match (standing.ours, effect(&view.trust.theirs)) {
+        // A grant replaces the policy only while trust is mutual.
+        (Some(GrantEffect::Reset), Some(GrantEffect::BeyondPolicy)) => {
+            Some(GrantEffect::WithinPolicy)
+        }
+        (_, theirs) => theirs,
+    };
     standing.ours_exceeds_policy = access.ours_exceeds_policy();
     standing.theirs_exceeds_policy = access.theirs_exceeds_policy();
     if let Some(Namesake { name, fleet, holder }) = agent.namesake(now, view.node_id) {

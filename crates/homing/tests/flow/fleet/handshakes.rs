@@ -55,6 +55,12 @@ fn a_grant_beyond_the_policy_is_shown_can_be_reset_and_is_reported_at_a_removal(
     said(admin, &["fleet", "policy", "test", "w1", "laptop", "secret", "--policy", &draft]);
     assert_eq!(admin.failure(&["approve", "w1", "--allow", "all"])["code"], "usage");
 
+    // The holder can undo its own reset, so the grant stays in the list.
+    worker.json(&["trust", "reset", "laptop.research"]);
+    admin.until_json(&["trust", "show", "w1"], |entry| entry["fleet"]["theirs"] == "reset");
+    assert!(said(admin, &["trust", "list"]).contains("secret"));
+    assert!(!said(&worker, &["trust", "list"]).contains("beyond"));
+
     admin.json(&["trust", "reset", "w1"]);
     until_open(&worker, "laptop.research", "web");
     assert!(open(&worker, "laptop.research", "secret").is_err());
