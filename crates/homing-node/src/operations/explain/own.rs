@@ -40,7 +40,9 @@ impl Node {
                 let host = &case.to.label;
                 both_members(&fleets)
                     .noting("a handshake goes beyond the policy and replaces it")
-                    .hint(format!("to end that, on {host}: homing trust reset {caller}"))
+                    .hint(format!(
+                        "to return to the policy, on {host}: homing trust reset {caller}"
+                    ))
             }
             (Relation::Pairwise | Relation::Member, _) => both_members(&fleets),
             (Relation::Untrusted(_), Verdict::Deny(failure)) => {

@@ -52,6 +52,7 @@ impl Node {
         };
         let mut explained = within_trust(explained, &decision, &request);
         let permit = &decision.permit;
+        explained.verdict.reason.extend(request.assumption(permit).map(|it| format!("; {it}")));
         let may_change = explained.verdict.allowed || request.needs_host(permit);
         if !decision.is_permitted() || !may_change {
             return Ok(explained);

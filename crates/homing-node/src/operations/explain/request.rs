@@ -51,6 +51,12 @@ impl Request {
         vec![permit.predict(self.example()).meter]
     }
 
+    /// Says where a tool was taken to be called, if no path was given and rules name some.
+    pub(super) fn assumption(&self, permit: &Permit) -> Option<&'static str> {
+        let is_assumed = self.tool().is_some() && self.http().is_none() && permit.names_http();
+        is_assumed.then_some("that is on stdio or at /, so add --path for another endpoint")
+    }
+
     /// Returns whether only the host can judge it, because a tool may be on stdio or at a URL.
     /// Of any other request, the host can only deny more than the caller's copy of the rules.
     pub(super) fn needs_host(&self, permit: &Permit) -> bool {

@@ -178,6 +178,9 @@ impl Case {
             if self.request.http().is_some_and(|(_, path)| plain_path(path).is_none()) {
                 denied = denied.noting("servers read this path in several ways, and each counts");
             }
+            if let Some(assumption) = self.request.assumption(permit) {
+                denied = denied.noting(assumption);
+            }
             return denied.hint(match basis {
                 Basis::Policy { fleet, .. } if rule.starts_with(&format!("{fleet} ")) => {
                     format!("on the machine with the fleet key: homing fleet policy edit {fleet}")
