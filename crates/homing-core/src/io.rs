@@ -15,6 +15,7 @@ mod messages;
 mod ports;
 mod references;
 mod replicas;
+mod terms;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -60,6 +61,7 @@ pub use references::{
     Version,
 };
 pub use replicas::{Availability, Replica, ReplicaHealth};
+pub use terms::RequestView;
 
 /// An event that the shell passes to the agent.
 #[derive(Clone, Debug)]

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_base::fleet::Membership;
-use homing_base::permit::GrantLimits;
 use homing_base::statement::SignedStatement;
-use homing_base::{Certificate, Generation, InstanceId, Mono, Name, NodeId, Record, Scope, Wall};
+use homing_base::{Certificate, Generation, InstanceId, Mono, Name, NodeId, Record, Wall};
 
 use crate::agent::access::Relation;
-pub use crate::io::{Convergence, DhtContactView, DhtView, GossipView, PortCounts};
+pub use crate::io::{Convergence, DhtContactView, DhtView, GossipView, PortCounts, RequestView};
 use crate::io::{Door, LinkId, TrustState};
 use crate::limits::NEAR_LIMIT_PERCENT;
 use crate::message::Network;
@@ -57,23 +56,6 @@ pub struct TrustView {
     pub ours: Option<SignedStatement>,
     /// The peer's newest statement about us.
     pub theirs: Option<SignedStatement>,
-}
-
-/// What an approval without options would grant to a peer that has asked.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequestView {
-    /// A digest of the requester and of all the terms.
-    pub id: String,
-    /// The services that the peer would gain.
-    pub scope: Scope,
-    /// The limits on its calls to them.
-    pub limits: GrantLimits,
-    /// When the grant would end.
-    pub expires: Option<Wall>,
-    /// The evidence that the peer would have to present.
-    pub require: Option<String>,
-    /// The evidence that the peer requires of this agent.
-    pub required_by_peer: Option<String>,
 }
 
 /// The member that holds a name which another identity claims.

@@ -8,8 +8,7 @@ use homing_base::statement::SignedStatement;
 use sha2::{Digest, Sha256};
 
 use super::access::{open_request, scope_of};
-use crate::io::TrustState;
-use crate::view::RequestView;
+use crate::io::{RequestView, TrustState};
 
 /// The requester chooses both the terms that are shown and those that replace them, so an ID has to
 /// resist collisions.
