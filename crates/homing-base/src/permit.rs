@@ -23,10 +23,12 @@ use minicbor::{Decode, Encode};
 
 use matching::View;
 
+#[doc(hidden)]
 pub use backend::Backend;
 pub use example::ExampleRequest;
 pub use limits::{CallLimits, GrantLimits, describe_limits};
 pub use path::plain_path;
+#[doc(hidden)]
 pub use prediction::Prediction;
 
 /// The clauses that apply to one caller and service, in the order they are tried.
@@ -237,12 +239,14 @@ impl Permit {
 
     /// Returns whether any clause depends on methods or paths.
     #[must_use]
+    #[doc(hidden)]
     pub fn names_http(&self) -> bool {
         self.clauses.iter().any(|c| !c.filter.methods.is_empty() || !c.filter.paths.is_empty())
     }
 
     /// Returns the clause that forbids bytes to pass unread, because it cannot be applied to them.
     #[must_use]
+    #[doc(hidden)]
     pub fn against_bytes(&self) -> Option<&Clause> {
         self.clauses.iter().find(|clause| !clause.filter.is_empty())
     }

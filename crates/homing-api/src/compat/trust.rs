@@ -161,6 +161,7 @@ impl<T> WithFleet<T> {
 impl WithFleet<TrustEntry> {
     /// Returns whether a fleet's policy decides in the direction whose consent has this `effect`.
     #[must_use]
+    #[doc(hidden)]
     pub fn is_left_to_policy(&self, effect: Option<GrantEffect>) -> bool {
         // A request that is still open does not suspend the policy.
         let is_open = match self.trust.state {

@@ -29,6 +29,7 @@ pub struct RequestTerms {
 impl WithFleet<PendingRequest> {
     /// Returns the limits that an approval would place on the peer's calls.
     #[must_use]
+    #[doc(hidden)]
     pub fn requested_limits(&self) -> &[ServiceLimits] {
         // An older daemon sends no terms.
         self.terms.as_ref().map_or(&self.limits_by_peer, |terms| &terms.limits)
@@ -36,6 +37,7 @@ impl WithFleet<PendingRequest> {
 
     /// Describes the terms beyond the requested services, their limits and the expiry.
     #[must_use]
+    #[doc(hidden)]
     pub fn further_terms(&self) -> Vec<String> {
         let Some(terms) = &self.terms else { return Vec::new() };
         let mut lines = Vec::new();

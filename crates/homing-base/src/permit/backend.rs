@@ -23,12 +23,14 @@ pub enum Backend {
 impl Permit {
     /// Tells the permit what is behind its service, if that is known.
     #[must_use]
+    #[doc(hidden)]
     pub fn at(self, backend: Option<Backend>) -> Self {
         Self { backend, ..self }
     }
 
     /// Returns what is behind the service, if that is known.
     #[must_use]
+    #[doc(hidden)]
     pub fn backend(&self) -> Option<&Backend> {
         self.backend.as_ref()
     }

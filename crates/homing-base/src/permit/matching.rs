@@ -108,7 +108,7 @@ impl<'a> View<'a> {
         is_unread || (admits(methods, is_method) && admits(paths, is_path))
     }
 
-    /// Whoever is allowed a tool needs its session too, but denying a tool leaves the session alone.
+    /// An allowed tool needs its session too, but denying a tool leaves the session alone.
     fn is_for(&self, tools: &[String], allows: bool) -> bool {
         admits(tools, |tool| match self.mcp {
             Some(McpAsk::Tool(name)) => is_tool(tool, name),

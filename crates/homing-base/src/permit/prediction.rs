@@ -20,6 +20,7 @@ impl Permit {
     /// Predicts what becomes of a request, or without one, whether any gets through. A tool alone
     /// is called as `homing mcp connect` calls it.
     #[must_use]
+    #[doc(hidden)]
     pub fn predict(&self, example: Option<&ExampleRequest>) -> Prediction<'_> {
         let mut ask = example.map(ExampleRequest::ask);
         let is_unread = match (&self.backend, &mut ask) {

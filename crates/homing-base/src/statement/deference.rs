@@ -57,6 +57,7 @@ impl SignedStatement {
     ///
     /// # Errors
     /// Fails for the key of another identity, or a requirement that this version cannot read.
+    #[doc(hidden)]
     pub fn narrowed(&self, key: &IdentityKey) -> Result<Self, StatementError> {
         // A larger step could pass the peer's statement, and so answer its request or ask again.
         let sequence = Seq(self.sequence.0.saturating_add(1));

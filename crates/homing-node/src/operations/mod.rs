@@ -58,9 +58,8 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
     let is_consent =
         |s: &&SignedStatement| matches!(s.kind, StatementKind::Request | StatementKind::Grant);
     // One side's consent alone allows nothing. After the other's reset it still limits the policy.
-    let counts = trust.state == homing_core::io::TrustState::Mutual
-        && trust.ours.is_some()
-        && trust.theirs.is_some();
+    let counts =
+        trust.state == TrustState::Mutual && trust.ours.is_some() && trust.theirs.is_some();
     let services = |statement: &Option<SignedStatement>, may_be_full: bool| {
         match statement.as_ref().filter(|_| counts) {
             Some(statement) if may_be_full && !statement.is_within_policy() => offered(statement),
