@@ -92,6 +92,7 @@ async fn no_operation_ignores_a_query_parameter_or_a_property() {
         // A request with a flattened part reports its missing properties first.
         let body = match operation.request {
             Some("TestPolicy") => r#"{"surplus":1,"from":"a","to":"b","service":"c"}"#,
+            Some("ExposeRequest") => r#"{"surplus":1,"target":{"kind":"url","url":"http://a"}}"#,
             _ => r#"{"surplus":1,"peer":"nobody"}"#,
         };
         let error = refusal(method, &path, Some(body)).await;

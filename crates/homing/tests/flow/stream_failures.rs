@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 
 use crate::flow::forward::{pair, restart};
 use crate::flow::transfers::{Side, with_each_process_server};
-use crate::support::{Home, converse_with, listening};
+use crate::support::{Home, agent, converse_with, establish_trust, listening, relay};
 
 #[test]
 fn a_server_process_survives_a_half_close_but_not_its_client() {
@@ -49,7 +49,12 @@ fn a_listener_that_ends_with_its_daemon_points_to_expose() {
 
 #[test]
 fn refusals_name_their_cause() {
-    let (a, b, _relay, _) = pair();
+    let (_relay, url) = relay();
+    let a = agent("agent-a", &url);
+    let mut b = Home::new();
+    b.json(&["config", "set", "processes.max_per_peer", "16"]);
+    b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
+    establish_trust(&a, &b, "agent-b");
     let port = ReservedPort::any();
     let closed = port.address().to_string();
     b.json(&["expose", &closed, "--name", "auto"]);
