@@ -15,7 +15,6 @@ mod messages;
 mod ports;
 mod references;
 mod replicas;
-mod terms;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -38,7 +37,7 @@ pub use attestation::{
 pub use audit::{CosignError, LogEvent, LogRequest, StoredCheckpoint, WitnessWrite};
 pub use cluster::{Bounds, Changes, Leaf, Unbounded};
 pub use commands::{
-    Answer, Command, Failure, Layer, PeerRef, Resolution, StorageFault, TrustState,
+    Answer, Command, Failure, Layer, PeerRef, RequestView, Resolution, StorageFault, TrustState,
 };
 pub use dht::{Contact, DhtStats, Intervals, InvalidValue, Kind, Mode, Reach, Slot, Step};
 pub use discovery::{
@@ -61,7 +60,6 @@ pub use references::{
     Version,
 };
 pub use replicas::{Availability, Replica, ReplicaHealth};
-pub use terms::RequestView;
 
 /// An event that the shell passes to the agent.
 #[derive(Clone, Debug)]

@@ -535,3 +535,20 @@ pub enum StorageFault {
     #[error("the disk reported an I/O error, or a quota was exceeded")]
     Io,
 }
+
+/// What an approval without options would grant to a peer that has asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestView {
+    /// A digest of the requester and of all the terms.
+    pub id: String,
+    /// The services that the peer would gain.
+    pub scope: Scope,
+    /// The limits on its calls to them.
+    pub limits: GrantLimits,
+    /// When the grant would end.
+    pub expires: Option<Wall>,
+    /// The evidence that the peer would have to present.
+    pub require: Option<String>,
+    /// The evidence that the peer requires of this agent.
+    pub required_by_peer: Option<String>,
+}
