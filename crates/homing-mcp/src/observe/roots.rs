@@ -304,8 +304,9 @@ fn step(scanner: &mut Scanner, bytes: &[u8]) -> usize {
     } else if scanner.is_in_string {
         memchr::memchr(b'"', bytes)
     } else if scanner.objects.is_empty() {
-        on_outer_byte(scanner, bytes[0]);
-        return 1;
+        let Some(at) = bytes.iter().position(u8::is_ascii_graphic) else { return bytes.len() };
+        on_outer_byte(scanner, bytes[at]);
+        return at + 1;
     } else {
         Some(0)
     };
@@ -321,7 +322,7 @@ fn on_outer_byte(scanner: &mut Scanner, byte: u8) {
         b'{' => scanner.objects.push((Place::Client(Object::Message), None)),
         b'"' if scanner.is_in_batch => scanner.is_in_string = true,
         b'[' => {}
-        _ => scanner.has_given_up = !scanner.is_in_batch && byte.is_ascii_graphic(),
+        _ => scanner.has_given_up = !scanner.is_in_batch,
     }
     scanner.is_in_batch |= matches!(byte, b'{' | b'[');
 }
