@@ -60,6 +60,10 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for FilteredInput<'_, W> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        // An empty write asks whether the process has closed its input.
+        if bytes.is_empty() {
+            return Pin::new(&mut this.stdin).poll_write(cx, bytes);
+        }
         if this.taken == 0 {
             let passed = match &mut this.filter {
                 None => return Pin::new(&mut this.stdin).poll_write(cx, bytes),
