@@ -15,6 +15,7 @@ For a current wireguard-go, install wireguard-tools and run
 import argparse
 import json
 import os
+import random
 import re
 import shutil
 import signal
@@ -116,7 +117,10 @@ def main() -> None:
         chosen, rounds = trials(stage, options), []
         for number in range(options.rounds):
             print(f"round {number + 1} of {options.rounds}", end="\r", file=sys.stderr)
-            rounds.append({name: trial() for name, trial in chosen.items()})
+            # What ran just before affects a measurement, so no tunnel keeps its place.
+            order = random.Random(number).sample(list(chosen), len(chosen))
+            figures = {name: chosen[name]() for name in order}
+            rounds.append({name: figures[name] for name in chosen})
         print_table(rounds)
     finally:
         stage.down()
