@@ -36,6 +36,7 @@ use copies::Copies;
 use inbox::{Inbox, ReceiptCache};
 use limits::{BODY_BYTES_MAX, LIFETIME_MAX, LIVE_EVENT_LIFETIME, SWEEP};
 pub use outbox::LimitReached;
+pub(crate) use outbox::Withheld;
 use outbox::{Outbox, RemovedMessage};
 use reports::Reports;
 use topics::Topics;
@@ -275,7 +276,17 @@ impl Messages {
         moved
     }
 
+    /// Sets what stays in a peer's queue unsent. What this releases goes at the next wakeup.
+    pub(crate) fn withhold(&mut self, peer: NodeId, withheld: Withheld) {
+        self.outbox.withhold(peer, withheld);
+    }
+
     // ---- queries
+
+    /// Lists the connected peers for which something is queued.
+    pub(crate) fn connected_recipients(&self) -> Vec<NodeId> {
+        self.outbox.connected_recipients()
+    }
 
     /// Lists the messages that should go to another member, or returns `None` if the outbox has no
     /// message for a tag.

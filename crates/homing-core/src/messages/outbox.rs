@@ -2,7 +2,8 @@
 //!
 //! Each batch starts with the oldest message and the receiver stops at its first refusal, which
 //! preserves order without sequence numbers. Accepted file offers do not block the queue. Retries
-//! back off from 2 s to 60 s and restart on a new link.
+//! back off from 2 s to 60 s and restart on a new link. What is [`Withheld`] keeps its place, and
+//! batches pass over it.
 //!
 //! A message for a tag can move to another member while each of its transmissions, if any, has been
 //! refused for draining. It is saved as fixed before every transmission, so it never reaches two.
@@ -28,6 +29,20 @@ pub struct LimitReached {
     pub what: &'static str,
     /// The value of the limit.
     pub max: usize,
+}
+
+/// What a peer must not be sent for now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Withheld {
+    /// Messages and file offers.
+    pub(crate) messages: bool,
+    pub(crate) events: bool,
+}
+
+impl Withheld {
+    pub(crate) fn covers(self, parcel: &Envelope) -> bool {
+        if parcel.topic.is_some() { self.events } else { self.messages }
+    }
 }
 
 /// A queued message and whether it is persisted.
@@ -82,6 +97,7 @@ struct PeerQueue {
     refused: Option<Verdict>,
     /// Whether the last refusal was for draining.
     draining: bool,
+    withheld: Withheld,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -216,6 +232,22 @@ impl Outbox {
         }
     }
 
+    pub(super) fn withhold(&mut self, peer: NodeId, withheld: Withheld) {
+        let Some(pending) = self.peers.get_mut(&peer) else { return };
+        // The rest of the queue need not sit out the backoff of a message that is now passed over.
+        if pending.withheld != withheld && pending.refused == Some(Verdict::ScopeDenied) {
+            pending.refused = None;
+            pending.retry_at = None;
+            pending.attempts = 0;
+        }
+        pending.withheld = withheld;
+    }
+
+    pub(super) fn connected_recipients(&self) -> Vec<NodeId> {
+        let busy = self.peers.iter().filter(|(_, pending)| pending.up && !pending.queue.is_empty());
+        busy.map(|(peer, _)| *peer).collect()
+    }
+
     pub(super) fn is_up(&self, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|pending| pending.up)
     }
@@ -238,9 +270,8 @@ impl Outbox {
         }
         pending.offered.retain(|_, retry_at| *retry_at > now.mono);
         let mut bytes = 0;
-        let waiting =
-            pending.queue.iter().filter(|(number, _)| !pending.offered.contains_key(number));
-        let batch: Vec<(u64, Envelope)> = waiting
+        let batch: Vec<(u64, Envelope)> = pending
+            .sendable()
             .map(|(number, held)| (*number, held.message.parcel.clone()))
             .take(BATCH_MAX)
             .take_while(|(_, parcel)| {
@@ -387,13 +418,20 @@ impl Outbox {
 }
 
 impl PeerQueue {
+    /// Iterates over the messages that a batch may hold, oldest first.
+    fn sendable(&self) -> impl Iterator<Item = (&u64, &Entry)> {
+        self.queue.iter().filter(move |(number, held)| {
+            !self.offered.contains_key(number) && !self.withheld.covers(&held.message.parcel)
+        })
+    }
+
     /// Returns when the next batch is due, if the peer is connected.
     fn deadline(&self) -> Option<Mono> {
         if !self.up {
             return None;
         }
-        let has_unsent = self.queue.len() > self.offered.len();
-        let asks = self.offered.values().min().copied();
+        let has_unsent = self.sendable().next().is_some();
+        let asks = self.offered.values().min().copied().filter(|_| !self.withheld.messages);
         let next = if has_unsent { Some(Mono::default()) } else { asks };
         next.map(|at| at.max(self.retry_at.unwrap_or_default()))
     }

@@ -5,7 +5,7 @@
 use std::io::{self, SeekFrom};
 
 use homing_base::{MessageId, NodeId, Service};
-use homing_core::io::{FileOffer, FileSource, MessageKind};
+use homing_core::io::{FileOffer, FileSource, MessageKind, Obstacle};
 use homing_core::messages::wire::file_offer;
 use homing_streams::streams::Stream;
 use homing_system::boxed;
@@ -42,14 +42,21 @@ impl Files {
         to: NodeId,
         id: MessageId,
     ) -> io::Result<Option<(FileOffer, FileSource)>> {
+        let now = self.dialer.agent.now();
         let inspect = move |agent: &homing_core::Agent| {
             let (message, _) = agent.outgoing(id).filter(|(message, _)| message.to == to)?;
             let offer = file_offer(&message.parcel.body);
             let is_file = message.parcel.kind == MessageKind::File;
-            offer.filter(|_| is_file).zip(message.source.clone())
+            let file = offer.filter(|_| is_file).zip(message.source.clone())?;
+            Some(match agent.obstacle(now, message) {
+                Some(Obstacle::PolicyDenied | Obstacle::ScopeDenied) => {
+                    Err(io::Error::from(io::ErrorKind::PermissionDenied))
+                }
+                _ => Ok(file),
+            })
         };
-        // A stopping daemon must not answer "unknown": the receiver would discard the file.
-        self.dialer.agent.query(inspect).await.map_err(io::Error::other)
+        // A stop or a denial must not answer "unknown": the receiver would discard the file.
+        self.dialer.agent.query(inspect).await.map_err(io::Error::other)?.transpose()
     }
 }
 

@@ -157,6 +157,9 @@ fn explanation(message: &OutboxMessage) -> String {
         "trust_expired" => &format!("trust has expired; to renew it: {HOMING} handshake {peer}"),
         "revoked" => &format!("this agent has ended the trust; see: {HOMING} trust show {peer}"),
         "not_a_member" => "the peer or this agent is no longer a member of the fleet",
+        "policy_denied" | "scope_denied" if message.topic.is_some() => {
+            "the peer may no longer subscribe here, or it refuses this agent's events"
+        }
         "policy_denied" => "the fleet's policy does not allow messages to the peer",
         "attestation_pending" => {
             &format!("the peer has no current evidence: {HOMING} attest status")

@@ -71,6 +71,9 @@ impl Part for Context<'_, MailState> {
         if !self.is_active() {
             return;
         }
+        for peer in self.mail.machine.connected_recipients() {
+            self.follow_denials(peer);
+        }
         let peers = self.connections.links.peers();
         let up: BTreeMap<_, _> = peers.filter_map(|peer| Some((peer, self.link(peer)?))).collect();
         let before = take(&mut self.own().up);
@@ -139,7 +142,21 @@ impl Protocol for Context<'_, MailState> {
 impl Context<'_, MailState> {
     fn feed(&mut self, input: MessagesInput) {
         let now = self.now;
+        // A new link starts the peer's queue, and an answer can put copies back into it.
+        if let MessagesInput::PeerUp { peer, .. }
+        | MessagesInput::Mail {
+            from: peer, mail: Mail::Receipts(_) | Mail::Taken(..), ..
+        } = &input
+        {
+            self.follow_denials(*peer);
+        }
         self.own().machine.handle(now, input);
+    }
+
+    fn follow_denials(&mut self, peer: NodeId) {
+        let now = self.now;
+        let withheld = obstacles::withheld(self, now, peer);
+        self.own().machine.withhold(peer, withheld);
     }
 
     fn follow_draining(&mut self) {
@@ -238,9 +255,15 @@ impl Context<'_, MailState> {
         self.pump();
     }
 
-    /// Returns whether the peer's evidence lets it receive this mail. If not, the outbox retries.
-    fn may_deliver(&mut self, link: LinkId, mail: &Mail) -> bool {
+    /// Returns whether the peer may receive this mail. If not, the outbox retries.
+    fn may_deliver(&mut self, link: LinkId, peer: NodeId, mail: &Mail) -> bool {
         let Mail::Deliver(parcels) = mail else { return true };
+        // Access can have ended since the last tick.
+        let now = self.now;
+        let withheld = obstacles::withheld(self, now, peer);
+        if parcels.iter().any(|parcel| withheld.covers(parcel)) {
+            return false;
+        }
         let has_event = parcels.iter().any(|parcel| parcel.topic.is_some());
         self.gate_on(link, has_event.then_some(Service::TOPIC)) == Gate::Open
     }
@@ -254,7 +277,7 @@ impl Context<'_, MailState> {
                     // Messages and receipts are persisted before they are sent.
                     self.persist(take(&mut batch));
                     if let Some((link, _)) = self.link(to)
-                        && self.may_deliver(link, &mail)
+                        && self.may_deliver(link, to, &mail)
                     {
                         let message = Message::Mail(wire::encode(&mail));
                         // A report has no answer, but the sender must get it over a link that works.

@@ -7,6 +7,7 @@ use crate::agent::access::{Basis, Relation, built_in};
 use crate::agent::protocols::keys;
 use crate::agent::state::State;
 use crate::io::{EvidenceStatus, Obstacle, Outgoing, TrustState};
+use crate::messages::Withheld;
 
 /// Returns the first obstacle, starting with those that do not pass by themselves.
 pub(crate) fn obstacle(state: &State, now: Now, message: &Outgoing) -> Option<Obstacle> {
@@ -17,7 +18,7 @@ pub(crate) fn obstacle(state: &State, now: Now, message: &Outgoing) -> Option<Ob
     if state.directory.known.is_retired(peer) {
         return Some(Obstacle::Retired);
     }
-    if let Some(denial) = denial(state, now, message) {
+    if let Some(denial) = denial(state, now, peer, message.parcel.topic.is_some()) {
         return Some(denial);
     }
     if !state.mail.up.contains_key(&peer) {
@@ -33,21 +34,34 @@ pub(crate) fn obstacle(state: &State, now: Now, message: &Outgoing) -> Option<Ob
     }
 }
 
-fn denial(state: &State, now: Now, message: &Outgoing) -> Option<Obstacle> {
-    let decision = state.access(now, message.to).outgoing(&built_in(Service::MESSAGE));
+/// Returns what is denied and so is not sent. The receiver may not know of the denial yet.
+pub(super) fn withheld(state: &State, now: Now, peer: NodeId) -> Withheld {
+    Withheld {
+        messages: denial(state, now, peer, false).is_some(),
+        events: denial(state, now, peer, true).is_some(),
+    }
+}
+
+fn denial(state: &State, now: Now, peer: NodeId, is_event: bool) -> Option<Obstacle> {
+    let access = state.access(now, peer);
+    // A subscriber has asked for its events, so it is the one that needs permission.
+    let decision = if is_event {
+        access.incoming(&built_in(Service::TOPIC))
+    } else {
+        access.outgoing(&built_in(Service::MESSAGE))
+    };
     Some(match (decision.relation, &decision.basis) {
         (Relation::Untrusted(TrustState::Expired), _) => Obstacle::TrustExpired,
         (Relation::Untrusted(TrustState::RevokedByUs | TrustState::RejectedByUs), _) => {
             Obstacle::Revoked
         }
         (Relation::Untrusted(TrustState::None), _)
-            if state.fleets.machine.exclusion(now, message.to).is_some() =>
+            if state.fleets.machine.exclusion(now, peer).is_some() =>
         {
             Obstacle::NotAMember
         }
         (Relation::Untrusted(_), _) => Obstacle::NotTrusted,
-        // A subscriber has asked for its events, so they need no permission.
-        _ if decision.is_permitted() || message.parcel.topic.is_some() => return None,
+        _ if decision.is_permitted() => return None,
         (_, Basis::Policy { .. }) => Obstacle::PolicyDenied,
         (_, Basis::Grant(_)) => Obstacle::ScopeDenied,
         (_, Basis::NoTrust) => Obstacle::NotTrusted,

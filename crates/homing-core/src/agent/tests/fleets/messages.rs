@@ -1,4 +1,4 @@
-//! Messages to a member whose successor has only the key.
+//! Messages to a member whose successor has only the key, and messages that a new policy denies.
 
 use super::*;
 use crate::messages::limits::LIFETIME;
@@ -14,6 +14,36 @@ impl Fleet {
         assert_eq!((fleet.unread(), fleet.copies()), (1, 1));
         assert_eq!(fleet.world.links(WORKER, DB), 0, "a copy keeps no link open");
         fleet
+    }
+
+    /// Queues a message and then an event for the database, which has subscribed and stopped.
+    fn with_queued_mail() -> Self {
+        let (mut fleet, ..) = Self::new(member);
+        let topic: homing_base::Topic = "news".parse().unwrap();
+        let keep = MessageCommand::Keep(topic.clone(), true);
+        fleet.world.command(DB, Command::Messages(keep)).unwrap();
+        fleet.open_stream(WORKER);
+        fleet.world.run_for(secs(2));
+        fleet.world.kill(DB);
+        let kind = MessageKind::Text;
+        let draft =
+            Draft { kind, body: b"hi".to_vec(), source: None, lifetime: LIFETIME, tag: None };
+        fleet.world.command(WORKER, Command::Send { peer: name("postgres"), draft }).unwrap();
+        let publish = MessageCommand::Publish { topic, body: b"1".to_vec() };
+        fleet.world.command(WORKER, Command::Messages(publish)).unwrap();
+        assert_eq!(fleet.world.agent(WORKER).outbox().count(), 2);
+        fleet
+    }
+
+    /// Checks that the policy holds one message, which the database never had to refuse.
+    #[track_caller]
+    fn assert_one_is_withheld(&self) {
+        let worker = self.world.agent(WORKER);
+        let now = self.world.clock(WORKER);
+        let held: Vec<_> = worker.outbox().map(|(it, _)| worker.obstacle(now, it)).collect();
+        assert!(matches!(held[..], [Some(Obstacle::PolicyDenied)]), "{held:?}");
+        let mut events = self.world.events(DB).into_iter();
+        assert!(!events.any(|it| matches!(it, Event::Message(MessageEvent::Refused { .. }))));
     }
 
     fn reclaim(&mut self) {
@@ -59,4 +89,31 @@ fn a_member_calls_the_sender_of_a_message_that_was_taken() {
     assert_eq!(fleet.copies(), 0);
     fleet.world.run_for(secs(60));
     assert_eq!(fleet.world.links(WORKER, DB), 0);
+}
+
+#[test]
+fn what_a_new_policy_denies_waits_unsent_and_holds_up_nothing_else() {
+    for (denied, arriving) in [("message", MessageKind::Event), ("topic", MessageKind::Text)] {
+        let mut fleet = Fleet::with_queued_mail();
+        fleet.set_policy(&POLICY.replace(denied, "other"));
+        fleet.start(DB, "postgres");
+        fleet.world.run_for(secs(70));
+        let kinds: Vec<_> = fleet.world.agent(DB).inbox().map(|it| it.parcel.kind).collect();
+        assert_eq!(kinds, [arriving]);
+        fleet.assert_one_is_withheld();
+
+        fleet.set_policy(POLICY);
+        fleet.world.run_for(secs(70));
+        assert_eq!(fleet.unread(), 2, "{denied}");
+    }
+}
+
+#[test]
+fn a_copy_is_not_delivered_again_against_a_new_policy() {
+    let mut fleet = Fleet::with_unread_message();
+    fleet.set_policy(&POLICY.replace("message", "other"));
+    fleet.reclaim();
+    fleet.world.run_for(secs(15));
+    assert_eq!(fleet.unread(), 0);
+    fleet.assert_one_is_withheld();
 }
