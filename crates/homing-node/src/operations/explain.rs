@@ -2,28 +2,29 @@
 //!
 //! This file finds the two agents. `own` checks a call of which this agent is an end, `others` one
 //! between two other members, and `steps` has the words. `policy_test` answers for the rules alone.
+//! `tags` looks at the members behind a tag.
 
 mod others;
 mod own;
 mod policy_test;
 mod request;
 mod steps;
+mod tags;
 
 use homing_api::explain::{ExplainRequest, Explanation};
-use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{MemberName, TagRef};
-use homing_base::{Name, NodeId, Service};
+use homing_api::{ApiError, Code};
+use homing_base::fleet::MemberName;
+use homing_base::{Name, Service};
 use homing_control::agent::{peer_ref, tag_ref};
-use homing_core::io::{PeerRef, RosterEntry};
+use homing_core::io::PeerRef;
 
 use crate::node::Node;
 use request::Request;
 use steps::{Case, End, Finding, Step, Steps};
+use tags::Denials;
 
 /// What users write for this agent.
 const SELF: &str = "self";
-/// The members of a tag that are checked before giving up.
-const REPLICAS_MAX: usize = 3;
 
 impl Node {
     /// Checks each thing that a call needs.
@@ -39,7 +40,8 @@ impl Node {
             Some(fleet) => Some(self.fleet(Some(fleet.as_str())).await?.ledger.name().clone()),
             None => None,
         };
-        let (from, targets) = match self.ends(&request, fleet.as_ref(), &service).await {
+        let ends = self.ends(&request, fleet.as_ref(), &service, &asked).await;
+        let (from, targets, denials) = match ends {
             Ok(ends) => ends,
             Err(error) if error.code == Code::Usage => return Err(error),
             Err(error) => return Ok(Steps::unresolved(&error).finish()),
@@ -48,7 +50,7 @@ impl Node {
         for to in targets {
             let (from, service, request) = (from.clone(), service.clone(), asked.clone());
             let explanation =
-                Box::pin(self.explain_case(&Case { from, to, service, request })).await?;
+                Box::pin(self.explain_case(&Case { from, to, service, request }, &denials)).await?;
             if explanation.works {
                 return Ok(explanation);
             }
@@ -60,33 +62,35 @@ impl Node {
         })
     }
 
-    async fn explain_case(&self, case: &Case) -> Result<Explanation, ApiError> {
+    async fn explain_case(&self, case: &Case, denials: &Denials) -> Result<Explanation, ApiError> {
         let mut steps = Steps::default();
         steps.set(Step::Name, Finding::ok(format!("{}; {}", case.from.found, case.to.found)));
         match [case.from.id, case.to.id].contains(&self.node_id()) {
             true => self.check_own_call(case, &mut steps).await?,
             false => self.check_others_call(case, &mut steps).await?,
         }
+        steps.amend(Step::Rule, |rule| denials.add_to(rule));
         Ok(steps.finish())
     }
 
-    /// Returns the caller, and the targets in the order of their chances.
+    /// Returns the caller, the targets in the order of their chances, and the denials within a tag.
     async fn ends(
         &self,
         request: &ExplainRequest,
         fleet: Option<&Name>,
         service: &Service,
-    ) -> Result<(End, Vec<End>), ApiError> {
+        asked: &Request,
+    ) -> Result<(End, Vec<End>, Denials), ApiError> {
         let from = self.end_named(&request.from, fleet).await?;
-        let mut targets = match tag_ref(&request.to)? {
+        let (mut targets, denials) = match tag_ref(&request.to)? {
             Some(mut tag) => {
                 tag.fleet = tag.fleet.or(fleet.cloned());
-                self.ends_tagged(&tag, from.id, service).await?
+                self.ends_tagged(&tag, from.id, service, asked).await?
             }
-            None => vec![self.end_named(&request.to, fleet).await?],
+            None => (vec![self.end_named(&request.to, fleet).await?], Denials::default()),
         };
         targets.retain(|to| to.id != from.id);
-        Ok((from, targets))
+        Ok((from, targets, denials))
     }
 
     async fn end_named(&self, what: &str, fleet: Option<&Name>) -> Result<End, ApiError> {
@@ -112,46 +116,5 @@ impl Node {
         let label = if is_id { self.summary(id).await?.label() } else { what.to_owned() };
         let who = if id == self.node_id() { "this agent".to_owned() } else { id.fmt_short() };
         Ok(End { id, found: format!("{label} is {who}"), label })
-    }
-
-    async fn ends_tagged(
-        &self,
-        tag: &TagRef,
-        caller: NodeId,
-        service: &Service,
-    ) -> Result<Vec<End>, ApiError> {
-        let now = self.now();
-        let mut ranked = Vec::new();
-        for fleet in self.query(move |agent| agent.fleets(now)).await? {
-            if tag.fleet.as_ref().is_some_and(|name| name != fleet.ledger.name()) {
-                continue;
-            }
-            let roster = self.roster(&fleet).await?;
-            let from = roster.iter().find(|entry| entry.membership.node_id() == caller);
-            let has_tag = |entry: &&RosterEntry| entry.membership.tags.contains(&tag.tag);
-            for to in roster.iter().filter(has_tag).filter(|to| to.membership.node_id() != caller) {
-                let is_allowed = from.is_some_and(|from| {
-                    let (from, to) = (from.membership.party(), to.membership.party());
-                    fleet.ledger.decide(from, to, service).allowed
-                });
-                let is_listed = to.record.as_ref().is_some_and(|it| it.services.contains(service));
-                let rank = (!is_allowed, !is_listed, to.presence.health(service));
-                let name = to.membership.name.clone().filter(|_| to.holds_name);
-                ranked.push((rank, name, to.membership.node_id()));
-            }
-        }
-        if ranked.is_empty() {
-            return Err(ApiError::new(Code::NotFound, format!("no other member has {tag}"))
-                .hint(format!("see the members and their tags: {HOMING} fleet members")));
-        }
-        ranked.sort();
-        let (count, mut ends) = (ranked.len(), Vec::new());
-        for (_, name, id) in ranked.into_iter().take(REPLICAS_MAX) {
-            self.shared.agent.ask_fleets(&PeerRef::NodeId(id)).await?;
-            let label = name.map_or_else(|| id.fmt_short(), |name| name.to_string());
-            let found = format!("of {count} with {tag}, {label} was checked");
-            ends.push(End { id, label, found });
-        }
-        Ok(ends)
     }
 }

@@ -19,6 +19,10 @@ use crate::node::Node;
 /// How long a test waits for the host, before it answers from the rules alone.
 const HOST_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What an agent that is not one of exactly two ends has to add to a denial.
+const GRANTS_UNKNOWN: &str =
+    "a grant beyond the policy would override that, and only its two agents know of it";
+
 /// This agent's part in a call.
 enum Role {
     /// It is the caller or the host.
@@ -48,7 +52,19 @@ impl Node {
                 explained.verdict.reason += &format!("; {EXPOSURE_UNKNOWN}");
                 return Ok(explained);
             }
-            _ => return Ok(explained),
+            Some(Role::End { .. }) => return Ok(explained),
+            _ => {
+                let verdict = &mut explained.verdict;
+                let calls = Box::pin(self.exceptions_to(verdict, &request)).await?;
+                if !calls.is_empty() {
+                    let verb = if verdict.allowed { "denies" } else { "allows" };
+                    let calls = calls.join(", ");
+                    verdict.reason += &format!("; but a grant beyond the policy {verb} it {calls}");
+                } else if !verdict.allowed {
+                    verdict.reason += &format!("; {GRANTS_UNKNOWN}");
+                }
+                return Ok(explained);
+            }
         };
         let mut explained = within_trust(explained, &decision, &request);
         let permit = &decision.permit;

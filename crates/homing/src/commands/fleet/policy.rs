@@ -239,6 +239,8 @@ async fn test(context: &Context<'_>, request: &FullTestPolicy) -> Outcome {
     let mut can_sign = true;
     if let Some(client) = daemon {
         can_sign = client.fleets().await?.fleets.iter().any(|f| f.name == *fleet && f.can_sign);
+    } else {
+        context.advise("note: grants beyond the policy were not checked, and would override this");
     }
     if is_denied_by_policy && can_sign {
         context.advise(&format!("  try: {HOMING} fleet policy edit {fleet}"));

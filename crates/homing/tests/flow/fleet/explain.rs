@@ -191,3 +191,19 @@ fn the_map_counts_each_call_once_and_is_only_for_those_who_may_read_it() {
     set_policy(&fleet.admin, &format!("{POLICY}{rule}"));
     worker.until_json(&read, |map| map["answered"] == 3);
 }
+
+#[test]
+fn the_members_of_a_tag_that_deny_a_request_are_named() {
+    let (fleet, _worker, _db) = research();
+    let admin = &fleet.admin;
+    let _second = member("db-2", &invite(admin, &["--tag", "db"]));
+    until_members(admin, 4);
+    let rule = "from = '*'\nto = 'db-2'\nservices = ['web']\npaths = ['/admin']\naction = 'deny'";
+    set_policy(admin, &format!("{POLICY}[[rule]]\n{rule}\n"));
+    let steps = until_steps(admin, "self tag:db web --path /admin", "++?+++~");
+    assert!(text(&steps[2]["detail"]).contains("denied at db-2 (research rule 6)"), "{steps}");
+    until_steps(admin, "self tag:db web --path /docs", "++++++~");
+
+    let third = admin.run(&["fleet", "policy", "test", "worker-3", "db-1", "vault", "--json"]);
+    assert!(third.stdout.contains("only its two agents know"), "{third:?}");
+}

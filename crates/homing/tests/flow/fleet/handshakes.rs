@@ -14,7 +14,7 @@ services = ["web"]
 fn asking_worker(fleet: &Fleet) -> Home {
     set_policy(&fleet.admin, POLICY);
     expose_echo(&fleet.admin, &["web", "secret"]);
-    let worker = member("w1", &invite(&fleet.admin, &[]));
+    let worker = member("w1", &invite(&fleet.admin, &["--tag", "worker"]));
     until_open(&worker, "laptop.research", "web");
     worker.until_ok(&["handshake", "laptop.research"]);
     fleet
@@ -47,6 +47,9 @@ fn a_grant_beyond_the_policy_is_shown_can_be_reset_and_is_reported_at_a_removal(
     until_open(&worker, "laptop.research", "secret");
     assert!(said(admin, &["trust", "list"]).contains("beyond"));
     assert!(said(admin, &["fleet", "policy", "test", "w1", "laptop", "secret"]).contains("beyond"));
+    let by_tag =
+        admin.run(&["fleet", "policy", "test", "tag:worker", "laptop", "secret", "--json"]);
+    assert!(by_tag.stdout.contains("allows it from w1 to laptop"), "{by_tag:?}");
     let remedy = format!("trust reset {}", &worker.node_id()[..10]);
     assert!(set_policy(admin, POLICY)["warnings"].to_string().contains(&remedy));
     assert!(admin.run(&["doctor", "--json"]).stdout.contains(&remedy));
