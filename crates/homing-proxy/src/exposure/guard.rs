@@ -15,6 +15,7 @@ use hyper::header::{CONTENT_TYPE, HOST, HeaderName, HeaderValue, RETRY_AFTER, UP
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
+use super::destination;
 use super::method_field::FieldScanner;
 use super::overrides;
 use super::problem::problem;
@@ -204,6 +205,12 @@ fn inspect<B>(request: &Request<B>, permit: &Permit) -> Result<(), Refusal> {
     {
         return Err(Refusal::because(clause, OVERRIDDEN));
     }
+    if let Some(clause) = destination::forbidding(request, permit) {
+        return Err(Refusal::because(
+            clause,
+            "does not allow all that this copy or move may touch",
+        ));
+    }
     inspect_method(request, permit)
 }
 
@@ -261,7 +268,7 @@ fn forbidden_methods<'a>(
 mod tests {
     use std::time::Duration;
 
-    use homing_base::permit::Filter;
+    use homing_base::permit::{Backend, Filter};
 
     use super::*;
 
@@ -318,6 +325,41 @@ mod tests {
             ("POST /admin", ("content-encoding", "gzip")),
         ] {
             assert!(passes(&permit, line, &[header]), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_copy_or_move_passes_only_if_it_touches_nothing_denied() {
+        let permit = denying(&["GET", "PUT"], &["/site/admin"]);
+        for (line, to, expected) in [
+            ("MOVE /docs/a", "/docs/b", true),
+            ("COPY /site/a/", "http://localhost:8000/site/a%20b/", true),
+            ("MOVE /docs/a", "/site/%61dmin/a", false),
+            ("COPY /site/admin/a", "/docs/a", false),
+            ("MOVE /SITE/", "/docs", false),
+            ("COPY /docs", "/site", false),
+            ("COPY /docs", "http://a/", false),
+            ("MOVE /docs/a", "/docs/../site/admin", false),
+            ("MOVE /docs/a", "//a/site/admin", false),
+            ("MOVE /docs/a", "http://a?/docs/b", false),
+            ("MOVE /docs/a", "/@a/web/site/admin", false),
+            ("MOVE /site/a", "admin", false),
+            ("POST /docs/a", "/docs/b", false),
+        ] {
+            assert_eq!(passes(&permit, line, &[("destination", to)]), expected, "{line} {to}");
+        }
+        for second in [("destination", "/c"), ("x-forwarded-prefix", "/b")] {
+            assert!(!passes(&permit, "MOVE /a", &[("destination", "/b/site"), second]));
+        }
+    }
+
+    #[test]
+    fn a_destination_is_a_path_of_the_server_and_stays_within_the_service() {
+        let backend = Backend::Web { base: "/app".into(), inherited: Vec::new() };
+        let permit = denying(&[], &["/a/admin", "/app/b/admin"]).at(Some(backend));
+        assert!(passes(&permit, "MOVE /c", &[("destination", "/app/d")]));
+        for to in ["/d", "/apple", "/app/a", "/app/b", "/app/a/admin/c"] {
+            assert!(!passes(&permit, "MOVE /c", &[("destination", to)]), "{to}");
         }
     }
 

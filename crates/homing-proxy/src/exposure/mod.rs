@@ -17,6 +17,7 @@ mod checks;
 mod command;
 mod connector;
 mod context;
+mod destination;
 mod detect;
 mod directory;
 mod down;

@@ -64,7 +64,7 @@ impl OwnName {
 pub(super) fn has_foreign_host<B>(request: &Request<B>) -> bool {
     let Some(host) = host_of(request) else { return false };
     let text = String::from_utf8_lossy(host);
-    // Browsers accept names that are no valid authority, but a public name always has a dot.
+    // Browsers accept some names that do not parse here, but a public name always has a dot.
     Site::parse(&text).map_or(text.contains('.'), |site| site.is_public())
 }
 

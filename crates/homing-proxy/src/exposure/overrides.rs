@@ -19,7 +19,7 @@ pub(super) const METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE C
 const METHOD_HEADERS: [&str; 4] =
     ["x-http-method-override", "x-http-method", "x-method-override", "x-original-method"];
 
-const PATH_HEADERS: [&str; 9] = [
+const PATH_HEADERS: [&str; 8] = [
     "x-original-url",
     "x-original-uri",
     "x-rewrite-url",
@@ -28,8 +28,6 @@ const PATH_HEADERS: [&str; 9] = [
     "x-envoy-original-path",
     "x-middleware-subrequest",
     "unencoded-url",
-    // WebDAV's COPY and MOVE write to this path.
-    "destination",
 ];
 
 /// Returns whether a header overrides the path.
