@@ -22,6 +22,7 @@
 //! daemon.running  present from a start until a clean stop
 //! daemon.owners   the processes that the daemon stops with, if any
 //! restart.lock    held during a restart; `homing down` removes it to cancel that
+//! restart.queue   the same for `homing restart` commands, which take turns
 //! shown.json      the requests that `homing pending` has shown
 //! ```
 //! The kernel releases the `flock` when the process exits, so it is never stale. A stale socket is

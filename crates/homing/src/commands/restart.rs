@@ -6,6 +6,7 @@
 //! The daemon stops only once the next start has passed [`super::preflight`]. If that start fails
 //! all the same, the previous settings are brought back up ([`super::last_start`]).
 
+mod queue;
 mod replacement;
 
 use std::path::PathBuf;
@@ -51,6 +52,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
     if detached {
         return replacement::run(session, args).await;
     }
+    let _place = queue::wait(session).await?;
     let running = match launch::running(session).await {
         Err(error) if error.code == Code::VersionIncompatible => None,
         running => running?,
@@ -306,6 +308,7 @@ async fn overrides_saved_flags(
 /// Makes a daemon that is draining for a restart stay down.
 pub(super) fn cancel(session: &Session) {
     take_request(session);
+    queue::cancel(session);
     replacement::cancel(session);
 }
 

@@ -75,6 +75,9 @@ fn declarations_outlast_a_restart_from_elsewhere_and_hide_saved_services() {
     assert_eq!(home.failure(&["expose", "rm", "site"])["exit"], 8);
     assert_eq!(home.failure(&["expose", "9", "--name", "site"])["exit"], 8);
 
+    std::fs::remove_dir(home.path("public")).unwrap();
+    let error = home.failure(&["restart"]);
+    assert!(error["hint"].as_str().unwrap().ends_with("restart --expose ''"), "{error}");
     home.json(&["restart", "--expose", ""]);
     assert_eq!(sources(&home), ["other:saved", "site:saved"]);
 }

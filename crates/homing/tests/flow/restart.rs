@@ -103,3 +103,16 @@ fn a_daemons_own_ports_are_no_obstacle_and_a_late_failure_brings_its_settings_ba
         assert_eq!(home.json(&["restart"])["info"]["name"], "new");
     }
 }
+
+#[test]
+fn restarts_at_the_same_time_take_turns() {
+    for home in daemons("") {
+        let commands = [(); 3].map(|()| home.command(&["restart"]));
+        let restarts = commands.map(|mut it| std::thread::spawn(move || it.output().unwrap()));
+        for restart in restarts {
+            let output = restart.join().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        }
+        home.json(&["info"]);
+    }
+}

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep};
 
-use super::{Backup, ROLLED_BACK, with_outcome};
+use super::{Backup, ROLLED_BACK, queue, with_outcome};
 use crate::commands::daemon::SIGNAL_TIMEOUT;
 use crate::commands::drain::{self, Grace};
 use crate::commands::join_flags::JoinFlags;
@@ -116,11 +116,7 @@ async fn replace(session: &Session, mut args: StartArgs) -> Result<(), ApiError>
         if let Some(previous) = previous {
             previous.files.restore(&session.home);
         }
-        return Err(ApiError::new(
-            Code::DaemonNotRunning,
-            "`homing down` has cancelled the restart",
-        )
-        .hint(format!("{HOMING} up")));
+        return Err(queue::cancelled());
     }
     let Err(error) = lifecycle::start(session, &args, &variables).await else { return Ok(()) };
     // The new daemon is still starting, or another command has started one first.
@@ -150,7 +146,7 @@ pub(super) fn cancel(session: &Session) {
     let _ = std::fs::remove_file(turn_file(session));
 }
 
-fn turn_file(session: &Session) -> PathBuf {
+pub(super) fn turn_file(session: &Session) -> PathBuf {
     session.home.dir().join("restart.lock")
 }
 
