@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use homing_api::trust::{FleetStanding, FullTrustChange, GrantEffect, NameHolder};
+use homing_api::trust::{FleetStanding, GrantEffect, NameHolder};
 use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::Now;
 use homing_base::statement::{Deference, SignedStatement};
@@ -30,30 +30,6 @@ impl Node {
         let lookups = join_all(names.iter().map(|name| self.shared.agent.ask_fleets(name)));
         let _ = tokio::time::timeout(NAME_LOOKUPS_WAIT, lookups).await;
         Ok(())
-    }
-
-    /// Adds a warning to a new consent that the policy leaves without effect, in whole or in part.
-    pub(super) async fn warn_if_denied(
-        &self,
-        mut change: FullTrustChange,
-    ) -> Result<FullTrustChange, ApiError> {
-        let now = self.now();
-        let peer = change.peer.node_id;
-        if let Some(standing) = &mut change.fleet
-            && standing.ours == Some(GrantEffect::WithinPolicy)
-        {
-            let denied =
-                self.query(move |agent| agent.access(now, peer).denied_by_policy()).await?;
-            if !denied.is_empty() {
-                standing.warnings.push(format!(
-                    "the fleet's policy denies it {} here, and this grant does not change that. \
-                     Add a rule with `homing fleet policy edit`, or repeat this with \
-                     --beyond-policy",
-                    denied.join(", ")
-                ));
-            }
-        }
-        Ok(change)
     }
 
     /// Refuses a bare name that belongs to a member while another identity asks for trust under it.
@@ -113,6 +89,22 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
     if let Some(Namesake { name, fleet, holder }) = agent.namesake(now, view.node_id) {
         standing.warnings.push(words::name_claimed(&name, &fleet, holder));
         standing.name_holder = Some(NameHolder::new(fleet, holder));
+    }
+    if standing.ours == Some(GrantEffect::WithinPolicy) {
+        let denied = access.denied_by_policy().join(", ");
+        if !denied.is_empty() {
+            standing.warnings.push(format!(
+                "the fleet's policy denies it {denied} here, and this grant does not change that. \
+                 Add a rule with `homing fleet policy edit`, or grant it with --beyond-policy"
+            ));
+        }
+    }
+    if standing.theirs == Some(GrantEffect::WithinPolicy) && view.trust.state == TrustState::Mutual
+    {
+        let denied = access.theirs_denied_by_policy().join(", ");
+        if !denied.is_empty() {
+            standing.warnings.push(format!("the fleet's policy denies this agent {denied} there"));
+        }
     }
     let effects = [standing.ours, standing.theirs];
     if standing.member_of.is_empty() {

@@ -159,8 +159,7 @@ impl Node {
             changed,
             delivered: self.delivered(peer).await?,
         };
-        let change = self.with_standing(peer, change).await?;
-        self.warn_if_denied(change).await
+        self.with_standing(peer, change).await
     }
 
     async fn with_standing<T>(&self, peer: NodeId, rest: T) -> Result<WithFleet<T>, ApiError> {

@@ -26,11 +26,21 @@ impl Access<'_> {
     /// Describes the services, tools and paths that our consent names, but the policy denies.
     #[must_use]
     pub fn denied_by_policy(&self) -> Vec<String> {
-        let ours = self.ours().filter(|s| s.consents(self.now) && self.defers(s));
-        let Some(ours) = ours.filter(|_| self.is_member()) else { return Vec::new() };
-        let is_open = |s: &Service| self.verdicts_for(ours, s).iter().any(|(_, it)| it.allowed);
-        let services = self.services_of(ours);
-        if ours.scope() == Scope::All {
+        self.denied_of(self.ours())
+    }
+
+    /// Describes the same for the peer's consent.
+    #[must_use]
+    pub fn theirs_denied_by_policy(&self) -> Vec<String> {
+        self.denied_of(self.theirs())
+    }
+
+    fn denied_of(&self, grant: Option<&SignedStatement>) -> Vec<String> {
+        let grant = grant.filter(|s| s.consents(self.now) && self.defers(s));
+        let Some(grant) = grant.filter(|_| self.is_member()) else { return Vec::new() };
+        let is_open = |s: &Service| self.verdicts_for(grant, s).iter().any(|(_, it)| it.allowed);
+        let services = self.services_of(grant);
+        if grant.scope() == Scope::All {
             let has_effect = services.iter().any(is_open);
             return if has_effect { Vec::new() } else { vec!["every service".to_owned()] };
         }
@@ -40,8 +50,8 @@ impl Access<'_> {
                 denied.push(service.to_string());
                 continue;
             }
-            for request in ours.limits().get(service).into_iter().flat_map(examples) {
-                let mut verdicts = self.verdicts_for(ours, service).into_iter();
+            for request in grant.limits().get(service).into_iter().flat_map(examples) {
+                let mut verdicts = self.verdicts_for(grant, service).into_iter();
                 if !verdicts.any(|(_, verdict)| verdict.for_example(&request).allowed) {
                     denied.push(format!("{request} of {service}"));
                 }

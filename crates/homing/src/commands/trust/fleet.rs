@@ -79,6 +79,8 @@ pub(super) fn access(
         (Some([]), _) if entry.is_left_to_policy(effect) => "as the policy allows".to_owned(),
         (Some([]), _) => return "nothing".to_owned(),
         (_, None) => scope,
+        // The entry's warnings name what the policy denies.
+        (_, Some(GrantEffect::WithinPolicy)) => format!("{scope}, if within the policy"),
         (_, Some(effect)) => format!("{scope}, {}", words::grant_effect(effect)),
     };
     super::limits::after(services, limits)

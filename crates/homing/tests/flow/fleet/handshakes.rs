@@ -97,6 +97,8 @@ fn a_grant_from_before_the_join_follows_the_policy_from_then_on() {
     assert!(!admin.run(&["doctor"]).stdout.contains("grant_beyond_policy"));
     let approval = said(admin, &["approve", "w1", "--allow", "web,secret"]);
     assert!(approval.contains("policy denies it secret here"), "{approval}");
+    assert!(said(admin, &["trust", "list"]).contains("policy denies it secret here"));
+    worker.until_json(&["trust", "list"], |it| it.to_string().contains("this agent secret there"));
 
     set_policy(admin, "default = 'deny'");
     for [web, _] in &streams {
