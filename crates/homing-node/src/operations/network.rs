@@ -12,6 +12,7 @@ use homing_home::health::{ITEMS, advice};
 use homing_transport::paths;
 
 use super::lookup::TAG_LOOKUP_MAX;
+use super::standing::outliving_grants;
 use super::{network_of, reason_if_asked, status_of};
 use crate::node::Node;
 
@@ -97,6 +98,8 @@ impl Node {
             let check = Check::new("grant_beyond_policy", Outcome::Warn, exception.text);
             doctor.checks.push(check.hint(exception.remedy));
         }
+        let now = self.now();
+        doctor.checks.extend(self.query(move |agent| outliving_grants(agent, now)).await?);
         Ok(doctor)
     }
 

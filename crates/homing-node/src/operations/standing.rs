@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use homing_api::network::{Check, Outcome};
 use homing_api::trust::{FleetStanding, GrantEffect, NameHolder};
 use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::Now;
 use homing_base::statement::{Deference, SignedStatement};
 use homing_control::agent::peer_ref;
+use homing_control::events::summary_of;
 use homing_core::Agent;
 use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::{Namesake, PeerView};
@@ -118,4 +120,31 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
     }
     let defers = effects.into_iter().flatten().any(|effect| effect != GrantEffect::BeyondPolicy);
     (defers || !standing.member_of.is_empty() || !standing.warnings.is_empty()).then_some(standing)
+}
+
+/// Warns of each grant beyond the policy that a former member still has from this agent.
+pub(super) fn outliving_grants(agent: &Agent, now: Now) -> Vec<Check> {
+    let fleets = agent.fleets(now);
+    let check = |view: PeerView| {
+        let ours =
+            view.trust.ours.as_ref().filter(|s| s.consents(now) && s.deference().is_none())?;
+        let access = agent.access(now, view.node_id);
+        if !access.shared_fleets().is_empty() {
+            return None;
+        }
+        // A ledger remembers a removal for longer than this agent keeps the membership.
+        let fleet = match fleets.iter().find(|it| it.ledger.removal(view.node_id).is_some()) {
+            Some(fleet) => fleet.ledger.name().clone(),
+            None => access.former_fleet()?.0,
+        };
+        let text = format!(
+            "{} is no longer a member of fleet {fleet}, but keeps a grant of this agent beyond the \
+             policy (allowed: {})",
+            summary_of(&view).label(),
+            ours.approved_scope()
+        );
+        let remedy = format!("{HOMING} trust revoke {} --yes", view.node_id.fmt_short());
+        Some(Check::new("grant_beyond_policy", Outcome::Warn, text).hint(remedy))
+    };
+    agent.peers(now).into_iter().filter_map(check).collect()
 }

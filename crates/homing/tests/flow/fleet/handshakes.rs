@@ -73,6 +73,9 @@ fn a_grant_beyond_the_policy_is_shown_can_be_reset_and_is_reported_at_a_removal(
     let removal = said(admin, &["fleet", "remove", "w1"]);
     assert!(removal.contains("w1 keeps a grant") && removal.contains("trust revoke"), "{removal}");
     until_open(&worker, &admin.node_id(), "secret");
+    assert!(admin.run(&["doctor", "--json"]).stdout.contains("but keeps a grant"));
+    admin.json(&["trust", "revoke", &worker.node_id(), "--yes"]);
+    assert!(!admin.run(&["doctor", "--json"]).stdout.contains("grant_beyond_policy"));
 }
 
 #[test]
