@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING, HomeFlag};
 use homing_base::fleet::MemberName;
@@ -16,6 +15,7 @@ use homing_system::opaque::Opaque;
 use homing_system::{boxed, task};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::decisions::{Caller, Decisions, Holder, Question, read_caller};
 use crate::problem;
 
 pub use homing_system::spelling::tag_ref;
@@ -48,6 +48,8 @@ pub struct AgentHandle {
     pub node_id: NodeId,
     /// The source of the times that are passed to the core.
     pub clock: Clock,
+    /// What the driver has published, so that a call need not wait for it.
+    pub decisions: Opaque<Decisions>,
     requests: Opaque<mpsc::Sender<Request>>,
     status: watch::Receiver<ExitStatus>,
     /// Starts the work that precedes a stop. Each piece holds a receiver until it is done.
@@ -63,11 +65,9 @@ impl AgentHandle {
         let (requests, queue) = mpsc::channel(REQUESTS_MAX);
         let requests = Opaque::new(requests);
         let (report, status) = watch::channel(None);
-        (
-            Self { node_id, clock, requests, status, stop_work: watch::Sender::new(false) },
-            queue,
-            report,
-        )
+        let decisions = Opaque::new(Decisions::new(clock));
+        let stop_work = watch::Sender::new(false);
+        (Self { node_id, clock, decisions, requests, status, stop_work }, queue, report)
     }
 
     /// Reads the monotonic and wall time from the agent's clock.
@@ -127,8 +127,12 @@ impl AgentHandle {
         problem::keys::of_peer(subject, &view)
     }
 
-    /// Runs a command; the outer error means that the agent has stopped.
+    /// Runs a command, unless its answer is published. The outer error means that the agent has
+    /// stopped.
     pub async fn raw_command(&self, command: Command) -> Result<Result<Answer, Failure>, ApiError> {
+        if let Some(answer) = Question::of(&command).and_then(|it| self.decisions.answer(it)) {
+            return Ok(Ok(answer));
+        }
         self.call(|reply| Request::Command(command, reply)).await
     }
 
@@ -144,8 +148,18 @@ impl AgentHandle {
     /// Returns the agent that a name or address means now, without asking the network.
     #[boxed]
     pub async fn holder(&self, peer: &str) -> Option<NodeId> {
-        let (now, reference) = (self.now(), peer_ref(peer).ok()?);
-        self.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
+        self.holder_instance(peer).await.map(|(holder, _)| holder)
+    }
+
+    /// Works like [`Self::holder`], and adds the instance in that agent's record.
+    #[boxed]
+    pub async fn holder_instance(&self, peer: &str) -> Option<Holder> {
+        let reference = peer_ref(peer).ok()?;
+        if let Some(holder) = self.decisions.holder(&reference) {
+            return Some(holder);
+        }
+        let decisions = self.decisions.clone();
+        self.query(move |agent| decisions.resolve(agent, &reference)).await.ok()?
     }
 
     /// Describes the agent that a name or address means now, without asking the network.
@@ -188,21 +202,21 @@ impl AgentHandle {
     /// Looks up a peer's name and address.
     #[boxed]
     pub async fn summary(&self, peer: NodeId) -> Result<PeerSummary, ApiError> {
+        if let Some((summary, _)) = self.decisions.caller(peer) {
+            return Ok(summary);
+        }
         let now = self.now();
         self.query(move |agent| crate::events::summary(agent, peer, now)).await
     }
 
     /// Looks up a caller's name and address, and its memberships in this agent's fleets.
     #[boxed]
-    pub async fn caller(&self, peer: NodeId) -> Result<(PeerSummary, Vec<Membership>), ApiError> {
+    pub async fn caller(&self, peer: NodeId) -> Result<Caller, ApiError> {
+        if let Some(caller) = self.decisions.caller(peer) {
+            return Ok(caller);
+        }
         let now = self.now();
-        self.query(move |agent| {
-            (
-                crate::events::summary(agent, peer, now),
-                crate::memberships::shared_memberships(agent, now, peer),
-            )
-        })
-        .await
+        self.query(move |agent| read_caller(agent, now, peer)).await
     }
 
     /// Adds work to a planned stop. It starts once the running requests have ended, while the agent

@@ -5,6 +5,7 @@
 //! This crate is internal: its public items may change in any release.
 
 pub mod agent;
+pub mod decisions;
 pub mod events;
 pub mod key_watch;
 pub mod memberships;

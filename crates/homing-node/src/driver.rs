@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use homing_base::{Mono, Record};
 use homing_control::agent::{Reply, Request};
+use homing_control::decisions::{Decisions, Question};
 use homing_control::events::Events;
 use homing_control::key_watch::EpochWatch;
 use homing_control::network_health;
@@ -33,6 +34,7 @@ use homing_relay::role::RelayRole;
 use homing_streams::drain::Drain;
 use homing_streams::streams::Streams;
 use homing_system::clock::Clock;
+use homing_system::opaque::Opaque;
 use homing_transfer::message_state::MessageState;
 use homing_transport::{Transport, TransportEvent, Via};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -45,12 +47,15 @@ struct PendingReply {
     sender: oneshot::Sender<Result<Answer, Failure>>,
     /// Whether success means that a change is on disk.
     durable: bool,
+    /// What the answer is published under.
+    question: Option<Question>,
 }
 
 /// The event loop that connects the core to the store and the network.
 pub(crate) struct Driver {
     pub(crate) agent: Agent,
     clock: Clock,
+    decisions: Opaque<Decisions>,
     store: Store,
     transport: Transport,
     streams: Arc<Streams>,
@@ -91,6 +96,7 @@ impl Driver {
         let mut driver = Self {
             agent,
             clock: node.clock,
+            decisions: node.agent.decisions.clone(),
             store,
             transport: node.transport.clone(),
             streams: node.streams.clone(),
@@ -125,7 +131,7 @@ impl Driver {
     /// Gives the agent a command before the driver runs. The outputs stay queued until then.
     pub(crate) fn submit(&mut self, command: Command) -> Reply {
         let ((sender, reply), durable) = (oneshot::channel(), needs_store(&command, &self.agent));
-        self.command(command, Some(PendingReply { sender, durable }));
+        self.command(command, Some(PendingReply { sender, durable, question: None }));
         reply
     }
 
@@ -140,6 +146,7 @@ impl Driver {
             error!(error = homing_base::with_causes(failure), "the database is unusable; stopping");
             self.health.raise("store_failed", failure.to_string());
         }
+        self.decisions.clear();
         self.streams.end_all();
         self.transport.close().await;
         ended
@@ -208,7 +215,7 @@ impl Driver {
     fn wake(&mut self) {
         let now = self.clock.now();
         if self.agent.next_wakeup().is_some_and(|deadline| deadline <= now.mono) {
-            self.agent.handle(now, Input::Wakeup);
+            self.handle(Input::Wakeup);
         }
     }
 
@@ -234,7 +241,7 @@ impl Driver {
             );
         match self.persistent_fault().filter(|_| refusable) {
             Some(fault) => drop(sender.send(Err(Failure::Storage { fault, applied: false }))),
-            None => self.command(command, Some(PendingReply { sender, durable })),
+            None => self.command(command, Some(PendingReply { sender, durable, question: None })),
         }
         Ok(())
     }
@@ -248,14 +255,24 @@ impl Driver {
             self.fleet_activity.send_replace(());
         }
         if let Some(reply) = reply {
-            self.replies.insert(request, reply);
+            self.replies
+                .insert(request, PendingReply { question: Question::of(&command), ..reply });
         }
-        self.agent.handle(self.clock.now(), Input::Command { request, command });
+        self.handle(Input::Command { request, command });
+    }
+
+    fn handle(&mut self, input: Input) {
+        self.decisions.before_input(&input);
+        self.agent.handle(self.clock.now(), input);
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        self.agent.poll_output().inspect(|output| self.decisions.before_output(output))
     }
 
     fn on_log(&mut self, event: Option<LogEvent>) {
         if let Some(event) = event {
-            self.agent.handle(self.clock.now(), Input::Audit(Box::new(event)));
+            self.handle(Input::Audit(Box::new(event)));
         }
     }
 
@@ -267,7 +284,7 @@ impl Driver {
                 if may_change_fleets(&input) {
                     self.fleet_activity.send_replace(());
                 }
-                self.agent.handle(self.clock.now(), input);
+                self.handle(input);
                 if let Some(link) = link {
                     self.report_path(link);
                 }
@@ -297,7 +314,7 @@ impl Driver {
         let Some(path) = self.transport.path(link) else { return };
         let relayed = matches!(path.via, Via::Relay(_));
         let event = Input::Ports(PortEvent::Relayed { link, relayed });
-        self.agent.handle(self.clock.now(), event);
+        self.handle(event);
     }
 
     fn on_path(&mut self, link: LinkId) {
@@ -312,10 +329,10 @@ impl Driver {
     async fn perform_all(&mut self) -> Result<(), StoreError> {
         loop {
             // Consecutive writes share one transaction.
-            let (mut batch, mut next) = (Batch::new(), self.agent.poll_output());
+            let (mut batch, mut next) = (Batch::new(), self.poll_output());
             while let Some(Output::Persist(writes)) = next {
                 batch.extend(writes);
-                next = self.agent.poll_output();
+                next = self.poll_output();
             }
             self.perform(Output::Persist(batch)).await?;
             match next {
@@ -373,6 +390,9 @@ impl Driver {
 
     fn reply(&mut self, request: RequestId, answer: Result<Answer, Failure>) {
         if let Some(reply) = self.replies.remove(&request) {
+            if let (Some(question), Ok(answer)) = (reply.question, &answer) {
+                self.decisions.publish(&self.agent, question, answer);
+            }
             let _ = reply.sender.send(answer);
         }
     }

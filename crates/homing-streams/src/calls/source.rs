@@ -9,8 +9,7 @@ use homing_api::{ApiError, Code};
 use homing_base::permit::{Backend, Permit};
 use homing_base::{Mono, NodeId, Now, Service};
 use homing_calls::CallLog;
-use homing_control::events::summary;
-use homing_control::memberships::shared_memberships;
+use homing_control::decisions::{Caller, read_caller};
 use homing_core::Agent;
 use homing_system::boxed;
 use homing_system::clock::Clock;
@@ -51,11 +50,14 @@ impl Party {
             Direction::In => access.incoming(service),
             Direction::Out => access.outgoing(service),
         };
-        let memberships = shared_memberships(agent, now, peer);
+        Self::new(read_caller(agent, now, peer), Arc::new(decision.permit))
+    }
+
+    pub(crate) fn new((summary, memberships): Caller, permit: Arc<Permit>) -> Self {
         let member_name = memberships.iter().find_map(|membership| membership.name.clone());
-        let name = summary(agent, peer, now).name.or(member_name).map(|name| name.to_string());
+        let name = summary.name.or(member_name).map(|name| name.to_string());
         let tags = memberships.into_iter().flat_map(|membership| membership.tags).collect();
-        Self { peer, name, tags, permit: Arc::new(decision.permit) }
+        Self { peer: summary.node_id, name, tags, permit }
     }
 
     /// Tells the permit what is behind its service.

@@ -28,7 +28,7 @@ impl Stream {
 }
 
 impl Streams {
-    /// Asks the core about the other side of a stream.
+    /// Describes the other side of a stream, from the published decisions or else from the core.
     #[boxed]
     pub async fn party(
         &self,
@@ -36,7 +36,13 @@ impl Streams {
         service: &Service,
         direction: Direction,
     ) -> Result<DatedParty, ApiError> {
+        // This is read first, because the driver empties its table before it counts a change.
         let changes = self.permit_changes.load(Ordering::Acquire);
+        let decisions = &self.agent.decisions;
+        let permit = decisions.permit(peer, service, direction == Direction::In);
+        if let Some((caller, permit)) = decisions.caller(peer).zip(permit) {
+            return Ok((Party::new(caller, permit), changes));
+        }
         let (now, service) = (self.agent.now(), service.clone());
         let read = move |agent: &Agent| Party::read(agent, now, peer, &service, direction);
         Ok((self.agent.query(read).await?, changes))
