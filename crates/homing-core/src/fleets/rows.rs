@@ -64,6 +64,22 @@ impl Row {
     }
 }
 
+impl FleetWrite {
+    /// Returns whether the row is a notice in a ledger.
+    #[must_use]
+    pub fn is_notice(&self) -> bool {
+        matches!(Row::parse(&self.key), Some((_, Row::Notice(_))))
+    }
+
+    /// Returns whether the row holds an act of this agent, such as a join or a counted use, rather
+    /// than something that it has learnt from others.
+    #[must_use]
+    pub fn is_own(&self) -> bool {
+        let row = Row::parse(&self.key).map(|(_, row)| row);
+        !matches!(row, Some(Row::Notice(_) | Row::Member(_) | Row::Confirmation(_)))
+    }
+}
+
 fn parse_member(value: &[u8]) -> Option<Member> {
     let (bytes, seniority, left, presence): StoredMember = minicbor::decode(value).ok()?;
     let membership = Membership::parse(&bytes).ok()?;
