@@ -2585,7 +2585,7 @@ type ServiceReplica struct {
 	Name string `json:"name,omitzero"`
 	// Its tags.
 	Tags []string `json:"tags"`
-	// ready, target_down, draining or offline.
+	// ready, paused (it keeps failing calls), target_down, draining or offline.
 	Health string `json:"health"`
 	// Whether it is this agent.
 	IsSelf bool `json:"is_self"`

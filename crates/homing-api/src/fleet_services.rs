@@ -46,7 +46,7 @@ pub struct ServiceReplica {
     pub name: Option<String>,
     /// Its tags.
     pub tags: Vec<String>,
-    /// `ready`, `target_down`, `draining` or `offline`.
+    /// `ready`, `paused` (it keeps failing calls), `target_down`, `draining` or `offline`.
     pub health: String,
     /// Whether it is this agent.
     pub is_self: bool,

@@ -2880,7 +2880,7 @@ class ServiceReplica(Model):
     tags: list[str]
     """Its tags."""
     health: str
-    """`ready`, `target_down`, `draining` or `offline`."""
+    """`ready`, `paused` (it keeps failing calls), `target_down`, `draining` or `offline`."""
     is_self: bool
     """Whether it is this agent."""
 
