@@ -2,46 +2,62 @@
 //!
 //! ```text
 //! members, in this caller's own order
-//!   ─► ready, offering the service, not avoided ─► not paused after a failure, if any is left
-//!   ─► the first SUBSET_MAX ─► fewest open calls, plus a handicap for distance ─► longest unused
+//!   ─► ready, offering the service, not avoided ─► not paused, if any is left
+//!   ─► the first SUBSET, and with that many calls open, the least busy of all
+//!   ─► fewest open calls, plus a handicap for distance ─► longest unused
 //! ```
 //! The order is a rendezvous hash (Thaler and Ravishankar, 1998), so that callers use different
 //! subsets, and a member that comes or goes changes one place in each. Not here: who the members
 //! are ([`crate::Command::Replicas`]), and the calls themselves. See `docs/design/replicas.md`.
 
-use std::collections::BTreeMap;
+mod calls;
+mod failures;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId};
 use sha2::{Digest, Sha256};
 
 use crate::io::{Replica, ReplicaHealth};
+use failures::Failures;
 
-/// The replicas that one caller uses at a time, and so links to. Others stand in when these fail.
-pub const SUBSET_MAX: usize = 16;
+pub use calls::{Admission, OpenCall, Outcome};
+
+/// The replicas that a caller uses, and so links to, while it has fewer calls open than this.
+pub const SUBSET: usize = 16;
 /// The open calls that a relayed path counts for, and a far one too. A busy near replica therefore
 /// spills over to the others.
-const HANDICAP_CALLS: u32 = 4;
+const HANDICAP_CALLS: usize = 4;
 /// A replica is far if its round trip exceeds twice that of the nearest by this much.
 const FAR_MARGIN: Duration = Duration::from_millis(25);
+/// Answers that take this long gain more from an idle replica than from a near one.
+const SLOW_ANSWER: Duration = Duration::from_millis(800);
 /// How long a new link is not judged, because its hole punch may be under way.
 const SETTLING: Duration = Duration::from_secs(5);
 /// How long the distance of a replica is remembered after its link has closed.
 const DISTANCE_MEMORY: Duration = Duration::from_secs(300);
-/// How long a replica is avoided after its first failure. Each further one doubles the time.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-/// The longest that a replica is avoided.
-const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// One caller's view of the replicas of one service.
 #[derive(Clone, Debug)]
 pub struct Chooser {
     caller: NodeId,
-    /// In the caller's own order.
-    members: Vec<Member>,
-    /// Whether a running member lists the service, which rules out those that do not.
-    is_listed: bool,
+    members: BTreeMap<NodeId, Member>,
+    /// The members that are ready and may offer the service, in the caller's own order.
+    usable: BTreeSet<Rank>,
+    /// The same members, by their open calls.
+    by_load: BTreeSet<(usize, Rank)>,
+    /// The running members that list the service. One of them rules out those that do not.
+    listing: usize,
+    /// Whether a relay is still sending the list of members.
+    is_partial: bool,
+    open: usize,
     turns: u64,
+    /// A moving average of the time until a call is answered.
+    answer_time: Duration,
+    last_served: Option<Mono>,
+    /// The members that have begun to fail since then.
+    newly_failing: usize,
 }
 
 /// A measurement of the path to a replica.
@@ -53,20 +69,32 @@ pub struct Path {
     pub rtt: Duration,
 }
 
+/// What has happened to the members with a tag since an earlier look.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Changes {
+    /// The version to name at the next look.
+    pub version: u64,
+    /// Each peer that may have changed, and what it is now. `None` if all must be listed again.
+    pub members: Option<Vec<(NodeId, Option<Replica>)>>,
+}
+
+/// A member's place in the caller's own order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    hash: [u8; 32],
+    peer: NodeId,
+}
+
 #[derive(Clone, Debug)]
 struct Member {
     replica: Replica,
-    rank: [u8; 32],
-    open: u32,
+    rank: Rank,
+    open: usize,
     last_turn: u64,
-    pause: Option<Pause>,
+    failures: Failures,
+    /// Until when it gets only the first calls of a burst, unless it serves one earlier.
+    probation_ends: Option<Mono>,
     distance: Option<Distance>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Pause {
-    length: Duration,
-    until: Mono,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -81,129 +109,177 @@ impl Chooser {
     /// Creates a chooser without members.
     #[must_use]
     pub fn new(caller: NodeId) -> Self {
-        Self { caller, members: Vec::new(), is_listed: false, turns: 0 }
+        Self {
+            caller,
+            members: BTreeMap::new(),
+            usable: BTreeSet::new(),
+            by_load: BTreeSet::new(),
+            listing: 0,
+            is_partial: false,
+            open: 0,
+            turns: 0,
+            answer_time: Duration::ZERO,
+            last_served: None,
+            newly_failing: 0,
+        }
     }
 
-    /// Replaces the members, and forgets the failures of those whose health has changed.
-    pub fn set_replicas(&mut self, replicas: Vec<Replica>) {
-        let mut known: BTreeMap<_, _> =
-            self.members.drain(..).map(|member| (member.replica.peer, member)).collect();
-        for replica in replicas {
-            self.members.push(match known.remove(&replica.peer) {
+    /// Replaces all members, and returns those that have changed.
+    pub fn set_replicas(&mut self, replicas: Vec<Replica>) -> Vec<NodeId> {
+        let mut all: BTreeMap<_, _> = self.members.keys().map(|peer| (*peer, None)).collect();
+        all.extend(replicas.into_iter().map(|replica| (replica.peer, Some(replica))));
+        self.update(all.into_iter().collect())
+    }
+
+    /// Adds, replaces or removes some members, and returns those that have changed. A change of
+    /// health ends a pause.
+    pub fn update(&mut self, members: Vec<(NodeId, Option<Replica>)>) -> Vec<NodeId> {
+        let was_listed = self.listing > 0;
+        let mut changed = Vec::new();
+        for (peer, replica) in members {
+            if self.replica(peer) == replica.as_ref() {
+                continue;
+            }
+            changed.push(peer);
+            let known = self.members.remove(&peer);
+            if let Some(member) = &known {
+                self.listing -= usize::from(member.is_listing());
+                self.usable.remove(&member.rank);
+                self.by_load.remove(&(member.open, member.rank));
+            }
+            let Some(replica) = replica else { continue };
+            let member = match known {
                 Some(member) => member.updated(replica),
                 None => Member::new(self.caller, replica),
-            });
+            };
+            self.listing += usize::from(member.is_listing());
+            self.members.insert(peer, member);
         }
-        self.members.sort_by_key(|member| member.rank);
-        let is_listed =
-            self.replicas().any(|r| r.lists_service && r.health != ReplicaHealth::Offline);
-        self.is_listed = is_listed;
+        if was_listed != (self.listing > 0) {
+            self.usable.clear();
+            self.by_load.clear();
+            changed.extend(self.members.keys().copied());
+        }
+        for member in changed.iter().filter_map(|peer| self.members.get(peer)) {
+            if member.replica.health == ReplicaHealth::Ready && self.may_offer(&member.replica) {
+                self.usable.insert(member.rank);
+                self.by_load.insert((member.open, member.rank));
+            }
+        }
+        changed
+    }
+
+    /// Notes whether a relay is still sending the list of members, and returns whether that is news.
+    pub fn set_partial(&mut self, is_partial: bool) -> bool {
+        std::mem::replace(&mut self.is_partial, is_partial) != is_partial
     }
 
     /// Returns the members.
-    pub fn replicas(&self) -> impl Iterator<Item = &Replica> {
-        self.members.iter().map(|member| &member.replica)
+    pub fn replicas(&self) -> impl ExactSizeIterator<Item = &Replica> {
+        self.members.values().map(|member| &member.replica)
     }
 
     /// Returns one member.
     #[must_use]
     pub fn replica(&self, peer: NodeId) -> Option<&Replica> {
-        self.replicas().find(|replica| replica.peer == peer)
+        self.members.get(&peer).map(|member| &member.replica)
     }
 
     /// Returns whether a member is worth asking for the service when it is ready.
     #[must_use]
     pub fn may_offer(&self, replica: &Replica) -> bool {
-        replica.lists_service || !self.is_listed
+        replica.lists_service || self.listing == 0
     }
 
     /// Chooses the replica for the next call, or `None` if none outside `avoid` can take it.
     pub fn choose(&mut self, now: Mono, avoid: &[NodeId]) -> Option<NodeId> {
-        let subset = self.subset(now, avoid);
-        let paths = || subset.iter().filter_map(|member| member.settled_path(now));
-        let nearest = paths().map(|path| path.rtt).min().unwrap_or_default();
-        let class =
-            |path: Path| u32::from(path.relayed) + u32::from(path.rtt > 2 * nearest + FAR_MARGIN);
-        // A replica that is not measured yet neither starves nor takes all the calls.
-        let best_class = paths().map(class).min().unwrap_or_default();
-        let cost = |member: &Member| {
-            let handicap = HANDICAP_CALLS * member.settled_path(now).map_or(best_class, class);
-            (member.open.saturating_add(handicap), member.last_turn)
-        };
-        let peer = subset.iter().min_by_key(|member| cost(member))?.replica.peer;
+        let peer = self.best(now, avoid, false).or_else(|| self.best(now, avoid, true))?.rank.peer;
+        self.take_turn(peer)
+    }
+
+    /// Chooses a replica that has no open call and is not paused, to stand in for a slow one.
+    pub fn choose_idle(&mut self, now: Mono, avoid: &[NodeId]) -> Option<NodeId> {
+        let idle = self.by_load.iter().take_while(|(open, _)| *open == 0);
+        let peer = idle.map(|(_, rank)| rank.peer).find(|peer| {
+            !avoid.contains(peer) && !self.members[peer].failures.is_paused(now, self.turns)
+        })?;
+        self.take_turn(peer)
+    }
+
+    fn take_turn(&mut self, peer: NodeId) -> Option<NodeId> {
         self.turns += 1;
-        let turn = self.turns;
-        self.member(peer)?.last_turn = turn;
+        self.members.get_mut(&peer)?.last_turn = self.turns;
         Some(peer)
     }
 
-    fn subset(&self, now: Mono, avoid: &[NodeId]) -> Vec<&Member> {
-        let usable = self.members.iter().filter(|Member { replica, .. }| {
-            replica.health == ReplicaHealth::Ready
-                && self.may_offer(replica)
-                && !avoid.contains(&replica.peer)
-        });
-        let rested: Vec<_> =
-            usable.clone().filter(|m| !m.is_paused(now)).take(SUBSET_MAX).collect();
-        if rested.is_empty() { usable.take(SUBSET_MAX).collect() } else { rested }
-    }
-
-    /// Counts a request or stream as open.
-    pub fn on_begin(&mut self, peer: NodeId) {
-        if let Some(member) = self.member(peer) {
-            member.open = member.open.saturating_add(1);
+    /// Compares at most twice [`SUBSET`] members, however many there are.
+    fn best(&self, now: Mono, avoid: &[NodeId], with_paused: bool) -> Option<&Member> {
+        let candidate = |rank: Rank| {
+            let member = &self.members[&rank.peer];
+            let is_due = with_paused || !member.failures.is_paused(now, self.turns);
+            (is_due && !avoid.contains(&rank.peer)).then_some(member)
+        };
+        let subset: Vec<_> =
+            self.usable.iter().copied().filter_map(candidate).take(SUBSET).collect();
+        let paths = || subset.iter().filter_map(|member| member.settled_path(now));
+        let nearest = paths().map(|path| path.rtt).min().unwrap_or_default();
+        let class = |path: Path| {
+            usize::from(path.relayed) + usize::from(path.rtt > 2 * nearest + FAR_MARGIN)
+        };
+        // A replica that is not measured yet neither starves nor takes all the calls.
+        let best_class = paths().map(class).min().unwrap_or_default();
+        let is_busy = self.open >= SUBSET;
+        let prefers_idle = is_busy || self.answer_time >= SLOW_ANSWER;
+        let cost = |member: &Member| {
+            let handicap = HANDICAP_CALLS * member.settled_path(now).map_or(best_class, class);
+            (prefers_idle && member.open > 0, member.open + handicap)
+        };
+        let within = subset.iter().copied().min_by_key(|member| (cost(member), member.last_turn));
+        if !is_busy {
+            return within;
         }
-    }
-
-    /// Counts a request or stream as ended.
-    pub fn on_end(&mut self, peer: NodeId) {
-        if let Some(member) = self.member(peer) {
-            member.open = member.open.saturating_sub(1);
-        }
+        // A tie goes to the earlier in the order, so no more members are linked than calls are open.
+        let beyond = self.by_load.iter().map(|(_, rank)| *rank).filter_map(candidate).take(SUBSET);
+        within.into_iter().chain(beyond).min_by_key(|member| cost(member))
     }
 
     /// Notes that a replica has answered a call, which took at least one round trip.
     pub fn on_answer(&mut self, peer: NodeId, elapsed: Duration) {
-        let Some(member) = self.member(peer) else { return };
-        member.pause = None;
+        self.answer_time = (3 * self.answer_time + elapsed) / 4;
+        let Some(member) = self.members.get_mut(&peer) else { return };
         if let Some(distance) = &mut member.distance {
             distance.path.rtt = distance.path.rtt.min(elapsed);
         }
     }
 
-    /// Avoids a replica for a while. Calls that fail together count as one failure.
-    pub fn on_failure(&mut self, now: Mono, peer: NodeId) {
-        let Some(member) = self.member(peer).filter(|member| !member.is_paused(now)) else {
-            return;
-        };
-        let length = member.pause.map_or(PAUSE_MIN, |pause| PAUSE_MAX.min(2 * pause.length));
-        member.pause = Some(Pause { length, until: now.after(length) });
-    }
-
     /// Notes the current path of a replica's link.
     pub fn on_path(&mut self, now: Mono, peer: NodeId, path: Path) {
-        let Some(member) = self.member(peer) else { return };
+        let Some(member) = self.members.get_mut(&peer) else { return };
         let first = Distance { path, first_seen: now, last_seen: now };
         let distance = member.distance.get_or_insert(first);
         distance.path = Path { rtt: distance.path.rtt.min(path.rtt), ..path };
         distance.last_seen = now;
     }
-
-    fn member(&mut self, peer: NodeId) -> Option<&mut Member> {
-        self.members.iter_mut().find(|member| member.replica.peer == peer)
-    }
 }
 
 impl Member {
     fn new(caller: NodeId, replica: Replica) -> Self {
-        let rank = Sha256::new().chain_update(caller.0).chain_update(replica.peer.0).finalize();
-        Self { replica, rank: rank.into(), open: 0, last_turn: 0, pause: None, distance: None }
+        let hash = Sha256::new().chain_update(caller.0).chain_update(replica.peer.0).finalize();
+        Self {
+            rank: Rank { hash: hash.into(), peer: replica.peer },
+            replica,
+            open: 0,
+            last_turn: 0,
+            failures: Failures::default(),
+            probation_ends: None,
+            distance: None,
+        }
     }
 
     fn updated(mut self, replica: Replica) -> Self {
         let before = &self.replica;
         if (before.health, before.lists_service) != (replica.health, replica.lists_service) {
-            self.pause = None;
+            self.failures = Failures::default();
         }
         // The member may come back on another host.
         let has_new_link = replica.link.is_some() && replica.link != before.link;
@@ -213,8 +289,8 @@ impl Member {
         Self { replica, ..self }
     }
 
-    fn is_paused(&self, now: Mono) -> bool {
-        self.pause.is_some_and(|pause| now < pause.until)
+    fn is_listing(&self) -> bool {
+        self.replica.lists_service && self.replica.health != ReplicaHealth::Offline
     }
 
     fn settled_path(&self, now: Mono) -> Option<Path> {

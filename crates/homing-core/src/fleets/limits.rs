@@ -30,7 +30,9 @@ pub const WATCHES_MAX: usize = 256;
 /// Tags that an agent follows per fleet; the least recently used is dropped.
 pub const TAGS_MAX: usize = 32;
 /// Members that an agent knows per tag; those that run come first.
-pub const REPLICAS_MAX: usize = 256;
+pub const REPLICAS_MAX: usize = 768;
+/// Members of a tag beyond which a relay lists only those that run. Older callers read no more.
+pub const LISTED_STOPPED_MAX: usize = 256;
 /// Pages that are fetched for one tag. An older relay sends the whole roster.
 pub const TAG_PAGES_MAX: usize = 256;
 /// How long a tag is followed after its last use.
@@ -104,6 +106,9 @@ const _: () =
 const _: () = assert!(
     2 * FLEETS_MAX * MEMBERSHIP_BYTES_MAX + (CARRIED_MAX + FLEETS_MAX) * 128 < MESSAGE_BYTES_MAX
 );
+const _: () = assert!(REPLICAS_MAX < CONTACTS_MAX);
+const _: () = assert!(REPLICAS_MAX < crate::limits::RECORDS_CACHED_MAX);
+const _: () = assert!(REPLICAS_MAX <= TAG_PAGES_MAX * PAGE_MEMBERS_MAX);
 const _: () = assert!(FLEETS_MAX * TAGS_MAX <= WATCHES_MAX);
 const _: () = assert!(
     crate::limits::SILENCE_PROBE.as_millis()

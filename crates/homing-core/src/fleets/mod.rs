@@ -27,6 +27,7 @@ mod own;
 mod peering;
 mod queries;
 mod relays;
+mod replica_log;
 mod rows;
 mod status;
 mod succession;
@@ -82,7 +83,7 @@ pub struct Fleets {
     tag_watchers: tag_watchers::TagWatchers,
     /// The number of pages of tags that have been requested.
     tag_queries: u64,
-    replicas_changed: bool,
+    replica_log: replica_log::ReplicaLog,
     /// What this agent says about the calls that it takes.
     availability: Availability,
     affected: Affected,
@@ -231,7 +232,7 @@ impl Fleets {
             watchers: watches::Watchers::default(),
             tag_watchers: tag_watchers::TagWatchers::default(),
             tag_queries: 0,
-            replicas_changed: false,
+            replica_log: replica_log::ReplicaLog::default(),
             availability: Availability::default(),
             affected: Affected::default(),
             pinned: BTreeSet::new(),

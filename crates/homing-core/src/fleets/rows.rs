@@ -200,7 +200,9 @@ impl Fleets {
     /// Deletes a fleet, except for the counted uses, which must survive a later return.
     pub(super) fn forget(&mut self, id: FleetId) {
         let Some(fleet) = self.fleets.remove(&id) else { return };
-        self.replicas_changed |= !fleet.tags.is_empty();
+        if !fleet.tags.is_empty() {
+            self.replica_log.note_all();
+        }
         let notices = fleet.directory.ledger.notices().map(|notice| Row::Notice(notice.id()));
         for row in notices.chain([Row::Application, Row::Administered]) {
             self.write(id, row, None);

@@ -7,7 +7,7 @@ use homing_base::{Mono, Name, NodeId, Now};
 
 use super::Fleets;
 use super::directory::Member;
-use super::limits::{CHANGES_INTERVAL, CHANGES_QUEUED_MAX, PAGE_MEMBERS_MAX, REPLICAS_MAX};
+use super::limits::{CHANGES_INTERVAL, CHANGES_QUEUED_MAX, LISTED_STOPPED_MAX, PAGE_MEMBERS_MAX};
 use super::watches::Watchers;
 use super::wire::Exchange;
 
@@ -39,7 +39,7 @@ impl Fleets {
     ) {
         let directory = &self.fleets[&id].directory;
         // Members that have stopped must not crowd out those that run.
-        let has_room = directory.tagged(&tag, NodeId([0; 32])).nth(REPLICAS_MAX).is_none();
+        let has_room = directory.tagged(&tag, NodeId([0; 32])).nth(LISTED_STOPPED_MAX).is_none();
         let listed = directory.tagged(&tag, after).filter(|member| {
             (has_room || member.status.running)
                 && directory.ledger.check(now.wall, &member.membership).is_ok()

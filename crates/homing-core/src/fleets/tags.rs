@@ -147,7 +147,7 @@ impl Fleets {
         let source = self.fleet_mut(id).tags.remove(tag).and_then(|watch| watch.source);
         self.end_watch_at(source, id, tag);
         // An answer that the shell has kept would no longer be corrected.
-        self.replicas_changed = true;
+        self.replica_log.note_all();
     }
 
     fn end_watch_at(&mut self, source: Option<NodeId>, id: FleetId, tag: &Name) {
@@ -163,34 +163,68 @@ impl Fleets {
         id: FleetId,
         tag: &Name,
     ) -> impl Iterator<Item = (&Membership, &Status)> {
-        self.fleets.get(&id).into_iter().flat_map(move |fleet| {
-            let members = fleet.tags.get(tag).into_iter().flat_map(|watch| &watch.members);
-            members
-                .filter_map(move |node| fleet.directory.valid(now.wall, *node))
-                .filter(move |member| member.membership.tags.contains(tag))
-                .map(|member| (&member.membership, &member.status))
+        let members = self.tag_watch(id, tag).into_iter().flat_map(|watch| &watch.members);
+        members.filter_map(move |node| self.replica(now, id, tag, *node))
+    }
+
+    /// Returns one of those members.
+    #[must_use]
+    pub fn replica(
+        &self,
+        now: Now,
+        id: FleetId,
+        tag: &Name,
+        node: NodeId,
+    ) -> Option<(&Membership, &Status)> {
+        let is_followed = self.tag_watch(id, tag)?.members.contains(&node);
+        let member = self.fleets[&id].directory.valid(now.wall, node)?;
+        (is_followed && member.membership.tags.contains(tag))
+            .then_some((&member.membership, &member.status))
+    }
+
+    /// Returns whether a seed has begun to list a tag's members for the first time, and has more.
+    #[must_use]
+    pub fn is_listing(&self, id: FleetId, tag: &Name) -> bool {
+        self.tag_watch(id, tag).is_some_and(|watch| {
+            !watch.is_listed && watch.paging.as_ref().is_some_and(|paging| paging.pages > 1)
         })
+    }
+
+    fn tag_watch(&self, id: FleetId, tag: &Name) -> Option<&TagWatch> {
+        self.fleets.get(&id)?.tags.get(tag)
     }
 
     /// Notes a change to a peer's links or access, in case it is a replica.
     pub fn touch_replica(&mut self, node: NodeId) {
-        self.replicas_changed |= self.fleets.values().any(|fleet| fleet.is_replica(node));
+        if self.fleets.values().any(|fleet| fleet.is_replica(node)) {
+            self.replica_log.note(node);
+        }
     }
 
     /// Notes a change that can affect the access to any replica.
     pub(super) fn touch_replicas(&mut self) {
-        self.replicas_changed |= self.fleets.values().any(|fleet| !fleet.tags.is_empty());
+        if self.fleets.values().any(|fleet| !fleet.tags.is_empty()) {
+            self.replica_log.note_all();
+        }
     }
 
     /// Returns whether [`Fleets::replicas`] or the access to one of them may have changed.
     #[must_use]
     pub fn have_replicas_changed(&self) -> bool {
-        self.replicas_changed
+        self.replica_log.announced != self.replica_log.version
     }
 
     /// Returns the same, and starts to collect changes again.
     pub fn take_replicas_changed(&mut self) -> bool {
-        std::mem::take(&mut self.replicas_changed)
+        let log = &mut self.replica_log;
+        std::mem::replace(&mut log.announced, log.version) != log.version
+    }
+
+    /// Returns the current version of the replicas, and those that have changed after an earlier
+    /// one. There is no list if any may have.
+    #[must_use]
+    pub fn changed_replicas(&self, since: Option<u64>) -> (u64, Option<BTreeSet<NodeId>>) {
+        (self.replica_log.version, since.and_then(|version| self.replica_log.since(version)))
     }
 
     /// Notes a member's new status, membership or record, for this agent and for its watchers.
@@ -205,7 +239,7 @@ impl Fleets {
         for tag in directory.member(node).into_iter().flat_map(|member| &member.membership.tags) {
             if let Some(watch) = tags.get_mut(tag) {
                 watch.add(directory, node);
-                self.replicas_changed = true;
+                self.replica_log.note(node);
             }
         }
     }
@@ -280,6 +314,10 @@ impl Fleets {
         let has_room = paging.pages < TAG_PAGES_MAX && paging.seen.len() < REPLICAS_MAX;
         if let Some(after) = next.filter(|_| has_room) {
             return self.request_page(now, id, tag, paging, after);
+        }
+        if paging.pages > 1 && self.tag_watch(id, tag).is_some_and(|watch| !watch.is_listed) {
+            // Calls wait for the end of the list, even if its last page is empty.
+            self.replica_log.note_all();
         }
         let is_in_sync = self.is_in_sync(from, id);
         let Some(watch) = self.fleet_mut(id).tags.get_mut(tag) else { return };

@@ -48,8 +48,8 @@ fn near_direct_replicas_are_preferred_until_they_are_busy() {
         settle(&mut chooser, 2, worse);
         assert_eq!(used(&mut chooser, LATER), [0, 1].into());
         for _ in 0..=HANDICAP_CALLS {
-            chooser.on_begin(id(0));
-            chooser.on_begin(id(1));
+            chooser.begin(LATER, id(0));
+            chooser.begin(LATER, id(1));
         }
         assert_eq!(used(&mut chooser, LATER), [2].into());
     }
@@ -97,7 +97,7 @@ fn a_failing_replica_is_avoided_for_a_growing_time_until_its_health_changes() {
 fn each_caller_keeps_to_its_own_subset_and_widens_it_on_failure() {
     let mut chooser = ready(1, 250);
     let subset = used(&mut chooser, Mono(0));
-    assert_eq!(subset.len(), SUBSET_MAX);
+    assert_eq!(subset.len(), SUBSET);
     assert_ne!(subset, used(&mut ready(2, 250), Mono(0)));
     chooser.set_replicas((0..250).rev().map(|number| replica(number, Ready)).collect());
     assert_eq!(used(&mut chooser, Mono(0)), subset);
@@ -105,8 +105,149 @@ fn each_caller_keeps_to_its_own_subset_and_widens_it_on_failure() {
     let failed = *subset.first().unwrap();
     chooser.on_failure(Mono(0), id(failed));
     let widened = used(&mut chooser, Mono(0));
-    assert_eq!(widened.len(), SUBSET_MAX);
+    assert_eq!(widened.len(), SUBSET);
     assert_eq!(subset.difference(&widened).collect::<Vec<_>>(), [&failed]);
+}
+
+fn begin(chooser: &mut Chooser, now: Mono) -> OpenCall {
+    let peer = chooser.choose(now, &[]).unwrap();
+    chooser.begin(now, peer)
+}
+
+fn finish(chooser: &mut Chooser, now: Mono, call: OpenCall, outcome: Outcome) {
+    chooser.on_outcome(now, call, outcome);
+    chooser.end(call);
+}
+
+/// Makes 1,000 requests, of which replica 0 fails its share in 20 ms. Returns how many those were.
+fn failures_of_a_thousand(concurrency: usize, job: Duration) -> usize {
+    let mut chooser = ready(9, 3);
+    let mut now = Mono(0);
+    let mut unsent = 1_000;
+    let mut failed = 0;
+    let mut waiting = Vec::new();
+    let mut running = Vec::new();
+    loop {
+        while waiting.len() < unsent && waiting.len() + running.len() < concurrency {
+            waiting.push(begin(&mut chooser, now));
+        }
+        let mut wakeups = Vec::new();
+        for call in std::mem::take(&mut waiting) {
+            match chooser.admission(now, call) {
+                Admission::Send => {
+                    let takes = if call.peer == id(0) { Duration::from_millis(20) } else { job };
+                    running.push((now.after(takes), call));
+                    unsent -= 1;
+                }
+                Admission::Wait(until) => {
+                    waiting.push(call);
+                    wakeups.push(until);
+                }
+                Admission::ChooseAgain => {
+                    chooser.end(call);
+                    wakeups.push(now);
+                }
+            }
+        }
+        let next = running.iter().map(|(ends, _)| *ends).chain(wakeups).min();
+        let Some(next) = next else { return failed };
+        now = next;
+        for (_, call) in running.extract_if(.., |(ends, _)| *ends <= now) {
+            let outcome = if call.peer == id(0) { Outcome::Failed } else { Outcome::Served };
+            failed += usize::from(outcome == Outcome::Failed);
+            finish(&mut chooser, now, call, outcome);
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_fails_at_once_costs_few_requests_at_any_concurrency() {
+    for concurrency in [1, 10, 75, 300, 1_000] {
+        for job_ms in [50, 1_000, 5_000] {
+            let failed = failures_of_a_thousand(concurrency, Duration::from_millis(job_ms));
+            assert!((3..50).contains(&failed), "{failed} at {concurrency} jobs of {job_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn a_paused_replica_gets_one_trial_at_a_time_and_returns_when_it_serves() {
+    let mut chooser = ready(9, 2);
+    let earlier = chooser.begin(Mono(0), id(0));
+    for _ in 0..3 {
+        assert!(chooser.paused(Mono(1)).is_empty());
+        let call = chooser.begin(Mono(0), id(0));
+        finish(&mut chooser, Mono(1), call, Outcome::Failed);
+    }
+    finish(&mut chooser, Mono(2), earlier, Outcome::Served);
+    assert_eq!(chooser.paused(Mono(2)), [id(0)]);
+    assert_eq!(used(&mut chooser, Mono(2)), [1].into());
+
+    let mut alone = chooser.clone();
+    alone.update(vec![(id(1), None)]);
+    assert_eq!(used(&mut alone, Mono(2)), [0].into());
+    assert!(alone.paused(Mono(2)).is_empty());
+
+    let trial = begin(&mut chooser, LATER);
+    assert_eq!(trial.peer, id(0));
+    assert_eq!(used(&mut chooser, LATER), [1].into());
+    finish(&mut chooser, LATER, trial, Outcome::Served);
+    assert_eq!(used(&mut chooser, LATER), [0, 1].into());
+}
+
+#[test]
+fn requests_that_fail_everywhere_pause_nobody_for_long() {
+    for (count, interval_ms) in [(1, 10), (3, 1), (3, 500), (100, 10), (100, 500)] {
+        let mut chooser = ready(9, count);
+        let before = used(&mut chooser, Mono(0));
+        let mut now = Mono(0);
+        for _ in 0..500 {
+            now = now.after(Duration::from_millis(interval_ms));
+            let call = begin(&mut chooser, now);
+            finish(&mut chooser, now, call, Outcome::Failed);
+        }
+        now = now.after(Duration::from_secs(1));
+        assert!(chooser.paused(now).is_empty(), "{count} at {interval_ms} ms");
+        assert!(used(&mut chooser, now).is_superset(&before), "{count} at {interval_ms} ms");
+    }
+}
+
+#[test]
+fn the_subset_grows_with_the_open_calls_and_shrinks_again() {
+    let mut chooser = ready(1, 250);
+    let subset = used(&mut chooser, Mono(0));
+    for count in [40, 250, 40] {
+        let calls: Vec<_> = (0..count).map(|_| begin(&mut chooser, Mono(0))).collect();
+        assert_eq!(calls.iter().map(|call| call.peer).collect::<BTreeSet<_>>().len(), count);
+        assert_eq!(chooser.choose_idle(Mono(0), &[]).is_some(), count < 250);
+        for call in calls {
+            chooser.end(call);
+        }
+        assert_eq!(used(&mut chooser, Mono(0)), subset);
+    }
+}
+
+#[test]
+fn many_jobs_go_to_far_replicas_rather_than_queue_at_near_ones() {
+    let mut chooser = ready(1, 150);
+    for number in 0..150 {
+        settle(&mut chooser, number, path(number % 4 > 0, 1));
+    }
+    let busy: BTreeSet<_> = (0..150).map(|_| begin(&mut chooser, LATER).peer).collect();
+    assert!(busy.len() > 150 - SUBSET, "{}", busy.len());
+}
+
+#[test]
+fn calls_wait_for_the_rest_of_the_list_rather_than_share_a_replica() {
+    let mut chooser = ready(1, 1);
+    chooser.set_partial(true);
+    let first = begin(&mut chooser, Mono(0));
+    let second = begin(&mut chooser, Mono(0));
+    assert_eq!(chooser.admission(Mono(0), first), Admission::Send);
+    assert!(matches!(chooser.admission(Mono(0), second), Admission::Wait(_)));
+    assert_eq!(chooser.admission(LATER, second), Admission::Send);
+    chooser.set_partial(false);
+    assert_eq!(chooser.admission(Mono(0), second), Admission::ChooseAgain);
 }
 
 proptest! {
@@ -146,18 +287,18 @@ proptest! {
         noise in prop::collection::vec(0_u64..400, 2_000),
     ) {
         let (mut chooser, mut shares) = (ready(9, 3), [0; 3]);
-        let mut open: Vec<(Mono, NodeId, u64)> = Vec::new();
+        let mut open: Vec<(Mono, OpenCall, u64)> = Vec::new();
         for (step, noise) in (0_u64..).zip(noise) {
             let now = Mono(5_000 * step);
-            for (_, peer, took) in open.extract_if(.., |(ends, ..)| *ends <= now) {
-                chooser.on_answer(peer, Duration::from_millis(took));
-                chooser.on_end(peer);
+            for (_, call, took) in open.extract_if(.., |(ends, ..)| *ends <= now) {
+                chooser.on_answer(call.peer, Duration::from_millis(took));
+                chooser.end(call);
             }
             let peer = chooser.choose(now, &[]).unwrap();
-            chooser.on_begin(peer);
+            let call = chooser.begin(now, peer);
             chooser.on_path(now, peer, path(step < 400 && peer == id(2), noise));
             let took = noise % slowest_ms;
-            open.push((now.after(Duration::from_millis(took)), peer, took));
+            open.push((now.after(Duration::from_millis(took)), call, took));
             shares[usize::from(peer.0[0])] += 1;
         }
         prop_assert!(shares.iter().all(|share| (500..=840).contains(share)), "{:?}", shares);

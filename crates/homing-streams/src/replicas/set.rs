@@ -1,32 +1,27 @@
 //! The cached members of each tag and service in use, so that choosing needs no trip to the driver.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Weak};
+mod reading;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::{ApiError, Code};
+use homing_api::ApiError;
 use homing_base::fleet::TagRef;
 use homing_base::{InstanceId, Mono, Name, NodeId, Service};
-use homing_control::agent::expect_answer;
-use homing_core::io::{PeerRef, Replica, ReplicaHealth};
-use homing_core::replicas::{Chooser, Path};
-use homing_core::{Answer, Command};
+use homing_core::io::{PeerRef, ReplicaHealth};
+use homing_core::replicas::{Admission, Chooser, OpenCall, Outcome};
+use homing_system::boxed;
 use homing_system::clock::Clock;
-use homing_transport::Via;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::explain;
-use crate::dialer::{CORE_AHEAD, Dialer};
+use crate::dialer::Dialer;
+use reading::Reading;
 
 /// Cached sets. At the limit, the one that has been unused for longest is dropped.
 const SETS_MAX: usize = 256;
-/// How long an unused set is kept up to date.
-const UNUSED_MAX: Duration = Duration::from_secs(600);
-/// The age at which a call reads the members again, and with them their paths.
-const AGE_MAX: Duration = Duration::from_secs(1);
-/// The time allowed for reading the members after a change.
-const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a successor is expected after a member was last seen draining.
 const SUCCESSOR_GAP: Duration = Duration::from_secs(10);
 /// The time that a member which stops in good order gets to close its streams itself.
@@ -39,7 +34,7 @@ type Key = (TagRef, Option<Service>);
 pub(crate) struct ReplicaSets(Mutex<HashMap<Key, Arc<ReplicaSet>>>);
 
 /// The members that can stand for one tag and service.
-pub(super) struct ReplicaSet {
+pub(crate) struct ReplicaSet {
     pub(super) tag: TagRef,
     pub(super) service: Option<Service>,
     /// Changes whenever the list of members does.
@@ -48,14 +43,17 @@ pub(super) struct ReplicaSet {
     state: Mutex<State>,
     /// Lets concurrent calls share one reading.
     reading: tokio::sync::Mutex<()>,
+    /// Asks for a reading that no call waits for.
+    aged: Arc<Notify>,
 }
 
 struct State {
     chooser: Chooser,
     /// The instances of the linked members.
     instances: BTreeMap<NodeId, InstanceId>,
-    /// When the members were read, and what tells of changes since.
-    read: Option<(Mono, watch::Receiver<()>)>,
+    read: Option<Reading>,
+    /// Wakes the calls and streams that wait for news of one member.
+    watchers: BTreeMap<NodeId, watch::Sender<()>>,
     used: Mono,
     /// The member that was last seen draining, which may leave the list when it stops.
     drained: Option<(NodeId, Mono)>,
@@ -70,7 +68,7 @@ pub struct Lease {
     /// The member's name in the fleet, if it has one.
     pub name: Option<Name>,
     pub(super) set: Arc<ReplicaSet>,
-    began: Mono,
+    call: OpenCall,
 }
 
 impl Dialer {
@@ -89,8 +87,14 @@ impl Dialer {
             }
         }
         let chooser = Chooser::new(self.agent.node_id);
-        let state =
-            State { chooser, instances: BTreeMap::new(), read: None, used: now, drained: None };
+        let state = State {
+            chooser,
+            instances: BTreeMap::new(),
+            read: None,
+            watchers: BTreeMap::new(),
+            used: now,
+            drained: None,
+        };
         let set = Arc::new(ReplicaSet {
             tag: tag.clone(),
             service: service.cloned(),
@@ -98,81 +102,25 @@ impl Dialer {
             clock: self.agent.clock,
             state: Mutex::new(state),
             reading: tokio::sync::Mutex::default(),
+            aged: Arc::default(),
         });
         let (changes, updates) = (self.replicas_changed.subscribe(), set.updated.subscribe());
-        self.agent.spawn(self.clone().keep_current(Arc::downgrade(&set), changes, updates));
+        let aged = set.aged.clone();
+        self.agent.spawn(self.clone().keep_current(Arc::downgrade(&set), aged, changes, updates));
         sets.insert(key, set.clone());
         set
     }
 
-    /// Follows changes between calls too, because open streams depend on them.
-    async fn keep_current(
-        self,
-        set: Weak<ReplicaSet>,
-        mut changes: watch::Receiver<()>,
-        mut updates: watch::Receiver<()>,
-    ) {
-        loop {
-            tokio::select! {
-                _ = tokio::time::timeout(UNUSED_MAX, changes.changed()) => {}
-                // This ends when the set is dropped.
-                () = async { while updates.changed().await.is_ok() {} } => return,
-            }
-            let Some(set) = set.upgrade() else { return };
-            let unused = set.clock.mono().since(set.state.lock().used);
-            // Every call and stream holds the set, besides the table and this task.
-            if unused >= UNUSED_MAX && Arc::strong_count(&set) <= 2 {
-                self.replica_sets.0.lock().retain(|_, other| !Arc::ptr_eq(other, &set));
-            } else {
-                let _ = self.refresh(&set, READ_TIMEOUT).await;
-            }
+    /// Lists the members that this agent has paused for a service, because they keep failing.
+    pub fn paused_replicas(&self) -> BTreeSet<(NodeId, Service)> {
+        let now = self.agent.clock.mono();
+        let mut paused = BTreeSet::new();
+        for set in self.replica_sets.0.lock().values() {
+            let Some(service) = &set.service else { continue };
+            let members = set.state.lock().chooser.paused(now);
+            paused.extend(members.into_iter().map(|peer| (peer, service.clone())));
         }
-    }
-
-    /// Reads the members from the core, unless they are current.
-    pub(super) async fn refresh(
-        &self,
-        set: &ReplicaSet,
-        timeout: Duration,
-    ) -> Result<(), ApiError> {
-        if set.is_current() {
-            return Ok(());
-        }
-        match tokio::time::timeout(timeout, Box::pin(self.read_replicas(set, timeout))).await {
-            Ok(result) => result,
-            Err(_) if set.state.lock().read.is_some() => Ok(()),
-            Err(_) => {
-                let message = format!("the members with {} could not be listed in time", set.tag);
-                Err(ApiError::new(Code::Timeout, message)
-                    .hint("try again, or use a longer --timeout"))
-            }
-        }
-    }
-
-    async fn read_replicas(&self, set: &ReplicaSet, timeout: Duration) -> Result<(), ApiError> {
-        let _turn = set.reading.lock().await;
-        if set.is_current() {
-            return Ok(());
-        }
-        let (changes, timeout) =
-            (self.replicas_changed.subscribe(), timeout.saturating_sub(CORE_AHEAD));
-        let command =
-            Command::Replicas { tag: set.tag.clone(), service: set.service.clone(), timeout };
-        let what = set.tag.to_string();
-        expect_answer!(Answer::Replicas(replicas) = self.command(&what, command).await?);
-        let links: Vec<_> = replicas.iter().filter_map(|r| Some((r.peer, r.link?))).collect();
-        let (now, linked) = (self.agent.now(), links.clone());
-        let instances = self.agent.query(move |agent| {
-            let instance = |peer| Some((peer, agent.peer(now, peer).record?.instance));
-            linked.into_iter().filter_map(|(peer, _)| instance(peer)).collect::<BTreeMap<_, _>>()
-        });
-        let instances = instances.await?;
-        let paths = links.into_iter().filter_map(|(peer, link)| {
-            let view = self.transport.path(link)?;
-            Some((peer, Path { relayed: matches!(view.via, Via::Relay(_)), rtt: view.rtt }))
-        });
-        set.update(replicas, instances, paths.collect(), changes);
-        Ok(())
+        paused
     }
 
     /// Returns whether a member outside `avoid` is draining or has just drained.
@@ -193,33 +141,24 @@ impl Dialer {
     }
 }
 
-impl ReplicaSet {
-    fn is_current(&self) -> bool {
-        self.state.lock().read.as_ref().is_some_and(|(at, changes)| {
-            self.clock.mono().since(*at) < AGE_MAX && !changes.has_changed().unwrap_or(true)
-        })
+impl State {
+    fn watch(&mut self, peer: NodeId) -> watch::Receiver<()> {
+        self.watchers.entry(peer).or_default().subscribe()
     }
 
-    fn update(
-        &self,
-        replicas: Vec<Replica>,
-        instances: BTreeMap<NodeId, InstanceId>,
-        paths: Vec<(NodeId, Path)>,
-        changes: watch::Receiver<()>,
-    ) {
-        let (now, mut state) = (self.clock.mono(), self.state.lock());
-        let before: Vec<Replica> = state.chooser.replicas().cloned().collect();
-        if let Some(draining) = replicas.iter().find(|r| r.health == ReplicaHealth::Draining) {
-            state.drained = Some((draining.peer, now));
+    fn wake(&self, peer: NodeId) {
+        if let Some(watchers) = self.watchers.get(&peer) {
+            watchers.send_replace(());
         }
-        state.chooser.set_replicas(replicas);
-        for (peer, path) in paths {
-            state.chooser.on_path(now, peer, path);
-        }
-        (state.instances, state.read) = (instances, Some((now, changes)));
-        if !state.chooser.replicas().eq(&before) {
-            self.updated.send_replace(());
-        }
+    }
+}
+
+impl ReplicaSet {
+    /// Leases a member that has no open call, to stand in for a slow one.
+    pub(super) fn choose_idle(self: &Arc<Self>, avoid: &[NodeId]) -> Option<Arc<Lease>> {
+        let mut state = self.state.lock();
+        let peer = state.chooser.choose_idle(self.clock.mono(), avoid)?;
+        self.begin(&mut state, peer)
     }
 
     /// Leases the member that is next in line.
@@ -237,8 +176,8 @@ impl ReplicaSet {
     fn begin(self: &Arc<Self>, state: &mut State, peer: NodeId) -> Option<Arc<Lease>> {
         let replica = state.chooser.replica(peer).filter(|r| r.health != ReplicaHealth::Offline)?;
         let (name, instance) = (replica.name.clone(), state.instances.get(&peer).copied());
-        state.chooser.on_begin(peer);
-        Some(Arc::new(Lease { peer, instance, name, set: self.clone(), began: self.clock.mono() }))
+        let call = state.chooser.begin(self.clock.mono(), peer);
+        Some(Arc::new(Lease { peer, instance, name, set: self.clone(), call }))
     }
 
     /// Explains why no member can be chosen.
@@ -253,7 +192,7 @@ impl ReplicaSet {
             let replica = state.chooser.replica(peer);
             replica.is_some_and(|r| r.health == ReplicaHealth::Offline && r.link.is_none())
         };
-        let mut updates = self.updated.subscribe();
+        let mut updates = self.state.lock().watch(peer);
         loop {
             if is_lost() {
                 tokio::time::sleep(LOSS_GRACE).await;
@@ -266,16 +205,49 @@ impl ReplicaSet {
     }
 }
 
+impl std::fmt::Debug for Lease {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Lease").field(&self.call).finish()
+    }
+}
+
 impl Lease {
+    /// Waits until the call may be sent. Returns `false` if a member must be chosen again.
+    #[boxed]
+    pub async fn admitted(&self) -> bool {
+        loop {
+            let now = self.set.clock.mono();
+            let (until, mut news) = {
+                let mut state = self.set.state.lock();
+                match state.chooser.admission(now, self.call) {
+                    Admission::Send => return true,
+                    Admission::ChooseAgain => return false,
+                    Admission::Wait(until) => (until, state.watch(self.peer)),
+                }
+            };
+            let _ = tokio::time::timeout(until.since(now), news.changed()).await;
+        }
+    }
+
     /// Reports that the member has answered.
     pub fn on_answer(&self) {
-        let elapsed = self.set.clock.mono().since(self.began);
+        let elapsed = self.set.clock.mono().since(self.call.began);
         self.set.state.lock().chooser.on_answer(self.peer, elapsed);
     }
 
     /// Reports that the member has failed, so that it is avoided for a while.
     pub fn on_failure(&self) {
-        self.set.state.lock().chooser.on_failure(self.set.clock.mono(), self.peer);
+        let mut state = self.set.state.lock();
+        state.chooser.on_failure(self.set.clock.mono(), self.peer);
+        state.wake(self.peer);
+    }
+
+    /// Reports how a request went. A member that keeps failing is paused.
+    pub fn on_outcome(&self, outcome: Outcome) {
+        let mut state = self.set.state.lock();
+        if state.chooser.on_outcome(self.set.clock.mono(), self.call, outcome) {
+            state.wake(self.peer);
+        }
     }
 
     /// Reports a refusal for draining, which can overtake the member's notice.
@@ -286,6 +258,6 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.set.state.lock().chooser.on_end(self.peer);
+        self.set.state.lock().chooser.end(self.call);
     }
 }

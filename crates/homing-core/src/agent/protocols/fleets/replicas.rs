@@ -5,17 +5,20 @@ use std::mem::take;
 use std::time::Duration;
 
 use homing_base::fleet::{FleetId, Membership, TagRef};
-use homing_base::{Mono, Service};
+use homing_base::{Mono, NodeId, Now, Service};
 
 use super::FleetState;
 use super::lookups::awaits_seed;
+use crate::agent::Agent;
 use crate::agent::context::{Context, Outcome};
+use crate::agent::state::State;
 use crate::fleets::Status;
 use crate::fleets::limits::HANDOVER;
 use crate::io::{
     Answer, Failure, FleetCause, FleetFailure, Output, Replica, ReplicaHealth, RequestId,
 };
 use crate::limits::COMMANDS_MAX;
+use crate::replicas::Changes;
 
 /// A request for the replicas of a tag.
 pub(super) struct ReplicaCommand {
@@ -87,22 +90,17 @@ impl Context<'_, FleetState> {
                 )),
             });
         }
-        let (mut replicas, mut denial) = (BTreeMap::new(), None);
+        let mut replicas = BTreeMap::new();
+        let mut denial = None;
         for id in machine.ids(tag.fleet.as_ref()) {
             let has_relay = machine.expects_seed(now, id);
-            for (membership, status) in machine.replicas(now, id, &tag.tag) {
-                let (peer, service) = (membership.node_id(), service.as_ref());
-                let access = self.access(now, peer);
-                let verdict = match service {
-                    Some(service) => access.outgoing(service).check().map(drop),
-                    None => access.check_ping(),
-                };
-                if let Err(failure) = verdict {
-                    denial.get_or_insert(failure);
-                    continue;
+            for member in machine.replicas(now, id, &tag.tag) {
+                match describe(self, now, member, service.as_ref(), has_relay) {
+                    Ok(replica) => {
+                        replicas.entry(replica.peer).or_insert(replica);
+                    }
+                    Err(failure) => denial = denial.or(Some(failure)),
                 }
-                let replica = || self.replica(membership, status, service, has_relay);
-                replicas.entry(peer).or_insert_with(replica);
             }
         }
         match denial {
@@ -110,36 +108,74 @@ impl Context<'_, FleetState> {
             _ => Ok(Answer::Replicas(replicas.into_values().collect())),
         }
     }
+}
 
-    fn replica(
+impl Agent {
+    /// Returns how the answer to [`crate::Command::Replicas`] has changed since a version.
+    #[must_use]
+    pub fn replica_changes(
         &self,
-        membership: &Membership,
-        status: &Status,
+        now: Now,
+        tag: &TagRef,
         service: Option<&Service>,
-        has_relay: bool,
-    ) -> Replica {
-        let peer = membership.node_id();
-        let record = self.newest_record(peer);
-        let can_be_found = has_relay
-            || self.connections.links.is_connected(peer)
-            || record.is_some_and(|record| record.check_lifetime(self.now).is_ok());
-        let health = if !status.running || !can_be_found || self.fleets.silence.is_in_doubt(peer) {
-            ReplicaHealth::Offline
-        } else if status.availability.draining {
-            ReplicaHealth::Draining
-        } else if service.is_some_and(|service| status.availability.down.contains(service)) {
-            ReplicaHealth::TargetDown
-        } else {
-            ReplicaHealth::Ready
+        since: Option<u64>,
+    ) -> Changes {
+        let machine = &self.state.fleets.machine;
+        let fleets = machine.ids(tag.fleet.as_ref());
+        let fleets: Vec<_> = fleets.map(|id| (id, machine.expects_seed(now, id))).collect();
+        let current = |peer: NodeId| {
+            let replica = fleets.iter().find_map(|(id, has_relay)| {
+                let member = machine.replica(now, *id, &tag.tag, peer)?;
+                describe(&self.state, now, member, service, *has_relay).ok()
+            });
+            (peer, replica)
         };
-        let is_listed = |service: &Service| record.is_some_and(|it| it.services.contains(service));
-        let link = self.connections.main_link(peer).filter(|link| link.is_confirmed());
-        Replica {
-            peer,
-            name: membership.name.clone(),
-            health,
-            lists_service: service.is_none_or(is_listed),
-            link: link.map(|link| link.id),
-        }
+        let (version, changed) = machine.changed_replicas(since);
+        Changes { version, members: changed.map(|peers| peers.into_iter().map(current).collect()) }
     }
+
+    /// Returns whether a relay is in the middle of its first list of the members with a tag.
+    #[must_use]
+    pub fn is_listing(&self, tag: &TagRef) -> bool {
+        let machine = &self.state.fleets.machine;
+        machine.ids(tag.fleet.as_ref()).any(|id| machine.is_listing(id, &tag.tag))
+    }
+}
+
+/// Describes a member, unless this agent may not call it.
+fn describe(
+    state: &State,
+    now: Now,
+    (membership, status): (&Membership, &Status),
+    service: Option<&Service>,
+    has_relay: bool,
+) -> Result<Replica, Failure> {
+    let peer = membership.node_id();
+    let access = state.access(now, peer);
+    match service {
+        Some(service) => access.outgoing(service).check().map(drop)?,
+        None => access.check_ping()?,
+    }
+    let record = state.newest_record(peer);
+    let can_be_found = has_relay
+        || state.connections.links.is_connected(peer)
+        || record.is_some_and(|record| record.check_lifetime(now).is_ok());
+    let health = if !status.running || !can_be_found || state.fleets.silence.is_in_doubt(peer) {
+        ReplicaHealth::Offline
+    } else if status.availability.draining {
+        ReplicaHealth::Draining
+    } else if service.is_some_and(|service| status.availability.down.contains(service)) {
+        ReplicaHealth::TargetDown
+    } else {
+        ReplicaHealth::Ready
+    };
+    let is_listed = |service: &Service| record.is_some_and(|it| it.services.contains(service));
+    let link = state.connections.main_link(peer).filter(|link| link.is_confirmed());
+    Ok(Replica {
+        peer,
+        name: membership.name.clone(),
+        health,
+        lists_service: service.is_none_or(is_listed),
+        link: link.map(|link| link.id),
+    })
 }
