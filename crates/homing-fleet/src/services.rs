@@ -6,8 +6,15 @@ use homing_api::fleet_services::{FleetService, ServiceReplica};
 use homing_base::{Name, NodeId, Service};
 use homing_core::io::{ReplicaHealth, RosterEntry};
 
-/// Lists the services of `roster` by name.
-pub fn of_roster(fleet: &Name, roster: &[RosterEntry], me: NodeId) -> Vec<FleetService> {
+const READY: &str = "ready";
+
+/// Lists the services of `roster` by name. `paused` has the replicas that keep failing our calls.
+pub fn of_roster(
+    fleet: &Name,
+    roster: &[RosterEntry],
+    me: NodeId,
+    paused: &BTreeSet<(NodeId, Service)>,
+) -> Vec<FleetService> {
     let mut offers = BTreeMap::<&Service, Vec<&RosterEntry>>::new();
     for entry in roster {
         for service in entry.record.iter().flat_map(|record| &record.services) {
@@ -17,22 +24,29 @@ pub fn of_roster(fleet: &Name, roster: &[RosterEntry], me: NodeId) -> Vec<FleetS
     let describe = |(service, mut members): (&Service, Vec<&RosterEntry>)| {
         members.sort_by_key(|entry| &entry.membership.name);
         let tags: BTreeSet<_> = members.iter().flat_map(|entry| &entry.membership.tags).collect();
-        let is_ready =
-            |entry: &&&RosterEntry| entry.presence.health(service) == ReplicaHealth::Ready;
+        let replicas: Vec<_> =
+            members.iter().map(|entry| replica(entry, service, me, paused)).collect();
         FleetService {
             fleet: fleet.clone(),
             service: service.clone(),
             tags: tags.into_iter().map(ToString::to_string).collect(),
-            ready: members.iter().filter(is_ready).count(),
-            replicas: members.iter().map(|entry| replica(entry, service, me)).collect(),
+            ready: replicas.iter().filter(|replica| replica.health == READY).count(),
+            replicas,
         }
     };
     offers.into_iter().map(describe).collect()
 }
 
-fn replica(entry: &RosterEntry, service: &Service, me: NodeId) -> ServiceReplica {
+fn replica(
+    entry: &RosterEntry,
+    service: &Service,
+    me: NodeId,
+    paused: &BTreeSet<(NodeId, Service)>,
+) -> ServiceReplica {
+    let is_paused = paused.contains(&(entry.membership.node_id(), service.clone()));
     let health = match entry.presence.health(service) {
-        ReplicaHealth::Ready => "ready",
+        ReplicaHealth::Ready if is_paused => "paused",
+        ReplicaHealth::Ready => READY,
         ReplicaHealth::TargetDown => "target_down",
         ReplicaHealth::Draining => "draining",
         ReplicaHealth::Offline => "offline",

@@ -23,6 +23,8 @@ pub(crate) enum State {
     Down,
     /// A service of which only some replicas can take a call.
     Degraded,
+    /// A replica that keeps failing this agent's calls.
+    Paused,
     Offline,
     Draining,
     /// One side has asked for trust, and the other has not decided.
@@ -56,6 +58,7 @@ impl State {
     pub(crate) fn of_replica(visit: &Visit, replica: &ServiceReplica) -> Self {
         let state = match replica.health.as_str() {
             "ready" => Self::Online,
+            "paused" => Self::Paused,
             "target_down" => Self::Down,
             "draining" => Self::Draining,
             _ => Self::Offline,
@@ -89,6 +92,7 @@ impl State {
             Self::FailedAttestation => "Failed attestation",
             Self::Down => "Down",
             Self::Degraded => "Degraded",
+            Self::Paused => "Paused",
             Self::Offline => "Offline",
             Self::Draining => "Draining",
             Self::Pending => "Pending",
@@ -100,7 +104,7 @@ impl State {
     pub(crate) fn tone(self) -> Tone {
         match self {
             Self::FailedAttestation | Self::Down => Tone::Bad,
-            Self::Degraded | Self::Offline => Tone::Warn,
+            Self::Degraded | Self::Paused | Self::Offline => Tone::Warn,
             Self::Draining | Self::Pending => Tone::Info,
             Self::Untrusted => Tone::Quiet,
             Self::Online => Tone::Good,

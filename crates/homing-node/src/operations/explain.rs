@@ -70,6 +70,7 @@ impl Node {
             false => self.check_others_call(case, &mut steps).await?,
         }
         steps.amend(Step::Rule, |rule| denials.add_to(rule));
+        steps.amend(Step::Target, |target| denials.add_paused_to(target));
         Ok(steps.finish())
     }
 

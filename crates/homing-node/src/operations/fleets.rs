@@ -205,7 +205,8 @@ impl Node {
         let (mut all, mut complete) = (Vec::new(), true);
         for FleetView { ledger, .. } in fleets {
             let (roster, is_whole) = roster::all(&self.shared.agent, ledger.id()).await?;
-            all.extend(services::of_roster(ledger.name(), &roster, self.node_id()));
+            let paused = self.shared.dialer.paused_replicas();
+            all.extend(services::of_roster(ledger.name(), &roster, self.node_id(), &paused));
             complete &= is_whole;
         }
         Ok(FleetServices { schema: Schema::new(), services: all, complete })

@@ -19,16 +19,26 @@ const REPLICAS_MAX: usize = 3;
 /// The members that one sentence names.
 const NAMED_MAX: usize = 10;
 
-/// The members of a tag that deny a call, each with its rule.
+/// The members of a tag that deny a call, each with its rule, and those that keep failing it.
 #[derive(Default)]
 pub(super) struct Denials {
     /// These refuse the stream, so a call goes on to another member.
     of_service: Vec<String>,
     /// These take the stream, and then refuse the request.
     of_request: Vec<String>,
+    /// This agent has paused these.
+    paused: Vec<String>,
 }
 
 impl Denials {
+    /// Adds the paused members to what was found about the target of the one that was checked.
+    pub(super) fn add_paused_to(&self, target: Finding) -> Finding {
+        if self.paused.is_empty() {
+            return target;
+        }
+        target.noting(&format!("paused after repeated failures: {}", list(&self.paused)))
+    }
+
     /// Adds them to what was found about the rule at a member that allows the call.
     pub(super) fn add_to(&self, mut rule: Finding) -> Finding {
         if rule.has_failed() {
@@ -70,6 +80,8 @@ impl Node {
     ) -> Result<(Vec<End>, Denials), ApiError> {
         let now = self.now();
         let own = self.own_decisions(service).await?;
+        let paused = self.shared.dialer.paused_replicas();
+        let is_own_call = caller == self.node_id();
         let mut ranked = Vec::new();
         for fleet in self.query(move |agent| agent.fleets(now)).await? {
             if tag.fleet.as_ref().is_some_and(|name| name != fleet.ledger.name()) {
@@ -93,7 +105,9 @@ impl Node {
                 let is_closed = !permit.for_stream().allows;
                 let is_denied = !clause.allows && !request.needs_host(&permit);
                 let is_listed = to.record.as_ref().is_some_and(|it| it.services.contains(service));
-                let rank = (is_closed, is_denied, !is_listed, to.presence.health(service));
+                let is_paused = is_own_call && paused.contains(&(id, service.clone()));
+                let rank =
+                    (is_closed, is_denied, !is_listed, to.presence.health(service), is_paused);
                 ranked.push((rank, label_of(to), id, clause.rule.clone()));
             }
         }
@@ -108,7 +122,10 @@ impl Node {
         let count = ranked.len();
         let mut ends = Vec::new();
         let mut denials = Denials::default();
-        for ((is_closed, is_denied, ..), label, id, rule) in ranked {
+        for ((is_closed, is_denied, .., is_paused), label, id, rule) in ranked {
+            if is_paused {
+                denials.paused.push(label.clone());
+            }
             if is_closed {
                 denials.of_service.push(format!("{label} ({rule})"));
             } else if is_denied {
