@@ -26,6 +26,7 @@ pub mod hop;
 mod http;
 pub mod limits;
 mod mesh;
+pub mod outcome;
 mod owner;
 mod pool;
 mod problem;

@@ -68,6 +68,11 @@ impl StreamContext {
         }
     }
 
+    /// Returns whether a new connection might take the caller to another replica.
+    pub(super) fn may_call_by_tag(&self) -> bool {
+        self.membership.is_some()
+    }
+
     pub(super) fn caller(&self) -> Caller<'_> {
         Caller { summary: &self.summary, membership: self.membership.as_ref() }
     }

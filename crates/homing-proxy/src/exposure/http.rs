@@ -20,6 +20,7 @@ use tracing::{Instrument, Span, debug};
 use super::context::{Content, StreamContext};
 use super::detect::DetectedProtocol;
 use super::directory::{self, FileBody};
+use super::failures::{Failures, Tally};
 use super::guard::{self, FormCheck, Refusal};
 use super::limits::{HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
 use super::problem::problem;
@@ -74,18 +75,22 @@ async fn connection(
     context: Arc<StreamContext>,
     activity: Arc<Activity>,
 ) -> hyper::Result<()> {
+    let failures = Arc::<Failures>::default();
+    let may_go_away = first == DetectedProtocol::Http2 && context.may_call_by_tag();
     let closing = async {
         tokio::select! {
             () = context.draining() => {}
             () = context.host.streams.may_close(&activity) => {}
+            () = failures.exceeded(&context), if may_go_away => {}
         }
     };
     let last = LastRequest::default();
     let answer = service_fn(|request: Request<Incoming>| {
         let context = context.clone();
         let activity = activity.clone();
+        let tally = failures.begin();
         last.set(&request);
-        async move { Ok::<_, Infallible>(answer_counted(request, &context, &activity).await) }
+        async move { Ok::<_, Infallible>(answer_counted(request, &context, &activity, tally).await) }
     });
     if first == DetectedProtocol::Http2 {
         let mut server = http2::Builder::new(TokioExecutor::new());
@@ -116,11 +121,12 @@ async fn connection(
 }
 
 /// Answers a request, which counts as running until its response is complete, and is then recorded.
-/// While the agent drains, the response tells the client not to use the connection again.
+/// While the agent drains or the target fails, the response tells the client to connect again.
 async fn answer_counted(
     mut request: Request<Incoming>,
     context: &Arc<StreamContext>,
     activity: &Arc<Activity>,
+    mut tally: Tally,
 ) -> Response<RecordedBody> {
     let mut running = activity.request();
     let mut record = Record::begin(&context.calls, &mut request);
@@ -135,9 +141,10 @@ async fn answer_counted(
     if is_get && is_events {
         running = running.into_feed();
     }
+    let is_last = tally.on_response(&response) && context.may_call_by_tag();
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         activity.set_http(false);
-    } else if is_http1 && context.host.streams.is_draining() {
+    } else if is_http1 && (is_last || context.host.streams.is_draining()) {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     record.on_response(&response, is_events);
@@ -150,6 +157,7 @@ async fn answer_counted(
         body,
         error: DeferredError::default(),
         record,
+        tally,
         _running: running,
     })
 }

@@ -21,6 +21,7 @@ mod destination;
 mod detect;
 mod directory;
 mod down;
+mod failures;
 mod file;
 mod forwarded;
 mod framing;

@@ -91,6 +91,12 @@ impl Upstream {
         *self.is_down.borrow()
     }
 
+    /// Resolves the next time that the server goes down.
+    pub(super) async fn goes_down(&self) {
+        let mut state = self.is_down.subscribe();
+        while state.changed().await.is_ok() && !self.is_down() {}
+    }
+
     fn set_down(&self, is_down: bool) {
         self.is_down.send_if_modified(|old| std::mem::replace(old, is_down) != is_down);
     }

@@ -15,6 +15,7 @@ use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::header::{CONTENT_LENGTH, HeaderName};
 use hyper::{Method, Request, Response, StatusCode};
 
+use super::failures::Tally;
 use super::guard::{self, Refusal};
 use super::problem::ProblemCode;
 use super::tools::ResponseBody;
@@ -122,6 +123,7 @@ pub(super) struct RecordedBody {
     pub(super) body: ResponseBody<super::http::Body>,
     pub(super) error: DeferredError<BoxError>,
     pub(super) record: Record,
+    pub(super) tally: Tally,
     pub(super) _running: RunningRequest,
 }
 
@@ -133,7 +135,7 @@ impl Body for RecordedBody {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let Self { body, error, record, .. } = self.get_mut();
+        let Self { body, error, record, tally, .. } = self.get_mut();
         let frame = ready!(error.poll(body, cx));
         let is_last = match &frame {
             Some(Ok(frame)) => {
@@ -141,10 +143,14 @@ impl Body for RecordedBody {
                     return Poll::Ready(Some(Err(error)));
                 }
                 record.sent += frame.data_ref().map_or(0, |data| data.len() as u64);
+                if let Some(trailers) = frame.trailers_ref() {
+                    tally.on_trailers(trailers);
+                }
                 frame.is_trailers() || body.is_end_stream()
             }
             Some(Err(_)) => {
                 record.whole_after = None;
+                tally.fail();
                 false
             }
             None => true,
