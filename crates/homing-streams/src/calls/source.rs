@@ -1,7 +1,7 @@
 //! Starts the records of a stream's calls, with who is on the other side and what they may do.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use homing_api::calls::{Call, CallKind, CallRoute, Direction};
@@ -11,6 +11,7 @@ use homing_base::{Mono, NodeId, Now, Service};
 use homing_calls::CallLog;
 use homing_control::decisions::{Caller, read_caller};
 use homing_core::Agent;
+use homing_core::replicas::Outcome;
 use homing_system::boxed;
 use homing_system::clock::Clock;
 use iroh::endpoint::{Connection, WeakConnectionHandle};
@@ -20,6 +21,7 @@ use tracing::{Span, debug_span};
 
 use super::rates::Rates;
 use super::running::RunningCall;
+use crate::replicas::Lease;
 
 /// How long a stream's route is taken to be the same.
 const ROUTE_AGE_MAX: Duration = Duration::from_secs(1);
@@ -96,6 +98,8 @@ pub struct CallSource {
     party: watch::Sender<Party>,
     connection: Option<WeakConnectionHandle>,
     route: Mutex<Option<(Mono, CallRoute)>>,
+    /// Set if the whole stream is one call to a tag.
+    lease: OnceLock<Weak<Lease>>,
 }
 
 impl CallSource {
@@ -122,6 +126,18 @@ impl CallSource {
             party,
             connection,
             route,
+            lease: OnceLock::new(),
+        }
+    }
+
+    /// Has the outcomes of the stream's requests count for or against its replica.
+    pub(crate) fn report_to(&self, lease: &Arc<Lease>) {
+        self.lease.get_or_init(|| Arc::downgrade(lease));
+    }
+
+    pub(crate) fn report(&self, outcome: Outcome) {
+        if let Some(lease) = self.lease.get().and_then(Weak::upgrade) {
+            lease.on_outcome(outcome);
         }
     }
 

@@ -10,6 +10,7 @@ use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome};
 use homing_api::streams::Protocol;
 use homing_base::permit::{Ask, McpAsk};
+use homing_core::replicas::Outcome;
 use homing_mcp::observe::{Framing, Observer, Seen};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
@@ -83,6 +84,19 @@ impl Tap {
         }
     }
 
+    /// Returns whether each request reports its own outcome to the stream's replica.
+    pub(crate) fn sees_requests(&self) -> bool {
+        matches!(self, Self::Http(http) if !http.open.is_empty())
+    }
+
+    /// Notes that the peer has broken off the responses that are still open.
+    pub(crate) fn on_peer_reset(&mut self) {
+        let Self::Http(http) = self else { return };
+        for exchange in &mut http.open {
+            exchange.outcome = Some(Outcome::Failed);
+        }
+    }
+
     /// Records the requests that are still open. `error` is the reason why the stream broke.
     pub(crate) fn on_end(&mut self, error: Option<Code>) {
         if let (Self::Http(http), Some(code)) = (&mut *self, error) {
@@ -116,13 +130,15 @@ pub(crate) struct Exchange {
     is_rest: bool,
     sent: Option<Observer>,
     received: Option<Observer>,
+    /// What it says about a replica if it ends now.
+    outcome: Option<Outcome>,
 }
 
 impl Exchange {
     fn of_lines(source: Arc<CallSource>) -> Self {
         let [sent, received] = [(); 2].map(|()| Some(Observer::new(Framing::Lines)));
         let origin = Origin::new(source, None, Arc::default(), None);
-        Self { origin, method: None, is_rest: false, sent, received }
+        Self { origin, method: None, is_rest: false, sent, received, outcome: None }
     }
 
     fn of_request(source: &Arc<CallSource>, method: &str, target: &str, head: &Head<'_>) -> Self {
@@ -135,7 +151,14 @@ impl Exchange {
         let traceparent = traceparent.map(str::to_owned);
         let origin = Origin::new(source.clone(), Some(call), Arc::default(), traceparent);
         let method = Method::from_bytes(method.as_bytes()).ok();
-        let mut exchange = Self { origin, method, is_rest: rest.is_some(), sent, received: None };
+        let mut exchange = Self {
+            origin,
+            method,
+            is_rest: rest.is_some(),
+            sent,
+            received: None,
+            outcome: Some(Outcome::Failed),
+        };
         name_rule(&mut exchange.origin, exchange.method.as_ref(), None);
         rest.iter().for_each(|seen| exchange.origin.on_rest(seen));
         exchange
@@ -163,6 +186,8 @@ impl Exchange {
                 status == StatusCode::TOO_MANY_REQUESTS || head.header("retry-after").is_some();
             (if is_rate { Code::RateLimited } else { Code::PolicyDenied }, rule)
         });
+        let has_failed = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+        self.outcome = Some(if has_failed { Outcome::Failed } else { Outcome::Served });
         if let Some(call) = &mut self.origin.request {
             let is_served = !status.is_server_error();
             call.outcome = if is_served { CallOutcome::Ok } else { CallOutcome::Failed };
@@ -190,6 +215,9 @@ impl Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
+        if let Some(outcome) = self.outcome {
+            self.origin.source.report(outcome);
+        }
         if let Some(call) = &mut self.origin.request
             && call.status.is_none()
             && call.error.is_none()

@@ -8,6 +8,7 @@ use homing_api::ApiError;
 use homing_api::calls::{CallKind, CallOutcome, Direction};
 use homing_api::streams::{Protocol, StreamState};
 use homing_base::{InstanceId, NodeId, Service};
+use homing_core::replicas::Outcome::{Failed, Served};
 use homing_transport::lanes::Switch;
 use homing_transport::reset::ResetCause;
 use parking_lot::Mutex;
@@ -92,6 +93,9 @@ impl Entry {
     pub(super) fn record_end(&self) {
         let is_dismissed = self.is_dismissed.load(Ordering::Acquire);
         let error = self.state().1.filter(|_| !is_dismissed).map(|error| error.code);
+        if error.is_some() {
+            self.report_break();
+        }
         self.tap.lock().on_end(error);
         let Some(mut call) = self.record.lock().take() else { return };
         (call.received_bytes, call.sent_bytes) = self.bytes();
@@ -101,6 +105,19 @@ impl Entry {
             // The rule that allowed the stream is not the one that has ended it.
             let permit = self.calls.permit();
             call.rule = (!permit.is_open()).then(|| permit.for_stream().rule.clone());
+        }
+    }
+
+    /// Holds a broken stream against its replica, if that has broken it or has never answered.
+    fn report_break(&self) {
+        let (received, sent) = self.bytes();
+        let is_by_peer = self.peer_cause.get().is_some();
+        let mut tap = self.tap.lock();
+        if is_by_peer {
+            tap.on_peer_reset();
+        }
+        if !tap.sees_requests() && received == 0 && (is_by_peer || sent > 0) {
+            self.calls.report(Failed);
         }
     }
 
@@ -115,7 +132,11 @@ impl Entry {
 
     pub(super) fn on_received(&self, bytes: usize) {
         if bytes > 0 {
-            self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+            let is_first = self.received.fetch_add(bytes as u64, Ordering::Relaxed) == 0;
+            // In an unknown protocol, any answer speaks for a replica.
+            if is_first && !self.tap.lock().sees_requests() {
+                self.calls.report(Served);
+            }
             self.activity.on_bytes(self.incoming);
         }
     }
