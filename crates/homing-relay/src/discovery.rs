@@ -84,6 +84,7 @@ fn config(mut tls: rustls::ServerConfig) -> io::Result<ServerConfig> {
     let mut transport = TransportConfig::default();
     transport.send_observed_address_reports(true).datagram_receive_buffer_size(None);
     transport.max_concurrent_bidi_streams(0_u8.into()).max_concurrent_uni_streams(0_u8.into());
+    transport.mtu_discovery_config(None);
     let mut config = ServerConfig::with_crypto(Arc::new(crypto));
     config.transport_config(Arc::new(transport));
     Ok(config)

@@ -19,7 +19,7 @@ use crate::links::NewLink;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 use crate::types::{ALPN_MESH, ALPN_STREAM};
-use crate::{limits, spans, streams};
+use crate::{limits, quic, spans, streams};
 
 /// Closes a `homing/stream/1` connection of an endpoint that was not admitted.
 pub(crate) const CLOSE_NOT_ADMITTED: VarInt = VarInt::from_u32(0x101);
@@ -71,7 +71,12 @@ async fn handle_incoming(
     if !shared.doors.single() && !may_enter(&shared, door, &incoming).await {
         return incoming.refuse();
     }
-    let handshake = match incoming.accept() {
+    let accepted = if door == Door::Front || quic::is_for_link(&incoming) {
+        incoming.accept()
+    } else {
+        incoming.accept_with(shared.doors.stream_server.clone())
+    };
+    let handshake = match accepted {
         Ok(handshake) => handshake,
         Err(error) => return debug!(?door, %error, "an incoming handshake is invalid"),
     };

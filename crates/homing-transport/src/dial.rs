@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use homing_base::{InstanceId, RelayRef};
 use homing_core::io::{DialError, DialId, DialTarget, Door, Input};
-use iroh::endpoint::Connection;
+use iroh::endpoint::{ConnectOptions, Connection};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 
 use crate::links::NewLink;
 use crate::relays::loopback;
 use crate::shared::Shared;
-use crate::types::{ALPN_MESH, TransportEvent};
+use crate::types::{ALPN_MESH, ALPN_STREAM, TransportEvent};
 use crate::{https, limits, whois};
 
 /// Performs one dial and reports the result.
@@ -74,8 +74,13 @@ pub(crate) async fn reach(
     if addrs.is_empty() {
         return Err(DialError::NoAddress);
     }
-    let connected = ours.connect(EndpointAddr::from_parts(id, addrs), alpn).await;
-    let connection = connected.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
+    let mut options = ConnectOptions::new();
+    if alpn == ALPN_STREAM {
+        options = options.with_transport_config(shared.doors.stream_client.clone());
+    }
+    let started = ours.connect_with_opts(EndpointAddr::from_parts(id, addrs), alpn, options).await;
+    let handshake = started.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
+    let connection = handshake.await.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
     Ok((connection, door))
 }
 

@@ -11,7 +11,7 @@ use homing_base::{InstanceId, RelayRef};
 use homing_core::io::Door;
 use homing_system::task;
 use iroh::dns::DnsResolver;
-use iroh::endpoint::{BindOpts, Builder, Connection, QuicTransportConfig, presets};
+use iroh::endpoint::{BindOpts, Builder, Connection, QuicTransportConfig, ServerConfig, presets};
 use iroh::tls::CaTlsConfig;
 use iroh::{Endpoint, EndpointId, NetReportConfig, RelayConfig, RelayMap, RelayMode};
 use iroh_relay::RelayQuicConfig;
@@ -19,10 +19,10 @@ use parking_lot::RwLock;
 
 use crate::door_key::DoorKey;
 use crate::error::TransportError;
-use crate::limits;
 use crate::relay_book::{BookResolver, RelayBook};
 use crate::relays::loopback::{self, Loopback};
 use crate::types::{ALPN_MESH, ALPN_STREAM, TransportConfig};
+use crate::{limits, quic};
 
 /// The front door's only address, the discard port. Without any, iroh would try to punch a hole ten
 /// times a second for as long as a link lasts.
@@ -34,6 +34,10 @@ pub(crate) struct Doors {
     pub(crate) front_id: EndpointId,
     /// The main door's key.
     pub(crate) main_id: EndpointId,
+    /// The settings for dialling a stream connection. The endpoints' own are those of a link.
+    pub(crate) stream_client: QuicTransportConfig,
+    /// The settings for accepting one.
+    pub(crate) stream_server: Arc<ServerConfig>,
     open: RwLock<Option<Pair>>,
 }
 
@@ -72,8 +76,11 @@ impl Doors {
             None => main.clone(),
         };
         let (front_id, main_id) = (front.id(), main.id());
+        let stream_client = quic::for_streams(config.congestion);
+        let server = main.create_server_config_builder(main_protocols());
+        let stream_server = Arc::new(server.set_transport_config(stream_client.clone()).build());
         let open = RwLock::new(Some(Pair { front, main }));
-        Ok(Self { front_id, main_id, open })
+        Ok(Self { front_id, main_id, stream_client, stream_server, open })
     }
 
     /// Returns the endpoints, or `None` once they are closed.
@@ -134,10 +141,13 @@ pub(crate) fn instance_of(endpoint: EndpointId) -> InstanceId {
     InstanceId(*endpoint.as_bytes())
 }
 
+fn main_protocols() -> Vec<Vec<u8>> {
+    vec![ALPN_MESH.to_vec(), ALPN_STREAM.to_vec()]
+}
+
 async fn bind_main(config: &TransportConfig, base: Builder) -> Result<Endpoint, TransportError> {
     check_free(&config.listen)?;
-    let mut builder =
-        base.alpns(vec![ALPN_MESH.to_vec(), ALPN_STREAM.to_vec()]).clear_ip_transports();
+    let mut builder = base.alpns(main_protocols()).clear_ip_transports();
     for (addr, options) in sockets(&config.listen) {
         builder = builder
             .bind_addr_with_opts(addr, options)
@@ -201,15 +211,7 @@ fn base(
         .ca_tls_config(tls)
         .dns_resolver(DnsResolver::custom(BookResolver(book.clone())))
         .net_report_config(probes)
-        .transport_config(
-            QuicTransportConfig::builder()
-                .max_concurrent_bidi_streams(limits::STREAM_CREDIT.into())
-                .max_concurrent_uni_streams(0_u32.into())
-                .receive_window(limits::LINK_WINDOW_BYTES.into())
-                .initial_rtt(limits::RTT_FIRST_GUESS)
-                .congestion_controller_factory(config.congestion.factory())
-                .build(),
-        )
+        .transport_config(quic::for_links(config.congestion))
 }
 
 /// Describes the local relay, with the UDP port of the real one that answers address discovery.

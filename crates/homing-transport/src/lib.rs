@@ -36,6 +36,7 @@ mod pool;
 mod ports;
 mod problem;
 mod proxy;
+mod quic;
 pub mod relay_book;
 pub mod relay_node;
 pub mod relay_pass;

@@ -159,6 +159,9 @@ pub const FORWARDER_IDLE: Duration = Duration::from_secs(20);
 pub const FORWARDER_QUEUE_BYTES: usize = 4 << 20;
 /// The smallest MTU that carries QUIC over IPv4: 1,200 bytes (RFC 9000 §14) and two headers.
 pub const MTU_V4_MIN: u32 = 1_228;
+/// The smallest step of the search for a path's packet size. It is over half the range from 1,200 to
+/// 1,452 bytes, so the search tries 1,452 first, and 1,325 if that is lost.
+pub(crate) const MTU_STEP_BYTES: u16 = 127;
 /// How long a predicted path is advertised to iroh, which probes new paths for 4 s.
 pub const SHOWN_FOR: Duration = Duration::from_secs(4);
 

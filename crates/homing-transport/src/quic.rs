@@ -1,0 +1,43 @@
+//! The QUIC settings of the two kinds of connection.
+//!
+//! By default, each side sends four full packets down every path to find its MTU, which is more than
+//! the handshake costs. A link carries little, so it keeps the smallest size. A stream connection
+//! tries the usual size first.
+
+use homing_congestion::Congestion;
+use iroh::endpoint::{
+    Incoming, MtuDiscoveryConfig, QuicTransportConfig, QuicTransportConfigBuilder,
+};
+
+use crate::limits::{LINK_WINDOW_BYTES, MTU_STEP_BYTES, RTT_FIRST_GUESS, STREAM_CREDIT};
+use crate::types::ALPN_MESH;
+
+/// Returns the settings for `homing/mesh/1`.
+pub(crate) fn for_links(congestion: Congestion) -> QuicTransportConfig {
+    common(congestion).max_concurrent_bidi_streams(1_u32.into()).mtu_discovery_config(None).build()
+}
+
+/// Returns the settings for `homing/stream/1`.
+pub(crate) fn for_streams(congestion: Congestion) -> QuicTransportConfig {
+    let mut search = MtuDiscoveryConfig::default();
+    search.minimum_change(MTU_STEP_BYTES);
+    common(congestion)
+        .max_concurrent_bidi_streams(STREAM_CREDIT.into())
+        .mtu_discovery_config(Some(search))
+        .build()
+}
+
+/// Returns whether the first packet of a handshake shows that it is for a link. A long greeting does
+/// not fit into that packet, but a link works with either settings.
+pub(crate) fn is_for_link(incoming: &Incoming) -> bool {
+    let offered = incoming.decrypt().and_then(|packet| packet.alpns());
+    offered.into_iter().flatten().map_while(Result::ok).any(|alpn| alpn == ALPN_MESH)
+}
+
+fn common(congestion: Congestion) -> QuicTransportConfigBuilder {
+    QuicTransportConfig::builder()
+        .max_concurrent_uni_streams(0_u32.into())
+        .receive_window(LINK_WINDOW_BYTES.into())
+        .initial_rtt(RTT_FIRST_GUESS)
+        .congestion_controller_factory(congestion.factory())
+}
