@@ -8,55 +8,79 @@ use std::time::Duration;
 
 use homing_base::{InstanceId, NodeId};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 /// The endpoints allowed to use the main door.
 #[derive(Default)]
-pub(crate) struct Admission {
-    admitted: Mutex<BTreeMap<InstanceId, NodeId>>,
-    changed: Notify,
+pub(crate) struct Admission(Mutex<Table>);
+
+#[derive(Default)]
+struct Table {
+    owners: BTreeMap<InstanceId, NodeId>,
+    endpoints: BTreeMap<NodeId, Vec<InstanceId>>,
+    /// The endpoints that connections wait for. Dropping a sender wakes those connections.
+    awaited: BTreeMap<InstanceId, watch::Sender<()>>,
 }
 
 impl Admission {
     pub(crate) fn admit(&self, endpoint: InstanceId, peer: NodeId) {
-        self.table().insert(endpoint, peer);
-        self.changed.notify_waiters();
+        let mut table = self.0.lock();
+        table.remove(endpoint);
+        table.owners.insert(endpoint, peer);
+        table.endpoints.entry(peer).or_default().push(endpoint);
+        table.awaited.remove(&endpoint);
     }
 
     pub(crate) fn expel(&self, endpoint: InstanceId) {
-        self.table().remove(&endpoint);
+        self.0.lock().remove(endpoint);
     }
 
     pub(crate) fn holds(&self, endpoint: InstanceId) -> bool {
-        self.table().contains_key(&endpoint)
+        self.peer_of(endpoint).is_some()
     }
 
     pub(crate) fn peer_of(&self, endpoint: InstanceId) -> Option<NodeId> {
-        self.table().get(&endpoint).copied()
+        self.0.lock().owners.get(&endpoint).copied()
     }
 
     pub(crate) fn endpoints_of(&self, peer: NodeId) -> Vec<InstanceId> {
-        self.table().iter().filter(|(_, p)| **p == peer).map(|(e, _)| *e).collect()
+        self.0.lock().endpoints.get(&peer).cloned().unwrap_or_default()
+    }
+
+    /// Returns the other endpoints of an endpoint's peer.
+    pub(crate) fn siblings(&self, endpoint: InstanceId) -> Vec<InstanceId> {
+        let mut all = self.peer_of(endpoint).map(|it| self.endpoints_of(it)).unwrap_or_default();
+        all.retain(|other| *other != endpoint);
+        all
     }
 
     /// Returns whether `endpoint` is admitted now or within `grace`.
     pub(crate) async fn wait_for(&self, endpoint: InstanceId, grace: Duration) -> bool {
-        let admitted = async {
-            loop {
-                let changed = self.changed.notified();
-                tokio::pin!(changed);
-                changed.as_mut().enable();
-                if self.holds(endpoint) {
-                    return;
-                }
-                changed.await;
+        let mut admitted = {
+            let mut table = self.0.lock();
+            if table.owners.contains_key(&endpoint) {
+                return true;
             }
+            table.awaited.entry(endpoint).or_default().subscribe()
         };
-        tokio::time::timeout(grace, admitted).await.is_ok()
+        let _ = tokio::time::timeout(grace, admitted.changed()).await;
+        drop(admitted);
+        let mut table = self.0.lock();
+        if table.awaited.get(&endpoint).is_some_and(watch::Sender::is_closed) {
+            table.awaited.remove(&endpoint);
+        }
+        table.owners.contains_key(&endpoint)
     }
+}
 
-    fn table(&self) -> parking_lot::MutexGuard<'_, BTreeMap<InstanceId, NodeId>> {
-        self.admitted.lock()
+impl Table {
+    fn remove(&mut self, endpoint: InstanceId) {
+        let Some(peer) = self.owners.remove(&endpoint) else { return };
+        let theirs = self.endpoints.entry(peer).or_default();
+        theirs.retain(|other| *other != endpoint);
+        if theirs.is_empty() {
+            self.endpoints.remove(&peer);
+        }
     }
 }
 
@@ -77,5 +101,7 @@ mod tests {
         assert!(waiting.await.unwrap());
         admission.expel(endpoint);
         assert!(!admission.wait_for(endpoint, Duration::from_millis(5)).await);
+        let table = admission.0.lock();
+        assert!(table.endpoints.is_empty() && table.awaited.is_empty());
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
+use crate::activity;
 use crate::limits::{
     KEEP_ALIVE_BATCH, KEEP_ALIVE_BATCH_PAUSE, KEEP_ALIVE_PUBLIC, LINK_WINDOW_BYTES,
 };
@@ -20,10 +21,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         rounds.tick().await;
         for batch in shared.links.connections().chunks(KEEP_ALIVE_BATCH) {
             for connection in batch {
-                // iroh offers no PING. A window that grows is announced in a frame that needs an
-                // acknowledgement too, and that the peer does not have to read.
-                connection.set_receive_window((LINK_WINDOW_BYTES - 1).into());
-                connection.set_receive_window(LINK_WINDOW_BYTES.into());
+                activity::ping(connection, LINK_WINDOW_BYTES);
             }
             sleep(KEEP_ALIVE_BATCH_PAUSE).await;
         }

@@ -13,6 +13,7 @@
 //! This crate is internal: its public items may change in any release.
 
 mod accept;
+mod activity;
 mod admission;
 mod compat;
 mod dial;
@@ -30,6 +31,7 @@ pub mod limits;
 mod links;
 mod mapping;
 mod network_watch;
+mod opening;
 mod path;
 pub mod paths;
 mod pool;
@@ -52,6 +54,7 @@ mod whois;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use homing_base::{InstanceId, NodeId, RelayRef};
 use homing_core::io::{DialId, DialTarget, EndpointFacts, LinkId, PortRequest};
@@ -73,6 +76,7 @@ use relays::loopback::Loopback;
 use shared::Shared;
 use tasks::Tasks;
 
+pub use activity::acknowledgements;
 pub use error::TransportError;
 pub use homing_congestion::Congestion;
 pub use https::WELL_KNOWN_PATH;
@@ -271,7 +275,20 @@ impl Transport {
         target: &DialTarget,
         header: StreamHeader,
     ) -> Result<OpenedStream, StreamError> {
-        streams::open(&self.shared, target, &header).await
+        opening::open(&self.shared, target, &header, Duration::ZERO).await
+    }
+
+    /// Works like [`Transport::open_stream`], but goes on waiting for a busy peer until `patience`
+    /// has passed. That is checked every 5 s.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn open_stream_within(
+        &self,
+        target: &DialTarget,
+        header: StreamHeader,
+        patience: Duration,
+    ) -> Result<OpenedStream, StreamError> {
+        opening::open(&self.shared, target, &header, patience).await
     }
 
     /// Bytes of control messages since the start, by kind.
@@ -301,7 +318,7 @@ impl Transport {
 
     /// Returns the round-trip time to each relay that has been measured.
     #[must_use]
-    pub fn relay_latencies(&self) -> Vec<(RelayRef, std::time::Duration)> {
+    pub fn relay_latencies(&self) -> Vec<(RelayRef, Duration)> {
         self.shared.relays.latencies()
     }
 

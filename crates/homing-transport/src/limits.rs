@@ -36,16 +36,18 @@ pub const PROXY_STRANGERS_MAX: usize = 128;
 pub const PROXY_CONNECTIONS_MAX: usize = 64;
 /// The delay after the local relay fails to accept a connection.
 pub const PROXY_ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-/// The timeout for establishing a stream connection.
+/// The timeout for establishing a stream connection. It begins again while the peer has a link.
 pub const STREAM_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for the reply to a stream header.
+/// The timeout for the reply to a stream header. It begins again while the peer is only busy.
 pub const STREAM_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Stream connections per endpoint. A peer normally has one each way, plus a replacement.
 pub const STREAM_CONNECTIONS_MAX: usize = 8;
-/// How long a new stream waits when [`STREAMS_PER_CONNECTION_MAX`] is reached.
+/// The round trip from which a link counts as lagging, so that its peer may be overloaded.
+pub(crate) const RTT_LAGGING: Duration = Duration::from_millis(500);
+/// How long a new stream waits for a silent peer when [`STREAMS_PER_CONNECTION_MAX`] is reached.
 pub const STREAM_PLACE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Concurrent streams per connection, enough for two programs with 1,000 each. Further ones wait.
-pub const STREAMS_PER_CONNECTION_MAX: u32 = 2_048;
+/// Concurrent streams per connection. Further ones wait, and unused ones cost nothing.
+pub const STREAMS_PER_CONNECTION_MAX: u32 = 16_384;
 /// The streams that a peer is allowed. noq hands back closed ones only once they exceed an eighth
 /// of this, so after earlier use only the rest is certain.
 pub(crate) const STREAM_CREDIT: u32 = STREAMS_PER_CONNECTION_MAX + STREAMS_PER_CONNECTION_MAX / 7;

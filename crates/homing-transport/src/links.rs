@@ -3,7 +3,7 @@
 //! A reader task reports the link, its messages and its end, in that order. A writer task drains a
 //! bounded queue and flushes it before closing. An oversized frame closes the link.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,7 +13,6 @@ use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_core::io::{DialId, Door, Input, LinkId, LinkUp};
 use homing_core::message::{ByeReason, Message};
 use homing_system::task;
-use iroh::EndpointId;
 use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -31,6 +30,7 @@ use crate::types::TransportEvent;
 #[derive(Default)]
 pub(crate) struct Links {
     table: Mutex<BTreeMap<LinkId, Link>>,
+    by_endpoint: Mutex<BTreeSet<(InstanceId, LinkId)>>,
     next: AtomicU64,
     tasks: Tasks,
     bytes: Mutex<MessageBytes>,
@@ -73,6 +73,7 @@ impl Links {
         let NewLink { connection, send, recv, dial, door } = new;
         let remote = remote_of(&connection);
         self.table().insert(link, Link { connection: connection.clone(), door, queue });
+        self.by_endpoint.lock().insert((remote, link));
         if door == Door::Main {
             shared.main_used.notify_one();
         }
@@ -121,7 +122,7 @@ impl Links {
 
     /// Returns whether a link to this endpoint is up.
     pub(crate) fn reaches(&self, endpoint: InstanceId) -> bool {
-        self.table().values().any(|link| remote_of(&link.connection) == endpoint)
+        !self.ids_with(endpoint).is_empty()
     }
 
     /// Returns whether the main door has a link.
@@ -131,8 +132,8 @@ impl Links {
 
     /// Ends every link with an endpoint at once.
     pub(crate) fn cut(&self, endpoint: InstanceId) {
-        for link in self.table().values().filter(|l| remote_of(&l.connection) == endpoint) {
-            close_now(&link.connection, ByeReason::Idle);
+        for connection in self.connections_with(endpoint) {
+            close_now(&connection, ByeReason::Idle);
         }
     }
 
@@ -151,6 +152,7 @@ impl Links {
     /// Drops the handles of all closed connections.
     pub(crate) fn forget_all(&self) {
         self.table().clear();
+        self.by_endpoint.lock().clear();
     }
 
     pub(crate) fn connection(&self, link: LinkId) -> Option<Connection> {
@@ -161,11 +163,14 @@ impl Links {
         self.table().values().map(|l| l.connection.clone()).collect()
     }
 
-    /// Returns the links to these endpoints.
-    pub(crate) fn to_any_of(&self, endpoints: &HashSet<EndpointId>) -> Vec<LinkId> {
-        let table = self.table();
-        let to_them = table.iter().filter(|(_, l)| endpoints.contains(&l.connection.remote_id()));
-        to_them.map(|(id, _)| *id).collect()
+    /// Returns the links with an endpoint.
+    pub(crate) fn ids_with(&self, endpoint: InstanceId) -> Vec<LinkId> {
+        let theirs = (endpoint, LinkId(0))..=(endpoint, LinkId(u64::MAX));
+        self.by_endpoint.lock().range(theirs).map(|(_, link)| *link).collect()
+    }
+
+    pub(crate) fn connections_with(&self, endpoint: InstanceId) -> Vec<Connection> {
+        self.ids_with(endpoint).into_iter().filter_map(|link| self.connection(link)).collect()
     }
 
     fn queue(&self, link: LinkId, job: Job) {
@@ -240,6 +245,7 @@ async fn read(
     record_peer();
     debug!(reason = end, "link down");
     shared.links.table().remove(&link);
+    shared.links.by_endpoint.lock().remove(&(remote_of(&connection), link));
     close_now(&connection, ByeReason::Idle);
     shared.emit(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;
 }

@@ -6,22 +6,42 @@ use std::sync::Arc;
 use homing_base::InstanceId;
 use iroh::endpoint::Connection;
 use parking_lot::Mutex;
-use tokio::sync::broadcast;
+use tokio::sync::Notify;
 
 use crate::doors::remote_of;
 use crate::spans;
 use crate::stream::CLOSE_SEVERED;
 
-pub(crate) type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
-
 /// All connections on `homing/stream/1`.
+#[derive(Default)]
 pub(crate) struct Streams {
-    pub(crate) pool: Mutex<BTreeMap<InstanceId, Slot>>,
-    pub(crate) live: Mutex<BTreeMap<usize, Connection>>,
+    endpoints: Mutex<BTreeMap<InstanceId, Entry>>,
     /// Superseded endpoints whose streams may still finish.
-    pub(crate) draining: Mutex<BTreeSet<InstanceId>>,
-    /// Notifies pending stream opens when an endpoint is severed.
-    pub(crate) severed: broadcast::Sender<InstanceId>,
+    draining: Mutex<BTreeSet<InstanceId>>,
+}
+
+/// An endpoint that has a connection, or to which a stream is being opened.
+#[derive(Default)]
+struct Entry {
+    slot: Arc<Slot>,
+    leases: usize,
+    connections: Vec<Connection>,
+}
+
+/// What the streams that are being opened to one endpoint share.
+#[derive(Default)]
+pub(crate) struct Slot {
+    /// The connection for new streams. It is locked while it is dialled.
+    pub(crate) outgoing: tokio::sync::Mutex<Option<Connection>>,
+    /// Fires when the endpoint is severed or has stopped.
+    pub(crate) gone: Notify,
+}
+
+/// Keeps a slot in the pool.
+pub(crate) struct Lease<'a> {
+    pub(crate) slot: Arc<Slot>,
+    streams: &'a Streams,
+    endpoint: InstanceId,
 }
 
 impl Streams {
@@ -29,37 +49,72 @@ impl Streams {
     pub(crate) fn sever(&self, endpoints: &[InstanceId]) {
         for endpoint in endpoints {
             self.draining().remove(endpoint);
-            self.severed.send(*endpoint).ok();
-        }
-        for connection in self.live().values() {
-            if endpoints.contains(&remote_of(connection)) {
-                spans::close(connection, CLOSE_SEVERED, "trust ended");
+            self.abort_openings(*endpoint);
+            for connection in self.connections_with(*endpoint) {
+                spans::close(&connection, CLOSE_SEVERED, "trust ended");
             }
+        }
+    }
+
+    /// Fails the streams that are being opened to an endpoint.
+    pub(crate) fn abort_openings(&self, endpoint: InstanceId) {
+        if let Some(entry) = self.endpoints.lock().get(&endpoint) {
+            entry.slot.gone.notify_waiters();
         }
     }
 
     /// Drops every connection.
     pub(crate) fn forget_all(&self) {
-        self.pool.lock().clear();
-        self.live().clear();
+        self.endpoints.lock().clear();
     }
 
-    pub(crate) fn slot(&self, endpoint: InstanceId) -> Slot {
-        let mut pool = self.pool.lock();
-        // Evict unused slots whose connection has closed.
-        pool.retain(|_, slot| {
-            Arc::strong_count(slot) > 1
-                || slot.try_lock().is_ok_and(|s| s.as_ref().is_some_and(alive))
-        });
-        pool.entry(endpoint).or_default().clone()
+    pub(crate) fn lease(&self, endpoint: InstanceId) -> Lease<'_> {
+        let mut endpoints = self.endpoints.lock();
+        let entry = endpoints.entry(endpoint).or_default();
+        entry.leases += 1;
+        Lease { slot: entry.slot.clone(), streams: self, endpoint }
+    }
+
+    /// Adds a connection, and returns how many its endpoint has.
+    pub(crate) fn insert(&self, connection: &Connection) -> usize {
+        let mut endpoints = self.endpoints.lock();
+        let entry = endpoints.entry(remote_of(connection)).or_default();
+        entry.connections.retain(alive);
+        entry.connections.push(connection.clone());
+        entry.connections.len()
+    }
+
+    /// Returns the open connections with an endpoint, and forgets those that have closed.
+    pub(crate) fn connections_with(&self, endpoint: InstanceId) -> Vec<Connection> {
+        let mut endpoints = self.endpoints.lock();
+        let Some(entry) = endpoints.get_mut(&endpoint) else { return Vec::new() };
+        entry.connections.retain(alive);
+        let open = entry.connections.clone();
+        if entry.is_unused() {
+            endpoints.remove(&endpoint);
+        }
+        open
     }
 
     pub(crate) fn draining(&self) -> parking_lot::MutexGuard<'_, BTreeSet<InstanceId>> {
         self.draining.lock()
     }
+}
 
-    pub(crate) fn live(&self) -> parking_lot::MutexGuard<'_, BTreeMap<usize, Connection>> {
-        self.live.lock()
+impl Entry {
+    fn is_unused(&self) -> bool {
+        self.leases == 0 && self.connections.is_empty()
+    }
+}
+
+impl Drop for Lease<'_> {
+    fn drop(&mut self) {
+        let mut endpoints = self.streams.endpoints.lock();
+        let Some(entry) = endpoints.get_mut(&self.endpoint) else { return };
+        entry.leases = entry.leases.saturating_sub(1);
+        if entry.is_unused() {
+            endpoints.remove(&self.endpoint);
+        }
     }
 }
 

@@ -1,34 +1,20 @@
-//! Manages the QUIC connections for application streams, with one pooled outgoing connection per
-//! peer endpoint.
+//! Accepts application streams, and closes the connections whose peer has gone.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use homing_base::InstanceId;
-use homing_core::io::{DialTarget, Door};
-use homing_core::message::Refusal;
 use homing_system::task;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
-use tokio::sync::broadcast;
 use tokio::time::timeout;
 use tracing::debug;
 
+use crate::activity::packets_received;
 use crate::doors::remote_of;
-use crate::pool::{Streams, alive};
 use crate::shared::Shared;
-use crate::stream::{
-    CLOSE_SEVERED, IncomingStream, OpenedStream, RESET_REFUSED, StreamError, StreamHeader,
-    read_frame, read_reply, write_frame,
-};
-use crate::types::{ALPN_STREAM, TransportEvent};
-use crate::{dial, lanes, limits, path, spans};
-
-impl Default for Streams {
-    fn default() -> Self {
-        let (pool, live, draining) = Default::default();
-        Self { pool, live, draining, severed: broadcast::Sender::new(64) }
-    }
-}
+use crate::stream::{CLOSE_SEVERED, IncomingStream, RESET_REFUSED, StreamHeader, read_frame};
+use crate::types::TransportEvent;
+use crate::{lanes, limits, path, spans};
 
 /// Resets the streams of a superseded instance unless it acknowledges the close of its link.
 pub(crate) async fn drain_superseded(shared: Arc<Shared>, old: Connection) {
@@ -46,130 +32,32 @@ pub(crate) async fn drain_superseded(shared: Arc<Shared>, old: Connection) {
 
 /// Closes a silent connection that has lost its link: at once if the peer has come back as a new
 /// instance, otherwise after [`limits::STREAM_OUTAGE_MAX`]. QUIC alone would wait 30 s.
-async fn monitor(shared: Weak<Shared>, id: usize) {
+///
+/// The `known` endpoints are older than the connection, so a link to one of them shows no restart.
+/// The instance's own front door is among them.
+async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: Vec<InstanceId>) {
+    let mut packets = 0;
     // Silence is counted in checks, so time that this process spends suspended is excluded.
-    let (mut packets, mut silence) = (0, Duration::ZERO);
+    let mut silence = Duration::ZERO;
     loop {
         tokio::time::sleep(limits::STREAM_CHECK_PERIOD).await;
         let Some(shared) = shared.upgrade() else { return };
-        let connection = shared.streams.live().get(&id).cloned();
-        let Some(connection) = connection.filter(alive) else { return };
-        let endpoint = remote_of(&connection);
-        if packets_received(&connection) != packets || shared.links.reaches(endpoint) {
-            (packets, silence) = (packets_received(&connection), Duration::ZERO);
+        let open = shared.streams.connections_with(endpoint);
+        let Some(connection) = open.iter().find(|it| it.stable_id() == id) else { return };
+        let before = std::mem::replace(&mut packets, packets_received(connection));
+        if packets != before || shared.links.reaches(endpoint) {
+            silence = Duration::ZERO;
             continue;
         }
         silence += limits::STREAM_CHECK_PERIOD;
-        let endpoints =
-            shared.admission.peer_of(endpoint).map(|peer| shared.admission.endpoints_of(peer));
-        let restarted = endpoints
-            .into_iter()
-            .flatten()
-            .any(|other| other != endpoint && shared.links.reaches(other))
+        let is_successor = |other| !known.contains(&other) && shared.links.reaches(other);
+        let restarted = shared.admission.siblings(endpoint).into_iter().any(is_successor)
             && !shared.streams.draining().contains(&endpoint);
         if restarted || silence >= limits::STREAM_OUTAGE_MAX {
-            shared.streams.severed.send(endpoint).ok();
-            return spans::close(&connection, RESET_REFUSED, "no response");
+            shared.streams.abort_openings(endpoint);
+            // The next check takes it out of the pool.
+            spans::close(connection, RESET_REFUSED, "no response");
         }
-    }
-}
-
-/// Opens a stream; see [`crate::Transport::open_stream`].
-pub(crate) async fn open(
-    shared: &Arc<Shared>,
-    target: &DialTarget,
-    header: &StreamHeader,
-) -> Result<OpenedStream, StreamError> {
-    let DialTarget::Endpoint { endpoint, .. } = target else { return Err(StreamError::NoAddress) };
-    let mut severed = shared.streams.severed.subscribe();
-    let severed = async { while severed.recv().await != Ok(*endpoint) {} };
-    tokio::select! {
-        biased;
-        // Fail early, so that the caller has time to try the peer's new instance.
-        () = severed => Err(StreamError::Unreachable("it stopped or was restarted".into())),
-        opened = open_pooled(shared, target, header) => opened,
-    }
-}
-
-async fn open_pooled(
-    shared: &Arc<Shared>,
-    target: &DialTarget,
-    header: &StreamHeader,
-) -> Result<OpenedStream, StreamError> {
-    let (connection, pooled) = connection(shared, target).await?;
-    let before = packets_received(&connection);
-    match send_header(&connection, header).await {
-        Err(StreamError::Broken(reason)) if pooled && is_dead(&connection, before) => {
-            // The pooled connection was dead, so retry on a new one.
-            debug!(error = reason, "a pooled connection was replaced");
-            spans::close(&connection, RESET_REFUSED, "replaced");
-            let (fresh, _) = self::connection(shared, target).await?;
-            send_header(&fresh, header).await
-        }
-        answer => answer,
-    }
-}
-
-async fn connection(
-    shared: &Arc<Shared>,
-    target: &DialTarget,
-) -> Result<(Connection, bool), StreamError> {
-    let DialTarget::Endpoint { endpoint, relays, direct, .. } = target else {
-        return Err(StreamError::NoAddress);
-    };
-    let slot = shared.streams.slot(*endpoint);
-    debug!("waiting for a connection to the host");
-    let mut held = slot.lock().await;
-    if let Some(connection) = held.as_ref().filter(|c| alive(c)) {
-        return Ok((connection.clone(), true));
-    }
-    let reached = dial::reach(shared, *endpoint, Door::Main, relays, direct, ALPN_STREAM);
-    let (connection, _) = timeout(limits::STREAM_CONNECT_TIMEOUT, reached)
-        .await
-        .map_err(|_| StreamError::Unreachable("no answer within 5 s".into()))??;
-    register(shared, &connection);
-    *held = Some(connection.clone());
-    Ok((connection, false))
-}
-
-fn packets_received(connection: &Connection) -> u64 {
-    connection.stats().udp_rx.datagrams
-}
-
-/// Tells a dead connection from a slow peer, whose other streams must keep running.
-fn is_dead(connection: &Connection, packets_before: u64) -> bool {
-    !alive(connection) || packets_received(connection) == packets_before
-}
-
-async fn send_header(
-    connection: &Connection,
-    header: &StreamHeader,
-) -> Result<OpenedStream, StreamError> {
-    debug!("waiting for room on the connection");
-    // At the peer's stream limit, this waits for another stream to end.
-    let before = packets_received(connection);
-    let opened = timeout(limits::STREAM_PLACE_TIMEOUT, connection.open_bi()).await;
-    let opened = opened.map_err(|_| match is_dead(connection, before) {
-        true => StreamError::Broken("no packets received for 5 s".into()),
-        false => StreamError::Refused(Refusal::RateLimited),
-    })?;
-    let (mut send, mut recv) = opened.map_err(|e| StreamError::Broken(e.to_string()))?;
-    debug!(
-        stream = spans::stream_id(connection, send.id().into()),
-        "waiting for the host to accept"
-    );
-    let asked = async {
-        write_frame(&mut send, &homing_base::cbor::encode(header)).await?;
-        let protocol = read_reply(&read_frame(&mut recv).await?)?;
-        Ok(OpenedStream { send, recv, protocol, connection: connection.clone() })
-    };
-    match timeout(limits::STREAM_REPLY_TIMEOUT, asked).await {
-        Ok(Err(StreamError::Broken(reason))) => {
-            let reason = connection.close_reason().map_or(reason, |r| r.to_string());
-            Err(StreamError::Broken(reason))
-        }
-        Ok(answer) => answer,
-        Err(_) => Err(StreamError::Broken("no answer within 5 s".into())),
     }
 }
 
@@ -217,11 +105,11 @@ async fn read_header(
 }
 
 /// Tracks a connection and returns how many its endpoint has.
-fn register(shared: &Arc<Shared>, connection: &Connection) -> usize {
+pub(crate) fn register(shared: &Arc<Shared>, connection: &Connection) -> usize {
     connection.set_receive_window(limits::STREAMS_WINDOW_BYTES.into());
-    task::spawn(monitor(Arc::downgrade(shared), connection.stable_id()));
-    let mut live = shared.streams.live();
-    live.retain(|_, c| alive(c));
-    live.insert(connection.stable_id(), connection.clone());
-    live.values().filter(|c| remote_of(c) == remote_of(connection)).count()
+    let count = shared.streams.insert(connection);
+    let endpoint = remote_of(connection);
+    let known = shared.admission.siblings(endpoint);
+    task::spawn(monitor(Arc::downgrade(shared), endpoint, connection.stable_id(), known));
+    count
 }

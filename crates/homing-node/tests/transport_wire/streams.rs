@@ -116,6 +116,39 @@ async fn a_slow_answer_costs_one_stream_and_no_other() {
     assert_eq!(&heard, b"still here");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_patient_caller_waits_for_a_host_that_is_only_slow() {
+    let a = Peer::private(&[]).await;
+    let mut b = Peer::private(&[]).await;
+    let target = b.target(Door::Main, &[]);
+    b.admit(a.transport.main());
+    let patient = a.transport.open_stream_within(&target, header("mcp"), Duration::MAX);
+    let (opened, _accepted) = tokio::join!(patient, async {
+        let held = incoming(&mut b).await;
+        // A later caller without patience gives up meanwhile.
+        a.transport.open_stream(&target, header("ssh")).await.unwrap_err();
+        held.accept(Protocol::Http).await.unwrap()
+    });
+    assert_eq!(opened.unwrap().protocol, Protocol::Http);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_sides_find_the_usual_packet_size_with_one_probe() {
+    let a = Peer::private(&[]).await;
+    let mut b = Peer::private(&[]).await;
+    let target = b.target(Door::Main, &[]);
+    b.admit(a.transport.main());
+    let (opened, accepted) = tokio::join!(a.transport.open_stream(&target, header("mcp")), async {
+        incoming(&mut b).await.accept(Protocol::Bytes).await.unwrap()
+    });
+    for stream in &[opened.unwrap(), accepted] {
+        let stats = || stream.connection.paths().iter().next().unwrap().stats();
+        homing_testing::until_async("full packets", || async { stats().current_mtu == 1_452 })
+            .await;
+        assert_eq!(stats().sent_plpmtud_probes - stats().lost_plpmtud_probes, 1);
+    }
+}
+
 /// Streams that never send a header time out without affecting other peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_half_open_streams_keep_nobody_out() {
@@ -131,7 +164,6 @@ async fn ten_thousand_half_open_streams_keep_nobody_out() {
     let id = iroh::EndpointId::from_bytes(&b.transport.main().0).unwrap();
     let there = iroh::EndpointAddr::new(id).with_ip_addr(b.socket());
     let connection = crowd.connect(there, ALPN_STREAM).await.unwrap();
-    // Open streams up to the limit. The rest wait for these to time out.
     let opening = connection.clone();
     let opened = tokio::spawn(async move {
         let mut thrown_out = tokio::task::JoinSet::new();
@@ -146,14 +178,14 @@ async fn ten_thousand_half_open_streams_keep_nobody_out() {
         thrown_out.join_all().await.len()
     });
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert!(!opened.is_finished(), "all were open at once");
+    assert!(!opened.is_finished(), "they had no time for a header");
     let target = b.target(Door::Main, &[]);
     let asking = a.transport.open_stream(&target, header("mcp"));
     let (asked, _) = tokio::join!(asking, async {
         incoming(&mut b).await.accept(Protocol::Bytes).await.unwrap()
     });
     asked.unwrap();
-    // Each batch has five seconds to send a header.
+    // Each has five seconds to send a header.
     let thrown_out = timeout(Duration::from_secs(180), opened).await.unwrap().unwrap();
     assert_eq!(thrown_out, HALF_OPEN);
     assert!(connection.close_reason().is_none());

@@ -8,6 +8,7 @@ use iroh::{Endpoint, EndpointAddr, Watcher};
 
 use super::loopback;
 use super::switch::Switch;
+use crate::doors::instance_of;
 use crate::health::RelayHealth;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
@@ -52,8 +53,10 @@ async fn doubts(shared: Arc<Shared>) {
             endpoints.extend(doubted.drain(..));
             false
         });
-        for link in shared.links.to_any_of(&endpoints) {
-            shared.emit(TransportEvent::Input(Input::LinkInDoubt { link })).await;
+        for endpoint in endpoints {
+            for link in shared.links.ids_with(instance_of(endpoint)) {
+                shared.emit(TransportEvent::Input(Input::LinkInDoubt { link })).await;
+            }
         }
     }
 }

@@ -1,0 +1,178 @@
+//! Opens application streams, with one pooled connection for each peer endpoint.
+//!
+//! A stream waits for the connection, for room on it and for the host's answer. Each wait is reviewed
+//! every 5 s, and goes on while the peer is only busy and the caller has patience.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_base::InstanceId;
+use homing_core::io::{DialTarget, Door};
+use homing_core::message::Refusal;
+use iroh::endpoint::Connection;
+use tokio::time::{Instant, timeout};
+use tracing::debug;
+
+use crate::activity::{self, acknowledgements, packets_received};
+use crate::pool::{Slot, alive};
+use crate::shared::Shared;
+use crate::stream::{
+    OpenedStream, RESET_REFUSED, StreamError, StreamHeader, read_frame, read_reply, write_frame,
+};
+use crate::types::ALPN_STREAM;
+use crate::{dial, limits, path, spans, streams};
+
+/// Opens a stream; see [`crate::Transport::open_stream_within`].
+pub(crate) async fn open(
+    shared: &Arc<Shared>,
+    target: &DialTarget,
+    header: &StreamHeader,
+    patience: Duration,
+) -> Result<OpenedStream, StreamError> {
+    let DialTarget::Endpoint { endpoint, .. } = target else { return Err(StreamError::NoAddress) };
+    let lease = shared.streams.lease(*endpoint);
+    let began = Instant::now();
+    let opening = Opening { shared, target, endpoint: *endpoint, header, began, patience };
+    tokio::select! {
+        biased;
+        // Fail early, so that the caller has time to try the peer's new instance.
+        () = lease.slot.gone.notified() => {
+            Err(StreamError::Unreachable("it stopped or was restarted".into()))
+        }
+        opened = opening.run(&lease.slot) => opened,
+    }
+}
+
+/// One stream that is being opened.
+struct Opening<'a> {
+    shared: &'a Arc<Shared>,
+    target: &'a DialTarget,
+    endpoint: InstanceId,
+    header: &'a StreamHeader,
+    began: Instant,
+    patience: Duration,
+}
+
+impl Opening<'_> {
+    async fn run(&self, slot: &Slot) -> Result<OpenedStream, StreamError> {
+        let (connection, pooled) = self.connection(slot).await?;
+        match self.send_header(&connection).await {
+            Err(StreamError::Broken(reason)) if pooled && !alive(&connection) => {
+                debug!(error = reason, "a pooled connection was replaced");
+                let (fresh, _) = self.connection(slot).await?;
+                self.send_header(&fresh).await
+            }
+            answer => answer,
+        }
+    }
+
+    /// Returns the connection to the host, and whether it was already there.
+    async fn connection(&self, slot: &Slot) -> Result<(Connection, bool), StreamError> {
+        debug!("waiting for a connection to the host");
+        let mut held = slot.outgoing.lock().await;
+        if let Some(connection) = held.as_ref().filter(|c| alive(c)) {
+            return Ok((connection.clone(), true));
+        }
+        // Most streams never dial, and should not carry the state of a handshake.
+        let connection = Box::pin(self.dial()).await?;
+        streams::register(self.shared, &connection);
+        *held = Some(connection.clone());
+        Ok((connection, false))
+    }
+
+    async fn dial(&self) -> Result<Connection, StreamError> {
+        let DialTarget::Endpoint { endpoint, relays, direct, .. } = self.target else {
+            return Err(StreamError::NoAddress);
+        };
+        let mut handshake =
+            pin!(dial::reach(self.shared, *endpoint, Door::Main, relays, direct, ALPN_STREAM));
+        loop {
+            if let Ok(reached) = timeout(limits::STREAM_CONNECT_TIMEOUT, &mut handshake).await {
+                return Ok(reached?.0);
+            }
+            if !self.has_time() || !self.is_linked() {
+                return Err(StreamError::Unreachable(self.no_answer()));
+            }
+        }
+    }
+
+    async fn send_header(&self, connection: &Connection) -> Result<OpenedStream, StreamError> {
+        debug!("waiting for room on the connection");
+        // At the peer's stream limit, this waits for other streams to end.
+        let room = pin!(connection.open_bi());
+        let opened = self.wait(connection, limits::STREAM_PLACE_TIMEOUT, room).await?;
+        let opened = opened.ok_or(StreamError::Refused(Refusal::RateLimited))?;
+        let (mut send, mut recv) = opened.map_err(|e| StreamError::Broken(e.to_string()))?;
+        debug!(
+            stream = spans::stream_id(connection, send.id().into()),
+            "waiting for the host to accept"
+        );
+        let asked = pin!(async {
+            write_frame(&mut send, &homing_base::cbor::encode(self.header)).await?;
+            let protocol = read_reply(&read_frame(&mut recv).await?)?;
+            Ok(OpenedStream { send, recv, protocol, connection: connection.clone() })
+        });
+        match self.wait(connection, limits::STREAM_REPLY_TIMEOUT, asked).await? {
+            Some(Err(StreamError::Broken(reason))) => {
+                let reason = connection.close_reason().map_or(reason, |r| r.to_string());
+                Err(StreamError::Broken(reason))
+            }
+            Some(answer) => answer,
+            None => Err(StreamError::Broken(self.no_answer())),
+        }
+    }
+
+    /// Waits for `step`, or returns `None` when the caller's patience ends. A slow peer's other streams
+    /// must keep running, so the connection is closed only if it is silent for a whole `period`.
+    async fn wait<F: Future>(
+        &self,
+        connection: &Connection,
+        period: Duration,
+        mut step: Pin<&mut F>,
+    ) -> Result<Option<F::Output>, StreamError> {
+        loop {
+            let packets = packets_received(connection);
+            if let Ok(output) = timeout(period / 5, &mut step).await {
+                return Ok(Some(output));
+            }
+            let acknowledged = self.prompt_acknowledgements();
+            activity::ping(connection, limits::STREAMS_WINDOW_BYTES);
+            if let Ok(output) = timeout(period * 4 / 5, &mut step).await {
+                return Ok(Some(output));
+            }
+            // A peer whose link lags too is overloaded. If it is dead, the core closes that link.
+            let is_busy = self.is_linked() && self.prompt_acknowledgements() <= acknowledged;
+            if packets_received(connection) == packets && !is_busy {
+                spans::close(connection, RESET_REFUSED, "replaced");
+                return Err(StreamError::Broken(self.no_answer()));
+            }
+            if !self.has_time() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Counts the acknowledgements on those links with the endpoint that do not lag.
+    fn prompt_acknowledgements(&self) -> u64 {
+        let is_prompt = |link: &&Connection| {
+            path::view(link, self.shared).is_some_and(|view| view.rtt < limits::RTT_LAGGING)
+        };
+        let links = self.shared.links.connections_with(self.endpoint);
+        links.iter().filter(is_prompt).map(acknowledgements).sum()
+    }
+
+    /// Returns whether either of the peer's doors has a link.
+    fn is_linked(&self) -> bool {
+        let others = self.shared.admission.siblings(self.endpoint);
+        others.into_iter().chain([self.endpoint]).any(|door| self.shared.links.reaches(door))
+    }
+
+    fn has_time(&self) -> bool {
+        self.began.elapsed() < self.patience
+    }
+
+    fn no_answer(&self) -> String {
+        format!("no answer within {} s", self.began.elapsed().as_secs())
+    }
+}
