@@ -3,15 +3,21 @@
 //! With two doors, the main door refuses *relayed* connections from endpoints that are not
 //! admitted. It does so before the handshake, which would reveal our addresses. A caller over UDP
 //! already knows an address and may use `homing/mesh/1`. `homing/stream/1` always requires
-//! admission, for which a connection may wait up to half a second.
+//! admission, for which a connection may wait half a second, or longer while the core is behind.
+//!
+//! A handshake that is dropped costs both sides its work again, so a slow one keeps its place unless
+//! places are scarce.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use homing_base::InstanceId;
 use homing_core::io::Door;
+use homing_system::clock;
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming, IncomingAddr, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 use tracing::debug;
 
 use crate::doors::remote_of;
@@ -38,8 +44,11 @@ async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
     let handlers = Tasks::default();
     let mut was_crowded = false;
     while let Some(incoming) = endpoint.accept().await {
+        // Admitted peers are expected, and a retry would cost each of them a round trip.
+        let expected = shared.admission.count().min(limits::HANDSHAKES_MAX / 2);
+        let running = limits::HANDSHAKES_MAX - room.available_permits();
+        let is_crowded = running >= limits::HANDSHAKES_UNCHECKED_MAX + expected;
         // One line for a whole flood, in which any packet can be a new handshake.
-        let is_crowded = room.available_permits() <= limits::HANDSHAKES_UNCHECKED_MAX;
         if is_crowded && !was_crowded {
             debug!(?door, "too many handshakes; new ones must prove their address or are ignored");
         }
@@ -80,13 +89,13 @@ async fn handle_incoming(
         Ok(handshake) => handshake,
         Err(error) => return debug!(?door, %error, "an incoming handshake is invalid"),
     };
-    let connection = match tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, handshake).await {
-        Ok(Ok(connection)) => connection,
-        Ok(Err(error)) => return debug!(?door, %error, "an incoming handshake failed"),
-        Err(_) => return debug!(?door, "an incoming handshake timed out"),
+    let connection = match while_there_is_room(&permit, handshake).await {
+        Some(Ok(connection)) => connection,
+        Some(Err(error)) => return debug!(?door, %error, "an incoming handshake failed"),
+        None => return debug!(?door, "an incoming handshake timed out"),
     };
     match connection.alpn() {
-        ALPN_MESH => accept_link(&shared, connection, door).await,
+        ALPN_MESH => accept_link(&shared, connection, door, &permit).await,
         ALPN_STREAM => host(shared, connection, permit).await,
         _ => spans::close(&connection, VarInt::from_u32(0), "unknown protocol"),
     }
@@ -99,7 +108,7 @@ async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
         return true;
     }
     let endpoint = InstanceId(*endpoint_id.as_bytes());
-    let admitted = shared.admission.wait_for(endpoint, limits::ADMIT_GRACE).await;
+    let admitted = is_admitted(shared, endpoint).await;
     if !admitted {
         debug!("the main door refused an unknown relayed peer");
     }
@@ -107,19 +116,58 @@ async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
 }
 
 /// Turns a mesh connection into a link once the dialler has opened its stream.
-async fn accept_link(shared: &Arc<Shared>, connection: Connection, door: Door) {
-    let opened = tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, connection.accept_bi()).await;
-    let Ok(Ok((send, recv))) = opened else {
+async fn accept_link(
+    shared: &Arc<Shared>,
+    connection: Connection,
+    door: Door,
+    permit: &OwnedSemaphorePermit,
+) {
+    let opened = while_there_is_room(permit, connection.accept_bi()).await;
+    let Some(Ok((send, recv))) = opened else {
         return spans::close(&connection, VarInt::from_u32(0), "no stream");
     };
     shared.links.start(shared, NewLink { connection, send, recv, dial: None, door });
 }
 
 async fn host(shared: Arc<Shared>, connection: Connection, permit: OwnedSemaphorePermit) {
-    if shared.admission.wait_for(remote_of(&connection), limits::ADMIT_GRACE).await {
+    if is_admitted(&shared, remote_of(&connection)).await {
         drop(permit);
         streams::serve(shared, connection).await;
     } else {
         spans::close(&connection, CLOSE_NOT_ADMITTED, "not admitted");
+    }
+}
+
+/// Waits for a step of an incoming connection, or returns `None` if it has to give up its place.
+async fn while_there_is_room<F: Future>(
+    place: &OwnedSemaphorePermit,
+    step: F,
+) -> Option<F::Output> {
+    let began = clock::since_boot();
+    let mut step = pin!(step);
+    loop {
+        if let Ok(output) = timeout(limits::HANDSHAKE_TIMEOUT, &mut step).await {
+            return Some(output);
+        }
+        let is_scarce = place.semaphore().available_permits() < limits::HANDSHAKES_FREE_MIN;
+        if is_scarce || clock::since_boot().since(began) >= limits::HANDSHAKE_STEP_MAX {
+            return None;
+        }
+    }
+}
+
+/// Waits for the core to admit an endpoint. The message that names it may still be in the queue.
+async fn is_admitted(shared: &Shared, endpoint: InstanceId) -> bool {
+    let began = clock::since_boot();
+    let is_behind = || limits::EVENTS_MAX - shared.events.capacity() >= limits::EVENTS_BEHIND;
+    loop {
+        let was_behind = is_behind();
+        if shared.admission.wait_for(endpoint, limits::ADMIT_GRACE).await {
+            return true;
+        }
+        let may_be_queued = was_behind || is_behind();
+        if !may_be_queued || clock::since_boot().since(began) >= limits::HANDSHAKE_STEP_MAX {
+            return false;
+        }
     }
 }

@@ -39,6 +39,10 @@ impl Admission {
         self.peer_of(endpoint).is_some()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().owners.len()
+    }
+
     pub(crate) fn peer_of(&self, endpoint: InstanceId) -> Option<NodeId> {
         self.0.lock().owners.get(&endpoint).copied()
     }

@@ -6,14 +6,23 @@ use std::time::Duration;
 pub const EVENTS_MAX: usize = 1_024;
 /// The send queue length per link. Overflow closes the link.
 pub const LINK_QUEUE_MESSAGES_MAX: usize = 256;
-/// Concurrent incoming handshakes per endpoint. Further ones are ignored.
-pub const HANDSHAKES_MAX: usize = 64;
-/// The number of free handshake slots below which clients must validate their address (QUIC retry).
-pub const HANDSHAKES_UNCHECKED_MAX: usize = HANDSHAKES_MAX / 2;
-/// The timeout for a handshake, and again for the connection's first stream.
+/// Concurrent incoming handshakes per endpoint, enough for all its peers at once. Further ones are
+/// ignored until they repeat their first packet.
+pub const HANDSHAKES_MAX: usize = 1_024;
+/// The concurrent handshakes from which clients must validate their address (QUIC retry). Each
+/// admitted endpoint allows one more, up to half of [`HANDSHAKES_MAX`].
+pub const HANDSHAKES_UNCHECKED_MAX: usize = 32;
+/// The timeout for a stream's header. While places are scarce, it is also that for a handshake, and
+/// again for the connection's first stream.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an incoming connection waits for the core to admit its endpoint.
+/// The free places below which slow handshakes are dropped.
+pub(crate) const HANDSHAKES_FREE_MIN: usize = HANDSHAKES_MAX / 4;
+/// The longest that any step of an incoming connection takes. It is QUIC's idle timeout.
+pub(crate) const HANDSHAKE_STEP_MAX: Duration = Duration::from_secs(30);
+/// How long an incoming connection waits for the core to admit its endpoint, unless the core is behind.
 pub const ADMIT_GRACE: Duration = Duration::from_millis(500);
+/// The queued events from which the core is behind.
+pub(crate) const EVENTS_BEHIND: usize = 32;
 /// How long the core has to close the links of an expelled endpoint.
 pub const EXPEL_GRACE: Duration = Duration::from_secs(2);
 /// The total timeout of a dial. The core expects a result within 10 s.

@@ -7,11 +7,12 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::InstanceId;
+use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialTarget, Door};
 use homing_core::message::Refusal;
+use homing_system::clock;
 use iroh::endpoint::Connection;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tracing::debug;
 
 use crate::activity::{self, acknowledgements, packets_received};
@@ -32,7 +33,7 @@ pub(crate) async fn open(
 ) -> Result<OpenedStream, StreamError> {
     let DialTarget::Endpoint { endpoint, .. } = target else { return Err(StreamError::NoAddress) };
     let lease = shared.streams.lease(*endpoint);
-    let began = Instant::now();
+    let began = clock::since_boot();
     let opening = Opening { shared, target, endpoint: *endpoint, header, began, patience };
     tokio::select! {
         biased;
@@ -50,7 +51,7 @@ struct Opening<'a> {
     target: &'a DialTarget,
     endpoint: InstanceId,
     header: &'a StreamHeader,
-    began: Instant,
+    began: Mono,
     patience: Duration,
 }
 
@@ -169,10 +170,10 @@ impl Opening<'_> {
     }
 
     fn has_time(&self) -> bool {
-        self.began.elapsed() < self.patience
+        clock::since_boot().since(self.began) < self.patience
     }
 
     fn no_answer(&self) -> String {
-        format!("no answer within {} s", self.began.elapsed().as_secs())
+        format!("no answer within {} s", clock::since_boot().since(self.began).as_secs())
     }
 }

@@ -128,6 +128,22 @@ async fn a_link_to_a_peer_that_does_not_read_closes_all_the_same() {
     a.input("the end of the link", down).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_diallers_keep_their_places_and_keep_nobody_out() {
+    let mut a = Peer::private(&[]).await;
+    let mut b = Peer::private(&[]).await;
+    let mut links = Vec::new();
+    for dial in (0..80).map(DialId) {
+        a.transport.dial(dial, b.target(Door::Main, &[]));
+        links.push(a.outcome(dial).await.unwrap().link);
+    }
+    tokio::time::sleep(homing_node::transport::limits::HANDSHAKE_TIMEOUT).await;
+    for link in links {
+        a.transport.send(link, &Message::Ping(1));
+        b.link_up().await;
+    }
+}
+
 /// These must finish within the transport's own deadlines.
 mod timed {
     use super::*;
