@@ -87,6 +87,8 @@ pub const LEARNT_RELAYS_MAX: usize = 1_024;
 pub(crate) const UPLINKS_MAX: usize = 128;
 /// The packets, or batches of packets, that may wait for one relay.
 pub(crate) const UPLINK_QUEUE_MAX: usize = 256;
+/// The further places for pings and their answers. A relay drops a client that does not answer.
+pub(crate) const UPLINK_QUEUE_RESERVE: usize = 8;
 /// The packets from all relays that may wait for iroh.
 pub(crate) const INBOUND_QUEUE_MAX: usize = 1_024;
 /// The frames that are written at once.

@@ -88,11 +88,13 @@ impl Connection {
             self.set(State::Up);
             self.ping();
             let (stream, sink) = client.split();
+            self.uplink.set_open(true);
             let end = tokio::select! {
                 () = self.read(stream) => End::Lost,
                 () = write(sink, &mut queue) => End::Lost,
                 end = self.watch() => end,
             };
+            self.uplink.set_open(false);
             next = match end {
                 End::Replaced(client) => Some(*client),
                 End::Released => None,

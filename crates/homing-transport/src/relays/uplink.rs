@@ -8,7 +8,7 @@ use iroh_relay::protos::relay::ClientToRelayMsg;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
-use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_MAX};
+use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_MAX, UPLINK_QUEUE_RESERVE};
 
 /// The state of an uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,8 @@ pub(super) enum State {
     Up,
     /// The relay has not answered a ping, and a new connection is being tried.
     Doubted,
-    /// The relay cannot be used, for this reason. Packets are dropped.
+    /// The relay cannot be used, for this reason. Packets are dropped, unless a connection is still
+    /// open: the relay may only be slow.
     Down(String),
 }
 
@@ -45,6 +46,8 @@ pub(super) struct Uplink {
 
 struct Status {
     state: State,
+    /// Whether a connection takes packets from the queue.
+    is_open: bool,
     /// When the relay last sent anything.
     heard: Mono,
     /// When a packet last passed in either direction.
@@ -54,8 +57,9 @@ struct Status {
 
 impl Uplink {
     pub(super) fn new(relay: RelayRef, now: Mono) -> (Self, mpsc::Receiver<ClientToRelayMsg>) {
-        let (queue, queued) = mpsc::channel(UPLINK_QUEUE_MAX);
-        let status = Status { state: State::Connecting, heard: now, used: now, rtt: None };
+        let (queue, queued) = mpsc::channel(UPLINK_QUEUE_MAX + UPLINK_QUEUE_RESERVE);
+        let status =
+            Status { state: State::Connecting, is_open: false, heard: now, used: now, rtt: None };
         let (check, kept, status) = (Notify::new(), AtomicBool::new(false), Mutex::new(status));
         (Self { relay, check, queue, kept, status }, queued)
     }
@@ -64,7 +68,8 @@ impl Uplink {
     pub(super) fn send(&self, now: Mono, packet: ClientToRelayMsg) {
         let mut status = self.status.lock();
         status.used = now;
-        if !matches!(status.state, State::Down(_)) {
+        let may_arrive = status.is_open || !matches!(status.state, State::Down(_));
+        if may_arrive && self.queue.capacity() > UPLINK_QUEUE_RESERVE {
             self.enqueue(packet);
         }
     }
@@ -110,6 +115,10 @@ impl Uplink {
         std::mem::replace(&mut self.status.lock().state, state)
     }
 
+    pub(super) fn set_open(&self, is_open: bool) {
+        self.status.lock().is_open = is_open;
+    }
+
     pub(super) fn rtt(&self) -> Option<Duration> {
         self.status.lock().rtt
     }
@@ -124,5 +133,23 @@ impl Uplink {
 
     pub(super) fn set_kept(&self, kept: bool) {
         self.kept.store(kept, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_relay_gets_its_packets_and_the_answer_to_its_ping() {
+        let now = Mono::default();
+        let (uplink, queued) = Uplink::new("https://127.0.0.1/".parse().unwrap(), now);
+        uplink.set_open(true);
+        uplink.replace_state(State::Down("it is silent".to_owned()));
+        for _ in 0..2 * UPLINK_QUEUE_MAX {
+            uplink.send(now, ClientToRelayMsg::Ping([0; 8]));
+        }
+        uplink.enqueue(ClientToRelayMsg::Pong([0; 8]));
+        assert_eq!(queued.len(), UPLINK_QUEUE_MAX + 1);
     }
 }
