@@ -4,6 +4,7 @@ mod attestation;
 mod choosing;
 mod clock;
 mod explain;
+mod failing;
 mod handshakes;
 mod http_rules;
 mod invitations;

@@ -99,6 +99,28 @@ fn the_policy_and_removals_decide_who_is_a_replica() {
 }
 
 #[test]
+fn a_new_link_changes_one_replica_and_a_policy_all() {
+    let (mut fleet, db, _) = Fleet::new(member);
+    fleet.add(3, "db-3", &db);
+    assert!(fleet.replica(3).is_some());
+    fleet.world.run_for(secs(5));
+    let tag = "tag:db".parse().unwrap();
+    let http = "http".parse().unwrap();
+    let changes = |fleet: &Fleet, since| {
+        let now = fleet.world.clock(WORKER);
+        fleet.world.agent(WORKER).replica_changes(now, &tag, Some(&http), since)
+    };
+    let since = Some(changes(&fleet, None).version);
+    assert_eq!(changes(&fleet, since).members, Some(Vec::new()));
+    fleet.open_stream(WORKER);
+    let linked = fleet.replica(DB);
+    assert_eq!(changes(&fleet, since).members, Some(vec![(id(DB), linked)]));
+    fleet.set_policy(&POLICY.replace("tag:db", "postgres"));
+    fleet.world.run_for(millis(100));
+    assert_eq!(changes(&fleet, since).members, None);
+}
+
+#[test]
 fn a_live_link_beats_the_relays_word() {
     let (mut fleet, ..) = Fleet::new(member);
     assert!(fleet.replica(DB).is_some());
