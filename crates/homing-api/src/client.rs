@@ -182,7 +182,7 @@ impl Client {
     }
 
     /// Boxed, so that hyper's connection is compiled here and not in the unoptimised command line,
-    /// where it would delay every connection of `homing forward`.
+    /// where it would delay every stream of `homing listen`.
     #[async_recursion::async_recursion(Sync)]
     async fn connect_daemon(&self) -> Result<SendRequest<Full<Bytes>>, ApiError> {
         let stream = UnixStream::connect(&self.socket).await.map_err(|e| self.not_running(&e))?;

@@ -74,6 +74,8 @@ pub const HEADER_VERSION: &str = "homing-version";
 pub const UPGRADE_PROTOCOL: &str = "homing-stream";
 /// The `Upgrade:` protocol for streams that use the caller's socket; see [`handover`].
 pub const UPGRADE_SOCKET: &str = "homing-socket";
+/// The `Upgrade:` protocol with which the daemon accepts connections on the caller's listener.
+pub const UPGRADE_LISTENER: &str = "homing-listener";
 /// Response header with an upgraded stream's ID, for [`operations::STREAM`].
 pub const HEADER_STREAM: &str = "homing-stream-id";
 /// Response header with the [`streams::Protocol`] that the peer announced for an upgraded stream.

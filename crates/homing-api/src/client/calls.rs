@@ -70,6 +70,18 @@ impl Client {
         self.upgrade_socket(&connect_path(peer, service, timeout)).await
     }
 
+    /// Returns a connection on which the daemon waits for a listener, as `spec/22-local-api.md`
+    /// describes under `homing-listener`. An older daemon answers `usage`.
+    #[doc(hidden)]
+    pub async fn connect_listener(
+        &self,
+        peer: &str,
+        service: &str,
+        timeout: Duration,
+    ) -> Result<tokio::net::UnixStream, ApiError> {
+        self.upgrade_listener(&connect_path(peer, service, timeout)).await
+    }
+
     /// Accepts an incoming stream.
     pub async fn take_stream(&self, id: u64) -> Result<RawStream, ApiError> {
         self.upgrade(&target(op::STREAM_TAKE, &json!({"id": id}))).await

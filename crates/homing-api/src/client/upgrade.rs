@@ -12,7 +12,9 @@ use super::{Client, header, internal, read_error};
 use crate::error::ApiError;
 use crate::handover;
 use crate::streams::Protocol;
-use crate::{HEADER_PEER, HEADER_PROTOCOL, HEADER_STREAM, UPGRADE_PROTOCOL, UPGRADE_SOCKET};
+use crate::{
+    HEADER_PEER, HEADER_PROTOCOL, HEADER_STREAM, UPGRADE_LISTENER, UPGRADE_PROTOCOL, UPGRADE_SOCKET,
+};
 
 /// A raw byte stream through the daemon to a peer.
 #[derive(Debug)]
@@ -87,7 +89,15 @@ impl Client {
 
     /// Upgrades a request to a stream that will use the caller's socket.
     pub async fn upgrade_socket(&self, path: &str) -> Result<SocketStream, ApiError> {
-        let RawStream { io, id, protocol, .. } = self.switch(path, UPGRADE_SOCKET).await?;
+        self.switch_for_socket(path, UPGRADE_SOCKET).await
+    }
+
+    pub(super) async fn upgrade_listener(&self, path: &str) -> Result<UnixStream, ApiError> {
+        Ok(self.switch_for_socket(path, UPGRADE_LISTENER).await?.daemon)
+    }
+
+    async fn switch_for_socket(&self, path: &str, to: &str) -> Result<SocketStream, ApiError> {
+        let RawStream { io, id, protocol, .. } = self.switch(path, to).await?;
         let parts = io.into_inner().downcast::<TokioIo<UnixStream>>();
         let parts = parts.map_err(|_| internal("the upgrade", &"unexpected connection type"))?;
         let mut daemon = parts.io.into_inner();

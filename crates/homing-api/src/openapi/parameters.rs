@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::operations::Kind;
-use crate::{Operation, UPGRADE_PROTOCOL, UPGRADE_SOCKET};
+use crate::{Operation, UPGRADE_LISTENER, UPGRADE_PROTOCOL, UPGRADE_SOCKET};
 
 pub(super) fn of(operation: &Operation) -> Vec<Value> {
     let in_path = operation.path.split('/').filter(|part| part.starts_with('{'));
@@ -30,6 +30,10 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
     let one_of = |values: &[&str]| json!({"type": "string", "enum": values});
     match name {
         "Connection" => (one_of(&["Upgrade"]), "Requests the upgrade."),
+        "Upgrade" if path == crate::operations::CONNECT => (
+            one_of(&[UPGRADE_PROTOCOL, UPGRADE_SOCKET, UPGRADE_LISTENER]),
+            "How the stream is carried.",
+        ),
         "Upgrade" => (one_of(&[UPGRADE_PROTOCOL, UPGRADE_SOCKET]), "How the stream is carried."),
         "before" => (number, "Selects calls with a lower ID."),
         "cause" => (text, "The name of a reset code (`spec/19-stream-errors.md`)."),
