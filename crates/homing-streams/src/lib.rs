@@ -11,6 +11,7 @@ pub mod calls;
 pub mod dialer;
 pub mod drain;
 pub mod failed_calls;
+pub mod forward;
 pub mod http1;
 pub mod local;
 pub mod replicas;

@@ -5,7 +5,7 @@
 //! complete. Unix sockets have no equivalent.
 
 use std::io::{self, Cursor};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use homing_api::ApiError;
@@ -85,9 +85,18 @@ impl Local {
     }
 
     /// Sets whether closing sends RST instead of FIN (RFC 9293 §3.10.4).
-    fn reset_on_close(&self, resets: bool) {
+    pub(crate) fn reset_on_close(&self, resets: bool) {
         if let Local::Tcp(stream) = self {
             sockopt::set_socket_linger(stream, resets.then_some(Duration::ZERO)).ok();
+        }
+    }
+}
+
+impl AsFd for Local {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Local::Tcp(stream) => stream.as_fd(),
+            Local::Unix(stream) | Local::Pair { socket: stream, .. } => stream.as_fd(),
         }
     }
 }

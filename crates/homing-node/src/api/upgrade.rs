@@ -1,5 +1,6 @@
 //! Routes that turn a connection into a stream with HTTP `Upgrade`. Data flows over the connection
-//! itself, or over a socket that the caller passes ([`homing_api::handover`]).
+//! itself, or over a socket that the caller passes ([`homing_api::handover`]). `connect` also
+//! takes a listening socket ([`homing_streams::forward`]).
 
 use std::io::Cursor;
 use std::pin::pin;
@@ -14,11 +15,12 @@ use homing_api::agent::Done;
 use homing_api::streams::{FullStreamOutcome, Protocol, StreamOutcome, StreamReport};
 use homing_api::{
     ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
-    HEADER_STREAM, Schema, UPGRADE_PROTOCOL, UPGRADE_SOCKET, handover,
+    HEADER_STREAM, HomeFlag, Schema, UPGRADE_LISTENER, UPGRADE_PROTOCOL, UPGRADE_SOCKET, handover,
 };
 use homing_base::{Address, NodeId};
 use homing_proxy::exposure::{Arrival, ProxyConnection};
 use homing_streams::call_limit::CallLimit;
+use homing_streams::forward::{Forward, HANDOVER_MAX};
 use homing_streams::local::Local;
 use homing_streams::streams::Stream;
 use homing_system::task;
@@ -41,8 +43,6 @@ const TIMEOUT_DEFAULT_MS: u64 = 10_000;
 const ATTEMPT_MAX: Duration = Duration::from_secs(60);
 /// Keeps an attempt that will be repeated from reporting a timeout of its own.
 const ATTEMPT_MARGIN: Duration = Duration::from_secs(1);
-/// How long the caller has to pass its socket.
-const HANDOVER_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -57,19 +57,41 @@ pub(super) async fn connect(
     State(state): AppState,
     mut request: Request,
 ) -> Result<Response, ErrorResponse> {
-    let switch = upgradable(&mut request)?;
+    let switch = upgradable(&mut request, &[UPGRADE_PROTOCOL, UPGRADE_SOCKET, UPGRADE_LISTENER])?;
     let wanted: ConnectQuery = parameters(Query::try_from_uri(request.uri()))?;
     let service = wanted.service.parse().map_err(|e: homing_base::name::LabelError| {
         ApiError::new(Code::Usage, format!("{:?} is not a valid service name", wanted.service))
             .why(e.to_string())
     })?;
     let limit = Duration::from_millis(wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS));
-    let (dialer, extensible) = (&state.node.shared.dialer, awaits_evidence(request.headers()));
+    let dialer = &state.node.shared.dialer;
+    let extensible = wanted.timeout_ms.is_none() || awaits_evidence(request.headers());
+    if switch.to == UPGRADE_LISTENER {
+        let forward = Forward {
+            dialer: dialer.clone(),
+            peer: wanted.peer,
+            service,
+            limit: CallLimit { timeout: limit.min(ATTEMPT_MAX), extensible },
+            home: HomeFlag::current(),
+        };
+        task::spawn(serve_listener(switch.switch, forward));
+        return Ok(switching_to(UPGRADE_LISTENER)
+            .body(Body::empty())
+            .expect("the parts are valid"));
+    }
     let attempt = |timeout| {
         dialer.connect_for_user(&wanted.peer, &service, CallLimit { timeout, extensible })
     };
     let stream = in_attempts(limit, ATTEMPT_MAX, attempt).await?;
     carry(switch, stream, &state.node).await
+}
+
+async fn serve_listener(switch: OnUpgrade, forward: Forward) {
+    let Ok(upgraded) = switch.await else { return };
+    let Ok(parts) = upgraded.downcast::<TokioIo<UnixStream>>() else { return };
+    if let Err(error) = forward.serve(parts.io.into_inner()).await {
+        debug!(%error, "no listener was handed over");
+    }
 }
 
 /// Spends up to `limit` on attempts of at most `attempt_max`, repeating those that run out of time.
@@ -93,7 +115,8 @@ pub(super) async fn accept_stream(
     Path(id): Path<String>,
     mut request: Request,
 ) -> Result<Response, ErrorResponse> {
-    let (id, switch) = (number(&id)?, upgradable(&mut request)?);
+    let id = number(&id)?;
+    let switch = upgradable(&mut request, &[UPGRADE_PROTOCOL, UPGRADE_SOCKET])?;
     let arrival = state.waiting.lock().remove(&id);
     let arrival = arrival.ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("stream {id} is not waiting to be accepted"))
@@ -168,10 +191,9 @@ struct PendingUpgrade {
     switch: OnUpgrade,
 }
 
-fn upgradable(request: &mut Request) -> Result<PendingUpgrade, ApiError> {
+fn upgradable(request: &mut Request, known: &[&'static str]) -> Result<PendingUpgrade, ApiError> {
     let wanted = request.headers().get(header::UPGRADE).map(|v| v.as_bytes().to_ascii_lowercase());
-    let known = [UPGRADE_PROTOCOL, UPGRADE_SOCKET];
-    let to = known.into_iter().find(|known| wanted.as_deref() == Some(known.as_bytes()));
+    let to = known.iter().copied().find(|known| wanted.as_deref() == Some(known.as_bytes()));
     let switch = request.extensions_mut().remove::<OnUpgrade>();
     match (to, switch) {
         (Some(to), Some(switch)) => Ok(PendingUpgrade { to, switch }),
@@ -207,6 +229,13 @@ async fn carry(
     switching(to, id, peer, protocol, node).await
 }
 
+fn switching_to(protocol: &'static str) -> axum::http::response::Builder {
+    Response::builder()
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(header::CONNECTION, "upgrade")
+        .header(header::UPGRADE, protocol)
+}
+
 /// Builds the 101 response that describes a stream.
 async fn switching(
     to: &'static str,
@@ -215,10 +244,7 @@ async fn switching(
     protocol: Protocol,
     node: &Node,
 ) -> Result<Response, ErrorResponse> {
-    let mut response = Response::builder()
-        .status(StatusCode::SWITCHING_PROTOCOLS)
-        .header(header::CONNECTION, "upgrade")
-        .header(header::UPGRADE, to)
+    let mut response = switching_to(to)
         .header(HEADER_STREAM, id)
         .header(HEADER_PEER, peer.to_string())
         .header(HEADER_PEER_ADDRESS, Address::of(&peer).to_string())

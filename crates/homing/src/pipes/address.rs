@@ -9,6 +9,7 @@
 
 use std::fmt;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -16,7 +17,7 @@ use std::str::FromStr;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_node::spelling::is_tag;
-use tokio::net::{TcpListener, TcpStream, UdpSocket, UnixListener, UnixStream};
+use tokio::net::{TcpStream, UdpSocket, UnixListener, UnixStream};
 
 use super::socket::Socket;
 
@@ -120,11 +121,14 @@ impl Host {
     }
 }
 
-/// A listening TCP or Unix socket.
+/// A listening TCP or Unix socket. It is not registered with the runtime, so connections that the
+/// daemon accepts do not wake this process.
 #[derive(Debug)]
-pub(crate) enum LocalListener {
-    Tcp(TcpListener),
-    Unix(UnixListener, PathBuf),
+pub(crate) struct LocalListener {
+    pub(crate) socket: OwnedFd,
+    /// The bound address, including an automatically chosen port.
+    pub(crate) place: String,
+    file: Option<PathBuf>,
 }
 
 impl LocalAddress {
@@ -133,14 +137,18 @@ impl LocalAddress {
         let cannot = |e: io::Error| cannot_bind(&self.to_string(), &e);
         match self {
             LocalAddress::Tcp(host) => {
-                homing_gateway::listen(host.pair()).await.map(LocalListener::Tcp).map_err(cannot)
+                let bound = homing_gateway::listen(host.pair()).await.map_err(cannot)?;
+                let place = bound.local_addr().map_err(cannot)?.to_string();
+                let socket = bound.into_std().map_err(cannot)?.into();
+                Ok(LocalListener { socket, place, file: None })
             }
             LocalAddress::Unix(path) => {
                 clear_stale(path).await.map_err(cannot)?;
                 let mask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o177));
                 let bound = UnixListener::bind(path);
                 nix::sys::stat::umask(mask);
-                Ok(LocalListener::Unix(bound.map_err(cannot)?, path.clone()))
+                let socket = bound.and_then(UnixListener::into_std).map_err(cannot)?.into();
+                Ok(LocalListener { socket, place: self.to_string(), file: Some(path.clone()) })
             }
             LocalAddress::Udp(_) => {
                 Err(ApiError::new(Code::Usage, format!("{self} does not accept connections")))
@@ -184,38 +192,13 @@ fn cannot_bind(place: &str, error: &io::Error) -> ApiError {
         .hint("choose another port; 0 picks a free one")
 }
 
-impl LocalListener {
-    /// Returns the next connection and a description of its client.
-    pub(crate) async fn accept(&self) -> io::Result<(Socket, String)> {
-        match self {
-            LocalListener::Tcp(listener) => {
-                let (stream, from) = listener.accept().await?;
-                Ok((Socket::tcp(stream), from.to_string()))
-            }
-            LocalListener::Unix(listener, path) => {
-                let (stream, _) = listener.accept().await?;
-                let pid = stream.peer_cred().ok().and_then(|c| c.pid());
-                let from = pid.map_or_else(|| path.display().to_string(), |p| format!("pid {p}"));
-                Ok((Socket::Unix(stream), from))
-            }
-        }
-    }
-
-    /// Returns the bound address, including an automatically chosen port.
-    pub(crate) fn place(&self) -> String {
-        match self {
-            LocalListener::Tcp(listener) => {
-                listener.local_addr().map(|a| a.to_string()).unwrap_or_default()
-            }
-            LocalListener::Unix(_, path) => format!("unix:{}", path.display()),
-        }
-    }
-}
-
 impl Drop for LocalListener {
+    /// Frees the address at once, although the daemon may still have a copy of the socket.
     fn drop(&mut self) {
-        if let LocalListener::Unix(_, path) = self {
+        if let Some(path) = &self.file {
             let _ = std::fs::remove_file(path);
+        } else {
+            let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Read);
         }
     }
 }

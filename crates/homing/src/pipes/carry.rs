@@ -153,7 +153,7 @@ async fn conclude(
     (carried, result)
 }
 
-fn daemon_stopped() -> ApiError {
+pub(crate) fn daemon_stopped() -> ApiError {
     ApiError::new(Code::StreamBroken, "the stream broke")
         .why("the local daemon stopped")
         .hint("use --resume on both sides to survive a restart")

@@ -1,11 +1,12 @@
 //! Opens streams to a peer's service, retrying transient failures.
 
+use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use homing_api::client::{RawStream, SocketStream};
-use homing_api::streams::Protocol;
 use homing_api::trust::TrustState;
-use homing_api::{ApiError, Client, Code, HOMING};
+use homing_api::{ApiError, Client, Code};
+use homing_streams::forward::{Reports, expect_bytes};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
 
@@ -65,6 +66,19 @@ impl Dialer {
         attempts(deadline, is_transient, once).await
     }
 
+    /// Lets the daemon accept on `listener`, and make the first attempt for each connection.
+    /// Returns `None` if it is not running or is too old.
+    pub(crate) async fn hand_over_listener(
+        &self,
+        listener: BorrowedFd<'_>,
+        within: Duration,
+        reports_all: bool,
+    ) -> Option<Reports> {
+        let PeerService { peer, service } = &self.to;
+        let daemon = self.client.connect_listener(peer, service.as_str(), within.min(ATTEMPT_MAX));
+        Reports::start(daemon.await.ok()?, listener, reports_all).await.ok()
+    }
+
     /// Reconnects a session. A daemon that lost its store relearns trust from its peers, so only an
     /// explicit refusal stops the retries.
     pub(crate) async fn again(&self, deadline: Instant) -> Result<RawStream, ApiError> {
@@ -115,25 +129,21 @@ async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
             Ok(stream) => return Ok(stream),
             Err(error) => error,
         };
-        if !should_retry(&error) || Instant::now() + RETRY_DELAY >= deadline {
-            return Err(error);
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
+        pause_for_retry(error, deadline, should_retry).await?;
     }
 }
 
-/// Fails before any data is sent if the host expects sessions or datagrams.
-pub(crate) fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
-    let (takes, hint) = match protocol {
-        Protocol::Sessions => {
-            ("sessions", "add --resume here, or remove it on the other side".into())
-        }
-        Protocol::Datagrams => ("datagrams", format!("{HOMING} forward udp:PORT PEER:SERVICE")),
-        Protocol::Bytes | Protocol::Http => return Ok(()),
-    };
-    Err(ApiError::new(Code::Usage, format!("the other side only accepts {takes}"))
-        .why("nothing was sent")
-        .hint(hint))
+/// Waits until the next attempt is due, or returns `error` if there is to be none.
+pub(crate) async fn pause_for_retry(
+    error: ApiError,
+    deadline: Instant,
+    should_retry: fn(&ApiError) -> bool,
+) -> Result<(), ApiError> {
+    if !should_retry(&error) || Instant::now() + RETRY_DELAY >= deadline {
+        return Err(error);
+    }
+    tokio::time::sleep(RETRY_DELAY).await;
+    Ok(())
 }
 
 impl Preamble {

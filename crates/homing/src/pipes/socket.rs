@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use homing_streams::local::Local;
 use rustix::net::sockopt::set_socket_linger;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -39,6 +40,15 @@ impl Socket {
             Socket::Tcp(stream) => stream.into_std()?.into(),
             Socket::Unix(stream) => stream.into_std()?.into(),
         })
+    }
+}
+
+impl From<Local> for Socket {
+    fn from(local: Local) -> Self {
+        match local {
+            Local::Tcp(stream) => Socket::Tcp(stream),
+            Local::Unix(stream) | Local::Pair { socket: stream, .. } => Socket::Unix(stream),
+        }
     }
 }
 

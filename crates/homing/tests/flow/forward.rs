@@ -268,6 +268,83 @@ fn a_forward_outlives_its_daemon() {
     assert_eq!(ask(waiting, b"hello"), digest(b"hello"));
 }
 
+/// Counts the sockets that a command and its daemon both have open.
+#[cfg(target_os = "linux")]
+fn shared_sockets(home: &Home, command: &Running) -> usize {
+    let sockets = |pid: &str| -> std::collections::BTreeSet<_> {
+        let files = std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
+        // Both may have inherited their standard streams.
+        let links = files.skip(3).filter_map(|file| file.path().read_link().ok());
+        links.filter(|link| link.to_string_lossy().starts_with("socket:")).collect()
+    };
+    let daemon = std::fs::read_to_string(home.path("daemon.pid")).unwrap();
+    sockets(daemon.trim()).intersection(&sockets(&command.0.id().to_string())).count()
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_daemon_accepts_for_a_forward_and_a_waiting_connection_outlives_it() {
+    use nix::sys::signal::{Signal, kill};
+
+    let (mut a, mut b, _relay, url) = pair();
+    b.json(&["expose", &digest_server(), "--tcp", "--name", "digest"]);
+    let (command, place) = forward(&a, &["0", "agent-b:digest", "--timeout", "60s"]);
+    let connect = || {
+        let stream = TcpStream::connect(&place).unwrap();
+        stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+        stream
+    };
+    let works_without_the_command = |home: &Home| {
+        until("the daemon has the listener", || {
+            assert_eq!(ask(connect(), b"hello"), digest(b"hello"));
+            home.until_json(&["status", "agent-b"], |status| status["peers"][0]["streams"] == 0);
+            shared_sockets(home, &command) == 1
+        });
+        let pid = nix::unistd::Pid::from_raw(command.0.id() as i32);
+        kill(pid, Signal::SIGSTOP).unwrap();
+        assert_eq!(ask(connect(), b"hello"), digest(b"hello"));
+        kill(pid, Signal::SIGCONT).unwrap();
+    };
+    works_without_the_command(&a);
+    b.kill();
+    let mut waiting = connect();
+    waiting.write_all(b"early and ").unwrap();
+    until("the command has a copy", || shared_sockets(&a, &command) == 2);
+    a.kill();
+    b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
+    a.start(&["--hostname", "agent-a", "--listen", "127.0.0.1:0", "--relay", &url]);
+    assert_eq!(ask(waiting, b"late"), digest(b"early and late"));
+    works_without_the_command(&a);
+    drop(command);
+    until("the port is closed", || TcpStream::connect(&place).is_err());
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_forward_prints_how_the_daemons_connections_end() {
+    let (a, b, _relay, _) = pair();
+    let _digest = listening(&b, &["digest", "--to", &digest_server()]);
+    let _sessions = listening(&b, &["sessions", "--resume", "--exec", "cat"]);
+    let end_of = |service: &str, client: fn(TcpStream)| {
+        let mut command = a.command(&["forward", "0", service, "--json"]);
+        let mut command = Running(command.stdout(Stdio::piped()).spawn().unwrap());
+        let mut lines = BufReader::new(command.0.stdout.take().unwrap()).lines();
+        let mut next = || lines.next().unwrap().unwrap().parse::<serde_json::Value>().unwrap();
+        let ready = next();
+        until("the daemon has the listener", || shared_sockets(&a, &command) == 1);
+        let stream = TcpStream::connect(ready["local"].as_str().unwrap()).unwrap();
+        assert_eq!(next()["from"], stream.local_addr().unwrap().to_string());
+        client(stream);
+        next()
+    };
+    let expected = serde_json::json!({
+        "schema": "homing.forward_end/v1", "id": 1, "sent_bytes": 5, "received_bytes": 64,
+    });
+    assert_eq!(end_of("agent-b:digest", |stream| drop(ask(stream, b"hello"))), expected);
+    assert_eq!(end_of("agent-b:missing", breaks)["error"]["code"], "no_such_service");
+    assert_eq!(end_of("agent-b:sessions", breaks)["error"]["code"], "usage");
+}
+
 #[test]
 fn any_crash_resets_the_local_socket() {
     let (mut a, mut b, _relay, url) = pair();

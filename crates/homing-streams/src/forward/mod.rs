@@ -1,0 +1,233 @@
+//! Accepts connections on the listener of `homing forward`, and gives each a stream.
+//!
+//! ```text
+//! accept ──► open a stream ──► carry ──► ended
+//!                 ├ slow:   the command gets a copy of the socket, which outlives this daemon
+//!                 └ failed: the command gets the socket, and decides whether to try again
+//! ```
+//! Not here: sessions, datagrams and the time without a daemon, which the command handles.
+
+mod listener;
+mod wire;
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, Code, HOMING, HomeFlag, handover};
+use homing_base::{NodeId, Service};
+use homing_control::agent::tag_ref;
+use homing_control::problem;
+use homing_http::server::Acceptor;
+use homing_system::{boxed, task};
+use homing_transport::reset::ResetCause;
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixStream;
+use tokio::net::unix::OwnedWriteHalf;
+use tokio::sync::{Mutex, OwnedSemaphorePermit, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::call_limit::CallLimit;
+use crate::dialer::Dialer;
+use crate::local::Local;
+use crate::streams::Stream;
+
+pub use listener::SharedListener;
+pub use wire::{Report, Reports, State};
+
+/// The concurrent connections of one forward. The rest wait in the listen queue.
+pub const CONNECTIONS_MAX: usize = 2_048;
+/// The delay after a failed accept, which usually means no file descriptors are left.
+pub const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// How long a program has to pass its socket.
+pub const HANDOVER_MAX: Duration = Duration::from_secs(10);
+/// How old a connection is when the command learns of it, so that waking the command does not
+/// compete with the first bytes.
+const REPORT_DELAY: Duration = Duration::from_millis(20);
+
+/// Where the connections of a listener go.
+pub struct Forward {
+    /// Opens their streams.
+    pub dialer: Dialer,
+    /// The name, address, node ID or tag, which is resolved for each connection.
+    pub peer: String,
+    /// The peer's service.
+    pub service: Service,
+    /// How long a connection waits for its stream.
+    pub limit: CallLimit,
+    /// The command's `--home`, for the hints in errors.
+    pub home: HomeFlag,
+}
+
+impl Forward {
+    /// Takes a listener from `command`, and serves it until the command or the agent ends.
+    ///
+    /// # Errors
+    /// If the command passes no listener.
+    #[boxed]
+    pub async fn serve(self, mut command: UnixStream) -> io::Result<()> {
+        handover::invite(&mut command).await?;
+        let (mut from_command, to_command) = command.into_split();
+        let handed = wire::read::<wire::Options>(&mut from_command);
+        let (options, socket) = timeout(HANDOVER_MAX, handed).await??;
+        let listener = SharedListener::of(socket.ok_or(io::ErrorKind::InvalidData)?)?;
+        let stopped = self.dialer.agent.ended();
+        let (_serving, serving) = watch::channel(());
+        let shared = Arc::new(Shared {
+            is_tag: matches!(tag_ref(&self.peer), Ok(Some(_))),
+            forward: self,
+            reports_all: options.reports_all,
+            to_command: Mutex::new(to_command),
+            serving,
+        });
+        tokio::select! {
+            biased;
+            _ = from_command.read_u8() => return Ok(()),
+            () = stopped => {}
+            () = shared.accept(listener) => {}
+        }
+        // The agent resets the streams with its own reason. The command leaves after the last report.
+        from_command.read_u8().await.ok();
+        Ok(())
+    }
+}
+
+/// What the connections of one listener share.
+struct Shared {
+    forward: Forward,
+    is_tag: bool,
+    reports_all: bool,
+    to_command: Mutex<OwnedWriteHalf>,
+    /// Closes when the command has gone.
+    serving: watch::Receiver<()>,
+}
+
+impl Shared {
+    async fn accept(self: Arc<Self>, listener: SharedListener) {
+        let acceptor = Acceptor::new(CONNECTIONS_MAX, ACCEPT_BACKOFF);
+        for id in 1.. {
+            let ((local, from), permit) = acceptor.next(|| listener.accept()).await;
+            let connection = Connection {
+                shared: self.clone(),
+                report: Report { id, from, ..Report::default() },
+                peer: None,
+                is_reported: false,
+                _permit: permit,
+            };
+            task::spawn(self.forward.home.clone().scope(connection.run(local)));
+        }
+    }
+
+    async fn command_gone(&self) {
+        self.serving.clone().changed().await.ok();
+    }
+
+    async fn open(&self) -> Result<Stream, ApiError> {
+        let Forward { dialer, peer, service, limit, .. } = &self.forward;
+        let stream = tokio::select! {
+            biased;
+            opened = dialer.connect_for_user(peer, service, *limit) => opened?,
+            () = dialer.agent.ended() => return Err(problem::stopping()),
+            () = self.command_gone() => return Err(ResetCause::Exited.error()),
+        };
+        expect_bytes(stream.protocol()).inspect_err(|_| stream.cut())?;
+        stream.allow_lanes();
+        Ok(stream)
+    }
+
+    async fn carry(&self, stream: Stream, local: Local) -> Result<(), ApiError> {
+        let id = stream.id();
+        let mut carrying = task::in_span(stream.span(), stream.carry_over(local, Vec::new()));
+        tokio::select! {
+            ended = &mut carrying => ended,
+            () = self.command_gone() => {
+                self.forward.dialer.streams.abort(id, ResetCause::Exited);
+                carrying.await
+            }
+        }
+    }
+}
+
+/// One accepted connection, and what the command knows of it.
+struct Connection {
+    shared: Arc<Shared>,
+    report: Report,
+    peer: Option<NodeId>,
+    is_reported: bool,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Connection {
+    async fn run(mut self, local: Local) {
+        let shared = self.shared.clone();
+        if shared.reports_all {
+            self.tell(State::Accepted, None).await;
+        }
+        let mut delay = pin!(sleep(REPORT_DELAY));
+        let mut opening = pin!(shared.open());
+        let opened = tokio::select! {
+            biased;
+            opened = &mut opening => opened,
+            () = &mut delay => tokio::join!(opening, self.tell(State::Waiting, Some(local.as_fd()))).0,
+        };
+        let stream = match opened {
+            Ok(stream) => stream,
+            Err(error) => {
+                self.report.error = Some(error);
+                return self.tell(State::Returned, Some(local.as_fd())).await;
+            }
+        };
+        let id = stream.id();
+        self.peer = Some(stream.peer());
+        // This precedes the first read, or the command could send the rest on another stream.
+        if self.is_reported {
+            self.tell(State::Open, None).await;
+        }
+        let mut carrying = pin!(shared.carry(stream, local));
+        let ended = tokio::select! {
+            biased;
+            ended = &mut carrying => ended,
+            () = delay, if !self.is_reported => tokio::join!(carrying, self.tell(State::Open, None)).0,
+        };
+        if self.is_reported || ended.is_err() {
+            if let Some(outcome) = shared.forward.dialer.streams.find(id) {
+                self.report.sent_bytes = outcome.sent;
+                self.report.received_bytes = outcome.received;
+            }
+            self.report.error = ended.err();
+            self.tell(State::Ended, None).await;
+        }
+    }
+
+    async fn tell(&mut self, state: State, socket: Option<BorrowedFd<'_>>) {
+        self.is_reported = true;
+        self.report.state = state;
+        if let Some(peer) = self.peer.filter(|_| self.shared.is_tag && self.report.member.is_none())
+        {
+            self.report.member = self.shared.forward.dialer.agent.summary(peer).await.ok();
+        }
+        let mut to_command = self.shared.to_command.lock().await;
+        // This fails only if the command has gone, which ends the connection anyway.
+        wire::write(&mut to_command, &self.report, socket).await.ok();
+    }
+}
+
+/// Fails before any data is sent if the host expects sessions or datagrams.
+///
+/// # Errors
+/// `usage`, with the command that suits the host.
+pub fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
+    let (takes, hint) = match protocol {
+        Protocol::Sessions => {
+            ("sessions", "add --resume here, or remove it on the other side".into())
+        }
+        Protocol::Datagrams => ("datagrams", format!("{HOMING} forward udp:PORT PEER:SERVICE")),
+        Protocol::Bytes | Protocol::Http => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("the other side only accepts {takes}"))
+        .why("nothing was sent")
+        .hint(hint))
+}
