@@ -118,7 +118,8 @@ pub(crate) struct Http {
 impl Http {
     fn new(source: Arc<CallSource>) -> Self {
         let (requests, responses) = (Reader::of_requests(), Reader::of_responses());
-        Self { source, requests, responses, open: VecDeque::new() }
+        // Few clients pipeline, and the first push would make room for four.
+        Self { source, requests, responses, open: VecDeque::with_capacity(1) }
     }
 }
 

@@ -31,6 +31,8 @@ use super::{Entry, Stream};
 
 /// The copy buffer: large enough for UDP segmentation offload, small enough for many idle streams.
 const CHUNK_BYTES_MAX: usize = 64 * 1_024;
+/// The receive buffer until a read fills it. Clearing a large one delays a new stream's first bytes.
+const CHUNK_BYTES_FIRST: usize = 2 * 1_024;
 /// The `STOP_SENDING` code of a reader that closed normally.
 const CLOSED: VarInt = VarInt::from_u32(0);
 /// How often a half-closed local end is checked for a full close.
@@ -221,7 +223,7 @@ impl Transfer<'_> {
         mut local: impl AsyncWrite + Unpin,
     ) -> Result<(), ApiError> {
         // Data arrives one packet at a time. Batching it saves a system call per packet.
-        let mut buffer = vec![0; CHUNK_BYTES_MAX];
+        let mut buffer = vec![0; CHUNK_BYTES_FIRST];
         let (mut unread, mut half_closed) = (0, false);
         let mut probe = pin!(sleep(PROBE_PERIOD));
         while unread <= UNREAD_BYTES_MAX {
@@ -266,6 +268,9 @@ impl Transfer<'_> {
                 Ok(()) => {}
                 Err(_) if self.kind == LocalKind::Process => unread += bytes.len(),
                 Err(error) => return Err(self.local_error(&error)),
+            }
+            if matches!(received, Received::Quic(CHUNK_BYTES_FIRST)) {
+                buffer.resize(CHUNK_BYTES_MAX, 0);
             }
         }
         if unread > 0 {
