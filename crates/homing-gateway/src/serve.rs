@@ -106,7 +106,6 @@ pub async fn serve(
 async fn connection(gateway: Gateway, owners: Arc<Owners>, stream: TcpStream, from: SocketAddr) {
     let Ok(here) = stream.local_addr() else { return };
     if let Err(error) = owners.check(from, here).await {
-        tracing::warn!(%error, why = error.why.as_deref(), "a connection to the gateway was refused");
         return reject(stream, &error).await;
     }
     let _ = stream.set_nodelay(true);

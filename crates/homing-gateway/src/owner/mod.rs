@@ -64,15 +64,23 @@ impl Owners {
         client: SocketAddr,
         server: SocketAddr,
     ) -> Result<(), ApiError> {
-        let why = match self.user(client, server).await {
-            Some(uid) if uid == 0 || uid == nix::unistd::geteuid().as_raw() => return Ok(()),
-            Some(uid) => format!("the connection comes from user {uid}"),
-            None => "the connection's owner was not found among this machine's sockets".to_owned(),
-        };
-        let message = "this gateway serves another user of this machine";
-        Err(ApiError::new(Code::PermissionDenied, message)
-            .why(why)
-            .hint("start your own daemon: homing up"))
+        let refusal = |message: &str| ApiError::new(Code::PermissionDenied, message);
+        match self.user(client, server).await {
+            Some(uid) if uid == 0 || uid == nix::unistd::geteuid().as_raw() => Ok(()),
+            Some(uid) => {
+                let why = format!("the connection comes from user {uid}");
+                let error = refusal("this gateway serves another user of this machine");
+                tracing::warn!(%error, why, "a connection to the gateway was refused");
+                Err(error.why(why).hint("start your own daemon: homing up"))
+            }
+            // This is routine under load, when clients give up in the listen queue.
+            None => {
+                tracing::debug!("a connection to the gateway is closed or has no visible owner");
+                Err(refusal("this gateway cannot tell which user has connected")
+                    .why("the connection's owner was not found among this machine's sockets")
+                    .hint("connect as the daemon's user, or start your own daemon: homing up"))
+            }
+        }
     }
 
     /// Returns the user that owns the client's socket, if that is still open.

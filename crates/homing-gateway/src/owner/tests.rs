@@ -45,6 +45,18 @@ async fn a_listener_on_the_clients_port_is_not_taken_for_the_client() {
     }
 }
 
+#[tokio::test]
+async fn a_client_that_left_the_listen_queue_is_not_called_another_user() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = listener.local_addr().unwrap();
+    drop(TcpStream::connect(server).unwrap());
+    let (_accepted, from) = listener.accept().unwrap();
+    for owners in every_way(&listener) {
+        let error = owners.check(from, server).await.unwrap_err();
+        assert_eq!(error.message, "this gateway cannot tell which user has connected");
+    }
+}
+
 #[test]
 fn an_orphaned_socket_is_not_roots() {
     let user = |uid: u32, inode: u32| {
