@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-/// Concurrent connections, each using up to two descriptors. More wait in the listen queue.
-pub const CONNECTIONS_MAX: usize = 2_048;
-/// The length of that queue, which is also the most that Linux grants by default.
+/// Concurrent connections, if there are descriptors for them. More wait in the listen queue.
+pub const CONNECTIONS_MAX: usize = 16_384;
+/// The connections that are accepted even if they take the last descriptors, which `status` reports.
+pub const CONNECTIONS_MIN: usize = 2_048;
+/// The length of the listen queue, which is also the most that Linux grants by default.
 pub const LISTEN_QUEUE_MAX: i32 = 4_096;
 /// The maximum request header size, twice that of common servers. Larger requests get a 431.
 pub const HEAD_BYTES_MAX: usize = 64 * 1_024;

@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use nix::sys::resource::{Resource, getrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 use tokio::sync::OwnedSemaphorePermit;
@@ -24,8 +25,8 @@ use crate::client::Client;
 use crate::downstream::{self, Close, LastRequest};
 use crate::guard::OwnNames;
 use crate::limits::{
-    CONNECTIONS_MAX, DRAIN_BYTES_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, HEAD_MAX,
-    IDLE_STREAMS_MAX, LISTEN_QUEUE_MAX, REQUESTS_PER_CONNECTION_MAX,
+    CONNECTIONS_MAX, CONNECTIONS_MIN, DRAIN_BYTES_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT,
+    HEAD_BYTES_MAX, HEAD_MAX, IDLE_STREAMS_MAX, LISTEN_QUEUE_MAX, REQUESTS_PER_CONNECTION_MAX,
 };
 use crate::mesh::{Mesh, MeshStream};
 use crate::owner::Owners;
@@ -89,7 +90,7 @@ pub async fn serve(
         settings,
         permit: None,
     };
-    let acceptor = Acceptor::new(CONNECTIONS_MAX, ACCEPT_BACKOFF);
+    let acceptor = Acceptor::new(connections_max(), ACCEPT_BACKOFF);
     let mut open = JoinSet::new();
     let mut shutdown = pin!(shutdown);
     loop {
@@ -103,6 +104,13 @@ pub async fn serve(
     }
 }
 
+/// Leaves a quarter of the descriptors to the rest of the daemon.
+fn connections_max() -> usize {
+    let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft);
+    usize::try_from(files / 4 * 3).unwrap_or(usize::MAX).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
+}
+
+/// Serves one connection. The rarer protocols are boxed, so that HTTP/1 does not hold their state.
 async fn connection(gateway: Gateway, owners: Arc<Owners>, stream: TcpStream, from: SocketAddr) {
     let Ok(here) = stream.local_addr() else { return };
     if let Err(error) = owners.check(from, here).await {
@@ -110,9 +118,9 @@ async fn connection(gateway: Gateway, owners: Arc<Owners>, stream: TcpStream, fr
     }
     let _ = stream.set_nodelay(true);
     match timeout(HANDSHAKE_TIMEOUT, detect_protocol(&stream)).await {
-        Ok(Ok(WireProtocol::Socks)) => socks::serve(&gateway, stream).await,
+        Ok(Ok(WireProtocol::Socks)) => Box::pin(socks::serve(&gateway, stream)).await,
         Ok(Ok(WireProtocol::Http1)) => http1(gateway, stream).await,
-        Ok(Ok(WireProtocol::Http2)) => http2(gateway, stream).await,
+        Ok(Ok(WireProtocol::Http2)) => Box::pin(http2(gateway, stream)).await,
         // The client timed out or disconnected.
         Ok(Err(_)) | Err(_) => {}
     }
