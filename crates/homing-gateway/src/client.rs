@@ -32,6 +32,11 @@ pub trait Server: Sync {
         Form::Origin
     }
 
+    /// Returns whether other requests wait for a connection to close, so that none may be kept.
+    fn is_crowded(&self) -> bool {
+        false
+    }
+
     /// Opens a connection for one version of HTTP.
     ///
     /// # Errors
@@ -138,7 +143,9 @@ impl Client {
     ) -> Result<Response<Incoming>, Unanswered> {
         let key = (server.authority().clone(), head.version);
         let response = connection.send(Request::from_parts(head, body), server.form()).await?;
-        self.pool.put(key, connection, IDLE_MAX);
+        if key.1 == Version::HTTP_2 || !server.is_crowded() {
+            self.pool.put(key, connection, IDLE_MAX);
+        }
         Ok(response)
     }
 }

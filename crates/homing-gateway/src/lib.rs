@@ -40,6 +40,6 @@ mod upstream;
 
 pub use http::MESH_ONLY_USER;
 pub use mesh::{Choice, Holder, Mesh, MeshStream, Replica};
-pub use owner::is_listening;
+pub use owner::{is_backlog_full, is_listening};
 pub use serve::{Settings, listen, serve};
 pub use target::{Peer, Target, ZONE};

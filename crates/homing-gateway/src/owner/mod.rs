@@ -23,18 +23,38 @@ use table::{Source, Table};
 #[must_use]
 #[cfg(target_os = "linux")]
 pub fn is_listening(address: SocketAddr) -> Option<bool> {
+    Some(shared_query()?.finds_listener(address))
+}
+
+/// Returns whether the listener at `address` would drop a new connection, or `None` if the kernel
+/// reports no such listener.
+#[must_use]
+#[cfg(target_os = "linux")]
+pub fn is_backlog_full(address: SocketAddr) -> Option<bool> {
+    shared_query()?.is_backlog_full(address)
+}
+
+#[cfg(target_os = "linux")]
+fn shared_query() -> Option<&'static query::Query> {
     static QUERY: std::sync::OnceLock<Option<query::Query>> = std::sync::OnceLock::new();
     let query = QUERY.get_or_init(|| {
         let sample = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).ok()?;
         query::Query::new(sample.local_addr().ok()?)
     });
-    Some(query.as_ref()?.finds_listener(address))
+    query.as_ref()
 }
 
 /// Returns `None`, because only Linux says whether a socket listens at an address.
 #[must_use]
 #[cfg(not(target_os = "linux"))]
 pub fn is_listening(_: SocketAddr) -> Option<bool> {
+    None
+}
+
+/// Returns `None`, because only Linux says how many connections wait at a listener.
+#[must_use]
+#[cfg(not(target_os = "linux"))]
+pub fn is_backlog_full(_: SocketAddr) -> Option<bool> {
     None
 }
 

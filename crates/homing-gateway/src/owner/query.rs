@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! request   nlmsghdr [16] | family, protocol, 0, 0 | states u32 | ID [48]
-//! reply     nlmsghdr [16] | family, state, 2 more  | ID [48] | 3 × u32 | user u32 | inode u32
+//! reply     nlmsghdr [16] | family, state, 2 more  | ID [48] | timer, queued, room, user, inode: u32
 //! ID        local port | remote port | local address [16] | remote address [16] | 0u32 | cookie
 //! ```
 //! Ports and addresses are big-endian, the rest is native. See sock_diag(7).
@@ -27,6 +27,10 @@ pub(crate) struct Query(Mutex<(OwnedFd, u32)>);
 /// What the kernel says about a socket.
 struct Reply {
     state: u8,
+    /// For a listener, the connections that it has not accepted yet.
+    queued: u32,
+    /// For a listener, its backlog.
+    room: u32,
     user: u32,
     inode: u32,
 }
@@ -45,6 +49,16 @@ impl Query {
     pub(super) fn finds_listener(&self, address: SocketAddr) -> bool {
         let nobody = SocketAddr::new(address.ip(), 0);
         self.ask(address, nobody).is_some()
+    }
+
+    /// Returns whether the queue of the listener at `address` is full.
+    pub(super) fn is_backlog_full(&self, address: SocketAddr) -> Option<bool> {
+        // Of several listeners on a port, the client's port selects one. Varying it keeps one stuck
+        // worker from standing for all. Real clients have higher ports.
+        let port = (self.0.lock().1 % 512) as u16;
+        let reply = self.ask(address, SocketAddr::new(address.ip(), port))?;
+        // Linux queues one connection more than the backlog.
+        (reply.state == TCP_LISTEN).then_some(reply.queued > reply.room)
     }
 
     /// Returns the user that owns the client's socket.
@@ -68,6 +82,8 @@ impl Query {
                     length == REPLY_BYTES && bytes[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes();
                 return is_found.then(|| Reply {
                     state: bytes[17],
+                    queued: word(72),
+                    room: word(76),
                     user: word(80),
                     inode: word(84),
                 });

@@ -1,6 +1,7 @@
 //! The socket address of a server behind a service.
 
 use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -28,6 +29,17 @@ pub(super) enum TargetAddress {
 }
 
 impl TargetAddress {
+    /// Returns whether a TCP server's listen queue is full; `None` unless the kernel can tell.
+    pub(super) fn is_backlog_full(&self) -> Option<bool> {
+        let TargetAddress::Tcp { host, port } = self else { return None };
+        let is_full = |ip: IpAddr| homing_gateway::is_backlog_full(SocketAddr::new(ip, *port));
+        if &**host == "localhost" {
+            return is_full(Ipv4Addr::LOCALHOST.into())
+                .or_else(|| is_full(Ipv6Addr::LOCALHOST.into()));
+        }
+        is_full(host.parse().ok().filter(IpAddr::is_loopback)?)
+    }
+
     /// Connects within [`CONNECT_TIMEOUT`].
     pub(super) async fn connect(&self) -> io::Result<Local> {
         let connecting = async {

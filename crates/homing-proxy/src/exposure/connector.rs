@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use async_trait::async_trait;
+use homing_base::NodeId;
 use homing_gateway::client::Server;
 use homing_http::{Outbound, Stream, tls};
 use homing_streams::local::Local;
@@ -13,19 +14,20 @@ use hyper::Version;
 use hyper::http::uri::Authority;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::admission::Admission;
 use super::detect::is_http_banner;
 use super::limits::{CONNECT_TIMEOUT, SILENCE};
-use super::probe::Upstream;
+use super::places::Place;
 
 /// A connection to a target, with any banner already read from it.
 #[derive(Debug)]
 pub(super) struct TargetConnection {
     pub(super) local: Local,
     pub(super) received: Vec<u8>,
+    pub(super) place: Place,
 }
 
 impl TargetConnection {
@@ -53,7 +55,7 @@ pub(super) struct Wire {
     io: Box<dyn Stream>,
     /// Whether ALPN selected HTTP/2.
     pub(super) http2: bool,
-    _permit: OwnedSemaphorePermit,
+    _place: Place,
 }
 
 impl AsyncRead for Wire {
@@ -99,15 +101,14 @@ impl AsyncWrite for Wire {
 /// Connects to a fixed address, regardless of the request URI.
 #[derive(Clone)]
 pub(super) struct Connector {
-    place: Upstream,
-    room: Arc<Semaphore>,
+    admission: Arc<Admission>,
     tls: Option<(TlsConnector, ServerName<'static>)>,
 }
 
 impl Connector {
-    /// Creates a plaintext connector. `room` limits its connections.
-    pub(super) fn plain(place: Upstream, room: Arc<Semaphore>) -> Self {
-        Self { place, room, tls: None }
+    /// Creates a plaintext connector.
+    pub(super) fn plain(admission: Arc<Admission>) -> Self {
+        Self { admission, tls: None }
     }
 
     /// Creates a TLS connector that trusts the usual authorities and offers `protocols` through ALPN.
@@ -115,31 +116,28 @@ impl Connector {
     /// # Errors
     /// If `host` is not a valid TLS server name.
     pub(super) fn tls(
-        place: Upstream,
-        room: Arc<Semaphore>,
+        admission: Arc<Admission>,
         host: &str,
         protocols: &[&[u8]],
     ) -> Result<Self, String> {
         let config = tls::client_config(Outbound::current().authorities, protocols);
         let name = ServerName::try_from(host.to_owned()).map_err(|e| e.to_string())?;
-        Ok(Self { place, room, tls: Some((TlsConnector::from(Arc::new(config)), name)) })
+        Ok(Self { admission, tls: Some((TlsConnector::from(Arc::new(config)), name)) })
     }
 
-    pub(super) async fn connect(&self) -> io::Result<Wire> {
-        let full = |_| io::Error::other("too many connections to the target");
-        let _permit = self.room.clone().try_acquire_owned().map_err(full)?;
-        let local = self.place.connect().await?;
+    pub(super) async fn connect(&self, peer: NodeId) -> io::Result<Wire> {
+        let (local, _place) = self.admission.connect(peer).await?;
         tracing::debug!("connected; waiting for the target's response");
         match (local, &self.tls) {
             (Local::Tcp(tcp), Some((connector, name))) => {
                 let secured = connector.connect(name.clone(), tcp);
                 let secured = timeout(CONNECT_TIMEOUT, secured).await??;
                 let http2 = secured.get_ref().1.alpn_protocol() == Some(b"h2");
-                Ok(Wire { io: Box::new(secured), http2, _permit })
+                Ok(Wire { io: Box::new(secured), http2, _place })
             }
-            (Local::Tcp(tcp), None) => Ok(Wire { io: Box::new(tcp), http2: false, _permit }),
+            (Local::Tcp(tcp), None) => Ok(Wire { io: Box::new(tcp), http2: false, _place }),
             (Local::Unix(unix) | Local::Pair { socket: unix, .. }, _) => {
-                Ok(Wire { io: Box::new(unix), http2: false, _permit })
+                Ok(Wire { io: Box::new(unix), http2: false, _place })
             }
         }
     }
@@ -152,14 +150,25 @@ pub(super) struct WebServer {
     pub(super) http2: Connector,
 }
 
+/// A web server as one peer's request reaches it.
+pub(super) struct ServerFor<'a> {
+    pub(super) server: &'a WebServer,
+    pub(super) peer: NodeId,
+}
+
 #[async_trait]
-impl Server for WebServer {
+impl Server for ServerFor<'_> {
     fn authority(&self) -> &Authority {
-        &self.authority
+        &self.server.authority
+    }
+
+    fn is_crowded(&self) -> bool {
+        self.server.http1.admission.is_crowded()
     }
 
     async fn connect(&self, version: Version) -> io::Result<Box<dyn Stream>> {
-        let connector = if version == Version::HTTP_2 { &self.http2 } else { &self.http1 };
-        Ok(Box::new(connector.connect().await?))
+        let WebServer { http1, http2, .. } = self.server;
+        let connector = if version == Version::HTTP_2 { http2 } else { http1 };
+        Ok(Box::new(connector.connect(self.peer).await?))
     }
 }

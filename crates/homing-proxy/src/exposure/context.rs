@@ -10,14 +10,14 @@ use homing_base::NodeId;
 use homing_control::agent::AgentHandle;
 use homing_streams::calls::CallSource;
 use homing_streams::streams::Streams;
-use homing_system::shares::Share;
 use homing_transport::reset::ResetCause;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 
 use super::bridge::Bridge;
 use super::file::Entry;
 use super::headers::Identity;
+use super::places::Place;
 use super::process::Caller;
 use super::proxy::{Proxy, ShutdownSignal};
 
@@ -38,9 +38,6 @@ impl fmt::Debug for Content {
     }
 }
 
-/// A stream's permits under the per-service and per-peer limits.
-pub(super) type Permits = (OwnedSemaphorePermit, Share);
-
 /// The context of one incoming stream, held while it is served.
 pub(super) struct StreamContext {
     pub(super) host: Arc<Host>,
@@ -51,7 +48,8 @@ pub(super) struct StreamContext {
     pub(super) ended: ShutdownSignal,
     pub(super) id: u64,
     pub(super) calls: Arc<CallSource>,
-    pub(super) _permit: Permits,
+    /// The stream's place among those that the service serves at once.
+    pub(super) place: Place,
 }
 
 impl StreamContext {

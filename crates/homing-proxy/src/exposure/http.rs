@@ -142,6 +142,8 @@ async fn answer_counted(
         running = running.into_feed();
     }
     let is_last = tally.on_response(&response) && context.may_call_by_tag();
+    // A kept connection would pass the streams that wait for its place.
+    let is_last = is_last || context.place.is_wanted();
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         activity.set_http(false);
     } else if is_http1 && (is_last || context.host.streams.is_draining()) {

@@ -6,16 +6,29 @@ use std::time::Duration;
 pub(super) const SERVICES_MAX: usize = 256;
 /// The maximum size of `services.json`, enough for every service to have the longest command.
 pub(super) const FILE_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
-/// Concurrent streams per service. Further ones fill the backlog and are then refused.
-pub(super) const STREAMS_MAX: usize = 4_096;
-/// One peer's share of those streams. Further ones are reset.
-pub(super) const STREAMS_PER_PEER_MAX: usize = STREAMS_MAX / 2;
+/// The streams that a service serves at once. Further ones wait.
+pub(super) const STREAMS_MAX: usize = 16_384;
+/// A peer gets another place while it holds less than this many times the free ones. One peer alone
+/// can therefore take seven eighths.
+pub(super) const HELD_PER_FREE_MAX: usize = 7;
+/// What one peer may have waiting at one limit: twice what its gateway takes. More is refused.
+pub(super) const WAITING_PER_PEER_MAX: usize = 2 * homing_gateway::limits::CONNECTIONS_MAX;
 /// Concurrent requests per HTTP/2 connection.
 pub(super) const REQUESTS_MAX: u32 = 256;
-/// Requests awaiting a response, per peer and service, across all streams.
-pub(super) const REQUESTS_PER_PEER_MAX: usize = 2_048;
-/// Connections per target, including idle ones. Each uses a descriptor on both sides.
-pub(super) const CONNECTIONS_MAX: usize = 8_192;
+/// Requests that have been passed to a web server and await its response. Further ones wait.
+pub(super) const PENDING_MAX: usize = 16_384;
+/// Connections per target, including idle ones, if there are descriptors for them. Further ones wait.
+pub(super) const CONNECTIONS_MAX: usize = 16_384;
+/// The fewest descriptors that a target's connections leave to the rest of the daemon.
+pub(super) const DESCRIPTORS_RESERVED_MIN: usize = 64;
+/// How long a handshake with another host holds up the next one.
+pub(super) const HANDSHAKE_SPACING: Duration = Duration::from_millis(1);
+/// The first pause before another look at a full listen queue. It then doubles.
+pub(super) const BUSY_PAUSE_FIRST: Duration = Duration::from_millis(1);
+/// The longest such pause.
+pub(super) const BUSY_PAUSE_MAX: Duration = Duration::from_millis(50);
+/// A server whose full listen queue has not moved for this long is hung rather than busy.
+pub(super) const STANDSTILL_MAX: Duration = Duration::from_secs(30);
 /// MCP sessions of web servers whose peers are remembered, about 1 MB.
 pub(super) const SESSIONS_MAX: usize = 16_384;
 /// The lines of stderr logged per process.
@@ -56,5 +69,5 @@ pub(super) const DISK_THREADS_MAX: usize = 16;
 /// The read buffer size for files.
 pub(super) const FILE_CHUNK_BYTES_MAX: usize = 64 * 1_024;
 
-const _: () = assert!(REQUESTS_PER_PEER_MAX * 2 + IDLE_CONNECTIONS_MAX < CONNECTIONS_MAX);
+const _: () = assert!(STREAMS_MAX / (HELD_PER_FREE_MAX + 1) * HELD_PER_FREE_MAX > 10_000);
 const _: () = assert!(FIRST_LINE_BYTES_MAX < homing_gateway::limits::HEAD_BYTES_MAX);

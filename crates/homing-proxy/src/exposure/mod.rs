@@ -11,6 +11,7 @@
 //! `command`, `process`, `bridge`, `program`.
 
 mod address;
+mod admission;
 mod announced;
 mod bridge;
 mod checks;
@@ -34,6 +35,7 @@ mod listing;
 mod method_field;
 mod origin;
 mod overrides;
+mod places;
 mod ports;
 mod probe;
 mod problem;

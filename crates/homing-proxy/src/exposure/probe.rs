@@ -11,6 +11,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use homing_streams::local::Local;
@@ -28,7 +29,9 @@ use super::limits::{
 /// The server behind a service, and whether it is down.
 #[derive(Clone, Debug)]
 pub(super) struct Upstream {
-    address: TargetAddress,
+    pub(super) address: TargetAddress,
+    /// Counts the connections that have succeeded.
+    connections: Arc<AtomicU64>,
     is_down: watch::Sender<bool>,
 }
 
@@ -67,13 +70,24 @@ pub(super) struct Probes {
 
 impl Upstream {
     pub(super) fn new(address: TargetAddress) -> Self {
-        Self { address, is_down: watch::Sender::new(false) }
+        Self { address, connections: Arc::default(), is_down: watch::Sender::new(false) }
     }
 
-    /// Connects, and notes the result.
+    /// Connects, and notes the result. Fails with `WouldBlock` if the server is only busy.
     pub(super) async fn connect(&self) -> io::Result<Local> {
         tracing::debug!("waiting for a connection to the target");
-        let connected = self.address.connect().await;
+        let before = self.connections.load(Relaxed);
+        let connected = self.address.connect().await.map_err(|error| {
+            let is_busy = match error.kind() {
+                // A server that has taken other connections meanwhile had no room for this one.
+                ErrorKind::TimedOut => self.connections.load(Relaxed) > before,
+                // For an address that has worked, this means that the ports have run out.
+                ErrorKind::AddrNotAvailable => before > 0,
+                _ => false,
+            };
+            if is_busy { io::Error::from_raw_os_error(EAGAIN) } else { error }
+        });
+        self.connections.fetch_add(u64::from(connected.is_ok()), Relaxed);
         // A shortage of descriptors, ports or room in the backlog does not mean a dead server.
         let number = connected.as_ref().err().and_then(io::Error::raw_os_error);
         if !matches!(number, Some(EMFILE | ENFILE | EADDRNOTAVAIL | EAGAIN)) {

@@ -17,15 +17,15 @@ use homing_api::{ApiError, Code, Stamp};
 use homing_base::Service;
 use homing_control::agent::AgentHandle;
 use homing_streams::streams::{BACKLOG_MAX, Group, Listener, Stream, Streams};
-use homing_system::shares::Shares;
 use homing_system::task;
 use homing_transport::reset::ResetCause;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use super::address::{ProgramAddress, ProxyConnection, TargetAddress};
 use super::context::{Content, Host, Phase};
 use super::file::Entry;
-use super::limits::{STREAMS_MAX, STREAMS_PER_PEER_MAX};
+use super::limits::STREAMS_MAX;
+use super::places::Places;
 use super::proxy::{Capacity, Proxy};
 use super::serve;
 use super::tools::ServiceState;
@@ -48,8 +48,7 @@ pub struct ProgramListener {
     phase: watch::Sender<Phase>,
     tools: Arc<ServiceState>,
     capacity: Capacity,
-    slots: Arc<Semaphore>,
-    shares: Arc<Shares>,
+    places: Places,
 }
 
 impl ProgramListener {
@@ -72,8 +71,7 @@ impl ProgramListener {
             phase: watch::Sender::new(Phase::Serving),
             tools: Arc::default(),
             capacity: Capacity::default(),
-            slots: Arc::new(Semaphore::new(STREAMS_MAX)),
-            shares: Shares::of(STREAMS_PER_PEER_MAX),
+            places: Places::new(STREAMS_MAX),
         })
     }
 
@@ -102,12 +100,7 @@ impl ProgramListener {
     }
 
     fn serve_through_proxy(&self, stream: Stream) {
-        let (id, peer) = (stream.id(), stream.peer());
-        let slot = self.slots.clone().try_acquire_owned().ok();
-        let Some(permits) = slot.zip(self.shares.take(peer)) else {
-            return stream.refuse(ResetCause::Busy, "too many streams");
-        };
-        let program = ProgramAddress::new(id, peer, self.connections.0.clone());
+        let program = ProgramAddress::new(stream.id(), stream.peer(), self.connections.0.clone());
         let address = TargetAddress::Program(Arc::new(program));
         // The service is served like a socket that has no path.
         let entry = Entry {
@@ -129,7 +122,7 @@ impl ProgramListener {
             open: Arc::default(),
             phase: self.phase.subscribe(),
         };
-        task::spawn_in(stream.span(), serve::serve(Arc::new(host), stream, permits));
+        task::spawn_in(stream.span(), serve::serve(Arc::new(host), stream, self.places.clone()));
     }
 
     /// Makes a caller that is given a rate connect again, so that its requests are counted.

@@ -9,10 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::{BoxFuture, Shared};
 use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
-use homing_base::Mono;
+use homing_base::{Mono, NodeId};
 use homing_gateway::client::{Client, SendError, SourceBody};
 use homing_gateway::hop;
-use homing_system::shares::Shares;
 use homing_system::task;
 use homing_transport::reset::ResetCause;
 use http_body_util::{Either, Full};
@@ -23,21 +22,21 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 use tracing::debug;
 use url::Url;
 
 use super::address::TargetAddress;
+use super::admission::{Admission, connections_max};
 use super::announced::{AnnouncedPaths, UpstreamBody};
-use super::connector::{Connector, WebServer};
+use super::connector::{Connector, ServerFor, WebServer};
 use super::context::StreamContext;
 use super::detect::PREFACE;
 use super::forwarded::ForwardedBody;
 use super::guard::{self, FormCheck, Upgrade};
-use super::limits::{
-    CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX, REQUESTS_PER_PEER_MAX,
-};
+use super::limits::{CONNECT_TIMEOUT, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX, PENDING_MAX};
 use super::origin::{FOREIGN_ORIGIN, OwnName};
+use super::places::Places;
 use super::probe::Upstream;
 use super::problem::problem;
 use super::roots::FilteredBody;
@@ -54,14 +53,13 @@ const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 /// The limits that the proxies of one service share.
 #[derive(Clone)]
 pub(super) struct Capacity {
-    requests: Arc<Shares>,
-    connections: Arc<Semaphore>,
+    requests: Places,
+    connections: Places,
 }
 
 impl Default for Capacity {
     fn default() -> Self {
-        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        Self { requests: Shares::of(REQUESTS_PER_PEER_MAX), connections }
+        Self { requests: Places::new(PENDING_MAX), connections: Places::new(connections_max()) }
     }
 }
 
@@ -71,11 +69,12 @@ type Location = (TargetAddress, Option<String>, String, String);
 /// A web server behind a service.
 pub(super) struct Proxy {
     pub(super) upstream: Upstream,
+    pub(super) admission: Arc<Admission>,
     server: WebServer,
     client: Client,
     /// The probe's result and expiry, since the server behind a port can change.
     speaks_http2: Mutex<Option<(bool, Mono)>>,
-    requests: Arc<Shares>,
+    requests: Places,
     scheme: Scheme,
     announced: AnnouncedPaths,
     /// The path of the exposed URL, to which `/` maps. Empty for ports and sockets.
@@ -119,17 +118,16 @@ impl Proxy {
 
     fn at(location: Location, keep_host: bool, capacity: Capacity) -> Result<Self, String> {
         let (place, tls_host, authority, base) = location;
-        let Capacity { requests, connections: room } = capacity;
+        let Capacity { requests, connections } = capacity;
         let upstream = Upstream::new(place);
+        let admission = Arc::new(Admission::new(upstream.clone(), connections));
         let (http1, http2) = match &tls_host {
             None => {
-                let plain = Connector::plain(upstream.clone(), room);
+                let plain = Connector::plain(admission.clone());
                 (plain.clone(), plain)
             }
             Some(host) => {
-                let tls = |protocols: &[&[u8]]| {
-                    Connector::tls(upstream.clone(), room.clone(), host, protocols)
-                };
+                let tls = |protocols: &[&[u8]]| Connector::tls(admission.clone(), host, protocols);
                 (tls(&[b"http/1.1"])?, tls(&[b"h2", b"http/1.1"])?)
             }
         };
@@ -146,6 +144,7 @@ impl Proxy {
             },
             client: Client::new(IDLE_CONNECTIONS_MAX),
             upstream,
+            admission,
             speaks_http2: Mutex::default(),
             requests,
             origins,
@@ -163,7 +162,7 @@ impl Proxy {
         context: &Arc<StreamContext>,
         form: Option<FormCheck>,
     ) -> Answer {
-        let Some(_share) = self.requests.take(context.peer) else {
+        let Some(_place) = self.requests.take(context.peer).await else {
             let why = "too many pending requests from this peer";
             return error_response(StatusCode::TOO_MANY_REQUESTS, "rate_limited", why);
         };
@@ -194,7 +193,8 @@ impl Proxy {
         let (scanner, form) = form.map(|form| (form.scanner, form.refusal)).unzip();
         let request =
             request.map(|body| ForwardedBody::new(body, scanner.zip(is_overridden.clone())));
-        let sent = self.client.send(&self.server, request.map(SourceBody::new)).await;
+        let server = ServerFor { server: &self.server, peer: context.peer };
+        let sent = self.client.send(&server, request.map(SourceBody::new)).await;
         if http2 && sent.is_err() {
             *self.speaks_http2.lock().await = None;
         }
@@ -273,7 +273,7 @@ impl Proxy {
         {
             return Ok(speaks);
         }
-        let speaks = self.probe_http2().await?;
+        let speaks = Box::pin(self.probe_http2(context.peer)).await?;
         if !speaks {
             debug!(reason = "the target has no HTTP/2", "falling back to HTTP/1.1");
         }
@@ -281,8 +281,8 @@ impl Proxy {
         Ok(speaks)
     }
 
-    async fn probe_http2(&self) -> std::io::Result<bool> {
-        let mut wire = self.server.http2.connect().await?;
+    async fn probe_http2(&self, peer: NodeId) -> std::io::Result<bool> {
+        let mut wire = self.server.http2.connect(peer).await?;
         if self.scheme == Scheme::HTTPS {
             return Ok(wire.http2);
         }

@@ -10,22 +10,22 @@ use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_control::agent::AgentHandle;
 use homing_streams::streams::{Group, Listener, Stream, Streams};
-use homing_system::shares::Shares;
 use homing_system::task;
 use homing_transport::reset::ResetCause;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::bridge::Bridge;
 use super::connector::TargetConnection;
-use super::context::{Content, Host, Permits, Phase, StreamContext};
+use super::context::{Content, Host, Phase, StreamContext};
 use super::detect::DetectedProtocol;
 use super::file::Entry;
 use super::headers::Identity;
-use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
+use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX};
+use super::places::Places;
 use super::probe::Upstream;
 use super::process::{CommandLine, Slots};
 use super::proxy::Proxy;
@@ -121,30 +121,49 @@ impl RunningService {
 }
 
 async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Receiver<Phase>) {
-    let permits = Arc::new(Semaphore::new(STREAMS_MAX));
-    let shares = Shares::of(STREAMS_PER_PEER_MAX);
+    let places = Places::new(STREAMS_MAX);
     loop {
-        let next = async {
-            let permit = permits.clone().acquire_owned().await.ok()?;
-            Some((permit, listener.accept_unjudged().await?))
-        };
         let next = tokio::select! {
-            next = next => next,
+            next = listener.accept_unjudged() => next,
             _ = stopped.wait_for(|phase| *phase != Phase::Serving) => None,
         };
-        let Some((permit, stream)) = next else { return };
-        match shares.take(stream.peer()) {
-            Some(share) => {
-                drop(task::spawn_in(stream.span(), serve(host.clone(), stream, (permit, share))))
-            }
-            None => stream.refuse(ResetCause::Busy, "too many streams from this peer"),
+        let Some(stream) = next else { return };
+        task::spawn_in(stream.span(), serve(host.clone(), stream, places.clone()));
+    }
+}
+
+/// Resolves when a stream that is waiting loses its access, or its caller gives up.
+fn abandoned(stream: &Stream) -> impl Future<Output = ()> + use<> {
+    let severed = stream.severed();
+    // Code 0 only says that the caller wants no answer. What it has sent must still arrive.
+    let stopped = stream.send.stopped().map(|stop| stop.map(|code| code.map(u64::from)));
+    async move {
+        tokio::select! {
+            () = severed => {}
+            Ok(Some(1..)) | Err(_) = stopped => {}
         }
     }
 }
 
-pub(super) async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
-    let (peer, id) = (stream.peer(), stream.id());
+/// Serves a stream once it has one of the `places`. What only some streams need is boxed, because
+/// each open request holds this future.
+pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
+    let peer = stream.peer();
+    let id = stream.id();
     host.open.lock().insert(id);
+    let taken = tokio::select! {
+        biased;
+        place = places.take(peer) => Some(place),
+        () = abandoned(&stream) => None,
+    };
+    let is_abandoned = taken.is_none();
+    let Some(place) = taken.flatten() else {
+        host.open.lock().remove(&id);
+        if is_abandoned {
+            return stream.abort();
+        }
+        return stream.refuse(ResetCause::Busy, "too many streams from this peer");
+    };
     stream.allow_lanes();
     let Ok((summary, fleets)) = host.agent.caller(peer).await else { return stream.abort() };
     let context = Arc::new(StreamContext {
@@ -155,61 +174,94 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
         ended: stream.severed().boxed().shared(),
         id,
         calls: stream.calls(),
-        _permit: place,
+        place,
         host: host.clone(),
     });
-    match &host.content {
-        Content::Command(bridge) => command::serve(bridge, stream, context).await,
-        Content::Directory(_) => serve_http(ReplayStream::new(stream), context).await,
-        Content::Proxy(_) => match (host.entry.mode, &host.entry.target) {
-            (Mode::Http, _) | (_, Target::Url { .. }) => {
-                serve_http(ReplayStream::new(stream), context).await
-            }
-            (Mode::Tcp, _) => serve_bytes(ReplayStream::new(stream), None, &context).await,
-            (Mode::Auto, _) => detect_protocol(ReplayStream::new(stream), context).await,
-        },
+    let web = match (&host.content, host.entry.mode, &host.entry.target) {
+        (Content::Command(bridge), ..) => {
+            return Box::pin(command::serve(bridge, stream, context)).await;
+        }
+        (Content::Directory(_), ..) | (_, Mode::Http, _) | (_, _, Target::Url { .. }) => {
+            Box::pin(expect_http(ReplayStream::new(stream), &context)).await
+        }
+        (_, Mode::Tcp, _) => {
+            return Box::pin(serve_bytes(ReplayStream::new(stream), None, &context)).await;
+        }
+        (_, Mode::Auto, _) => {
+            Box::pin(serve_unless_http(ReplayStream::new(stream), &context)).await
+        }
+    };
+    if let Some((opened, version)) = web {
+        http::serve(opened, version, context).await;
     }
 }
 
-/// Serves the stream as HTTP. Anything else gets a 400.
-async fn serve_http(mut opened: ReplayStream, context: Arc<StreamContext>) {
+/// Waits for the first bytes, and returns the version of HTTP. Anything else is to get a 400.
+async fn expect_http(
+    mut opened: ReplayStream,
+    context: &StreamContext,
+) -> Option<(ReplayStream, DetectedProtocol)> {
     debug!("waiting for the caller's first bytes");
     match timeout(HEADER_TIMEOUT, opened.first()).await {
-        Ok(Ok(DetectedProtocol::Http2)) => {
-            http::serve(opened, DetectedProtocol::Http2, context).await
+        Ok(Ok(DetectedProtocol::Http2)) => Some((opened, DetectedProtocol::Http2)),
+        Ok(Ok(_)) => Some((opened, DetectedProtocol::Http1)),
+        Ok(Err(_)) | Err(_) => {
+            debug!(peer = %context.peer.fmt_short(), "no request received");
+            None
         }
-        Ok(Ok(_)) => http::serve(opened, DetectedProtocol::Http1, context).await,
-        Ok(Err(_)) | Err(_) => debug!(peer = %context.peer.fmt_short(), "no request received"),
     }
 }
 
-/// Detects the protocol from the first bytes that either side sends.
-async fn detect_protocol(mut opened: ReplayStream, context: Arc<StreamContext>) {
+/// Detects the protocol from the first bytes that either side sends. Serves raw bytes, and returns
+/// a stream that carries HTTP.
+async fn serve_unless_http(
+    mut opened: ReplayStream,
+    context: &StreamContext,
+) -> Option<(ReplayStream, DetectedProtocol)> {
     debug!("waiting for the caller's first bytes");
     let (first, local) = match timeout(SILENCE, opened.first()).await {
         Ok(first) => (first, None),
         Err(_) => {
-            let Some(mut local) = reach(&context).await else {
-                return opened.stream.refuse(ResetCause::TargetDown, DOWN);
+            let gone = abandoned(&opened.stream);
+            let reached = tokio::select! {
+                biased;
+                // A request that is only late, as in a burst, needs no connection for a banner.
+                Ok(version @ (DetectedProtocol::Http1 | DetectedProtocol::Http2)) = opened.first() => {
+                    return Some((opened, version));
+                }
+                reached = reach(context, gone) => reached,
+            };
+            let mut local = match reached {
+                Ok(local) => local,
+                Err(unreached) => {
+                    unreached.end(opened.stream);
+                    return None;
+                }
             };
             debug!("waiting for the first bytes of the caller or the target");
             let first = tokio::select! {
                 first = opened.first() => first,
-                web = local.is_http_banner() => match web {
-                    true => return serve_http(opened, context.clone()).await,
-                    false => Ok(DetectedProtocol::Bytes),
-                },
-                () = context.ended() => return,
-                () = sleep(IDLE_MAX) => return opened.stream.refuse(ResetCause::Aborted, IDLE),
+                is_web = local.is_http_banner() => {
+                    if is_web {
+                        return expect_http(opened, context).await;
+                    }
+                    Ok(DetectedProtocol::Bytes)
+                }
+                () = context.ended() => return None,
+                () = sleep(IDLE_MAX) => {
+                    opened.stream.refuse(ResetCause::Aborted, IDLE);
+                    return None;
+                }
             };
             (first, Some(local))
         }
     };
     match first {
-        Ok(DetectedProtocol::Bytes) => serve_bytes(opened, local, &context).await,
-        Ok(first) => http::serve(opened, first, context).await,
+        Ok(DetectedProtocol::Bytes) => serve_bytes(opened, local, context).await,
+        Ok(version) => return Some((opened, version)),
         Err(_) => opened.stream.abort(),
     }
+    None
 }
 
 /// Copies raw bytes between the stream and the target, if the caller's rules allow that.
@@ -221,11 +273,12 @@ async fn serve_bytes(
     let (stream, seen) = opened.into_parts();
     let Some(stream) = stream.admit_bytes() else { return };
     let local = match local {
-        Some(local) => Some(local),
-        None => reach(context).await,
+        Some(local) => Ok(local),
+        None => reach(context, abandoned(&stream)).await,
     };
-    let Some(TargetConnection { mut local, received }) = local else {
-        return stream.refuse(ResetCause::TargetDown, DOWN);
+    let TargetConnection { mut local, received, place: _place } = match local {
+        Ok(local) => local,
+        Err(unreached) => return unreached.end(stream),
     };
     if local.write_all(&seen).await.is_err() {
         return stream.refuse(ResetCause::TargetDown, DOWN);
@@ -244,12 +297,37 @@ async fn serve_bytes(
     }
 }
 
-async fn reach(context: &StreamContext) -> Option<TargetConnection> {
-    let connected = upstream_of(&context.host.content)?.connect().await;
-    if let Err(error) = &connected {
-        debug!(service = %context.host.entry.name, %error, "the target is down");
+/// Why a stream got no connection to the target.
+enum Unreached {
+    Down,
+    Abandoned,
+}
+
+impl Unreached {
+    fn end(self, stream: Stream) {
+        match self {
+            Self::Down => stream.refuse(ResetCause::TargetDown, DOWN),
+            Self::Abandoned => stream.abort(),
+        }
     }
-    Some(TargetConnection { local: connected.ok()?, received: Vec::new() })
+}
+
+/// Waits for a connection to the target, unless the caller is `gone` first.
+async fn reach(
+    context: &StreamContext,
+    gone: impl Future<Output = ()>,
+) -> Result<TargetConnection, Unreached> {
+    let Content::Proxy(proxy) = &context.host.content else { return Err(Unreached::Down) };
+    let connected = tokio::select! {
+        biased;
+        connected = proxy.admission.connect(context.peer) => connected,
+        () = gone => return Err(Unreached::Abandoned),
+    };
+    let (local, place) = connected.map_err(|error| {
+        debug!(service = %context.host.entry.name, %error, "the target is down");
+        Unreached::Down
+    })?;
+    Ok(TargetConnection { local, received: Vec::new(), place })
 }
 
 /// Returns the server behind a port, socket or URL.

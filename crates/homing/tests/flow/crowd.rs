@@ -11,13 +11,14 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use crate::support::{Home, Running, establish_trust, listening, relay};
 
 const STREAMS: usize = 1_000;
+const REQUESTS: usize = 2_500;
 /// The soft limit that most systems start programs with.
 const USUAL_FILES: u64 = 1_024;
 
 /// Raises the test's own file limit to cover both ends of every connection, if possible.
 fn many_files() -> bool {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-    let wanted = 4 * STREAMS as u64;
+    let wanted = (6 * STREAMS + 2 * REQUESTS) as u64;
     if hard < wanted {
         skip("a thousand streams", &format!("{hard} open files are allowed, {wanted} are needed"));
         return false;
@@ -131,6 +132,62 @@ fn the_gateway_takes_a_burst_without_a_thread_for_each_connection() {
         assert!(status.starts_with("HTTP/1.1 4") && !status.contains("403"), "{status}");
     }
     assert!(process_status(&home, "Threads:") < threads + 8);
+}
+
+/// Sends `count` requests at once through a gateway to a server with a short listen queue, which
+/// answers none before it has read `together`.
+fn hold_requests(count: usize, together: usize, host_files: Option<usize>) {
+    let (_relay, url) = relay();
+    let a = agent("agent-a", &url);
+    let b = agent("agent-b", &url);
+    establish_trust(&a, &b, "agent-b");
+    if let Some(files) = host_files {
+        let pid = b.json(&["info"])["pid"].to_string();
+        let limit = [&format!("--nofile={files}:{files}"), "--pid", &pid];
+        if !Command::new("prlimit").args(limit).status().is_ok_and(|status| status.success()) {
+            return skip("running out of descriptors", "`prlimit` is missing");
+        }
+    }
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::listen(&server, 5).unwrap();
+    b.json(&["expose", &server.local_addr().unwrap().to_string(), "--name", "web", "--http"]);
+    thread::spawn(move || {
+        let has_request = |stream: &TcpStream| {
+            BufReader::new(stream).lines().map_while(Result::ok).any(|line| line.is_empty())
+        };
+        let mut requests = server.incoming().map(Result::unwrap).filter(has_request);
+        let held: Vec<_> = requests.by_ref().take(together).collect();
+        for mut stream in held.into_iter().chain(requests) {
+            stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").unwrap();
+        }
+    });
+    let gateway = a.json(&["info"])["gateway"]["listen"].as_str().unwrap().to_owned();
+    let request = format!("POST /@agent-b/web/ HTTP/1.1\r\nHost: {gateway}\r\n\r\n");
+    let send = |_| {
+        let mut stream = TcpStream::connect(&gateway).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
+        stream
+    };
+    for stream in (0..count).map(send).collect::<Vec<_>>() {
+        stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+        let mut status = String::new();
+        BufReader::new(stream).read_line(&mut status).unwrap();
+        assert!(status.starts_with("HTTP/1.1 204"), "{status}");
+    }
+}
+
+#[test]
+fn thousands_of_requests_are_open_at_once() {
+    if many_files() {
+        hold_requests(REQUESTS, REQUESTS, None);
+    }
+}
+
+#[test]
+fn requests_wait_for_the_hosts_descriptors() {
+    if many_files() {
+        hold_requests(400, 50, Some(128));
+    }
 }
 
 #[test]
