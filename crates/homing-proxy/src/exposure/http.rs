@@ -101,7 +101,8 @@ async fn connection(
             .keep_alive_interval(HTTP2_PING)
             .keep_alive_timeout(HTTP2_PING)
             .serve_connection(io, answer);
-        let mut served = pin!(served);
+        // Boxed, so that connections with HTTP/1 do not hold room for it.
+        let mut served = Box::pin(served);
         return serve_or_drain!(served.as_mut(), closing);
     }
     let mut server = downstream::http1(HEADER_TIMEOUT);
@@ -222,10 +223,12 @@ async fn forward(
         }
         Content::Directory(root) => {
             let (head, _) = request.into_parts();
-            directory::answer(root, &head, context.calls.permit()).await.map(Either::Right)
+            Box::pin(directory::answer(root, &head, context.calls.permit()))
+                .await
+                .map(Either::Right)
         }
         Content::Command(bridge) => {
-            let answer = bridge.answer(request, context.caller()).await;
+            let answer = Box::pin(bridge.answer(request, context.caller())).await;
             answer.map(|body| Either::Left(Either::Right(body)))
         }
     }

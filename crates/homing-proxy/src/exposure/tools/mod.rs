@@ -63,7 +63,8 @@ where
     let rest = Seen::of_rest(method.as_str(), request.uri().path(), headers);
     if scope.is_admitted && !is_json && rest.is_none() && !batches::may_hold(&request, scope) {
         let (uri, is_get) = (request.uri().clone(), method == Method::GET);
-        return response::pass(forward(request).await, is_get, &uri, scope);
+        // Boxed, or a request with messages would hold room for this future and for its own.
+        return response::pass(Box::pin(forward(request)).await, is_get, &uri, scope);
     }
     // Its large state would otherwise be moved for every plain request too.
     Box::pin(answer_messages(request, is_json, rest, scope, call, forward)).await
