@@ -11,6 +11,7 @@ mod dht;
 mod discovery;
 mod fleets;
 mod gossip;
+mod links;
 mod messages;
 mod ports;
 mod references;
@@ -29,7 +30,7 @@ use homing_base::{
 use crate::audit::Fact;
 use crate::audit::message::Fork;
 pub use crate::ids::{DialId, LinkId, RequestId};
-use crate::message::{ByeReason, Message, Network};
+use crate::message::{ByeReason, Message};
 pub use attestation::{
     AttestationCommand, AttestationRequest, AttestationView, Challenge, EvidenceStatus, Report,
     ServiceRequirements,
@@ -48,6 +49,7 @@ pub use fleets::{
     FleetView, FleetWrite, Presence, Roster, RosterEntry, TokenRelays,
 };
 pub use gossip::{GossipSettings, GossipStats, GossipView};
+pub use links::{DialError, DialTarget, Door, EndpointFacts, LinkUp};
 pub use messages::{
     Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand, MessageEvent,
     MessageKind, MessageSummary, MessageWrite, MessagesView, Obstacle, Outgoing, OutgoingState,
@@ -90,6 +92,11 @@ pub enum Input {
         /// The link, which must now prove that it is alive.
         link: LinkId,
     },
+    /// The peer's transport has acknowledged a `Hello` or probe that its agent has yet to answer.
+    LinkAlive {
+        /// The link, whose peer is busy but not dead.
+        link: LinkId,
+    },
     /// An [`Output::Dial`] failed.
     DialFailed {
         /// The failed attempt.
@@ -112,85 +119,6 @@ pub enum Input {
     Ports(PortEvent),
     /// A timer fired.
     Wakeup,
-}
-
-/// A new connection.
-#[derive(Clone, Copy, Debug)]
-pub struct LinkUp {
-    /// The ID of the new link.
-    pub link: LinkId,
-    /// The originating attempt, or `None` if the peer dialled us.
-    pub dial: Option<DialId>,
-    /// The endpoint key that the transport authenticated.
-    pub remote: InstanceId,
-    /// The local endpoint that carries the link.
-    pub door: Door,
-}
-
-/// One of a node's endpoints; untrusted peers see only the front door.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Door {
-    /// The published instance. Relay-only when the node keeps its addresses private.
-    Front,
-    /// The endpoint for direct connections to and from trusted peers.
-    Main,
-}
-
-/// The node's own reachability.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct EndpointFacts {
-    /// Relays that the front door is reachable through, home relay first.
-    pub relays: Vec<RelayRef>,
-    /// Addresses of the main door: local, reflexive, mapped.
-    pub direct: Vec<SocketAddr>,
-    /// Whether the record publishes `direct`.
-    pub publish_direct: bool,
-    /// Whether the front door is reachable: a relay is connected, or none is configured.
-    pub online: bool,
-    /// The measured UDP and NAT behaviour.
-    pub network: Network,
-}
-
-/// Why a dial failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DialError {
-    /// None of the addresses responded.
-    Unreachable(String),
-    /// There was no address, or none that this node can use.
-    NoAddress,
-    /// The relay itself could not be reached or gave no record.
-    Relay(String),
-    /// The record of the relay's node is expired or from the future, so one of the clocks is wrong.
-    ClockSkew {
-        /// The relay's node.
-        peer: NodeId,
-        /// When the record was signed, by that node's clock.
-        issued: Wall,
-    },
-}
-
-/// The destination of a dial.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DialTarget {
-    /// A known endpoint.
-    Endpoint {
-        /// The endpoint key.
-        endpoint: InstanceId,
-        /// The local endpoint to dial from; `Front` hides our addresses from the peer.
-        from: Door,
-        /// The relays it is reachable through.
-        relays: Vec<RelayRef>,
-        /// Its candidate UDP addresses.
-        direct: Vec<SocketAddr>,
-    },
-    /// Any node listening on one of these UDP addresses; its key is discovered while dialling
-    /// ("whois") and its record proves its identity.
-    Sockets {
-        /// The addresses, which are tried in parallel.
-        direct: Vec<SocketAddr>,
-    },
-    /// The node behind a relay: its record is fetched over HTTPS first.
-    Relay(RelayRef),
 }
 
 /// An action for the shell; outputs must be performed in order.

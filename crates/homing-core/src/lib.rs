@@ -22,6 +22,7 @@ pub mod agent;
 pub mod audit;
 pub mod availability;
 pub mod cluster;
+mod deadlines;
 pub mod dht;
 pub mod fleets;
 pub mod gossip;

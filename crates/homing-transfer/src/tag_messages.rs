@@ -60,7 +60,10 @@ async fn is_silent(dialer: &Dialer, peer: NodeId) -> Result<bool, ApiError> {
     let ping = Command::Ping { peer: PeerRef::NodeId(peer), timeout: PING_TIMEOUT };
     Ok(matches!(
         dialer.agent.raw_command(ping).await?,
-        Err(Failure::Offline { .. } | Failure::NoRoute { .. } | Failure::Timeout { .. })
+        Err(Failure::Offline { .. }
+            | Failure::NoRoute { .. }
+            | Failure::Timeout { .. }
+            | Failure::Busy { .. })
     ))
 }
 

@@ -89,8 +89,10 @@ pub fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
                      up --peer TICKET"
             ))
         }
-        Failure::Timeout { what } => ApiError::new(Code::Timeout, format!("{what}: timed out"))
-            .hint(format!("use a longer --timeout, or check the path: {HOMING} status")),
+        Failure::Timeout { what } | Failure::Busy { what } => {
+            ApiError::new(Code::Timeout, format!("{what}: timed out"))
+                .hint(format!("use a longer --timeout, or check the path: {HOMING} status"))
+        }
         Failure::Myself => ApiError::new(Code::Usage, format!("{what} is this agent itself"))
             .hint("specify another agent"),
         Failure::Superseded { by } => in_use(by),

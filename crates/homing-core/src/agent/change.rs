@@ -58,6 +58,8 @@ pub(crate) enum Change {
     LinkDown { link: LinkId, peer: NodeId, was_stable: bool, was_last: bool },
     /// The main door, preferred link or membership of a peer may have changed.
     PeerChanged(NodeId),
+    /// A link to the peer was probed, began or ceased to be suspect, or changed its kind of path.
+    LivenessChanged(NodeId),
     /// This agent or a linked peer began or ceased to drain, or to have a target down.
     AvailabilityChanged(NodeId),
     /// A seed has reported that a member drained, and stopped this long ago.
@@ -104,6 +106,10 @@ pub(crate) enum Change {
     DialledSelf(DialId),
     /// The set of peers that should be connected was brought up to date.
     GoalsReviewed,
+    /// A peer began or ceased to be a goal or a seed, or its dials began, ended or failed.
+    GoalChanged(NodeId),
+    /// A reason to stay linked to a peer, or to watch it, may have come or gone.
+    NeedChanged(NodeId),
     /// A command has started to wait for a link to the peer.
     PeerNeeded(NodeId),
     /// Dial once.
@@ -144,6 +150,8 @@ pub(crate) enum Change {
     TrustChanged { peer: NodeId, from: TrustState, to: TrustState },
     /// A consent from before a join was signed again as one that narrows the policy.
     GrantNarrowed(NodeId),
+    /// A peer's membership changed. Without a peer, anyone's access may have changed.
+    AccessChanged(Option<NodeId>),
     /// A fellow member was admitted to the main door.
     ContactAdded(NodeId),
     /// A member that is not trusted pairwise lost its admission, and its streams have been closed.
@@ -185,6 +193,41 @@ pub(crate) enum Change {
 }
 
 impl Change {
+    /// Returns the peer about which something is different now. Parts note it, and look only at
+    /// such peers when they tick.
+    pub(crate) fn peer(&self) -> Option<NodeId> {
+        match self {
+            Self::LinkUp { peer, .. }
+            | Self::HelloRepeated { peer, .. }
+            | Self::LinkPromoted { peer, .. }
+            | Self::LinkDown { peer, .. }
+            | Self::StopReported { peer, .. }
+            | Self::DialSucceeded { peer, .. }
+            | Self::TrustChanged { peer, .. }
+            | Self::StreamPermitted { peer, .. }
+            | Self::CommandResolved { peer, .. }
+            | Self::PeerChanged(peer)
+            | Self::LivenessChanged(peer)
+            | Self::AvailabilityChanged(peer)
+            | Self::KeyChecked(peer)
+            | Self::GoalChanged(peer)
+            | Self::NeedChanged(peer)
+            | Self::PeerNeeded(peer)
+            | Self::StatementsChanged(peer)
+            | Self::GrantNarrowed(peer)
+            | Self::ContactAdded(peer)
+            | Self::ContactDropped(peer)
+            | Self::EvidenceAccepted(peer)
+            | Self::LookupEnded { key: LookupKey::NodeId(peer), .. }
+            | Self::Pin(_, peer) => Some(*peer),
+            Self::KeyReplaced { record, .. }
+            | Self::PeerMoved(record)
+            | Self::RecordAccepted { record, .. } => Some(record.node_id()),
+            Self::AccessChanged(peer) => *peer,
+            _ => None,
+        }
+    }
+
     /// Returns whether the parts must tick after this change. The exceptions are frequent, and cause
     /// another change when they matter.
     pub(crate) fn needs_tick(&self, me: NodeId) -> bool {

@@ -31,7 +31,7 @@ impl Agent {
     pub(super) fn route(&mut self, input: Input) {
         match input {
             // These are frequent, so they make the parts tick only if they change something.
-            Input::Wakeup => return,
+            Input::Wakeup | Input::LinkAlive { .. } => return,
             Input::Message { link, message } => return self.on_message(link, *message),
             Input::Garbage { link } => return self.part::<Connections>().on_garbage(link),
 

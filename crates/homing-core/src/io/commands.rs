@@ -463,6 +463,12 @@ pub enum Failure {
         /// A description of what is missing.
         missing: String,
     },
+    /// The time ran out while this agent, a relay or the peer was evidently still at work. That
+    /// work goes on for a moment, so that the same command can take it up again.
+    Busy {
+        /// What the command was waiting for.
+        what: String,
+    },
     /// The command timed out.
     Timeout {
         /// The operation that timed out.
