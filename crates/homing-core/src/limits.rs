@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-/// Links of a private node.
-pub const LINKS_MAX: usize = 1_024;
+/// Links of a private node. A new contact has one at each door for a moment.
+pub const LINKS_MAX: usize = 2_048;
 /// Links of a public node. Its relay accepts as many members, at two connections each.
 pub const LINKS_PUBLIC_MAX: usize = 8_192;
 /// The share of a limit from which a node reports that it is near.
 pub const NEAR_LIMIT_PERCENT: usize = 80;
-/// Unauthenticated inbound links; further ones are closed with `Overload`.
-pub const LINKS_UNPROVEN_MAX: usize = 64;
+/// Unauthenticated inbound links; further ones are closed with `Overload`, and dialled again.
+/// The `Hello`s of many callers can queue behind each other's links.
+pub const LINKS_UNPROVEN_MAX: usize = 512;
 /// Links with one peer: two doors in both directions, and as many again that may be dead. Dials
 /// from an outage complete together when it ends, and the new relay connection can break them all.
 pub const LINKS_PER_PEER_MAX: usize = 8;
@@ -50,6 +51,18 @@ pub const SILENCE_SUSPECT: Duration = Duration::from_millis(200);
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
 /// A wakeup this late means that this host was suspended, so peers are not blamed for the silence.
 pub const LATE_MAX: Duration = Duration::from_millis(500);
+/// A wakeup this late means that this host is overloaded, so answers may be waiting unread.
+pub const STALL_MIN: Duration = Duration::from_millis(250);
+/// An answer lags if it takes this much longer than the link's fastest.
+pub const LAG_MIN: Duration = Duration::from_millis(500);
+/// How long a lag or a late wakeup is expected to recur.
+pub const LAG_MEMORY: Duration = Duration::from_secs(10);
+/// The longest that overload excuses a missing answer. An agent may hang while its transport runs.
+pub const BUSY_MAX: Duration = Duration::from_secs(30);
+/// How long a sign of overload or of life counts for a command. A dead peer is silent for longer.
+pub const BUSY_MEMORY: Duration = Duration::from_secs(2);
+/// What arrives this soon after a command began may come from a peer that has died since.
+pub const IN_FLIGHT_MAX: Duration = Duration::from_millis(250);
 /// A wall clock that gains more than this between two inputs also means a suspend.
 pub const CLOCK_JUMP_MAX: Duration = Duration::from_secs(3);
 /// The changes that one step of the agent may cause. Every table is far smaller, so more is a bug.
@@ -70,8 +83,16 @@ pub const STATEMENTS_PER_MINUTE: u64 = 12;
 /// The burst allowed on top of that rate.
 pub const STATEMENTS_BURST: u64 = 8;
 
-/// Dials in flight.
+/// Attempts that hold a slot; further ones queue.
 pub const DIALS_MAX: usize = 64;
+/// Occupied slots from which an attempt queues if no call needs it.
+pub const DIALS_BACKGROUND_MAX: usize = 48;
+/// The time in which a running peer answers a dial. The dial then goes on without its slot.
+pub const DIAL_CHANCE: Duration = Duration::from_secs(1);
+/// Lookups per second for peers that are being dialled on a known route.
+pub const DIAL_LOOKUPS_PER_SECOND: u64 = 32;
+/// The burst allowed on top of that rate. Both stay within a neighbour's budget of messages.
+pub const DIAL_LOOKUPS_BURST: u64 = 128;
 /// Initial delay after a failed attempt; doubles each time.
 pub const REDIAL_FIRST: Duration = Duration::from_millis(200);
 /// Longest wait between attempts.
@@ -119,6 +140,10 @@ pub const RECORDS_PUBLIC_MAX: usize = 65_536;
 pub const RECORDS_SWEEP: Duration = Duration::from_secs(3_600);
 /// Keys that one link may watch, and that we ask one neighbour to watch.
 pub const WATCHES_MAX: usize = 1_024;
+/// Watched keys up to which every change is sent at once.
+pub const WATCHES_UNPACED_MAX: usize = 16;
+/// The pause after a list of watches, for each further key. Every change sends the whole list.
+pub const WATCH_PAUSE: Duration = Duration::from_millis(10);
 /// Records in one answer.
 pub const ANSWER_RECORDS_MAX: usize = 8;
 /// Content changes are published at most this often.
@@ -218,8 +243,10 @@ pub const LOOKUP_TIMEOUT_JOINING: Duration = Duration::from_millis(1_500);
 pub const MISS_MEMORY: Duration = Duration::from_secs(2);
 /// Misses remembered.
 pub const MISSES_MAX: usize = 1_024;
-/// Commands in progress.
-pub const COMMANDS_MAX: usize = 1_024;
+/// Commands in progress; further ones fail as busy, and calls ask again.
+pub const COMMANDS_MAX: usize = 16_384;
+/// The interval at which a command looks again at an obstacle whose end no change announces.
+pub const COMMAND_RETRY: Duration = Duration::from_millis(250);
 /// An unanswered user ping is repeated this often.
 pub const ECHO_REPEAT: Duration = Duration::from_millis(500);
 /// Delay before a ping is retried after a refusal, because statements may still be in flight.
@@ -247,6 +274,7 @@ pub const UNCONFIRMED_MAX: usize = 1_024;
 const _: () = assert!(KEY_CHECK_JOINING.as_millis() < HELLO_TIMEOUT.as_millis());
 const _: () = assert!(LINKS_UNPROVEN_MAX < LINKS_MAX && LINKS_STRANGERS_MAX < LINKS_MAX);
 const _: () = assert!(SILENCE_SUSPECT.as_millis() < TRIAL.as_millis());
+const _: () = assert!(DIALS_BACKGROUND_MAX < DIALS_MAX && DIAL_LOOKUPS_BURST < MESSAGES_BURST);
 const _: () = assert!(RECORDS_CACHED_MAX < RECORDS_PRIVATE_MAX);
 const _: () = assert!(DHT_LINKS_MAX + DHT_LINKS_INBOUND_MAX + LINKS_STRANGERS_MAX < LINKS_MAX);
 const _: () = assert!(DHT_DIALS_MAX <= DHT_DIALS_QUEUED_MAX && DHT_DIALS_MAX <= DHT_DIALS_OPEN_MAX);

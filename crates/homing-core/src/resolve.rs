@@ -4,11 +4,12 @@
 //! the first answer. A name waits for all neighbours (at most 700 ms), so that competing claims are
 //! noticed. This module only does the bookkeeping; the agent verifies the records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId};
 
+use crate::deadlines::Deadlines;
 use crate::io::{Layer, LinkId};
 use crate::limits::{LOOKUP_NEIGHBOURS_MAX, LOOKUPS_MAX, MISS_MEMORY, MISSES_MAX};
 use crate::message::{LookupKey, LookupRequest};
@@ -16,7 +17,6 @@ use crate::message::{LookupKey, LookupRequest};
 /// A running lookup, shared by all callers that need its key.
 #[derive(Clone, Debug)]
 pub(crate) struct RunningLookup {
-    deadline: Mono,
     /// The layer being queried.
     layer: Layer,
     entered: Mono,
@@ -46,6 +46,10 @@ pub(crate) struct Resolver {
     flights: BTreeMap<LookupKey, RunningLookup>,
     misses: BTreeMap<LookupKey, Mono>,
     next_id: u32,
+    deadlines: Deadlines<LookupKey>,
+    /// The lookups that may have ended before their deadline.
+    touched: BTreeSet<LookupKey>,
+    was_joining: bool,
 }
 
 impl RunningLookup {
@@ -59,6 +63,27 @@ impl RunningLookup {
 }
 
 impl Resolver {
+    fn flight_mut(&mut self, key: &LookupKey) -> Option<&mut RunningLookup> {
+        let flight = self.flights.get_mut(key)?;
+        self.touched.insert(key.clone());
+        Some(flight)
+    }
+
+    pub(crate) fn set_deadline(&mut self, key: &LookupKey, at: Mono) {
+        self.deadlines.set(key.clone(), Some(at));
+        self.touched.insert(key.clone());
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.flights.len() >= LOOKUPS_MAX
+    }
+
+    /// Lists the links of the neighbours that have yet to answer, each with the time of asking.
+    pub(crate) fn unanswered(&self, key: &LookupKey) -> impl Iterator<Item = (LinkId, Mono)> {
+        let flight = self.flights.get(key).filter(|flight| flight.layer == Layer::Neighbours);
+        flight.into_iter().flat_map(|f| f.open.values().map(move |link| (*link, f.entered)))
+    }
+
     pub(crate) fn is_in_flight(&self, key: &LookupKey) -> bool {
         self.flights.contains_key(key)
     }
@@ -77,11 +102,11 @@ impl Resolver {
         timeout: Duration,
         requires_newer: bool,
     ) -> bool {
-        if self.flights.len() >= LOOKUPS_MAX {
+        if self.is_full() {
             return false;
         }
+        self.set_deadline(key, now.after(timeout));
         self.flights.entry(key.clone()).or_insert_with(|| RunningLookup {
-            deadline: now.after(timeout),
             layer,
             entered: now,
             exhausted: false,
@@ -108,17 +133,17 @@ impl Resolver {
 
     /// Moves a lookup on to `layer`.
     pub(crate) fn enter(&mut self, now: Mono, key: &LookupKey, layer: Layer, timeout: Duration) {
-        let Some(flight) = self.flights.get_mut(key) else { return };
+        let Some(flight) = self.flight_mut(key) else { return };
         flight.close_layer(now);
         flight.layer = layer;
         flight.entered = now;
-        flight.deadline = now.after(timeout);
         flight.open.clear();
+        self.set_deadline(key, now.after(timeout));
     }
 
     /// Records the DHT's result; `replicas` is the number of nodes that returned the record.
     pub(crate) fn on_dht(&mut self, key: &LookupKey, replicas: Option<u32>) {
-        let Some(flight) = self.flights.get_mut(key) else { return };
+        let Some(flight) = self.flight_mut(key) else { return };
         flight.exhausted = flight.layer == Layer::Dht;
         if replicas.is_some() && flight.found_in.is_none() {
             flight.found_in = Some(Layer::Dht);
@@ -128,7 +153,7 @@ impl Resolver {
 
     /// Records that gossip has supplied the record.
     pub(crate) fn on_gossip(&mut self, key: &LookupKey) {
-        if let Some(flight) = self.flights.get_mut(key).filter(|f| f.found_in.is_none()) {
+        if let Some(flight) = self.flight_mut(key).filter(|f| f.found_in.is_none()) {
             flight.found_in = Some(Layer::Gossip);
         }
     }
@@ -172,7 +197,7 @@ impl Resolver {
 
     /// Records a neighbour's answer, which may be empty.
     pub(crate) fn on_answer(&mut self, key: &LookupKey, id: u32, peer: NodeId, found: bool) {
-        if let Some(flight) = self.flights.get_mut(key) {
+        if let Some(flight) = self.flight_mut(key) {
             flight.open.remove(&id);
             if found && flight.found_in.is_none() {
                 flight.found_in = Some(flight.layer);
@@ -183,22 +208,28 @@ impl Resolver {
 
     /// Drops the queries pending on a closed link.
     pub(crate) fn on_link_gone(&mut self, link: LinkId) {
-        for flight in self.flights.values_mut() {
-            flight.open.retain(|_, over| *over != link);
+        for (key, flight) in &mut self.flights {
+            if flight.open.extract_if(.., |_, over| *over == link).count() > 0 {
+                self.touched.insert(key.clone());
+            }
         }
     }
 
     /// Records that the record has arrived from another source.
     pub(crate) fn on_known(&mut self, key: &LookupKey) {
-        if let Some(flight) = self.flights.get_mut(key) {
+        if let Some(flight) = self.flight_mut(key) {
             flight.known = true;
         }
         self.misses.remove(key);
     }
 
     /// Returns the lookups whose current layer has finished. While `joining`, a lookup without
-    /// neighbours waits until its deadline.
-    pub(crate) fn over(&self, now: Mono, joining: bool) -> Vec<LookupKey> {
+    /// neighbours waits until its deadline. Each must be finished or given a new deadline.
+    pub(crate) fn take_ended(&mut self, now: Mono, joining: bool) -> BTreeSet<LookupKey> {
+        let mut over = std::mem::take(&mut self.touched);
+        if std::mem::replace(&mut self.was_joining, joining) != joining {
+            over.extend(self.keys());
+        }
         let is_over = |key: &LookupKey, f: &RunningLookup| {
             let first_counts = !matches!(key, LookupKey::Name(_));
             let all_answered = match f.layer {
@@ -206,10 +237,11 @@ impl Resolver {
                 _ => f.exhausted && f.open.is_empty(),
             };
             let found = first_counts && f.found_in.is_some();
-            f.known || f.deadline <= now || all_answered || found
+            f.known || all_answered || found
         };
-        let over = self.flights.iter().filter(|(key, f)| is_over(key, f));
-        over.map(|(key, _)| key.clone()).collect()
+        over.retain(|key| self.flights.get(key).is_some_and(|flight| is_over(key, flight)));
+        over.extend(self.deadlines.take_due(now));
+        over
     }
 
     /// Returns whether the lookup has found its record.
@@ -219,6 +251,7 @@ impl Resolver {
 
     /// Finishes a lookup and caches a miss.
     pub(crate) fn finish(&mut self, now: Mono, key: &LookupKey) -> Option<RunningLookup> {
+        self.deadlines.set(key.clone(), None);
         let mut flight = self.flights.remove(key)?;
         flight.close_layer(now);
         // It is not a miss if no node was asked.
@@ -239,6 +272,6 @@ impl Resolver {
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.flights.values().map(|f| f.deadline).min()
+        self.deadlines.next()
     }
 }

@@ -25,18 +25,22 @@ use super::{Agent, protocols};
 use crate::io::{
     Answer, AttestationCommand, Command, DialError, Failure, Input, LinkId, PortEvent, RequestId,
 };
-use crate::message::Message;
+use crate::message::{ByeReason, Message};
 
 impl Agent {
     pub(super) fn route(&mut self, input: Input) {
         match input {
             // These are frequent, so they make the parts tick only if they change something.
-            Input::Wakeup | Input::LinkAlive { .. } => return,
+            Input::Wakeup => return,
+            Input::LinkAlive { link } => return self.part::<Connections>().on_alive(link),
             Input::Message { link, message } => return self.on_message(link, *message),
             Input::Garbage { link } => return self.part::<Connections>().on_garbage(link),
 
             Input::LinkInDoubt { link } => self.part::<Connections>().on_doubt(link),
-            Input::LinkUp(up) => self.part::<Connections>().on_link_up(up),
+            Input::LinkUp(up) => {
+                self.part::<Dialer>().own().answered.extend(up.dial);
+                self.part::<Connections>().on_link_up(up);
+            }
             Input::LinkDown { link, reason } => {
                 self.part::<Connections>().remove(link, reason, None)
             }
@@ -73,7 +77,12 @@ impl Agent {
                 return self.part::<Connections>().send(id, Message::Pong(token));
             }
             (Message::Pong(token), _) => return self.part::<Connections>().on_pong(id, token),
-            (Message::Bye(reason), _) => self.part::<Connections>().on_bye(id, reason),
+            (Message::Bye(reason), _) => {
+                if let Some(dial) = link.dial.filter(|_| reason == ByeReason::Overload) {
+                    self.part::<Dialer>().on_overloaded(dial);
+                }
+                self.part::<Connections>().on_bye(id, reason);
+            }
             (Message::Records(list), _) => self.part::<Connections>().on_records(id, &list),
             (message, None) if self.state.keys.is_held(id) => {
                 self.part::<KeyState>().hold(id, message)
@@ -181,6 +190,7 @@ impl Agent {
                         self.part::<Instance>().set_evidence(digest)
                     }
                     AttestationCommand::Report(report) => {
+                        self.part::<Requests>().own().changed.insert(report.challenge.peer);
                         self.part::<Authorization>().on_report(*report)
                     }
                     AttestationCommand::Log(verdict) => {

@@ -10,6 +10,7 @@ use tracing::debug;
 use super::change::Change;
 use super::context::{Context, Part};
 use super::dialer::is_joining;
+use super::overload;
 use super::protocols::dht::{self, Purpose};
 use super::protocols::gossip;
 use super::state::{Setup, State};
@@ -20,6 +21,7 @@ use crate::limits::{
     LOOKUP_NEIGHBOURS_MAX, LOOKUP_TIMEOUT, LOOKUP_TIMEOUT_JOINING, MISSES_MAX,
     RECOVERY_LOOKUP_TIMEOUT,
 };
+use crate::links::redial::Goal;
 use crate::message::{LookupKey, LookupRequest, LookupResponse, Message};
 use crate::resolve::Resolver;
 
@@ -29,6 +31,17 @@ pub(crate) struct Lookups {
     pub resolver: Resolver,
     /// When the DHT last had nothing for a key. It is asked again sooner only if a user is waiting.
     dht_misses: BTreeMap<LookupKey, Mono>,
+    /// The peers that answer lookups, best first, and each one's place among them.
+    neighbours: BTreeMap<(Rank, LinkId), NodeId>,
+    places: BTreeMap<NodeId, (Rank, LinkId)>,
+}
+
+/// The kinds of neighbours, in the order in which they are asked.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Public,
+    Seed,
+    Trusted,
 }
 
 impl Lookups {
@@ -39,7 +52,15 @@ impl Lookups {
 
 impl Part for Context<'_, Lookups> {
     fn on_change(&mut self, change: &Change) {
+        if let Some(peer) = change.peer() {
+            self.rank_neighbour(peer);
+        }
         match change {
+            Change::AccessChanged(None) => {
+                for peer in self.connections.links.peers().collect::<Vec<_>>() {
+                    self.rank_neighbour(peer);
+                }
+            }
             // An agent that lost its store needs the trust floor from its own latest record.
             Change::Started if self.statements.recovering_until().is_some() => {
                 let (now, me) = (self.now.mono, LookupKey::NodeId(self.me));
@@ -72,8 +93,12 @@ impl Part for Context<'_, Lookups> {
     /// Moves lookups on to the DHT, or ends them.
     fn tick(&mut self) {
         let now = self.now.mono;
-        for key in self.lookups.resolver.over(now, is_joining(self)) {
-            if self.lookups.resolver.has_found(&key) || !self.continue_in_dht(&key) {
+        let is_joining = is_joining(self);
+        for key in self.own().resolver.take_ended(now, is_joining) {
+            let has_found = self.lookups.resolver.has_found(&key);
+            if !has_found && self.awaits_slow_neighbour(&key) {
+                self.own().resolver.set_deadline(&key, now.after(LOOKUP_TIMEOUT));
+            } else if has_found || !self.continue_in_dht(&key) {
                 let lookup = self.own().resolver.finish(now, &key).map(Box::new);
                 self.emit(Change::LookupEnded { key, lookup });
             }
@@ -86,11 +111,33 @@ impl Part for Context<'_, Lookups> {
 }
 
 impl Context<'_, Lookups> {
+    fn rank_neighbour(&mut self, peer: NodeId) {
+        let link = self.connections.links.of(peer).find(|link| !link.brief);
+        let place = link.and_then(|link| Some((neighbour_rank(self, peer)?, link.id)));
+        let Lookups { neighbours, places, .. } = self.own();
+        if places.get(&peer) == place.as_ref() {
+            return;
+        }
+        if let Some(old) = places.remove(&peer) {
+            neighbours.remove(&old);
+        }
+        if let Some(place) = place {
+            places.insert(peer, place);
+            neighbours.insert(place, peer);
+        }
+    }
+
+    fn awaits_slow_neighbour(&self, key: &LookupKey) -> bool {
+        let mut open = self.lookups.resolver.unanswered(key);
+        open.any(|(link, since)| self.connections.is_slow(self.now.mono, link, since))
+    }
+
     fn look_up(&mut self, key: &LookupKey) {
         if self.lookups.resolver.is_in_flight(key) {
             return;
         }
-        let (now, neighbours) = (self.now, neighbours(self));
+        let now = self.now;
+        let neighbours: Vec<_> = neighbours(self).collect();
         let timeout = match (is_joining(self), neighbours.is_empty()) {
             (true, _) => LOOKUP_TIMEOUT_JOINING,
             (false, false) => LOOKUP_TIMEOUT,
@@ -133,6 +180,7 @@ impl Context<'_, Lookups> {
     fn ask(&mut self, link: LinkId, peer: NodeId, key: &LookupKey) {
         // A peer is not asked for its own location.
         if *key != LookupKey::NodeId(peer)
+            && (self.connections.is_public(peer) || !is_left_to_relay(self, key))
             && let Some(ask) = self.own().resolver.question(key, link, peer)
         {
             self.send_request(link, Message::Ask(ask));
@@ -173,6 +221,9 @@ impl Context<'_, Lookups> {
         if is_asked || *key == LookupKey::NodeId(self.me) || !may_ask_dht(self, key) {
             return false;
         }
+        if is_left_to_relay(self, key) && self.lookups.resolver.unanswered(key).next().is_none() {
+            return false;
+        }
         let now = self.now.mono;
         self.own().resolver.enter(now, key, Layer::Dht, LOOKUP_DHT_TIMEOUT);
         for link in dht::delegate_links(self).take(DHT_DELEGATES_MAX).collect::<Vec<_>>() {
@@ -188,7 +239,7 @@ impl Context<'_, Lookups> {
     fn on_dht_result(&mut self, key: &LookupKey, outcome: &Outcome<Reach, Item>, holders: u32) {
         let (now, records) = (self.now.mono, dht::records_in(outcome));
         let found = records.iter().any(|r| key.is_about(r) && is_answer(self, key, r));
-        let Lookups { resolver, dht_misses } = self.own();
+        let Lookups { resolver, dht_misses, .. } = self.own();
         resolver.on_dht(key, found.then_some(holders));
         if dht_misses.len() >= MISSES_MAX {
             dht_misses.retain(|_, at| now.since(*at) < DHT_MISS_MEMORY);
@@ -225,7 +276,7 @@ impl Context<'_, Lookups> {
 pub(super) fn is_possible(state: &State, key: &LookupKey) -> bool {
     let resolver = &state.lookups.resolver;
     let has_source = || {
-        !neighbours(state).is_empty()
+        neighbours(state).next().is_some()
             || may_ask_dht(state, key)
             || !gossip::records_about(state, key).is_empty()
     };
@@ -248,23 +299,30 @@ fn may_ask_dht(state: &State, key: &LookupKey) -> bool {
     dht::has_network(state) && (!missed || state.requests.awaits(key))
 }
 
-/// Lists the peers to query: public nodes, then seeds, then trusted peers.
-fn neighbours(state: &State) -> Vec<(LinkId, NodeId)> {
-    let links = &state.connections.links;
-    let persistent = links.peers().filter(|peer| links.has_persistent(*peer));
-    let rank = |p| Some((neighbour_rank(state, p)?, state.connections.best_link(p)?.id, p));
-    let mut ranked: Vec<_> = persistent.filter_map(rank).collect();
-    ranked.sort_unstable();
-    ranked.into_iter().take(LOOKUP_NEIGHBOURS_MAX).map(|(_, link, peer)| (link, peer)).collect()
+/// Returns whether a lookup only checks that a fellow member has not moved, and nothing suggests
+/// that it has. The relay would know, so other members and the DHT are not asked.
+fn is_left_to_relay(state: &State, key: &LookupKey) -> bool {
+    let &LookupKey::NodeId(peer) = key else { return false };
+    let has_failed = state.dialer.goals.get(&Goal::Peer(peer)).is_some_and(|g| g.failures() > 0);
+    state.fleets.is_contact(peer)
+        && state.lookups.resolver.requires_newer(key)
+        && state.dialer.seed_peers().any(|seed| state.connections.is_public(seed))
+        && (!has_failed || overload::is_busy(state, state.now.mono, peer, Mono::default()))
 }
 
-fn neighbour_rank(state: &State, peer: NodeId) -> Option<u8> {
+/// Lists the peers to query.
+fn neighbours(state: &State) -> impl Iterator<Item = (LinkId, NodeId)> {
+    let best = state.lookups.neighbours.values().take(LOOKUP_NEIGHBOURS_MAX);
+    best.filter_map(|peer| Some((state.connections.best_link(*peer)?.id, *peer)))
+}
+
+fn neighbour_rank(state: &State, peer: NodeId) -> Option<Rank> {
     if state.connections.is_public(peer) {
-        Some(0)
+        Some(Rank::Public)
     } else if state.dialer.is_seed(peer) {
-        Some(1)
+        Some(Rank::Seed)
     } else {
-        state.is_admitted(peer).then_some(2)
+        state.is_admitted(peer).then_some(Rank::Trusted)
     }
 }
 

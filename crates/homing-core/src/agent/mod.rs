@@ -8,8 +8,8 @@
 //! ```
 //! A part reads the others through its `Context`, and affects them only by queueing a `Change`.
 //! `state` lists the parts, `inputs` routes to them, and `views` has the read-only queries.
-//! [`access`], `naming`, `routes` and `seeds` keep no state; they answer questions about several
-//! parts.
+//! [`access`], `naming`, `overload`, `routes` and `seeds` keep no state; they answer questions
+//! about several parts.
 
 pub mod access;
 mod audit_log;
@@ -23,6 +23,7 @@ mod inputs;
 mod instance;
 mod lookups;
 mod naming;
+mod overload;
 pub(crate) mod protocols;
 mod requests;
 mod routes;
@@ -35,10 +36,10 @@ mod views;
 
 use std::time::Duration;
 
-use homing_base::{IdentityKey, Mono, Now};
+use homing_base::{IdentityKey, Mono, NodeId, Now};
 
 use crate::io::{Input, Output, ServiceRequirements, Settings, Stored};
-use crate::limits::{CHANGES_MAX, CLOCK_JUMP_MAX, LATE_MAX};
+use crate::limits::{CHANGES_MAX, CLOCK_JUMP_MAX, LAG_MEMORY, LATE_MAX, STALL_MIN};
 use crate::rng::SeededRng;
 use authorization::Authorization;
 use change::Change;
@@ -53,6 +54,8 @@ pub struct Agent {
     state: Box<State>,
     effects: Effects,
     wakeup: Option<Mono>,
+    /// When a wakeup was last late enough for a suspend.
+    late_at: Option<Mono>,
 }
 
 impl Agent {
@@ -67,7 +70,7 @@ impl Agent {
     ) -> Self {
         let (me, mut rng) = (key.node_id(), SeededRng::new(seed));
         let state = Box::new(State::new(Setup { now, settings, key, me, stored, rng: &mut rng }));
-        let mut agent = Self { state, effects: Effects::new(rng), wakeup: None };
+        let mut agent = Self { state, effects: Effects::new(rng), wakeup: None, late_at: None };
         agent.effects.changes.push(Change::Started);
         agent.apply_changes();
         agent.schedule_wakeup();
@@ -105,15 +108,35 @@ impl Agent {
         self.settle();
     }
 
+    /// Reports that inputs are waiting in the shell, so that no peer is blamed for its silence.
+    pub fn note_backlog(&mut self, now: Now) {
+        self.state.connections.stalled_at = Some(now.mono);
+    }
+
+    /// Returns whether a call that has waited for a peer `since` then is slow for another reason
+    /// than the peer's silence.
+    #[must_use]
+    pub fn is_busy(&self, now: Now, peer: NodeId, since: Mono) -> bool {
+        overload::is_busy(&self.state, now.mono, peer, since)
+    }
+
     fn part<P>(&mut self) -> Context<'_, P> {
         Context::new(&mut self.state, &mut self.effects)
     }
 
     /// Takes the time of an input. A late wakeup or a jump of the wall clock means that the machine
-    /// was suspended.
+    /// was suspended, but wakeups that are a little late again and again mean overload.
     fn advance_clock(&mut self, now: Now) {
         let last = std::mem::replace(&mut self.state.now, now);
-        let late = self.wakeup.is_some_and(|at| now.mono.since(at) > LATE_MAX);
+        let delay = self.wakeup.map_or(Duration::ZERO, |at| now.mono.since(at));
+        if delay > STALL_MIN {
+            self.note_backlog(now);
+        }
+        let is_overloaded = self.late_at.is_some_and(|at| now.mono.since(at) < LAG_MEMORY);
+        if delay > LATE_MAX {
+            self.late_at = Some(now.mono);
+        }
+        let late = delay > if is_overloaded { CLOCK_JUMP_MAX } else { LATE_MAX };
         let jumped = now.wall.since(last.wall) > now.mono.since(last.mono) + CLOCK_JUMP_MAX;
         if late || jumped {
             tracing::debug!(late, jumped, "woke up late, probing every link");
@@ -163,7 +186,22 @@ impl Agent {
         self.part::<Dialer>().tick();
         self.apply_changes();
         self.part::<Connections>().send_watches();
+        self.part::<Connections>().schedule_links();
         self.schedule_wakeup();
+        #[cfg(test)]
+        self.compare_with_full_scan();
+    }
+
+    /// Checks that no change has gone unnoticed, if the tables are small.
+    #[cfg(test)]
+    fn compare_with_full_scan(&mut self) {
+        const SMALL: usize = 8;
+        let state = &self.state;
+        if state.connections.links.len() <= SMALL && state.directory.known.len() <= SMALL {
+            self.part::<Connections>().check_schedule();
+            self.part::<Connections>().check_watches();
+            self.part::<Dialer>().check_goals();
+        }
     }
 
     fn schedule_wakeup(&mut self) {

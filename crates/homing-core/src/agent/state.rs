@@ -170,7 +170,7 @@ impl State {
             || self.directory.names.mentions(peer)
             || self.dialer.is_seed(peer)
             || self.mail.machine.is_holder(peer)
-            || self.requests.peers().any(|awaited| awaited == peer)
+            || self.requests.waits_for(peer)
     }
 
     /// Lists the peers whose moves this agent watches.

@@ -4,10 +4,11 @@
 //! trust is mutual. When a peer moves, its old endpoints stay for [`DRAIN`] if they still respond,
 //! so that streams can finish.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{InstanceId, Mono, NodeId};
 
+use crate::deadlines::Deadlines;
 use crate::limits::{DRAIN, LINKS_PUBLIC_MAX};
 
 #[derive(Clone, Copy, Debug)]
@@ -16,7 +17,6 @@ struct ProvenEndpoint {
     admitted: bool,
     /// Whether its key has been replaced, so that it no longer speaks for the peer.
     replaced: bool,
-    leaves: Option<Mono>,
     /// When its latest drain ends. Two young instances outbid each other, so it may come back
     /// and be replaced again before its link is up.
     drain_ends: Mono,
@@ -26,6 +26,8 @@ struct ProvenEndpoint {
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
     endpoints: BTreeMap<InstanceId, ProvenEndpoint>,
+    by_peer: BTreeSet<(NodeId, InstanceId)>,
+    leaves: Deadlines<InstanceId>,
 }
 
 impl Admission {
@@ -43,14 +45,14 @@ impl Admission {
             peer,
             admitted: false,
             replaced: false,
-            leaves: None,
             drain_ends: Mono::default(),
         });
         // Its holder could otherwise keep its streams by proving it for another identity.
         if entry.replaced {
             return false;
         }
-        entry.leaves = None;
+        self.by_peer.insert((entry.peer, endpoint));
+        self.leaves.set(endpoint, None);
         let fresh = trusted && !entry.admitted;
         entry.admitted |= trusted;
         fresh
@@ -58,24 +60,33 @@ impl Admission {
 
     /// Returns the endpoints to admit now that trust is mutual.
     pub(crate) fn admit(&mut self, peer: NodeId) -> Vec<InstanceId> {
-        let theirs = self.endpoints.iter_mut().filter(|(_, g)| g.peer == peer && !g.admitted);
-        theirs
-            .map(|(endpoint, entry)| {
-                entry.admitted = true;
-                *endpoint
-            })
-            .collect()
+        self.set_admitted(peer, true)
     }
 
     /// Returns the endpoints to expel now that trust has ended.
     pub(crate) fn expel(&mut self, peer: NodeId) -> Vec<InstanceId> {
-        let theirs = self.endpoints.iter_mut().filter(|(_, g)| g.peer == peer && g.admitted);
-        theirs
-            .map(|(endpoint, entry)| {
-                entry.admitted = false;
-                *endpoint
-            })
-            .collect()
+        self.set_admitted(peer, false)
+    }
+
+    fn set_admitted(&mut self, peer: NodeId, admitted: bool) -> Vec<InstanceId> {
+        let mut changed = self.endpoints_of(peer);
+        changed.retain(|endpoint| {
+            let entry = self.endpoints.get_mut(endpoint);
+            entry.is_some_and(|entry| std::mem::replace(&mut entry.admitted, admitted) != admitted)
+        });
+        changed
+    }
+
+    fn endpoints_of(&self, peer: NodeId) -> Vec<InstanceId> {
+        let all = (peer, InstanceId([0; 32]))..=(peer, InstanceId([u8::MAX; 32]));
+        self.by_peer.range(all).map(|(_, endpoint)| *endpoint).collect()
+    }
+
+    fn remove(&mut self, endpoint: InstanceId) -> Option<ProvenEndpoint> {
+        let entry = self.endpoints.remove(&endpoint)?;
+        self.by_peer.remove(&(entry.peer, endpoint));
+        self.leaves.set(endpoint, None);
+        Some(entry)
     }
 
     /// Schedules the removal of a moved peer's endpoints except `kept`: after [`DRAIN`] if they
@@ -87,48 +98,47 @@ impl Admission {
         kept: InstanceId,
         is_linked: impl Fn(InstanceId) -> bool,
     ) {
-        for (endpoint, entry) in &mut self.endpoints {
-            if entry.peer == peer && *endpoint != kept && entry.leaves.is_none() {
-                if is_linked(*endpoint) {
+        for endpoint in self.endpoints_of(peer) {
+            let Some(entry) = self.endpoints.get_mut(&endpoint) else { continue };
+            if endpoint != kept && self.leaves.get(&endpoint).is_none() {
+                if is_linked(endpoint) {
                     entry.drain_ends = now.after(DRAIN);
                 }
-                entry.leaves = Some(entry.drain_ends.max(now));
+                self.leaves.set(endpoint, Some(entry.drain_ends.max(now)));
             }
         }
     }
 
     /// Ends the authority of all of a peer's endpoints, and removes them at `until` at the latest.
     pub(crate) fn replace(&mut self, peer: NodeId, until: Mono) {
-        for entry in self.endpoints.values_mut().filter(|entry| entry.peer == peer) {
-            entry.replaced = true;
-            entry.leaves = Some(entry.leaves.map_or(until, |at| at.min(until)));
+        for endpoint in self.endpoints_of(peer) {
+            self.endpoints.entry(endpoint).and_modify(|entry| entry.replaced = true);
+            let leaves = self.leaves.get(&endpoint).map_or(until, |at| at.min(until));
+            self.leaves.set(endpoint, Some(leaves));
         }
     }
 
     /// Forgets the endpoints of a peer that has been expelled and has no links.
     pub(crate) fn forget(&mut self, peer: NodeId) {
-        self.endpoints.retain(|_, entry| entry.peer != peer);
+        for endpoint in self.endpoints_of(peer) {
+            self.remove(endpoint);
+        }
     }
 
     /// Forgets a closed link's endpoint unless it is admitted.
     pub(crate) fn on_link_gone(&mut self, endpoint: InstanceId) {
         if self.endpoints.get(&endpoint).is_some_and(|g| !g.admitted) {
-            self.endpoints.remove(&endpoint);
+            self.remove(endpoint);
         }
     }
 
     /// Removes and returns drained endpoints, each with whether it was admitted.
     pub(crate) fn leave(&mut self, now: Mono) -> Vec<(InstanceId, bool)> {
-        let due = |g: &ProvenEndpoint| g.leaves.is_some_and(|at| at <= now);
-        let gone: Vec<_> =
-            self.endpoints.iter().filter(|(_, g)| due(g)).map(|(e, g)| (*e, g.admitted)).collect();
-        for (endpoint, _) in &gone {
-            self.endpoints.remove(endpoint);
-        }
-        gone
+        let due = self.leaves.take_due(now).into_iter();
+        due.filter_map(|endpoint| Some((endpoint, self.remove(endpoint)?.admitted))).collect()
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.endpoints.values().filter_map(|g| g.leaves).min()
+        self.leaves.next()
     }
 }

@@ -9,14 +9,17 @@
 //! within [`TRIAL`], since inbound traffic does not prove that sending works. Otherwise it becomes
 //! suspect and a replacement is dialled. A completely silent link gets the same time again, because
 //! its streams survive a late migration. Timers restart after a suspend.
+//!
+//! A peer *lags* if its answers take much longer than usual, or only its transport acknowledges a
+//! probe. It is then busy rather than dead, and has longer to answer for a while.
 
 use std::time::Duration;
 
 use homing_base::Mono;
 
 use crate::limits::{
-    IN_USE_BRIEFLY, PROBES_PER_SECOND_MAX, SILENCE_GRACE, SILENCE_GRACE_MAX, SILENCE_PROBE,
-    SILENCE_QUIET, TRIAL, TRIAL_MAX,
+    BUSY_MAX, IN_USE_BRIEFLY, LAG_MEMORY, LAG_MIN, PROBES_PER_SECOND_MAX, SILENCE_GRACE,
+    SILENCE_GRACE_MAX, SILENCE_PROBE, SILENCE_QUIET, TRIAL, TRIAL_MAX,
 };
 
 /// The extra time that the accepting side waits before probing. One probe proves liveness to both
@@ -37,6 +40,13 @@ pub(crate) struct Liveness {
     in_use_until: Mono,
     /// A public peer's slowest recent round trip, which halves with each faster one.
     slowest: Option<Duration>,
+    fastest: Option<Duration>,
+    /// When the peer last lagged, and how long it had taken by then.
+    lagged: Option<(Mono, Duration)>,
+    /// Since when only the peer's transport has responded.
+    stuck_since: Option<Mono>,
+    /// When the latest probe that was answered had been sent.
+    answered: Mono,
     trial: Option<Trial>,
     /// The latest probe's round-trip time. Probes after a network change are excluded, because
     /// retransmissions inflate them.
@@ -82,6 +92,10 @@ impl Liveness {
             is_acceptor: false,
             in_use_until: now.after(IN_USE_BRIEFLY),
             slowest: None,
+            fastest: None,
+            lagged: None,
+            stuck_since: None,
+            answered: now,
             trial: None,
             rtt: None,
         }
@@ -118,6 +132,7 @@ impl Liveness {
 
     pub(crate) fn on_heard(&mut self, now: Mono) {
         self.heard = now;
+        self.stuck_since = None;
         self.since = now;
         // This message makes an old unanswered probe irrelevant.
         if let Some((_, sent)) = self.probe
@@ -137,11 +152,52 @@ impl Liveness {
         {
             if self.trial.take().is_none() {
                 let took = now.since(sent);
+                self.on_answer(now, took);
+                self.fastest = Some(self.fastest.map_or(took, |fastest| fastest.min(took)));
+                self.answered = sent;
                 self.slowest = self.slowest.map(|slowest| took.max(slowest / 2));
                 self.rtt = if took <= SILENCE_GRACE { Some(took) } else { self.rtt };
             }
             self.probe = None;
         }
+    }
+
+    /// Notes how long the peer took to answer.
+    pub(crate) fn on_answer(&mut self, now: Mono, took: Duration) {
+        // Until the path has been measured, it may just be long.
+        if took > self.fastest.unwrap_or(LAG_MIN) + LAG_MIN {
+            self.lagged = Some((now, took));
+        }
+    }
+
+    /// Starts the silence again because the peer's transport has responded, up to [`BUSY_MAX`].
+    pub(crate) fn on_acknowledged(&mut self, now: Mono) {
+        let asked = self.unanswered_probe().unwrap_or(now);
+        let stuck = now.since(*self.stuck_since.get_or_insert(asked));
+        if stuck < BUSY_MAX && self.trial.is_none() {
+            self.lagged = Some((now, stuck.max(self.lag(now))));
+            self.since = now;
+            self.use_until(now.after(IN_USE_BRIEFLY));
+        }
+    }
+
+    pub(crate) fn lagged_at(&self) -> Option<Mono> {
+        self.lagged.map(|(at, _)| at)
+    }
+
+    /// Returns how long the peer took when it last lagged, or zero if that is not recent.
+    pub(crate) fn lag(&self, now: Mono) -> Duration {
+        let recent = self.lagged.filter(|(at, _)| now.since(*at) < LAG_MEMORY);
+        recent.map_or(Duration::ZERO, |(_, took)| took)
+    }
+
+    /// Returns whether the peer has read what was sent until then, as a later probe has shown.
+    pub(crate) fn has_caught_up(&self, sent: Mono) -> bool {
+        self.answered > sent
+    }
+
+    pub(crate) fn is_on_trial(&self) -> bool {
+        self.trial.is_some()
     }
 
     /// Restarts the timers and checks the link soon, for example after a suspend.
@@ -211,7 +267,7 @@ impl Liveness {
         }
         // The acceptor's delay does not postpone its verdict.
         let start = if sent.since(due) <= ACCEPTOR_DELAY * 2 { due } else { sent };
-        let grace = self.slowest.unwrap_or_default() * 3;
+        let grace = self.slowest.unwrap_or_default().max(self.lag(sent)) * 3;
         Some(start.after(grace.clamp(SILENCE_GRACE, SILENCE_GRACE_MAX)))
     }
 

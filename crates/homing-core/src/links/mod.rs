@@ -44,7 +44,7 @@ pub(crate) struct Link {
     pub messages: Bucket,
     pub statements: Bucket,
     pub last_sent: LastSent,
-    /// The identities whose record updates the peer subscribes to.
+    /// The identities whose record updates the peer subscribes to; see [`Links::set_watches`].
     pub watches: BTreeSet<NodeId>,
     /// Unreadable messages so far.
     pub garbage: u32,
@@ -93,7 +93,8 @@ pub(crate) struct LastSent {
     pub trust_at: Mono,
     pub trust_repeats: u32,
     pub candidates: Option<Candidates>,
-    pub watch: Option<Vec<NodeId>>,
+    /// The version of the list of watches.
+    pub watches: Option<u64>,
 }
 
 impl Link {
@@ -140,11 +141,22 @@ impl Link {
     }
 }
 
+/// Adds a key to a set or removes it, and returns whether that was a change.
+pub(crate) fn set_member<K: Ord>(set: &mut BTreeSet<K>, key: K, is_member: bool) -> bool {
+    if is_member { set.insert(key) } else { set.remove(&key) }
+}
+
 /// Every link of an agent.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     table: BTreeMap<LinkId, Link>,
     by_peer: BTreeMap<NodeId, BTreeSet<LinkId>>,
+    by_remote: BTreeSet<(InstanceId, LinkId)>,
+    by_watch: BTreeSet<(NodeId, LinkId)>,
+    public: BTreeSet<LinkId>,
+    unproven_inbound: BTreeSet<LinkId>,
+    /// The links that were added, borrowed for writing or removed since they were last scheduled.
+    pub touched: BTreeSet<LinkId>,
 }
 
 impl Links {
@@ -153,6 +165,9 @@ impl Links {
     }
 
     pub(crate) fn insert(&mut self, link: Link) {
+        self.touched.insert(link.id);
+        self.by_remote.insert((link.remote, link.id));
+        set_member(&mut self.unproven_inbound, link.id, link.dial.is_none());
         self.table.insert(link.id, link);
     }
 
@@ -161,11 +176,17 @@ impl Links {
     }
 
     pub(crate) fn link_mut(&mut self, id: LinkId) -> Option<&mut Link> {
+        self.touched.insert(id);
         self.table.get_mut(&id)
     }
 
     pub(crate) fn remove(&mut self, id: LinkId) -> Option<Link> {
+        self.set_watches(id, BTreeSet::new());
         let link = self.table.remove(&id)?;
+        self.touched.insert(id);
+        self.by_remote.remove(&(link.remote, id));
+        self.public.remove(&id);
+        self.unproven_inbound.remove(&id);
         if let Some(peer) = link.peer()
             && let Some(ids) = self.by_peer.get_mut(&peer)
         {
@@ -182,15 +203,42 @@ impl Links {
         if let Some(link) = self.table.get_mut(&id) {
             link.proven = Some(proven);
             self.by_peer.entry(proven.peer).or_default().insert(id);
+            self.touched.insert(id);
+            self.unproven_inbound.remove(&id);
+            set_member(&mut self.public, id, proven.public);
         }
+    }
+
+    /// Replaces a link's watches, and returns the new ones.
+    pub(crate) fn set_watches(&mut self, id: LinkId, watches: BTreeSet<NodeId>) -> Vec<NodeId> {
+        let Some(link) = self.table.get_mut(&id) else { return Vec::new() };
+        for gone in link.watches.difference(&watches) {
+            self.by_watch.remove(&(*gone, id));
+        }
+        let added: Vec<NodeId> = watches.difference(&link.watches).copied().collect();
+        self.by_watch.extend(added.iter().map(|peer| (*peer, id)));
+        link.watches = watches;
+        added
+    }
+
+    /// Lists the links that watch an identity.
+    pub(crate) fn watchers_of(&self, peer: NodeId) -> impl Iterator<Item = &Link> {
+        let watches = self.by_watch.range((peer, LinkId(0))..=(peer, LinkId(u64::MAX)));
+        watches.filter_map(|(_, id)| self.link(*id))
+    }
+
+    /// Lists the authenticated links to public nodes.
+    pub(crate) fn public(&self) -> impl Iterator<Item = &Link> {
+        self.public.iter().filter_map(|id| self.link(*id))
+    }
+
+    /// Returns whether any link ends at this endpoint.
+    pub(crate) fn reaches(&self, remote: InstanceId) -> bool {
+        self.by_remote.range((remote, LinkId(0))..=(remote, LinkId(u64::MAX))).next().is_some()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Link> {
         self.table.values()
-    }
-
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Link> {
-        self.table.values_mut()
     }
 
     pub(crate) fn proven(&self) -> impl Iterator<Item = (&Link, PeerIdentity)> {
@@ -233,13 +281,8 @@ impl Links {
         self.of(peer).any(|l| !l.brief)
     }
 
-    /// Counts the links that are probed at the fast rate.
-    pub(crate) fn in_use_count(&self) -> usize {
-        self.iter().filter(|l| !l.brief && l.liveness.is_in_use()).count()
-    }
-
     pub(crate) fn unproven_inbound(&self) -> usize {
-        self.iter().filter(|l| l.proven.is_none() && l.dial.is_none()).count()
+        self.unproven_inbound.len()
     }
 
     /// Picks the best link to a peer, preferring in order: not suspect, not DHT-only, main door,

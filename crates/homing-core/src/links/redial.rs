@@ -24,6 +24,16 @@ pub(crate) enum Goal {
     Dht(NodeId),
 }
 
+impl Goal {
+    /// Returns the peer that the dialer keeps trying to reach.
+    pub(crate) fn peer(self) -> Option<NodeId> {
+        match self {
+            Self::Peer(peer) | Self::Main(peer) => Some(peer),
+            Self::Seed(_) | Self::Dht(_) => None,
+        }
+    }
+}
+
 /// The retry state for one goal.
 #[derive(Debug, Default)]
 pub(crate) struct Redial {
@@ -36,6 +46,12 @@ pub(crate) struct Redial {
     pub tried: BTreeSet<String>,
     /// At least one attempt has ended.
     pub attempted: bool,
+    /// When the peer's chance to answer began: the goal arose, left the queue or got a new instance.
+    pub began: Mono,
+    /// When an attempt or a new link last ended so soon that no timeout was the cause.
+    pub refused_at: Option<Mono>,
+    /// When the peer last said that it is overloaded.
+    pub overloaded_at: Option<Mono>,
 }
 
 /// Returns the delay after `failures` failed attempts, without jitter.
@@ -46,7 +62,7 @@ pub(crate) fn backoff(failures: u32) -> Duration {
 
 impl Redial {
     pub(crate) fn due_at(at: Mono) -> Self {
-        Self { due: Some(at), ..Self::default() }
+        Self { due: Some(at), began: at, ..Self::default() }
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
@@ -89,8 +105,9 @@ impl Redial {
 
     /// Handles a dial that produced no authenticated link; see [`Redial::on_attempt`] for `wait`.
     pub(crate) fn on_failed(&mut self, now: Mono, dial: DialId, wait: Duration) {
-        let Some(_) = self.in_flight.remove(&dial) else { return };
+        let Some((began, _)) = self.in_flight.remove(&dial) else { return };
         if self.in_flight.is_empty() {
+            self.refused_at = (now.since(began) < DIAL_STALE).then_some(now);
             self.attempt = self.attempt.saturating_add(1);
             self.attempted = true;
             let next = now.after(wait);
@@ -116,6 +133,7 @@ impl Redial {
             self.attempt = 0;
             self.due = Some(now);
         } else {
+            self.refused_at = Some(now);
             self.attempt = self.attempt.saturating_add(1);
             self.due = Some(now.after(wait));
         }
@@ -140,6 +158,11 @@ impl Redial {
     /// Returns whether a pending dial belongs to this goal.
     pub(crate) fn owns(&self, dial: DialId) -> bool {
         self.in_flight.contains_key(&dial)
+    }
+
+    /// Lists the pending dials, each with its start.
+    pub(crate) fn dials(&self) -> impl Iterator<Item = (DialId, Mono)> {
+        self.in_flight.iter().map(|(dial, (began, _))| (*dial, *began))
     }
 
     /// Returns whether no dial is pending.

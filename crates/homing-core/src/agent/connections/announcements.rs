@@ -6,7 +6,7 @@ use homing_base::{Mono, NodeId};
 use super::Connections;
 use crate::agent::context::Context;
 use crate::io::LinkId;
-use crate::limits::{REDIAL_MAX, TRUST_REPEAT_FIRST, WATCHES_MAX};
+use crate::limits::{REDIAL_MAX, TRUST_REPEAT_FIRST};
 use crate::links::Link;
 use crate::message::{Candidates, Message};
 use crate::trust::is_undelivered;
@@ -59,11 +59,12 @@ impl Context<'_, Connections> {
     }
 
     /// Resends statements that a connected peer has not confirmed.
-    pub(super) fn repeat_trust(&mut self) {
+    pub(super) fn repeat_trust(&mut self, id: LinkId) {
         let now = self.now.mono;
-        let is_due = |link: &Link| self.trust_repeat_at(link).is_some_and(|at| at <= now);
-        for id in self.connections.links.select(is_due) {
-            let Some(Link { last_sent, .. }) = self.link_mut(id) else { continue };
+        let due = self.connections.links.link(id).and_then(|link| self.trust_repeat_at(link));
+        if due.is_some_and(|at| at <= now)
+            && let Some(Link { last_sent, .. }) = self.link_mut(id)
+        {
             last_sent.trust_at = now;
             last_sent.trust_repeats += 1;
             if let Some(sync) = last_sent.trust.clone() {
@@ -114,22 +115,5 @@ impl Context<'_, Connections> {
             }
         }
         self.send_candidates(peer);
-    }
-
-    /// Sends the list of watched peers to public neighbours.
-    pub(crate) fn send_watches(&mut self) {
-        let is_public = |link: &Link| link.proven.is_some_and(|p| p.public) && !link.brief;
-        let ids = self.connections.links.select(is_public);
-        if ids.is_empty() || !self.is_active() {
-            return;
-        }
-        let wanted: Vec<NodeId> = self.related().into_iter().take(WATCHES_MAX).collect();
-        for id in ids {
-            let Some(Link { last_sent, .. }) = self.link_mut(id) else { continue };
-            if last_sent.watch.as_deref().unwrap_or_default() != wanted {
-                last_sent.watch = Some(wanted.clone());
-                self.send(id, Message::Watch(wanted.clone()));
-            }
-        }
     }
 }

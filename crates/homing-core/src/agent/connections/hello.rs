@@ -120,6 +120,7 @@ impl Context<'_, Connections> {
             if hello.public == Some(true) {
                 link.liveness.tolerate_delays(now.mono.since(link.up_at));
             }
+            link.liveness.on_answer(now.mono, now.mono.since(link.up_at));
             link.place = Some(Reach::of(&record));
             link.software = hello.software.as_deref().map(hello::software);
         }
@@ -201,7 +202,6 @@ impl Context<'_, Connections> {
         if self.settings.public || link.brief || self.is_related(peer) {
             return None;
         }
-        let strangers = links.peers().filter(|p| links.has_persistent(*p) && !self.is_related(*p));
-        (strangers.count() >= LINKS_STRANGERS_MAX).then_some(ByeReason::Overload)
+        (self.connections.strangers.len() >= LINKS_STRANGERS_MAX).then_some(ByeReason::Overload)
     }
 }

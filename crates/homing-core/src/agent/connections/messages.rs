@@ -147,10 +147,8 @@ impl Context<'_, Connections> {
         if !self.settings.public && !self.is_admitted(peer) {
             return;
         }
-        let Some(link) = self.link_mut(id) else { return };
         let watches: BTreeSet<NodeId> = keys.into_iter().take(WATCHES_MAX).collect();
-        let added: Vec<NodeId> = watches.difference(&link.watches).copied().collect();
-        link.watches = watches;
+        let added = self.own().links.set_watches(id, watches);
         let retirements: Vec<ByteVec> = added
             .into_iter()
             .filter_map(|watched| self.directory.known.record(watched))

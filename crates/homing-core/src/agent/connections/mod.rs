@@ -1,17 +1,20 @@
 //! The links to peers, and which endpoints the main door accepts.
 //!
 //! `hello` authenticates a link, `messages` takes what arrives on it, `announcements` keeps the peer
-//! up to date, `usage` decides whether it is in use, and `upkeep` probes it. This file has the
-//! state and closes links.
+//! up to date, `usage` decides whether it is in use, `schedule` says when it needs attention, and
+//! `upkeep` probes it. `watches` follows the moves of peers. This file has the state and closes
+//! links.
 
 mod announcements;
 mod clock_skew;
 mod hello;
 mod messages;
+mod schedule;
 mod upkeep;
 mod usage;
+mod watches;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use homing_base::{InstanceId, Mono, NodeId, Record, RelayRef, Wall};
@@ -35,6 +38,16 @@ pub(crate) struct Connections {
     pub last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     pub last_seen: BTreeMap<NodeId, Wall>,
     pub clock_skews: ClockSkews,
+    /// When this agent was last behind with its own work.
+    pub stalled_at: Option<Mono>,
+    /// When a relay's node last lagged.
+    pub relay_lagged_at: Option<Mono>,
+    /// The peers that a change has named since the needs were last reviewed.
+    changed: BTreeSet<NodeId>,
+    /// The unrelated peers that have an ordinary link.
+    strangers: BTreeSet<NodeId>,
+    schedule: schedule::Schedule,
+    watches: watches::Watches,
 }
 
 /// A trusted peer's main door as the peer reported it.
@@ -100,7 +113,17 @@ impl Connections {
 
 impl Part for Context<'_, Connections> {
     fn on_change(&mut self, change: &Change) {
+        if let Some(peer) = change.peer() {
+            let Connections { links, changed, .. } = self.own();
+            let ids = links.ids_of(peer);
+            links.touched.extend(ids);
+            changed.insert(peer);
+        }
         match change {
+            Change::Started => {
+                let related = self.related();
+                self.own().changed.extend(related);
+            }
             Change::HelloVerified { link, identity } => self.on_proven(*link, *identity),
             Change::OwnInstanceGreeted { link, record } => self.dismiss_own_instance(*link, record),
             Change::PeerChanged(peer) => self.drop_duplicates(*peer),
@@ -147,7 +170,6 @@ impl Part for Context<'_, Connections> {
 
     fn tick(&mut self) {
         self.tick_links();
-        self.repeat_trust();
         let now = self.now.mono;
         for (endpoint, admitted) in self.own().admission.leave(now) {
             if admitted {
@@ -157,7 +179,8 @@ impl Part for Context<'_, Connections> {
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        self.links_deadline().into_iter().chain(self.connections.admission.deadline()).min()
+        let Connections { schedule, admission, watches, .. } = &self.connections;
+        [schedule.due.next(), admission.deadline(), watches.deadline()].into_iter().flatten().min()
     }
 }
 
@@ -195,7 +218,7 @@ impl Context<'_, Connections> {
     pub(crate) fn remove(&mut self, id: LinkId, reason: String, bye: Option<ByeReason>) {
         let (now, Connections { links, admission, .. }) = (self.now, self.own());
         let Some(link) = links.remove(id) else { return };
-        if links.iter().all(|other| other.remote != link.remote) {
+        if !links.reaches(link.remote) {
             admission.on_link_gone(link.remote);
         }
         let Some(proven) = link.proven else {
@@ -213,7 +236,9 @@ impl Context<'_, Connections> {
         self.emit(Change::LinkDown { link: id, peer, was_stable, was_last });
         if was_last && self.is_related(peer) {
             let at = self.connections.last_seen.get(&peer).copied().unwrap_or(now.wall);
-            self.persist(vec![Write::LastSeen { peer, at }]);
+            if !self.fleets.is_visitor(peer) {
+                self.persist(vec![Write::LastSeen { peer, at }]);
+            }
         } else if was_last {
             self.own().last_seen.remove(&peer);
         }
@@ -285,7 +310,7 @@ impl Context<'_, Connections> {
         let (now, peer) = (self.now.mono, new.node_id());
         let Connections { links, admission, doors, .. } = self.own();
         doors.remove(&peer);
-        let is_linked = |endpoint| links.iter().any(|link| link.remote == endpoint);
+        let is_linked = |endpoint| links.reaches(endpoint);
         admission.drain(now, peer, new.instance, is_linked);
         let stale = links.of(peer).filter(|l| l.proven.is_some_and(|p| p.instance != new.instance));
         for id in stale.map(|link| link.id).collect::<Vec<_>>() {
@@ -323,13 +348,14 @@ impl Context<'_, Connections> {
                 link.place = Some(Reach::of(record));
             }
         }
-        let watchers = self.connections.links.proven().filter(|(link, proven)| {
+        let links = &self.connections.links;
+        let mut watchers: Vec<&Link> = links.watchers_of(peer).collect();
+        if record.is_retirement() {
             // A retired identity has no instance that could tell each of its relays.
-            let is_wanted =
-                link.watches.contains(&peer) || (record.is_retirement() && proven.public);
-            Some(link.id) != from && is_wanted && proven.peer != peer
-        });
-        for id in watchers.map(|(link, _)| link.id).collect::<Vec<_>>() {
+            watchers.extend(links.public().filter(|link| !link.watches.contains(&peer)));
+        }
+        watchers.retain(|link| Some(link.id) != from && link.peer() != Some(peer));
+        for id in watchers.into_iter().map(|link| link.id).collect::<Vec<_>>() {
             self.send_record(id, record.bytes());
         }
     }

@@ -2,67 +2,73 @@
 //!
 //! An authenticated link that only the DHT uses is not probed; the DHT closes it.
 
-use homing_base::Mono;
+use homing_base::NodeId;
 
 use super::Connections;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::io::{Event, LinkId, Output};
-use crate::limits::{HELLO_TIMEOUT, LINK_IDLE};
-use crate::links::Link;
+use crate::limits::LINK_IDLE;
 use crate::links::liveness::Verdict;
+use crate::links::set_member;
 use crate::message::{ByeReason, Message};
 
 impl Context<'_, Connections> {
     pub(super) fn tick_links(&mut self) {
-        self.use_busy_links();
-        let (now, count) = (self.now.mono, self.connections.links.in_use_count());
-        let (mut late, mut dead, mut silent, mut unneeded) = (vec![], vec![], vec![], vec![]);
-        for link in self.own().links.iter_mut() {
-            if link.proven.is_none() {
-                late.extend((now.since(link.up_at) >= HELLO_TIMEOUT).then_some(link.id));
-            } else if !link.brief {
-                match link.liveness.verdict(now, count) {
-                    Verdict::Dead => dead.push(link.id),
-                    Verdict::Probe => silent.push(link.id),
-                    Verdict::Suspect => link.liveness.suspect(),
-                    Verdict::Healthy => {}
-                }
-                if link.idle_since.is_some_and(|at| now.since(at) >= LINK_IDLE) {
-                    unneeded.push(link.id);
-                }
-            }
+        self.schedule_links();
+        let now = self.now.mono;
+        for id in self.own().schedule.due.take_due(now) {
+            self.own().links.touched.insert(id);
+            self.tick_link(id);
+            self.repeat_trust(id);
         }
-        self.close_all(late, ByeReason::Protocol);
-        for link in dead {
-            self.counters().links_dead += 1;
-            self.output(Output::Close { link, reason: ByeReason::Idle });
-            self.remove(link, "silent for 2 s".to_owned(), None);
-        }
-        self.probe(silent);
-        self.close_all(unneeded, ByeReason::Idle);
     }
 
-    pub(super) fn links_deadline(&self) -> Option<Mono> {
-        let count = self.connections.links.in_use_count();
-        let deadlines = |link: &Link| match link.proven {
-            None => [Some(link.up_at.after(HELLO_TIMEOUT)), None, None],
-            Some(_) if link.brief => [self.trust_repeat_at(link), None, None],
-            Some(_) => {
-                let idle = link.idle_since.map(|at| at.after(LINK_IDLE));
-                [self.trust_repeat_at(link), Some(link.liveness.deadline(count)), idle]
+    fn tick_link(&mut self, id: LinkId) {
+        let now = self.now.mono;
+        let Some(link) = self.connections.links.link(id) else { return };
+        let Some(peer) = link.peer() else {
+            if self.connections.hello_deadline(link) <= now {
+                self.close(id, ByeReason::Protocol);
             }
+            return;
         };
-        self.connections.links.iter().flat_map(deadlines).flatten().min()
+        if link.brief {
+            return;
+        }
+        let is_unneeded = link.idle_since.is_some_and(|at| now.since(at) >= LINK_IDLE);
+        let is_excused = now < self.connections.silence_deadline(link);
+        match link.liveness.verdict(now, self.connections.schedule.pace) {
+            Verdict::Dead if !is_excused => {
+                self.counters().links_dead += 1;
+                self.output(Output::Close { link: id, reason: ByeReason::Idle });
+                self.remove(id, "silent for 2 s".to_owned(), None);
+            }
+            Verdict::Probe => self.probe(vec![id]),
+            Verdict::Suspect => {
+                if let Some(link) = self.link_mut(id) {
+                    link.liveness.suspect();
+                }
+                self.emit(Change::LivenessChanged(peer));
+            }
+            Verdict::Healthy | Verdict::Dead => {}
+        }
+        if is_unneeded {
+            self.close(id, ByeReason::Idle);
+        }
     }
 
     /// Probes those of the links that are authenticated.
     fn probe(&mut self, links: Vec<LinkId>) {
         for id in links {
-            let (now, token) = (self.now.mono, self.rng().token());
-            if let Some(link) = self.link_mut(id).filter(|link| link.proven.is_some()) {
+            let now = self.now.mono;
+            let token = self.rng().token();
+            if let Some(link) = self.link_mut(id)
+                && let Some(peer) = link.peer()
+            {
                 link.liveness.on_probe(now, token);
                 self.send(id, Message::Ping(token));
+                self.emit(Change::LivenessChanged(peer));
             }
         }
     }
@@ -70,9 +76,26 @@ impl Context<'_, Connections> {
     pub(crate) fn on_pong(&mut self, id: LinkId, token: u64) {
         let now = self.now.mono;
         let Some(link) = self.link_mut(id) else { return };
+        let was_suspected = link.liveness.is_suspected();
         link.liveness.on_pong(now, token);
         if let Some(peer) = link.peer() {
+            if was_suspected {
+                self.emit(Change::LivenessChanged(peer));
+            }
             self.drop_duplicates(peer);
+        }
+    }
+
+    /// Notes that the peer's transport works, although its agent has not answered.
+    pub(crate) fn on_alive(&mut self, id: LinkId) {
+        let now = self.now.mono;
+        let Some(link) = self.link_mut(id) else { return };
+        // The answer may have overtaken the report.
+        if link.proven.is_none() || link.liveness.unanswered_probe().is_some() {
+            link.liveness.on_acknowledged(now);
+            if let Some(peer) = link.peer() {
+                self.emit(Change::LivenessChanged(peer));
+            }
         }
     }
 
@@ -104,30 +127,39 @@ impl Context<'_, Connections> {
     pub(crate) fn on_path(&mut self, id: LinkId, relayed: bool) {
         let now = self.now.mono;
         if let Some(link) = self.link_mut(id).filter(|link| link.relayed != relayed) {
-            (link.relayed, link.path_since) = (relayed, now);
+            link.relayed = relayed;
+            link.path_since = now;
+            if let Some(peer) = link.peer() {
+                self.emit(Change::LivenessChanged(peer));
+            }
             // This also measures the new path's round trip.
             self.on_doubt(id);
         }
     }
 
+    /// Works out what this agent needs of the peers that have changed.
+    pub(super) fn review_needs(&mut self) {
+        for peer in std::mem::take(&mut self.own().changed) {
+            self.review_links_of(peer);
+            self.review_watch(peer);
+            let is_stranger = self.connections.links.has_persistent(peer) && !self.is_related(peer);
+            set_member(&mut self.own().strangers, peer, is_stranger);
+        }
+    }
+
     /// Promotes the DHT-only links that something else needs, and marks the outbound links that
     /// nothing needs.
-    pub(super) fn review_needs(&mut self) {
-        let is_needed = |link: &Link| link.peer().is_some_and(|peer| self.dialer.needs(peer));
-        let is_idle =
-            |link: &Link| link.dial.is_some() && link.proven.is_some() && !is_needed(link);
-        let links = &self.connections.links;
-        let promoted = links.select(|link| link.brief && is_needed(link));
-        let changed =
-            links.select(|link| !link.brief && is_idle(link) != link.idle_since.is_some());
+    fn review_links_of(&mut self, peer: NodeId) {
         let now = self.now.mono;
-        for id in changed {
-            if let Some(link) = self.link_mut(id) {
-                link.idle_since = link.idle_since.xor(Some(now));
+        let is_needed = self.dialer.needs(peer);
+        for id in self.connections.links.ids_of(peer) {
+            let Some(link) = self.link_mut(id) else { continue };
+            if !link.brief {
+                let is_idle = link.dial.is_some() && !is_needed;
+                link.idle_since = is_idle.then_some(link.idle_since.unwrap_or(now));
+            } else if is_needed {
+                self.promote(id);
             }
-        }
-        for id in promoted {
-            self.promote(id);
         }
     }
 

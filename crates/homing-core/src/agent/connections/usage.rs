@@ -42,11 +42,14 @@ impl Context<'_, Connections> {
         }
     }
 
-    /// Keeps the links with open streams or waiting commands in use.
-    pub(super) fn use_busy_links(&mut self) {
-        let busy = self.fleets.peers_with_streams().chain(self.requests.needed_links());
-        for peer in busy.collect::<Vec<_>>() {
-            self.use_links_of(peer);
+    /// Keeps a link in use while its peer has open streams or waiting commands.
+    pub(super) fn use_if_busy(&mut self, id: LinkId) {
+        let Some((peer, _)) = self.connections.caller_on(id) else { return };
+        if self.fleets.has_streams(peer) || self.requests.needs_link(peer) {
+            let until = self.now.mono.after(time_in_use(self, peer));
+            if let Some(link) = self.link_mut(id) {
+                link.liveness.use_until(until);
+            }
         }
     }
 

@@ -5,74 +5,41 @@
 //!                        └─► Statement ──► runs again     (while lost trust is being recovered)
 //! ```
 //! `start` takes a command as far as its peer's node ID, and `reach` waits for the peer itself.
+//! `pending` is the table in which a change finds the commands that it concerns.
 
+mod pending;
 mod reach;
 mod start;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Service};
+use homing_base::{Mono, NodeId};
 
 use super::change::Change;
 use super::context::{Context, Outcome, Part};
-use super::naming::{self, lookup_key};
+use super::dialer::is_joining;
 use super::protocols::dht::{self, Purpose};
 use super::state::Setup;
+use crate::deadlines::Deadlines;
 use crate::dht::DhtCommand;
-use crate::io::{Command, DhtKey, Failure, Output, PeerRef, RequestId};
+use crate::io::{Command, DhtKey, Failure, Output, RequestId};
 use crate::limits::COMMANDS_MAX;
 use crate::message::LookupKey;
+use pending::{Need, Pending, PendingCommand, Stage};
 use reach::Echoes;
 
 /// The commands in progress.
 #[derive(Default)]
 pub(crate) struct Requests {
-    pending: BTreeMap<RequestId, PendingCommand>,
-}
-
-#[derive(Clone, Debug)]
-struct PendingCommand {
-    stage: Stage,
-    /// The command's deadline.
-    ends: Mono,
-}
-
-/// The event that a command is waiting for.
-#[derive(Clone, Debug)]
-enum Stage {
-    /// The resolution of a peer reference.
-    Find { reference: PeerRef, command: Box<Command> },
-    /// The peer's trust statements, during recovery.
-    Statement { peer: NodeId, command: Box<Command>, until: Mono },
-    /// A record of the peer.
-    Record { peer: NodeId },
-    /// The peer's answer to a ping.
-    Echo { peer: NodeId, echoes: Echoes },
-    /// A confirmed link between both main doors.
-    Path { peer: NodeId, service: Service },
-    /// The end of a lookup in the DHT.
-    DhtLookup,
-}
-
-impl Stage {
-    /// Returns the peer that the command is trying to reach or find.
-    fn peer(&self) -> Option<NodeId> {
-        match self {
-            Self::Find { .. } | Self::Statement { .. } | Self::DhtLookup => None,
-            Self::Record { peer } | Self::Echo { peer, .. } | Self::Path { peer, .. } => {
-                Some(*peer)
-            }
-        }
-    }
-
-    /// Returns the key whose lookup would help the command.
-    fn key(&self) -> Option<LookupKey> {
-        match self {
-            Self::Find { reference, .. } => Some(lookup_key(reference)),
-            _ => self.peer().map(LookupKey::NodeId),
-        }
-    }
+    pending: Pending,
+    /// When each command is next looked at.
+    due: Deadlines<RequestId>,
+    /// The peers whose commands may be able to go on.
+    pub(super) changed: BTreeSet<NodeId>,
+    /// The peers that stay needed because a command ended as busy and is expected again.
+    held: Deadlines<NodeId>,
+    was_joining: bool,
 }
 
 impl Requests {
@@ -80,38 +47,50 @@ impl Requests {
         Self::default()
     }
 
-    fn stages(&self) -> impl Iterator<Item = &Stage> {
-        self.pending.values().map(|pending| &pending.stage)
-    }
-
+    /// Lists the peers that commands are trying to reach or find.
     pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> {
-        self.stages().filter_map(Stage::peer)
+        self.pending.peers().chain(self.held.keys().copied())
     }
 
-    /// Lists the peers that commands need a link to.
-    pub(crate) fn needed_links(&self) -> impl Iterator<Item = NodeId> {
-        self.stages().filter(|stage| !matches!(stage, Stage::Record { .. })).filter_map(Stage::peer)
+    /// Returns whether the peer is one of [`Requests::peers`].
+    pub(crate) fn waits_for(&self, peer: NodeId) -> bool {
+        self.needs_link(peer) || self.pending.needing(peer, Need::Record).next().is_some()
+    }
+
+    pub(crate) fn needs_link(&self, peer: NodeId) -> bool {
+        self.pending.needing(peer, Need::Link).next().is_some() || self.held.get(&peer).is_some()
     }
 
     /// Returns whether a user is waiting for this lookup.
     pub(crate) fn awaits(&self, key: &LookupKey) -> bool {
-        self.stages().any(|stage| stage.key().as_ref() == Some(key))
+        !self.pending.awaiting(key).is_empty()
+            || matches!(key, LookupKey::NodeId(peer) if self.needs_link(*peer))
     }
 
     /// Returns whether a command is waiting, and its reference was not resolved to `peer`.
     pub(crate) fn waits_for_other(&self, request: RequestId, peer: NodeId) -> bool {
-        self.pending.get(&request).is_some_and(|pending| match pending.stage {
-            Stage::Statement { peer: target, .. } => target != peer,
-            _ => pending.stage.peer() != Some(peer),
-        })
+        let pending = self.pending.get(request);
+        pending.is_some_and(|pending| pending.stage.need().is_none_or(|(other, _)| other != peer))
     }
 }
 
 impl Part for Context<'_, Requests> {
     fn on_change(&mut self, change: &Change) {
         match change {
+            // Each new command causes these, which do nothing for the peer's other commands.
+            Change::PeerNeeded(_) | Change::NeedChanged(_) | Change::StreamPermitted { .. } => {}
+            Change::Superseded | Change::OwnRecordPublished | Change::AccessChanged(None) => {
+                self.review_all();
+            }
+            // This ends a recovery.
+            Change::LookupEnded { key, .. } if *key == LookupKey::NodeId(self.me) => {
+                self.review_all();
+            }
+            _ => self.own().changed.extend(change.peer()),
+        }
+        match change {
             Change::Finished { request, outcome } => {
-                self.own().pending.remove(request);
+                self.forget(*request);
                 self.output(Output::Reply { request: *request, answer: Outcome::clone(outcome) });
             }
             Change::Locate { request, command, ends } => {
@@ -123,12 +102,12 @@ impl Part for Context<'_, Requests> {
             }
             // A command that timed out has already been answered.
             Change::DhtDone { purpose: Purpose::Lookup { request, key }, outcome, report }
-                if self.requests.pending.contains_key(request) =>
+                if self.requests.pending.get(*request).is_some() =>
             {
                 self.reply(*request, dht::describe_lookup(key, outcome, report));
             }
             Change::Stopped => {
-                for request in self.requests.pending.keys().copied().collect::<Vec<_>>() {
+                for request in self.requests.pending.ids() {
                     self.time_out(request, "this node, which is stopping");
                 }
             }
@@ -136,50 +115,102 @@ impl Part for Context<'_, Requests> {
         }
     }
 
-    /// Advances every command as far as possible.
+    /// Advances the commands that are new or due, or whose peer has changed.
     fn tick(&mut self) {
-        self.resume_after_recovery();
-        for (request, PendingCommand { stage, ends }) in self.requests.pending.clone() {
-            if let Err(failure) = self.check_active() {
-                self.reply(request, Err(failure));
-                continue;
-            }
-            let is_over = ends <= self.now.mono;
-            match stage {
-                Stage::Find { reference, .. } if is_over => {
-                    match naming::resolve(self, self.now, &reference, 0) {
-                        Ok(_) => self.time_out(request, &format!("an answer about {reference}")),
-                        Err(failure) => self.reply(request, Err(failure)),
-                    }
-                }
-                Stage::Record { peer } if is_over => self.reply_with_record(request, peer, None),
-                Stage::DhtLookup if is_over => self.time_out(request, "the DHT to answer"),
-                Stage::Echo { peer, echoes } => self.advance_echo(request, peer, echoes, ends),
-                Stage::Path { peer, service } => {
-                    self.advance_path(request, peer, &service, is_over)
-                }
-                _ => {}
-            }
+        let now = self.now.mono;
+        let is_joining = is_joining(self);
+        if std::mem::replace(&mut self.own().was_joining, is_joining) != is_joining {
+            self.review_all();
+        }
+        for peer in self.own().held.take_due(now) {
+            self.emit(Change::NeedChanged(peer));
+        }
+        let Requests { pending, due, changed, .. } = self.own();
+        let mut requests = BTreeSet::from_iter(due.take_due(now));
+        for peer in std::mem::take(changed) {
+            requests.extend(pending.needing(peer, Need::Link));
+            requests.extend(pending.needing(peer, Need::Statement));
+        }
+        for request in requests {
+            self.advance(request);
         }
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        let deadline = |PendingCommand { stage, ends }: &PendingCommand| match stage {
-            Stage::Echo { echoes, .. } => echoes.again.unwrap_or(Mono::MAX).min(*ends),
-            Stage::Statement { until, .. } => (*until).min(*ends),
-            _ => *ends,
-        };
-        self.requests.pending.values().map(deadline).min()
+        self.requests.due.next().into_iter().chain(self.requests.held.next()).min()
     }
 }
 
 impl Context<'_, Requests> {
+    fn review_all(&mut self) {
+        for request in self.requests.pending.ids() {
+            self.look_again(request, self.now.mono);
+        }
+    }
+
+    /// Has a waiting command advanced at this time, unless that happens sooner anyway.
+    fn look_again(&mut self, request: RequestId, at: Mono) {
+        let due = &mut self.own().due;
+        let at = due.get(&request).map_or(at, |sooner| sooner.min(at));
+        due.set(request, Some(at));
+    }
+
+    fn advance(&mut self, request: RequestId) {
+        let Some(PendingCommand { stage, ends }) = self.requests.pending.get(request).cloned()
+        else {
+            return;
+        };
+        if let Err(failure) = self.check_active() {
+            return self.reply(request, Err(failure));
+        }
+        self.own().due.set(request, Some(ends));
+        let is_over = ends <= self.now.mono;
+        match stage {
+            Stage::Find { command, .. } if is_over => self.give_up_finding(request, &command, ends),
+            Stage::Find { command, again: Some(at), .. } if at <= self.now.mono => {
+                self.locate(request, *command, ends);
+            }
+            Stage::Find { again: Some(at), .. } => self.look_again(request, at),
+            Stage::Statement { peer, command } => {
+                self.resume_after_recovery(request, peer, *command, ends);
+            }
+            Stage::Record { peer } if is_over => self.reply_with_record(request, peer, None),
+            Stage::DhtLookup if is_over => self.time_out(request, "the DHT to answer"),
+            Stage::Echo { peer, echoes, began } => {
+                self.advance_echo(request, peer, echoes, began, ends);
+            }
+            Stage::Path { peer, service, began } => {
+                self.advance_path(request, peer, &service, began, is_over);
+            }
+            _ => {}
+        }
+    }
+
+    /// Moves a command to a stage, in which the next tick advances it.
     fn wait(&mut self, request: RequestId, stage: Stage, ends: Mono) {
+        self.forget(request);
+        self.announce_if_alone(&stage);
         self.own().pending.insert(request, PendingCommand { stage, ends });
+        self.look_again(request, self.now.mono);
+    }
+
+    fn forget(&mut self, request: RequestId) {
+        if let Some(PendingCommand { stage, .. }) = self.own().pending.remove(request) {
+            self.own().due.set(request, None);
+            self.announce_if_alone(&stage);
+        }
+    }
+
+    /// Tells the other parts of a need that comes or goes, unless another command has it too.
+    fn announce_if_alone(&mut self, stage: &Stage) {
+        let Some((peer, need)) = stage.need() else { return };
+        if self.requests.pending.needing(peer, need).next().is_none() {
+            self.emit(Change::NeedChanged(peer));
+        }
     }
 
     fn reply(&mut self, request: RequestId, outcome: Outcome) {
-        self.own().pending.remove(&request);
+        self.forget(request);
         self.finish(request, outcome);
     }
 
@@ -189,8 +220,10 @@ impl Context<'_, Requests> {
 
     fn check_room(&self) -> Result<(), Failure> {
         let is_full = self.requests.pending.len() + self.fleets.member_lookups() >= COMMANDS_MAX;
-        let limit = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
-        if is_full { Err(limit) } else { Ok(()) }
+        if is_full {
+            return Err(Failure::Busy { what: format!("a turn after {COMMANDS_MAX} commands") });
+        }
+        Ok(())
     }
 
     /// Starts a user's lookup in the DHT, which is answered when it ends.

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use homing_base::{Mono, NodeId, Service};
 
-use super::{Requests, Stage};
+use super::{Need, Requests};
 use crate::agent::authorization::Gate;
 use crate::agent::context::Context;
-use crate::agent::{dialer, routes};
+use crate::agent::{dialer, overload, routes};
 use crate::io::{Answer, Failure, LinkId, RequestId};
-use crate::limits::{ECHO_AFTER_REFUSAL, ECHO_REFUSALS_MAX, ECHO_REPEAT};
+use crate::limits::{
+    BUSY_MEMORY, COMMAND_RETRY, ECHO_AFTER_REFUSAL, ECHO_REFUSALS_MAX, ECHO_REPEAT,
+};
 use crate::links::redial::Goal;
 use crate::message::{EchoReply, Message, Refusal};
 
@@ -17,7 +19,7 @@ use crate::message::{EchoReply, Message, Refusal};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Echoes {
     sent: BTreeMap<u64, (LinkId, Mono)>,
-    pub again: Option<Mono>,
+    again: Option<Mono>,
     refusals: u32,
     refusal: Option<Refusal>,
 }
@@ -27,40 +29,50 @@ impl Context<'_, Requests> {
         &mut self,
         request: RequestId,
         peer: NodeId,
-        mut echoes: Echoes,
+        echoes: Echoes,
+        began: Mono,
         ends: Mono,
     ) {
         let now = self.now.mono;
         if let Err(failure) = self.access(self.now, peer).check_ping() {
             return self.reply(request, Err(failure));
         }
-        let Some(link) = self.connections.best_link(peer).map(|link| link.id) else {
-            return self.advance_unconnected(request, peer, ends <= now);
+        let Some(link) = self.connections.best_link(peer) else {
+            return self.advance_unconnected(request, peer, began, ends <= now);
         };
         if ends <= now {
+            let what = "an answer over a live link";
+            let is_delayed = overload::is_delayed(self, now, link, began);
             return match echoes.refusal {
                 Some(refusal) => self.reply(request, Err(Failure::Refused { peer, refusal })),
-                None => self.time_out(request, "an answer over a live link"),
+                None if is_delayed => self.reply_busy(request, peer, what),
+                None => self.time_out(request, what),
             };
         }
+        let link = link.id;
         let is_new_link = echoes.sent.values().all(|(over, _)| *over != link);
-        if is_new_link || echoes.again.is_none_or(|at| at <= now) {
-            let token = self.rng().token();
-            echoes.sent.insert(token, (link, now));
-            echoes.again = Some(now.after(ECHO_REPEAT));
-            self.send(link, Message::Echo(token));
-            self.wait(request, Stage::Echo { peer, echoes }, ends);
+        if let Some(again) = echoes.again.filter(|at| *at > now && !is_new_link) {
+            return self.look_again(request, again);
         }
+        let token = self.rng().token();
+        let again = now.after(ECHO_REPEAT);
+        if let Some(echoes) = self.own().pending.echoes_mut(request) {
+            echoes.sent.insert(token, (link, now));
+            echoes.again = Some(again);
+        }
+        self.send(link, Message::Echo(token));
+        self.look_again(request, again);
     }
 
     pub(crate) fn on_echo_reply(&mut self, peer: NodeId, reply: EchoReply) {
         let now = self.now.mono;
-        let found = self.own().pending.iter_mut().find_map(|(request, pending)| {
-            let Stage::Echo { peer: asked, echoes } = &mut pending.stage else { return None };
-            let sent = *echoes.sent.get(&reply.token).filter(|_| *asked == peer)?;
-            Some((*request, echoes, sent))
+        let pending = &mut self.own().pending;
+        let requests: Vec<_> = pending.needing(peer, Need::Link).collect();
+        let found = requests.into_iter().find_map(|request| {
+            Some((request, *pending.echoes_mut(request)?.sent.get(&reply.token)?))
         });
-        let Some((request, echoes, (link, sent))) = found else { return };
+        let Some((request, (link, sent))) = found else { return };
+        let Some(echoes) = pending.echoes_mut(request) else { return };
         let Some(refusal) = reply.refused else {
             return self.reply(request, Ok(Answer::Pinged { peer, rtt: now.since(sent), link }));
         };
@@ -70,6 +82,8 @@ impl Context<'_, Requests> {
         // The peer does not see mutual trust yet; our statements may still be in flight.
         if refusal != Refusal::NotTrusted || echoes.refusals >= ECHO_REFUSALS_MAX {
             self.reply(request, Err(Failure::Refused { peer, refusal }));
+        } else {
+            self.look_again(request, now.after(ECHO_AFTER_REFUSAL));
         }
     }
 
@@ -78,6 +92,7 @@ impl Context<'_, Requests> {
         request: RequestId,
         peer: NodeId,
         service: &Service,
+        began: Mono,
         is_over: bool,
     ) {
         let link = self.connections.main_link(peer).filter(|link| link.is_confirmed());
@@ -92,20 +107,36 @@ impl Context<'_, Requests> {
             match self.gate(peer, None, &evidence) {
                 Gate::Open => self.reply(request, Ok(connected)),
                 Gate::Wait if is_over => self.time_out(request, "attestation evidence"),
-                Gate::Wait => {}
+                // The gate closes when a challenge has hung for a while.
+                Gate::Wait => self.look_again(request, self.now.mono.after(COMMAND_RETRY)),
                 Gate::Closed(reason) => {
                     self.reply(request, Err(Failure::Unattested { peer, reason }))
                 }
             }
         } else if !self.connections.links.is_connected(peer) {
-            self.advance_unconnected(request, peer, is_over);
+            self.advance_unconnected(request, peer, began, is_over);
+        } else if is_over && overload::is_busy(self, self.now.mono, peer, began) {
+            self.reply_busy(request, peer, "a link with the peer's main door");
         } else if is_over {
             self.time_out(request, "a link with the peer's main door");
         }
     }
 
+    /// Ends a command, but keeps its dials and its place in the queue for its repetition.
+    fn reply_busy(&mut self, request: RequestId, peer: NodeId, what: &str) {
+        let until = self.now.mono.after(BUSY_MEMORY);
+        self.own().held.set(peer, Some(until));
+        self.reply(request, Err(Failure::Busy { what: what.to_owned() }));
+    }
+
     /// Keeps waiting for a link, or fails if no route or time is left.
-    fn advance_unconnected(&mut self, request: RequestId, peer: NodeId, is_over: bool) {
+    fn advance_unconnected(
+        &mut self,
+        request: RequestId,
+        peer: NodeId,
+        began: Mono,
+        is_over: bool,
+    ) {
         if self.directory.known.is_retired(peer) {
             return self.reply(request, Err(Failure::Retired { peer }));
         }
@@ -113,6 +144,9 @@ impl Context<'_, Requests> {
         let is_hopeless = goal.is_some_and(|g| g.attempted) && dialer::is_unroutable(self, peer);
         if !is_hopeless && !is_over {
             return;
+        }
+        if !is_hopeless && overload::is_busy(self, self.now.mono, peer, began) {
+            return self.reply_busy(request, peer, "a link with the peer");
         }
         let mut tried: Vec<String> = goal.iter().flat_map(|goal| &goal.tried).cloned().collect();
         if tried.is_empty() {

@@ -9,8 +9,9 @@ use crate::agent::access::Relation;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::naming::{self, lookup_key};
+use crate::agent::overload;
 use crate::io::{Answer, Command, Failure, Layer, PeerRef, RequestId, Resolution, TrustState};
-use crate::limits::LOOKUP_TIMEOUT_JOINING;
+use crate::limits::{COMMAND_RETRY, LOOKUP_TIMEOUT_JOINING};
 use crate::message::LookupKey;
 use crate::names::NameMatch;
 use crate::resolve::RunningLookup;
@@ -41,17 +42,26 @@ impl Context<'_, Requests> {
         match naming::resolve(self, self.now, &reference, 0) {
             Ok(found) if found.settled => self.run(request, command, found, ends, None),
             Ok(_) | Err(Failure::NotFound { .. }) => {
-                self.emit(Change::LookUp(lookup_key(&reference)));
-                self.wait(request, Stage::Find { reference, command: Box::new(command) }, ends);
+                let key = lookup_key(&reference);
+                self.emit(Change::LookUp(key.clone()));
+                let stage = Stage::Find { key, command: Box::new(command), again: None };
+                self.wait(request, stage, ends);
             }
             Err(failure) => self.reply(request, Err(failure)),
         }
     }
 
     pub(super) fn on_lookup_ended(&mut self, key: &LookupKey, lookup: Option<&RunningLookup>) {
-        let is_awaited = |stage: &Stage| stage.key().as_ref() == Some(key);
-        for (request, PendingCommand { stage, ends }) in self.select(is_awaited) {
+        for request in self.requests.pending.awaiting(key) {
+            let Some(PendingCommand { stage, ends }) = self.requests.pending.get(request).cloned()
+            else {
+                continue;
+            };
             match stage {
+                Stage::Find { key, command, .. } if self.is_early_miss(&command, lookup) => {
+                    let again = Some(self.now.mono.after(COMMAND_RETRY));
+                    self.wait(request, Stage::Find { key, command, again }, ends);
+                }
                 Stage::Find { command, .. } => {
                     self.resolve_and_run(request, *command, ends, lookup)
                 }
@@ -61,21 +71,47 @@ impl Context<'_, Requests> {
         }
     }
 
-    /// Resumes commands whose peer has sent its statements or whose wait has expired.
-    pub(super) fn resume_after_recovery(&mut self) {
-        for (request, pending) in self.select(|stage| matches!(stage, Stage::Statement { .. })) {
-            if let PendingCommand { stage: Stage::Statement { peer, command, .. }, ends } = pending
-                && (ends <= self.now.mono || self.recovery_deadline(peer, &command).is_none())
-            {
-                // The name may resolve to a different peer by now.
-                self.resolve_and_run(request, *command, ends, None);
-            }
-        }
+    /// Returns whether a lookup found nothing only because it came too early.
+    fn is_early_miss(&self, command: &Command, lookup: Option<&RunningLookup>) -> bool {
+        let had_no_room = lookup.is_none() && self.lookups.resolver.is_full();
+        (had_no_room || overload::awaits_seed(self))
+            && matches!(
+                naming::resolve(self, self.now, peer_of(command), 0),
+                Err(Failure::NotFound { .. })
+            )
     }
 
-    fn select(&self, is_wanted: impl Fn(&Stage) -> bool) -> Vec<(RequestId, PendingCommand)> {
-        let wanted = self.requests.pending.iter().filter(|(_, pending)| is_wanted(&pending.stage));
-        wanted.map(|(request, pending)| (*request, pending.clone())).collect()
+    /// Ends a command whose time ran out before its peer was found.
+    pub(super) fn give_up_finding(&mut self, request: RequestId, command: &Command, ends: Mono) {
+        let reference = peer_of(command);
+        let what = format!("an answer about {reference}");
+        // Only calls are repeated. For other commands, `NotFound` explains a relay that is down.
+        let is_call = matches!(command, Command::Connect { .. } | Command::Ping { .. });
+        let is_busy = overload::is_congested(self, self.now.mono, start_of(command, ends))
+            || self.lookups.resolver.is_full()
+            || (is_call && overload::awaits_seed(self));
+        let failure = match naming::resolve(self, self.now, reference, 0) {
+            Ok(_) | Err(Failure::NotFound { .. }) if is_busy => Failure::Busy { what },
+            Ok(_) => Failure::Timeout { what },
+            Err(failure) => failure,
+        };
+        self.reply(request, Err(failure));
+    }
+
+    /// Resumes a command if its peer has sent its statements or its wait has expired.
+    pub(super) fn resume_after_recovery(
+        &mut self,
+        request: RequestId,
+        peer: NodeId,
+        command: Command,
+        ends: Mono,
+    ) {
+        match self.recovery_deadline(peer, &command).filter(|_| ends > self.now.mono) {
+            // A membership ends the wait too, and no change announces that of a peer without a link.
+            Some(until) => self.look_again(request, until.min(self.now.mono.after(COMMAND_RETRY))),
+            // The name may resolve to a different peer by now.
+            None => self.resolve_and_run(request, command, ends, None),
+        }
     }
 
     /// Returns how long a command should wait for the peer to resend statements that were lost here.
@@ -115,26 +151,26 @@ impl Context<'_, Requests> {
         ends: Mono,
         lookup: Option<&RunningLookup>,
     ) {
-        if let Some(until) = self.recovery_deadline(peer, &command).filter(|_| ends > self.now.mono)
-        {
-            let stage = Stage::Statement { peer, command: Box::new(command), until };
+        if self.recovery_deadline(peer, &command).is_some() && ends > self.now.mono {
+            let stage = Stage::Statement { peer, command: Box::new(command) };
             return self.wait(request, stage, ends);
         }
         if let (true, PeerRef::Name(name)) = (pin && peer != self.me, peer_of(&command)) {
             self.emit(Change::Pin(name.clone(), peer));
         }
         let access = self.access(self.now, peer);
+        let began = start_of(&command, ends);
         let stage = match command {
             Command::Resolve { .. } => return self.find_record(request, peer, ends, lookup),
             _ if peer == self.me => Err(Failure::Myself),
             Command::Ping { .. } => {
-                access.check_ping().map(|()| Stage::Echo { peer, echoes: Echoes::default() })
+                access.check_ping().map(|()| Stage::Echo { peer, echoes: Echoes::default(), began })
             }
             Command::Connect { service, .. } => {
-                access.outgoing(&service).check().map(|_| Stage::Path { peer, service })
+                access.outgoing(&service).check().map(|_| Stage::Path { peer, service, began })
             }
             command => {
-                self.own().pending.remove(&request);
+                self.forget(request);
                 let command = Box::new(command);
                 return self.emit(Change::CommandResolved { request, peer, command });
             }
@@ -162,7 +198,7 @@ impl Context<'_, Requests> {
         self.emit(Change::LookUp(LookupKey::NodeId(peer)));
         if self.directory.known.valid(self.now, peer).is_some() {
             // A known record is served at once, and refreshed in the background.
-            self.own().pending.remove(&request);
+            self.forget(request);
             self.emit(Change::AnswerWithRecord { request, peer });
         } else {
             self.wait(request, Stage::Record { peer }, ends);
@@ -206,6 +242,11 @@ fn peer_of(command: &Command) -> &PeerRef {
         Command::BeyondPolicy(handshake) | Command::Limited(_, handshake) => peer_of(handshake),
         _ => unreachable!("only commands with a peer are routed here"),
     }
+}
+
+/// Returns when a command with this deadline was given.
+fn start_of(command: &Command, ends: Mono) -> Mono {
+    Mono(ends.0.saturating_sub(Mono(0).after(timeout_of(command)).0))
 }
 
 fn timeout_of(command: &Command) -> Duration {

@@ -2,6 +2,12 @@
 //!
 //! The goals are trusted peers, peers with an undelivered statement or a pending command, seeds and
 //! main doors. Each attempt tries all known [`routes`] in parallel.
+//!
+//! `goals` keeps the goals up to date and attempts them, and `queue` limits the attempts. This file
+//! has the seeds and the dials.
+
+mod goals;
+mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,17 +18,15 @@ use tracing::debug;
 
 use super::change::Change;
 use super::context::{Context, Outcome, Part};
-use super::protocols::fleets;
 use super::seeds::Handover;
 use super::state::{Setup, State};
-use super::{lookups, naming, routes, seeds};
+use super::{naming, routes, seeds};
+use crate::deadlines::Deadlines;
 use crate::io::{
     Answer, DialError, DialId, DialTarget, Failure, Output, PeerHint, PeerRef, TrustState,
 };
-use crate::limits::{
-    DIALS_MAX, MAIN_DIAL_DELAY, PEERING_REDIAL_MAX, RELAY_BRIEFING, SEEDS_MAX,
-    TRUSTED_CONNECTED_MAX,
-};
+use crate::limits::{PEERING_REDIAL_MAX, RELAY_BRIEFING, SEEDS_MAX};
+use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial, backoff};
 use crate::message::LookupKey;
 
@@ -41,6 +45,15 @@ pub(crate) struct Dialer {
     handover: Handover,
     dials: BTreeMap<DialId, Goal>,
     next_dial: u64,
+    dht_dials: usize,
+    /// The dials that have led to a link which is not authenticated yet.
+    pub(super) answered: BTreeSet<DialId>,
+    review: goals::Review,
+    /// When the goals that are not queued are attempted next.
+    due: Deadlines<Goal>,
+    queue: queue::Queue,
+    /// The budget for the lookups that accompany dials, created on first use.
+    lookups: Option<Bucket>,
 }
 
 /// A relay or peer to join through.
@@ -141,13 +154,32 @@ impl Dialer {
     }
 
     pub(crate) fn dht_dials(&self) -> usize {
-        self.dials.values().filter(|goal| matches!(goal, Goal::Dht(_))).count()
+        self.dht_dials
+    }
+
+    /// Returns whether the peer waits for a slot, and so cannot have answered.
+    pub(crate) fn is_queued(&self, peer: NodeId) -> bool {
+        let goal = Goal::Peer(peer);
+        self.queue.contains(goal) && self.goals.get(&goal).is_some_and(Redial::is_idle)
+    }
+
+    /// Returns whether a goal has a link whose `Hello` is still to come.
+    pub(super) fn is_answered(&self, redial: &Redial) -> bool {
+        redial.dials().any(|(dial, _)| self.answered.contains(&dial))
+    }
+
+    fn end_dial(&mut self, dial: DialId) -> Option<Goal> {
+        self.answered.remove(&dial);
+        let goal = self.dials.remove(&dial)?;
+        self.dht_dials -= usize::from(matches!(goal, Goal::Dht(_)));
+        Some(goal)
     }
 }
 
 impl Part for Context<'_, Dialer> {
     fn on_change(&mut self, change: &Change) {
         let now = self.now.mono;
+        self.note_change(change);
         match change {
             Change::Started => {
                 for hint in self.settings.peers.clone() {
@@ -177,6 +209,9 @@ impl Part for Context<'_, Dialer> {
             Change::LinkDown { peer, was_stable, was_last, .. } => {
                 self.on_link_down(*peer, *was_stable, *was_last)
             }
+            Change::PeerMoved(record) => {
+                self.with_goal(Goal::Peer(record.node_id()), |redial| redial.began = now);
+            }
             Change::RecordAccepted { record, .. } => self.skip_backoff(record.node_id()),
             Change::ContactAdded(peer)
             | Change::TrustChanged { peer, to: TrustState::Mutual, .. } => self.skip_backoff(*peer),
@@ -188,46 +223,29 @@ impl Part for Context<'_, Dialer> {
             // Whatever failed while we were cut off is worth another try now.
             Change::NetworkChanged | Change::EndpointChanged { came_online: true, .. } => {
                 self.redial_returned_relays();
-                for redial in self.own().goals.values_mut() {
-                    redial.allow_redial();
-                    redial.skip_backoff(now);
+                for goal in self.dialer.goals.keys().copied().collect::<Vec<_>>() {
+                    self.with_goal(goal, |redial| {
+                        redial.allow_redial();
+                        redial.skip_backoff(now);
+                    });
                 }
+                self.own().queue.slots.clear();
             }
-            Change::Superseded | Change::Stopped => self.own().goals.clear(),
+            Change::Superseded | Change::Stopped => self.drop_goals(),
             _ => {}
         }
     }
 
     fn tick(&mut self) {
         self.review_seeds();
-        let (now, wanted) = (self.now.mono, self.wanted());
-        self.own().goals.retain(|goal, _| wanted.contains(goal));
-        for goal in wanted {
-            let delay = match goal {
-                Goal::Main(peer) if self.me > peer => MAIN_DIAL_DELAY,
-                _ => Duration::ZERO,
-            };
-            let reached = is_reached(self, goal);
-            let goals = &mut self.own().goals;
-            let redial = goals.entry(goal).or_insert_with(|| Redial::due_at(now.after(delay)));
-            if reached {
-                redial.on_reached();
-            } else if redial.deadline().is_none() {
-                redial.put_off(now);
-            }
-            if redial.is_due(now) {
-                self.attempt(goal);
-            }
-        }
+        self.review_goals();
         self.emit(Change::GoalsReviewed);
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        let dials = self.dialer.goals.values().filter_map(Redial::deadline);
-        dials
-            .chain(self.dialer.unaware.values().copied())
-            .chain(self.dialer.handover.deadline())
-            .min()
+        let Dialer { due, queue, handover, unaware, .. } = &self.dialer;
+        let deadlines = [due.next(), queue.deadline(), handover.deadline()];
+        deadlines.into_iter().flatten().chain(unaware.values().copied()).min()
     }
 }
 
@@ -325,61 +343,6 @@ impl Context<'_, Dialer> {
         true
     }
 
-    fn wanted(&self) -> BTreeSet<Goal> {
-        if !self.is_active() || self.instance.own.record().is_none() {
-            return BTreeSet::new();
-        }
-        let (trust, links) = (&self.statements.trust, &self.connections.links);
-        let trusted: Vec<NodeId> = self.handshakes().collect();
-        let peers = (trusted.iter().copied().take(TRUSTED_CONNECTED_MAX))
-            .chain(trust.undelivered(self.now))
-            .chain(self.requests.needed_links())
-            .chain(fleets::wanted_members(self));
-        let exists = |peer: &NodeId| *peer != self.me && !self.directory.known.is_retired(*peer);
-        let mut goals: BTreeSet<Goal> = peers.filter(exists).map(Goal::Peer).collect();
-        goals.extend(self.dialer.seeds.iter().map(|seed| Goal::Seed(seed.id)));
-        let contacts = self.fleets.contacts().filter(|peer| links.has_persistent(*peer));
-        let has_door = |p: &NodeId| self.connections.doors.contains_key(p) && links.carries(*p);
-        goals.extend(trusted.into_iter().chain(contacts).filter(has_door).map(Goal::Main));
-        goals
-    }
-
-    fn attempt(&mut self, goal: Goal) {
-        let now = self.now.mono;
-        let mut routes = match goal {
-            Goal::Peer(peer) => routes::to_peer(self, peer),
-            Goal::Main(peer) => routes::to_main_door(self, peer).into_iter().collect(),
-            Goal::Seed(id) => {
-                self.dialer.seed(id).map(|seed| routes::to_seed(self, seed)).unwrap_or_default()
-            }
-            Goal::Dht(_) => Vec::new(),
-        };
-        routes.retain(|(target, _)| !self.dialer.goals[&goal].is_in_flight(target));
-        // DHT dials have their own limit, so they never delay trusted peers.
-        if self.dialer.dials.len() - self.dialer.dht_dials() + routes.len() > DIALS_MAX {
-            let later = now.after(self.rng().jitter(Duration::from_millis(100)));
-            return self.with_goal(goal, |redial| redial.put_off(later));
-        }
-        let (targets, mut tried): (Vec<_>, Vec<_>) = routes.into_iter().unzip();
-        let dials = targets.into_iter().map(|to| (self.dial(goal, to.clone()), to)).collect();
-        if let Goal::Peer(peer) = goal
-            && lookups::is_possible(self, &LookupKey::NodeId(peer))
-        {
-            self.emit(Change::LookUp(LookupKey::NodeId(peer)));
-            tried.push("a record lookup at neighbours".to_owned());
-        }
-        self.with_backoff(goal, |redial, wait| {
-            redial.tried.extend(tried);
-            redial.on_attempt(now, dials, wait);
-        });
-    }
-
-    fn with_goal(&mut self, goal: Goal, change: impl FnOnce(&mut Redial)) {
-        if let Some(redial) = self.own().goals.get_mut(&goal) {
-            change(redial);
-        }
-    }
-
     /// Changes a goal, given the delay that applies after one more failure.
     fn with_backoff(&mut self, goal: Goal, change: impl FnOnce(&mut Redial, Duration)) {
         let Some(failures) = self.dialer.goals.get(&goal).map(Redial::failures) else { return };
@@ -401,6 +364,7 @@ impl Context<'_, Dialer> {
         self.own().next_dial += 1;
         let dial = DialId(self.dialer.next_dial);
         self.own().dials.insert(dial, goal);
+        self.own().dht_dials += usize::from(matches!(goal, Goal::Dht(_)));
         self.counters().dials += 1;
         debug!(attempt = dial.0, ?target, "dial");
         self.output(Output::Dial { dial, target });
@@ -413,9 +377,17 @@ impl Context<'_, Dialer> {
         self.on_dial_failed(dial);
     }
 
+    /// Notes that the peer of a dial runs, but has no room for the link yet.
+    pub(crate) fn on_overloaded(&mut self, dial: DialId) {
+        let now = self.now.mono;
+        if let Some(&goal) = self.dialer.dials.get(&dial) {
+            self.with_goal(goal, |redial| redial.overloaded_at = Some(now));
+        }
+    }
+
     fn on_dial_failed(&mut self, dial: DialId) {
         let now = self.now.mono;
-        match self.own().dials.remove(&dial) {
+        match self.own().end_dial(dial) {
             Some(Goal::Dht(peer)) => self.emit(Change::DhtDialFailed(peer)),
             Some(goal) if self.dialer.goals.get(&goal).is_some_and(|redial| redial.owns(dial)) => {
                 self.with_backoff(goal, |redial, wait| redial.on_failed(now, dial, wait));
@@ -425,7 +397,7 @@ impl Context<'_, Dialer> {
     }
 
     fn on_dial_succeeded(&mut self, dial: DialId, peer: NodeId) {
-        let Some(goal) = self.own().dials.remove(&dial) else { return };
+        let Some(goal) = self.own().end_dial(dial) else { return };
         self.with_goal(goal, |redial| redial.on_connected(dial));
         if let Goal::Seed(id) = goal {
             self.own().set_seed_peer(id, peer);

@@ -1,0 +1,86 @@
+//! Tells a peer that is slow from one that is gone.
+//!
+//! Silence counts against a peer only if it has had its chance to answer, and nothing shows that
+//! this agent, a relay or the peer itself is behind with its work.
+
+use homing_base::{Mono, NodeId};
+
+use super::dialer::{self, Seed, SeedTarget};
+use super::protocols::fleets;
+use super::state::State;
+use crate::limits::{BUSY_MEMORY, DIAL_CHANCE, IN_FLIGHT_MAX, LAG_MIN};
+use crate::links::Link;
+use crate::links::redial::Goal;
+
+/// The failures that one hanging dial adds up to. After that, a relay's node is not waited for.
+const JOIN_FAILURES_MAX: u32 = 6;
+
+/// Returns whether a sign from `at` bears on a wait that began at `since`.
+fn is_recent(now: Mono, since: Mono, at: Option<Mono>) -> bool {
+    at.is_some_and(|at| at > since.after(IN_FLIGHT_MAX) && now.since(at) < BUSY_MEMORY)
+}
+
+/// Returns whether this agent or its relay has been behind with its work `since` then.
+pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
+    let connections = &state.connections;
+    // Such a link will soon turn out to be slow or dead. Until then, nobody is heard through it.
+    let is_overdue = |link: &Link| {
+        let overdue = link.liveness.rtt.unwrap_or_default() + LAG_MIN;
+        link.liveness.unanswered_probe().is_some_and(|at| now.since(at) > overdue)
+    };
+    let relays = state.dialer.seed_peers().filter(|peer| connections.is_public(*peer));
+    let mut relays = relays.filter_map(|peer| connections.best_link(peer)).peekable();
+    is_recent(now, since, connections.stalled_at)
+        || is_recent(now, since, connections.relay_lagged_at)
+        || (relays.peek().is_some() && relays.all(is_overdue))
+}
+
+/// Returns whether no seed is linked, but one is about to be.
+pub(super) fn awaits_seed(state: &State) -> bool {
+    let is_coming = |seed: &Seed| {
+        let SeedTarget::Relay(relay) = &seed.target else { return false };
+        let Some(redial) = state.dialer.goals.get(&Goal::Seed(seed.id)) else { return true };
+        let is_connected = state.instance.relays().iter().any(|own| own.is_same_relay(relay));
+        !redial.attempted
+            || (is_connected && !redial.is_idle() && redial.failures() < JOIN_FAILURES_MAX)
+    };
+    let seeds = &state.dialer.seeds;
+    state.is_active()
+        && !seeds.iter().any(|seed| dialer::is_reached(state, Goal::Seed(seed.id)))
+        && seeds.iter().any(is_coming)
+}
+
+/// Returns whether an answer on a link is late because of overload.
+pub(super) fn is_delayed(state: &State, now: Mono, link: &Link, since: Mono) -> bool {
+    is_recent(now, since, link.liveness.lagged_at())
+        || is_recent(now, since, link.proven.map(|proven| proven.at))
+        || is_recent(now, since, state.connections.stalled_at)
+        || (link.relayed && is_congested(state, now, since))
+}
+
+/// Returns whether a wait for a peer that began at `since` is worth continuing.
+pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
+    let links = &state.connections.links;
+    if links.is_connected(peer) {
+        return links.of(peer).any(|link| {
+            is_recent(now, since, Some(link.liveness.heard)) || is_delayed(state, now, link, since)
+        });
+    }
+    is_congested(state, now, since) || awaits_seed(state) || is_dialling(state, now, peer, since)
+}
+
+/// Returns whether a peer's dial has not had its chance yet, or is known to lead to a running peer.
+fn is_dialling(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
+    let Some(redial) = state.dialer.goals.get(&Goal::Peer(peer)) else { return false };
+    let began_late =
+        is_recent(now, since, Some(redial.began)) && now.since(redial.began) < DIAL_CHANCE;
+    // A member that runs may also refuse us, and waiting does not change that.
+    let is_refused = is_recent(now, since, redial.refused_at)
+        && redial.dials().all(|(_, began)| now.since(began) < LAG_MIN);
+    state.dialer.is_queued(peer)
+        || is_recent(now, since, redial.overloaded_at)
+        || (!is_refused
+            && (began_late
+                || state.dialer.is_answered(redial)
+                || fleets::is_vouched_for(state, peer)))
+}
