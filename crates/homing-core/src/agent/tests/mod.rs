@@ -12,5 +12,6 @@ mod instances;
 mod keys;
 mod links;
 mod lookups;
+mod overload;
 mod ports;
 mod world;
