@@ -10,6 +10,7 @@ use homing_base::{NodeId, Now, Record};
 use homing_core::io::PeerRef;
 use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command, Failure};
+use homing_home::store::Subject;
 use homing_system::clock::Clock;
 use homing_system::opaque::Opaque;
 use homing_system::{boxed, task};
@@ -33,6 +34,8 @@ pub enum Request {
     Command(Command, oneshot::Sender<Result<Answer, Failure>>),
     /// Reads the agent's state.
     Query(Box<dyn FnOnce(&Agent) + Send>),
+    /// Reports when the changes to a subject so far are saved, or cannot be.
+    Saved(Subject, oneshot::Sender<()>),
 }
 
 /// The result of a command, once the driver has sent it.
@@ -143,6 +146,13 @@ impl AgentHandle {
     ) -> Result<T, ApiError> {
         self.call(|reply| Request::Query(Box::new(move |agent| drop(reply.send(read(agent))))))
             .await
+    }
+
+    /// Waits until the changes to `subject` so far are on disk, unless the store cannot be written.
+    /// The agent's memory is ahead of the disk, so a query calls this before it shows work as done.
+    #[boxed]
+    pub async fn saved(&self, subject: Subject) -> Result<(), ApiError> {
+        self.call(|reply| Request::Saved(subject, reply)).await
     }
 
     /// Returns the agent that a name or address means now, without asking the network.

@@ -30,13 +30,17 @@ impl EpochWatch {
         Self { home, seen: None }
     }
 
-    /// Looks for a new epoch. It touches the disk only if there is one.
-    pub fn check(&mut self, agent: &Agent) {
+    /// Looks for a new epoch, and returns the blocking work that saves it.
+    pub fn check(&mut self, agent: &Agent) -> Option<Box<dyn FnOnce() + Send>> {
         let missed = agent.missed_epoch();
-        if missed > self.seen {
-            self.seen = missed;
-            keep_latest_epoch(missed, &self.home);
+        if missed <= self.seen {
+            return None;
         }
+        self.seen = missed;
+        let home = self.home.clone();
+        Some(Box::new(move || {
+            keep_latest_epoch(missed, &home);
+        }))
     }
 }
 

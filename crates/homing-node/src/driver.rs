@@ -1,35 +1,35 @@
 //! The only file that performs the core's outputs.
 //!
 //! ```text
-//! loop: drain outputs in order (Persist is awaited) → wait for a command, an event or the deadline
+//! loop: drain outputs in order → wait for a request, an event, the disk or the deadline
 //! ```
-//! Local commands take priority over peer traffic, and expired deadlines are served after every
-//! input. A temporary write failure starts an [`Outage`]; only a damaged database ends the loop.
+//! Nothing else is awaited. Writes go to a [`WriteQueue`], which holds the outputs that depend on
+//! them while `disk` commits. Requests and peers take turns, and expired deadlines are served after
+//! every input. Only a damaged database ends the loop.
+
+mod disk;
+mod watches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use homing_base::{Mono, Record};
+use homing_base::Record;
 use homing_control::agent::{Reply, Request};
 use homing_control::decisions::{Decisions, Question};
 use homing_control::events::Events;
-use homing_control::key_watch::EpochWatch;
 use homing_control::network_health;
-use homing_control::reference_watch::ReferenceWatch;
+use homing_core::audit::SignedNote;
 use homing_core::io::{
-    AttestationRequest, Event, FleetChange, FleetCommand, FleetEvent, LinkId, LogEvent,
+    AttestationRequest, Event, FleetChange, FleetCommand, FleetEvent, LinkId, LogEvent, LogRequest,
     MessageCommand, PortEvent, RequestId, StorageFault,
 };
-use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Message, Output, Write};
-use homing_discovery::dht::watch::DhtWatch;
+use homing_core::{Agent, Answer, Command, Failure, Input, Message, Output, Write};
 use homing_home::health::Health;
-use homing_home::store::{DeferredWrite, Outage, Store, StoreError, needs_store, remedy};
+use homing_home::store::{Held, Store, StoreError, Wait, WriteQueue, remedy, reply_wait};
 use homing_monitoring::Monitoring;
 use homing_proof::attestation::Verifier;
 use homing_proof::audit::AuditLog;
 use homing_proof::audit::history::exchange::Exchange;
-use homing_proof::rejections::RejectionWatch;
-use homing_proxy::missing::Missing;
 use homing_relay::role::RelayRole;
 use homing_streams::drain::Drain;
 use homing_streams::streams::Streams;
@@ -41,14 +41,26 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::{debug, error, info, warn};
 
 use crate::node::Shared;
+use disk::{Disk, Round};
+use watches::Watches;
 
 /// A caller that is waiting for the result of a command.
 struct PendingReply {
     sender: oneshot::Sender<Result<Answer, Failure>>,
-    /// Whether success means that a change is on disk.
-    durable: bool,
+    /// How a success waits for the disk, if it does.
+    wait: Option<Wait>,
     /// What the answer is published under.
     question: Option<Question>,
+}
+
+impl PendingReply {
+    fn new(
+        command: &Command,
+        agent: &Agent,
+        sender: oneshot::Sender<Result<Answer, Failure>>,
+    ) -> Self {
+        Self { sender, wait: reply_wait(command, agent), question: Question::of(command) }
+    }
 }
 
 /// The event loop that connects the core to the store and the network.
@@ -56,7 +68,8 @@ pub(crate) struct Driver {
     pub(crate) agent: Agent,
     clock: Clock,
     decisions: Opaque<Decisions>,
-    store: Store,
+    writes: WriteQueue,
+    disk: Disk,
     transport: Transport,
     streams: Arc<Streams>,
     drain: Arc<Drain>,
@@ -73,14 +86,9 @@ pub(crate) struct Driver {
     replies: BTreeMap<RequestId, PendingReply>,
     next_request: u64,
     stopping: bool,
-    deferred: DeferredWrite,
-    /// Present while the store cannot be written.
-    outage: Option<Outage>,
-    dht: DhtWatch,
-    epoch: EpochWatch,
-    references: ReferenceWatch,
-    rejections: RejectionWatch,
-    missing: Arc<Missing>,
+    /// Changes that wait to learn from the next commit whether the store works again.
+    postponed: Vec<(Command, PendingReply)>,
+    watches: Watches,
     /// Broadcasts the records received through gossip.
     gossiped: broadcast::Sender<Record>,
     fleet_activity: watch::Sender<()>,
@@ -97,7 +105,8 @@ impl Driver {
             agent,
             clock: node.clock,
             decisions: node.agent.decisions.clone(),
-            store,
+            writes: WriteQueue::default(),
+            disk: Disk::new(store, audit.clone()),
             transport: node.transport.clone(),
             streams: node.streams.clone(),
             drain: node.drain.clone(),
@@ -113,13 +122,8 @@ impl Driver {
             replies: BTreeMap::new(),
             next_request: 0,
             stopping: false,
-            deferred: DeferredWrite::default(),
-            outage: None,
-            dht: DhtWatch::default(),
-            epoch: EpochWatch::new(node.home.clone()),
-            references: ReferenceWatch::default(),
-            rejections: RejectionWatch::default(),
-            missing: node.exposures.missing.clone(),
+            postponed: Vec::new(),
+            watches: Watches::new(node),
             gossiped: node.gossiped.clone(),
             fleet_activity: node.dialer.fleet_activity.clone(),
             replicas_changed: node.dialer.replicas_changed.clone(),
@@ -130,8 +134,9 @@ impl Driver {
 
     /// Gives the agent a command before the driver runs. The outputs stay queued until then.
     pub(crate) fn submit(&mut self, command: Command) -> Reply {
-        let ((sender, reply), durable) = (oneshot::channel(), needs_store(&command, &self.agent));
-        self.command(command, Some(PendingReply { sender, durable, question: None }));
+        let (sender, reply) = oneshot::channel();
+        let pending = PendingReply::new(&command, &self.agent, sender);
+        self.command(command, Some(pending));
         reply
     }
 
@@ -159,56 +164,33 @@ impl Driver {
     ) -> Result<(), StoreError> {
         let mut head = self.audit.head();
         loop {
-            if self.outage.as_ref().is_some_and(|outage| outage.retry_at <= self.clock.mono()) {
-                self.retry_writes().await?;
-            }
-            // This comes first, because the outputs may replace what has shown the epoch.
-            self.epoch.check(&self.agent);
-            self.perform_all().await?;
+            self.watches.save(&self.agent, &mut self.disk);
+            self.perform_all();
             if self.stopping {
-                let rest = self.deferred.take(self.clock.mono());
-                self.store_all(rest.into_iter().collect()).await?;
-                self.retry_writes().await?;
-                if let Some(outage) = &self.outage {
-                    warn!(error = %outage.fault, "stopping with unsaved changes");
-                }
-                return Ok(());
+                return self.flush().await;
             }
-            let due = self.deferred.take_due(self.clock.mono());
-            self.store_all(due).await?;
-            tokio::select! { biased;
+            self.advance_disk();
+            let deadline = self.agent.next_wakeup().into_iter().chain(self.writes.deadline()).min();
+            // The choice among those that are ready is random, so that none can starve another.
+            tokio::select! {
                 request = requests.recv() => match request {
-                    Some(request) => self.on_request(request).await?,
+                    Some(request) => self.on_request(request),
                     None => self.command(Command::Stop, None),
                 },
-                // The core must see its own log's head before peers refer to it.
-                Ok(()) = head.changed() => {
-                    self.on_log(self.audit.opened());
-                    let note = head.borrow_and_update().clone();
-                    self.on_log(note.map(LogEvent::Head));
+                Ok(()) = head.changed() => self.on_head(&mut head),
+                Some(event) = wire.recv() => {
+                    // The core must see its own log's head before peers refer to it.
+                    if head.has_changed().unwrap_or(false) {
+                        self.on_head(&mut head);
+                    }
+                    self.on_event(event);
                 }
-                Some(event) = wire.recv() => self.on_event(event),
-                () = self.clock.until(self.next_deadline()) => {}
+                round = self.disk.finished() => self.on_round(round)?,
+                () = self.clock.until(deadline) => {}
             }
             self.wake();
-            self.watch_dht();
-            self.missing.check(&self.agent);
-            self.references.check(&self.agent, &self.health, self.clock.now());
+            self.watches.sample(self.clock.now(), &self.agent);
         }
-    }
-
-    fn next_deadline(&self) -> Option<Mono> {
-        let retry = self.outage.as_ref().map(|outage| outage.retry_at);
-        let deadlines = [self.agent.next_wakeup(), self.deferred.due(), retry];
-        deadlines.into_iter().flatten().min()
-    }
-
-    /// Updates the DHT's health conditions and events. The DHT's timers keep this running.
-    fn watch_dht(&mut self) {
-        let now = self.clock.now();
-        let Some(view) = self.dht.check(&self.agent, now) else { return };
-        self.health.on_dht(&view);
-        self.dht.report_changes(&view, &self.events);
     }
 
     /// Handles an expired deadline.
@@ -219,31 +201,27 @@ impl Driver {
         }
     }
 
-    async fn on_request(&mut self, request: Request) -> Result<(), StoreError> {
-        self.health.review(&self.agent, self.clock.now());
-        self.rejections.check(&self.agent, &self.health, self.clock.now());
+    fn on_request(&mut self, request: Request) {
         let (command, sender) = match request {
             Request::Command(command, sender) => (command, sender),
+            Request::Saved(subject, reader) => return self.writes.notify(&subject, reader),
             Request::Query(query) => {
-                query(&self.agent);
-                return Ok(());
+                self.watches.review(self.clock.now(), &self.agent);
+                return query(&self.agent);
             }
         };
-        let durable = needs_store(&command, &self.agent);
-        if durable {
-            self.retry_writes().await?;
-        }
+        let reply = PendingReply::new(&command, &self.agent, sender);
         // A revocation or removal must lock the peer out even if it cannot be saved yet.
-        let refusable = durable
+        let is_refusable = reply.wait == Some(Wait::UntilSaved)
             && !matches!(
                 command,
                 Command::Revoke { .. } | Command::Fleet(FleetCommand::Publish(_))
             );
-        match self.persistent_fault().filter(|_| refusable) {
-            Some(fault) => drop(sender.send(Err(Failure::Storage { fault, applied: false }))),
-            None => self.command(command, Some(PendingReply { sender, durable, question: None })),
+        if is_refusable && self.writes.lasting_fault(self.clock.mono()).is_some() {
+            self.postponed.push((command, reply));
+        } else {
+            self.command(command, Some(reply));
         }
-        Ok(())
     }
 
     fn command(&mut self, command: Command, reply: Option<PendingReply>) {
@@ -255,8 +233,7 @@ impl Driver {
             self.fleet_activity.send_replace(());
         }
         if let Some(reply) = reply {
-            self.replies
-                .insert(request, PendingReply { question: Question::of(&command), ..reply });
+            self.replies.insert(request, reply);
         }
         self.handle(Input::Command { request, command });
     }
@@ -266,8 +243,10 @@ impl Driver {
         self.agent.handle(self.clock.now(), input);
     }
 
-    fn poll_output(&mut self) -> Option<Output> {
-        self.agent.poll_output().inspect(|output| self.decisions.before_output(output))
+    fn on_head(&mut self, head: &mut watch::Receiver<Option<SignedNote>>) {
+        let note = head.borrow_and_update().clone();
+        self.on_log(self.audit.opened());
+        self.on_log(note.map(LogEvent::Head));
     }
 
     fn on_log(&mut self, event: Option<LogEvent>) {
@@ -326,32 +305,31 @@ impl Driver {
         }
     }
 
-    async fn perform_all(&mut self) -> Result<(), StoreError> {
-        loop {
-            // Consecutive writes share one transaction.
-            let (mut batch, mut next) = (Batch::new(), self.poll_output());
-            while let Some(Output::Persist(writes)) = next {
-                batch.extend(writes);
-                next = self.poll_output();
+    /// Performs the core's outputs, except for those that must wait for a write.
+    fn perform_all(&mut self) {
+        while let Some(output) = self.agent.poll_output() {
+            self.decisions.before_output(&output);
+            let mut wait = None;
+            match &output {
+                Output::Reply { request, .. } => {
+                    wait = self.replies.get(request).and_then(|reply| reply.wait);
+                }
+                Output::Notify(event) => self.on_notice(event),
+                _ => {}
             }
-            self.perform(Output::Persist(batch)).await?;
-            match next {
-                Some(output) => self.perform(output).await?,
-                None if self.fail_unsaved_commands() => {}
-                None => return Ok(()),
+            if let Some(output) = self.writes.filter(output, wait) {
+                self.perform(output);
             }
         }
     }
 
-    async fn perform(&mut self, output: Output) -> Result<(), StoreError> {
-        let Some(output) = self.unless_held(output) else { return Ok(()) };
+    fn perform(&mut self, output: Output) {
         match output {
             Output::Persist(batch) => {
                 if batch.iter().any(|write| matches!(write, Write::Fleet(_))) {
                     self.fleet_activity.send_replace(());
                 }
-                let batch = self.deferred.sort(batch, self.clock.mono());
-                self.store_all(batch).await?;
+                self.writes.add(self.clock.mono(), batch);
             }
             Output::Dial { dial, target } => self.transport.dial(dial, target),
             Output::Send { link, message } => self.transport.send(link, &message),
@@ -364,7 +342,7 @@ impl Driver {
             Output::Admit { endpoint, peer } => self.transport.admit(endpoint, peer),
             Output::Expel { endpoint } => self.transport.expel(endpoint),
             Output::Reply { request, answer } => self.reply(request, answer),
-            Output::Notify(event) => self.on_notice(event),
+            Output::Notify(event) => self.announce(&event),
             // Most nodes have no subscriber.
             Output::Heard { record, .. } => drop(self.gossiped.send(*record)),
             Output::FleetRelays(relays) => {
@@ -381,11 +359,18 @@ impl Driver {
             Output::Attestation(AttestationRequest::Enforce) => {
                 self.streams.enforce_evidence(self.clock.now(), &self.agent)
             }
+            Output::AuditLog(request @ LogRequest::Prove { .. }) => {
+                let audit = self.audit.clone();
+                self.disk.add_job(Box::new(move || audit.perform(request)));
+            }
             Output::AuditLog(request) => self.on_log(self.audit.perform(request)),
             Output::Keeper { link, peer, message } => self.keepers.on_message(link, peer, *message),
-            Output::Audit { time, fact } => self.audit.record(time, *fact).await,
+            Output::Audit { time, fact } => {
+                if let Some((time, oldest)) = self.writes.add_fact(time, *fact) {
+                    drop(self.audit.enqueue(time, oldest));
+                }
+            }
         }
-        Ok(())
     }
 
     fn reply(&mut self, request: RequestId, answer: Result<Answer, Failure>) {
@@ -393,87 +378,107 @@ impl Driver {
             if let (Some(question), Ok(answer)) = (reply.question, &answer) {
                 self.decisions.publish(&self.agent, question, answer);
             }
+            if reply.wait.is_some() {
+                self.watches.review_soon();
+            }
             let _ = reply.sender.send(answer);
         }
     }
 
-    /// Commits a batch, or queues it if the store is temporarily unwritable.
-    async fn store_all(&mut self, batch: Batch) -> Result<(), StoreError> {
-        if let Some(outage) = &mut self.outage {
-            outage.add(batch);
-        } else if !batch.is_empty() {
-            let batch = Arc::new(batch);
-            if let Some(fault) = self.try_write(batch.clone()).await? {
+    /// Starts the next commit if one is due, or stops waiting for one that has stalled.
+    fn advance_disk(&mut self) {
+        let now = self.clock.mono();
+        let is_due = self.writes.deadline().is_some_and(|deadline| deadline <= now);
+        if self.disk.is_busy() {
+            if is_due {
+                let released = self.writes.on_stalled();
+                self.release(released);
+            }
+        } else if is_due || self.disk.has_jobs() || !self.postponed.is_empty() {
+            self.disk.begin(self.writes.begin(now));
+        }
+    }
+
+    /// Handles the end of a commit. The error means that the database is damaged.
+    fn on_round(&mut self, Round { events, failure }: Round) -> Result<(), StoreError> {
+        let now = self.clock.now();
+        let was_failing = self.writes.is_failing();
+        let released = if let Some((error, facts)) = failure {
+            let fault = error.fault().ok_or(error)?;
+            if !was_failing {
                 warn!(error = %fault, "cannot write the database; retrying");
-                let now = self.clock.now();
-                self.outage.insert(Outage::new(fault, now.mono)).add(Arc::unwrap_or_clone(batch));
-                self.agent.set_store_writable(now, false);
             }
-        }
-        Ok(())
-    }
-
-    /// Attempts a write. A temporary fault is returned and reported as a health condition.
-    async fn try_write(&mut self, batch: Arc<Batch>) -> Result<Option<StorageFault>, StoreError> {
-        let Err(error) = self.store.try_persist(batch).await else { return Ok(None) };
-        let fault = error.fault().ok_or(error)?;
-        self.health.raise("store_failed", format!("{fault}: {}", remedy(fault).1));
-        Ok(Some(fault))
-    }
-
-    /// Tries to end the outage, if there is one.
-    async fn retry_writes(&mut self) -> Result<(), StoreError> {
-        let Some(mut outage) = self.outage.take() else { return Ok(()) };
-        if let Some(fault) = self.try_write(Arc::new(outage.batch())).await? {
-            outage.on_failed_retry(self.clock.mono(), fault);
-            self.outage = Some(outage);
-            return Ok(());
-        }
-        info!("the database is writable again");
-        self.health.clear("store_failed");
-        for output in outage.finish() {
-            self.perform(output).await?;
-        }
-        self.agent.set_store_writable(self.clock.now(), true);
-        Ok(())
-    }
-
-    /// Returns the cause of the outage once commands should no longer wait for it to end.
-    fn persistent_fault(&self) -> Option<StorageFault> {
-        let outage = self.outage.as_ref()?;
-        (!outage.in_grace_period(self.clock.mono())).then_some(outage.fault)
-    }
-
-    /// Returns `output` unless it has to wait for an unsaved write.
-    fn unless_held(&mut self, output: Output) -> Option<Output> {
-        let Some(outage) = &mut self.outage else { return Some(output) };
-        match output {
-            Output::Reply { request, answer: Ok(answer) }
-                if self.replies.get(&request).is_some_and(|r| r.durable)
-                    && outage.affects(&answer) =>
-            {
-                outage.replies.push((request, answer));
-                None
+            self.health.raise("store_failed", format!("{fault}: {}", remedy(fault).1));
+            self.writes.on_failed(now.mono, fault, facts)
+        } else {
+            if was_failing {
+                info!("the database is writable again");
+                self.health.clear("store_failed");
             }
-            other => outage.filter(other),
-        }
-    }
-
-    /// Fails the commands that cannot wait any longer, and returns whether there were any.
-    fn fail_unsaved_commands(&mut self) -> bool {
-        let (Some(fault), Some(outage)) = (self.persistent_fault(), &mut self.outage) else {
-            return false;
+            self.writes.on_saved()
         };
-        let replies = std::mem::take(&mut outage.replies);
-        for (request, answer) in &replies {
+        self.release(released);
+        if was_failing != self.writes.is_failing() {
+            self.agent.set_store_writable(now, !self.writes.is_failing());
+        }
+        if let Some(fault) = self.writes.lasting_fault(now.mono) {
+            self.fail_unsaved_commands(fault);
+        }
+        for (command, reply) in std::mem::take(&mut self.postponed) {
+            self.command(command, Some(reply));
+        }
+        for event in events {
+            self.on_log(Some(event));
+        }
+        Ok(())
+    }
+
+    fn release(&mut self, released: Vec<Held>) {
+        for held in released {
+            match held {
+                Held::Output(output) => self.perform(*output),
+                Held::Reader(reader) => {
+                    let _ = reader.send(());
+                }
+            }
+        }
+    }
+
+    /// Fails the commands that wait for the store.
+    fn fail_unsaved_commands(&mut self, fault: StorageFault) {
+        for (_, reply) in self.postponed.drain(..) {
+            let _ = reply.sender.send(Err(Failure::Storage { fault, applied: false }));
+        }
+        for (request, answer) in self.writes.take_replies() {
             // The caller will send the message again, so this copy must never be delivered.
             if let Answer::Sent { id, .. } = answer {
-                self.command(Command::Messages(MessageCommand::Cancel(*id)), None);
+                self.command(Command::Messages(MessageCommand::Cancel(id)), None);
             }
             let applied = !matches!(answer, Answer::Sent { .. });
-            self.reply(*request, Err(Failure::Storage { fault, applied }));
+            self.reply(request, Err(Failure::Storage { fault, applied }));
         }
-        !replies.is_empty()
+    }
+
+    /// Finishes the running commit, and tries once to save the rest before the agent stops.
+    async fn flush(&mut self) -> Result<(), StoreError> {
+        self.postponed.clear();
+        self.writes.flush_deferred(self.clock.mono());
+        loop {
+            let is_last = !self.disk.is_busy();
+            if is_last {
+                self.disk.begin(self.writes.begin(self.clock.mono()));
+            }
+            let round = self.disk.finished().await;
+            self.on_round(round)?;
+            self.perform_all();
+            if is_last {
+                break;
+            }
+        }
+        if let Some(error) = self.health.text_of("store_failed") {
+            warn!(%error, "stopping with unsaved changes");
+        }
+        Ok(())
     }
 
     /// Updates the record that the relay serves to identify itself.
@@ -483,7 +488,8 @@ impl Driver {
         }
     }
 
-    fn on_notice(&mut self, event: Event) {
+    /// Lets the node react to an event at once.
+    fn on_notice(&mut self, event: &Event) {
         if matches!(event, Event::Published { .. }) {
             self.introduce();
         }
@@ -493,23 +499,24 @@ impl Driver {
         if matches!(event, Event::Fleet(_) | Event::Published { .. }) {
             self.fleet_activity.send_replace(());
         }
-        if let Event::Fleet(FleetEvent { name, change, .. }) = &event {
+        if let Event::Fleet(FleetEvent { name, change, .. }) = event {
             match change {
                 FleetChange::Policy { .. } => info!("fleet {name}: {change}"),
                 FleetChange::PolicyConflict { .. } => warn!("fleet {name}: {change}"),
                 _ => {}
             }
         }
-        if !homing_control::key_watch::report_end(&event, &self.agent, &self.health) {
-            self.health.on_notice(&event);
-        }
-        self.rejections.on_notice(&event, &self.agent, &self.health, self.clock.now());
-        if let Event::Message(event) = &event {
+        self.watches.on_notice(self.clock.now(), event, &self.agent);
+    }
+
+    /// Tells users and programs of an event, once what it reports is saved.
+    fn announce(&self, event: &Event) {
+        if let Event::Message(event) = event {
             self.message_state.on_event(event);
             self.streams.record_message(event, &self.agent, self.clock.now());
         }
-        self.events.notice(&event, &self.agent, self.clock.now());
-        self.drain.on_notice(&event);
+        self.events.notice(event, &self.agent, self.clock.now());
+        self.drain.on_notice(event);
     }
 }
 

@@ -9,8 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_api::HOMING;
-use homing_base::{Rank, Service};
-use homing_core::Agent;
+use homing_base::{Record, Service};
 use homing_home::health::Health;
 use homing_system::{disk, text_file};
 use parking_lot::Mutex;
@@ -34,8 +33,6 @@ struct State {
     missing: Offer,
     /// What this run has offered or dismissed.
     settled: Offer,
-    /// The rank of the record that was compared.
-    compared: Option<Rank>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -52,12 +49,8 @@ impl Missing {
         Self { path, health, state: Mutex::new(State { missing, ..State::default() }) }
     }
 
-    /// Compares the previous host's record with this run, unless that has been done.
-    pub fn check(&self, agent: &Agent) {
-        let Some(record) = agent.predecessor_record() else { return };
-        if self.state.lock().compared.replace(record.rank()) == Some(record.rank()) {
-            return;
-        }
+    /// Compares the previous host's record with this run. Blocks.
+    pub fn compare(&self, record: &Record) {
         let services = record.lasting_services().iter().cloned().collect();
         let offered = Offer { services, card: record.card.is_some() };
         if self.update(|state| state.missing = offered)

@@ -12,6 +12,7 @@ use homing_control::agent::AgentHandle;
 use homing_core::io::{Incoming, MessageCommand, MessageEvent};
 use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Command};
+use homing_home::store::Subject;
 use homing_system::boxed;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
@@ -241,6 +242,7 @@ impl Follower {
     async fn read_inbox(&mut self) -> Result<(), ApiError> {
         let filter = self.filter.clone();
         let unread = self.message_state.agent.query(move |agent| filter.unread(agent)).await?;
+        self.message_state.agent.saved(Subject::Messages).await?;
         let numbers: BTreeSet<u64> = unread.iter().map(|message| message.number).collect();
         let fresh = unread.into_iter().filter(|message| !self.shown.contains(&message.number));
         self.ready.extend(fresh);

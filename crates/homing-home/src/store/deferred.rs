@@ -17,7 +17,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Holds back a write that is safe to lose, to save a disk sync.
 #[derive(Debug, Default)]
-pub struct DeferredWrite {
+pub(super) struct DeferredWrite {
     waiting: Option<Write>,
     /// The time of the last deferred write.
     written: Option<Mono>,
@@ -27,7 +27,7 @@ pub struct DeferredWrite {
 
 impl DeferredWrite {
     /// Holds back deferrable writes and returns the batch to commit now.
-    pub fn sort(&mut self, batch: Batch, now: Mono) -> Batch {
+    pub(super) fn sort(&mut self, batch: Batch, now: Mono) -> Batch {
         let (may_wait, mut urgent): (Batch, Batch) =
             batch.into_iter().partition(|write| matches!(write, Write::DhtContacts(_)));
         if let Some(newest) = may_wait.into_iter().last() {
@@ -40,19 +40,19 @@ impl DeferredWrite {
     }
 
     /// Returns when the pending write is due.
-    pub fn due(&self) -> Option<Mono> {
+    pub(super) fn due(&self) -> Option<Mono> {
         self.waiting.as_ref()?;
         Some(self.written.map_or(Mono::default(), |written| written.after(self.wait)))
     }
 
     /// Takes the waiting write if its delay has passed; otherwise the batch is empty.
-    pub fn take_due(&mut self, now: Mono) -> Batch {
+    pub(super) fn take_due(&mut self, now: Mono) -> Batch {
         let due = self.due().is_some_and(|due| due <= now);
         if due { self.take(now).into_iter().collect() } else { Batch::new() }
     }
 
     /// Takes the waiting write even if it is not due, and doubles the next delay up to its limit.
-    pub fn take(&mut self, now: Mono) -> Option<Write> {
+    pub(super) fn take(&mut self, now: Mono) -> Option<Write> {
         let taken = self.waiting.take()?;
         self.written = Some(now);
         self.wait = (self.wait * 2).clamp(WAIT_FIRST, WAIT_MAX);

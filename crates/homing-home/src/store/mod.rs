@@ -3,21 +3,23 @@
 //! ```text
 //! driver ── Persist(batch) ──► writer thread ── BEGIN IMMEDIATE … COMMIT (synchronous=FULL) ──► driver
 //! ```
-//! In WAL mode a crash leaves either the whole batch or none of it. The driver waits for the commit
-//! before it acknowledges anything. `outage` describes what happens while writes fail.
+//! In WAL mode a crash leaves either the whole batch or none of it. The driver goes on meanwhile:
+//! `queue` holds what it writes next and the outputs that wait, which `dependencies` selects.
 
 mod backup;
 mod check;
 mod deferred;
+mod dependencies;
 mod error;
 mod fleets;
 mod load;
 mod losses;
 mod messages;
-mod outage;
 mod peek;
 mod port;
+mod queue;
 mod references;
+mod rows;
 mod schema;
 mod sql;
 #[cfg(test)]
@@ -37,24 +39,23 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use check::checkpoint;
 pub use check::{verify, verify_pages, verify_registry};
-pub use deferred::DeferredWrite;
+pub use dependencies::{Subject, Wait, reply_wait};
 pub use error::StoreError;
 pub use error::remedy;
 pub use error::unsaved;
 pub use load::Contents;
 pub use load::STARTUP_ROWS_MAX;
 pub use losses::{log_is_damaged, losses};
-pub use outage::Outage;
-pub use outage::needs_store;
 pub use peek::{peek, peek_record};
+pub use queue::{Commit, Held, WriteQueue};
 pub use schema::SCHEMA_VERSION;
 pub use write::StoreCounts;
 
-/// The writer's queue length. The driver awaits each batch, so it normally uses one slot.
+/// The writer's queue length. The driver runs one commit at a time, so it normally uses one slot.
 const QUEUE_MAX: usize = 16;
 /// How long to wait for another program's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
-/// The driver's lock timeout, which is short because no link is served during the wait.
+/// The driver's lock timeout, which is short because it reports the lock and retries by itself.
 const DRIVER_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 /// Keeps the write-ahead log near 1 MiB; SQLite's default of 4 MiB could fill a small disk.
 const WAL_PAGES_MAX: i64 = 256;

@@ -9,6 +9,7 @@ use homing_audit::Reader;
 use homing_base::{NodeId, Wall, with_causes};
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::{ConsistencyProof, Fact, ProofBundle, SignedEntry, UnverifiedEntry};
+use homing_home::store::Subject;
 use homing_proof::anchoring::add_anchors;
 use homing_proof::audit::error::{broken, read_error};
 use serde::Serialize;
@@ -127,6 +128,7 @@ impl Node {
         &self,
         read: impl FnOnce(&mut Reader) -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
+        self.shared.agent.saved(Subject::Everything).await?;
         let dir = self.home().audit();
         let task = move || read(&mut Reader::open(&dir).map_err(|error| read_error(&error))?);
         homing_control::agent::blocking(task).await?

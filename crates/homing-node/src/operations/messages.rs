@@ -21,6 +21,7 @@ use homing_core::io::{
 use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
 use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Answer, Command};
+use homing_home::store::Subject;
 use homing_transfer::message_state::{Follower, InboxFilter};
 use homing_transfer::tag_messages::choose_recipient;
 
@@ -108,8 +109,10 @@ impl Node {
         let held = move |agent: &Agent| -> Vec<_> {
             agent.outbox().map(|(m, state)| (m.clone(), state, agent.obstacle(now, m))).collect()
         };
+        let held = self.query(held).await?;
+        self.shared.agent.saved(Subject::Messages).await?;
         let mut messages = Vec::new();
-        for (message, state, obstacle) in self.query(held).await? {
+        for (message, state, obstacle) in held {
             messages.push(self.outbox_entry(&message, state, obstacle).await?);
         }
         Ok(OutboxList { schema: Schema::new(), messages })
@@ -124,7 +127,9 @@ impl Node {
         let held = move |agent: &Agent| {
             agent.outgoing(id).map(|(m, state)| (m.clone(), state, agent.obstacle(now, m)))
         };
-        if let Some((message, state, obstacle)) = self.query(held).await? {
+        let held = self.query(held).await?;
+        self.shared.agent.saved(Subject::Messages).await?;
+        if let Some((message, state, obstacle)) = held {
             return self.outbox_entry(&message, state, obstacle).await;
         }
         let outcome = self.shared.message_state.outcome(id).ok_or_else(|| {
@@ -212,6 +217,7 @@ impl Node {
         let filter = InboxFilter { from: self.sender(from).await?, topic: None };
         let select = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
         let (unread, offered) = self.query(select).await?;
+        self.shared.agent.saved(Subject::Messages).await?;
         let fetching = offered.len() as u64;
         self.shared.message_state.ask_for(offered);
         let mut messages = Vec::new();
@@ -272,6 +278,7 @@ impl Node {
     pub async fn topics(&self) -> Result<TopicList, ApiError> {
         let select = |agent: &Agent| (agent.subscriptions(), agent.subscribers());
         let (own, others) = self.query(select).await?;
+        self.shared.agent.saved(Subject::Messages).await?;
         let of = |Subscription { topic, keep }, peer| TopicSubscription { topic, keep, peer };
         let mut subscribers = Vec::new();
         for (peer, subscription) in others {

@@ -18,6 +18,7 @@ use homing_core::dht::Mode;
 use homing_core::dht::mode::SETTING_NAME;
 use homing_core::io::{ReferenceCommand, ReferenceKey, ReferenceView};
 use homing_core::{Answer, Command};
+use homing_home::store::Subject;
 
 use super::millis;
 use super::peers::{layer_name, within};
@@ -180,6 +181,7 @@ impl Node {
         for view in self.query(move |agent| agent.references(now)).await? {
             references.push(self.reference_of(&view).await?);
         }
+        self.shared.agent.saved(Subject::OwnReferences).await?;
         Ok(ReferenceList { schema: Schema::new(), references })
     }
 
@@ -190,6 +192,7 @@ impl Node {
     pub async fn reference_history(&self, text: &str) -> Result<ReferenceHistory, ApiError> {
         let (name, now) = (reference_name(text)?, self.now());
         let views = self.query(move |agent| agent.references(now)).await?;
+        self.shared.agent.saved(Subject::OwnReferences).await?;
         let is_it = |v: &&ReferenceView| {
             v.own && matches!(&v.key, ReferenceKey::Bound { name: n, .. } if *n == name)
         };
@@ -216,6 +219,7 @@ impl Node {
     pub async fn export_reference(&self, text: &str) -> Result<ReferenceRecord, ApiError> {
         let key = self.reference_key(text).await?;
         let known = self.query(move |agent| agent.known_reference(&key)).await?;
+        self.shared.agent.saved(Subject::OwnReferences).await?;
         let reference = known.ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("no record of {text} is known here"))
                 .hint(format!("look it up first: {HOMING} resolve {text}"))

@@ -18,6 +18,7 @@ use homing_control::problem::keys::is_unconfirmed;
 use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::{PeerView, RequestView};
 use homing_core::{Agent, Answer, Command};
+use homing_home::store::Subject;
 
 use super::standing::standing;
 use super::{state_of, trust_facts};
@@ -269,7 +270,7 @@ impl Node {
                 // Every change raises an event; the timeout covers missed ones.
                 let _ = tokio::time::timeout(TRUST_POLL, events.recv()).await;
             }
-            Ok(())
+            self.shared.agent.saved(Subject::Statements).await
         };
         match tokio::time::timeout(timeout, mutual).await {
             Ok(ended) => ended,

@@ -35,7 +35,7 @@ use self::marks::Opening;
 
 /// Facts that may wait for the disk. Smaller than the log's queue, so submitting never blocks.
 const BACKLOG_MAX: usize = homing_audit::limits::JOBS_MAX - 96;
-/// How long the agent waits for a fact to become durable before it carries on.
+/// How long the announcement of a change waits for its fact to become durable.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between health updates and between attempts to open the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -188,10 +188,14 @@ impl AuditLog {
         })
     }
 
-    /// Logs a fact and waits until it is durable, unless the disk is failing or slow.
+    /// Logs facts and waits until they are durable, unless the disk is failing or slow.
     #[boxed]
-    pub async fn record(&self, time: Wall, fact: Fact) {
-        let Some(written) = self.enqueue(time, fact) else { return };
+    pub async fn record(&self, facts: Vec<(Wall, Fact)>) {
+        let mut written = None;
+        for (time, fact) in facts {
+            written = self.enqueue(time, fact);
+        }
+        let Some(written) = written else { return };
         if tokio::time::timeout(WRITE_TIMEOUT, written).await.is_err() {
             let mut state = self.backlog.state();
             state.is_slow = state.unwritten > 0;
@@ -205,14 +209,15 @@ impl AuditLog {
         Box::new(move |time, fact| drop(audit.enqueue(time, fact)))
     }
 
-    /// Queues a fact. Returns its completion signal if no earlier fact is still waiting.
-    fn enqueue(&self, time: Wall, fact: Fact) -> Option<oneshot::Receiver<()>> {
+    /// Queues a fact. Returns its completion signal unless the disk is failing or slow.
+    pub fn enqueue(&self, time: Wall, fact: Fact) -> Option<oneshot::Receiver<()>> {
         let mut state = self.backlog.state();
         if state.before_open.is_none() && self.log.get().is_none() {
             return None;
         }
         state.unwritten += 1;
         let unwritten = state.unwritten;
+        let is_slow = state.is_slow;
         if let Some(queue) = state.before_open.as_mut().filter(|_| unwritten <= BACKLOG_MAX) {
             queue.push((time, fact));
             return None;
@@ -223,7 +228,7 @@ impl AuditLog {
             return None;
         }
         let written = self.submit(self.log.get()?, time, fact);
-        (unwritten == 1).then_some(written)
+        (!is_slow).then_some(written)
     }
 
     fn submit(&self, log: &Log, time: Wall, fact: Fact) -> oneshot::Receiver<()> {
@@ -248,7 +253,7 @@ impl AuditLog {
         let known: BTreeSet<&str> = known.lines().collect();
         for role in known.symmetric_difference(on) {
             let change = RoleChange { role: (*role).into(), on: on.contains(role) };
-            self.record(time, Fact::Role(change)).await;
+            self.record(vec![(time, Fact::Role(change))]).await;
         }
         let text: String = on.iter().map(|role| format!("{role}\n")).collect();
         if *on != known
@@ -277,7 +282,7 @@ impl AuditLog {
         head
     }
 
-    /// Executes a request from the core and returns the reply, if any.
+    /// Executes a request from the core and returns the reply, if any. A proof reads the disk.
     pub fn perform(&self, order: LogRequest) -> Option<LogEvent> {
         let log = self.log.get()?;
         match order {

@@ -14,6 +14,7 @@ use homing_core::io::{FileOffer, Incoming, MessageCommand, Verdict};
 use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Command};
 use homing_home::health::Health;
+use homing_home::store::Subject;
 use homing_system::boxed;
 use homing_system::task::{SpawnBoxed, blocking};
 use sha2::Digest;
@@ -74,6 +75,8 @@ impl Files {
         let mut fetching: BTreeMap<Id, Key> = BTreeMap::new();
         loop {
             let Ok(mut offers) = self.dialer.agent.query(offers).await else { return };
+            // A file whose offer a crash has lost would be downloaded twice.
+            let Ok(()) = self.dialer.agent.saved(Subject::Messages).await else { return };
             let unasked = self.config.unasked_bytes_max;
             let offered = offers.len();
             self.message_state.keep_wanted(&mut offers, unasked);
