@@ -1,4 +1,4 @@
-//! Keeps health items, relay credentials and the core's list of busy peers up to date.
+//! Keeps health items and relay credentials up to date.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +8,7 @@ use homing_base::Wall;
 use homing_base::fleet::{FleetError, Membership};
 use homing_control::events::Events;
 use homing_control::problem::fleet::is_untimely;
-use homing_core::Command;
-use homing_core::io::{FleetCommand, FleetView};
+use homing_core::io::FleetView;
 use homing_home::health;
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
@@ -22,7 +21,7 @@ use crate::policy_conflict::describe_conflict;
 use crate::warnings::{self, Reminders, Warning};
 use crate::{fleet_pass, view};
 
-/// The interval between updates; well below the time after which the core closes an idle link.
+/// The interval between updates while a fleet is changing.
 const INTERVAL: Duration = Duration::from_secs(3);
 /// The time between updates while nothing happens and nothing is about to end.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
@@ -44,19 +43,13 @@ impl Monitor {
     /// Runs until the agent stops.
     #[boxed]
     pub async fn run(self) {
-        let (mut reminders, mut reported) = (Reminders::default(), Vec::new());
+        let mut reminders = Reminders::default();
         let mut activity = self.dialer.fleet_activity.subscribe();
         while let Ok(fleets) = self.refresh().await {
             self.announce(&fleets, &mut reminders);
-            let peers = self.dialer.streams.peers();
-            if peers != reported {
-                reported.clone_from(&peers);
-                let busy = Command::Fleet(FleetCommand::InUse(peers));
-                let _ = self.dialer.agent.raw_command(busy).await;
-            }
             let was_settled = self.is_settled(&fleets);
             tokio::time::sleep(INTERVAL).await;
-            // A stream may have opened in the meantime.
+            // A warning may have come up in the meantime.
             if was_settled && self.is_settled(&fleets) {
                 let _ = tokio::time::timeout(IDLE_INTERVAL - INTERVAL, activity.changed()).await;
             }
@@ -74,7 +67,6 @@ impl Monitor {
         let awaits_announcement =
             |code: &&str| health.holds(code) && !visible.iter().any(|item| item.code == *code);
         ends.all(is_far)
-            && self.dialer.streams.peers().is_empty()
             && !warnings::CODES.iter().any(awaits_announcement)
             && !fleets.iter().any(|fleet| matches!(fleet.validity, Some(Err(_))))
     }

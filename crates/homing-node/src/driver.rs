@@ -228,10 +228,6 @@ impl Driver {
         let request = RequestId(self.next_request);
         self.next_request += 1;
         self.stopping |= matches!(command, Command::Stop);
-        // The monitor reports the peers that have streams.
-        if matches!(command, Command::Connect { .. } | Command::Authorize { .. }) {
-            self.fleet_activity.send_replace(());
-        }
         if let Some(reply) = reply {
             self.replies.insert(request, reply);
         }
@@ -351,13 +347,15 @@ impl Driver {
                 self.transport.set_fleet_relays(relays);
             }
             Output::ReplicasChanged => self.replicas_changed.send_replace(()),
-            Output::PermitsChanged => self.streams.refresh_permits(self.clock.now(), &self.agent),
+            Output::PermitsChanged => {
+                self.streams.refresh_permits(self.clock.now(), &self.agent, None)
+            }
             Output::Ports(request) => self.transport.ports(request),
             Output::Attestation(AttestationRequest::Challenge(challenge)) => {
                 self.verifier.spawn_challenge(challenge)
             }
             Output::Attestation(AttestationRequest::Enforce) => {
-                self.streams.enforce_evidence(self.clock.now(), &self.agent)
+                self.streams.enforce_evidence(self.clock.now(), &self.agent, None)
             }
             Output::AuditLog(request @ LogRequest::Prove { .. }) => {
                 let audit = self.audit.clone();

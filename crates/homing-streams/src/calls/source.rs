@@ -212,11 +212,15 @@ impl CallSource {
         known.map(|(_, route)| route)
     }
 
-    /// Reads the other side's name, tags and permit again. Without a `backend`, it keeps its own,
+    pub(crate) fn read_party(&self, agent: &Agent, now: Now) -> Party {
+        Party::read(agent, now, self.peer, &self.service, self.direction)
+    }
+
+    /// Replaces the other side's name, tags and permit. Without a `backend`, it keeps its own,
     /// because a stream can outlast its service.
-    pub fn refresh(&self, agent: &Agent, now: Now, backend: Option<Backend>) {
+    pub(crate) fn refresh(&self, party: Party, backend: Option<Backend>) {
         let backend = backend.or_else(|| self.permit().backend().cloned());
-        let current = Party::read(agent, now, self.peer, &self.service, self.direction).at(backend);
+        let current = party.at(backend);
         self.party.send_if_modified(|party| std::mem::replace(party, current) != *party);
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use homing_api::{ApiError, Code};
-use homing_base::Now;
+use homing_base::{NodeId, Now};
 use homing_core::Agent;
 use homing_system::task;
 use homing_transport::reset::ResetCause;
@@ -11,11 +11,13 @@ use homing_transport::reset::ResetCause;
 use super::{Entry, Streams};
 
 impl Streams {
-    /// Checks every open stream.
-    pub fn enforce_evidence(&self, now: Now, agent: &Agent) {
+    /// Checks the open streams of one peer, or of all.
+    pub fn enforce_evidence(&self, now: Now, agent: &Agent, peer: Option<NodeId>) {
         let mut tables = self.tables();
         tables.enforces_evidence = true;
-        tables.open.values().for_each(|entry| enforce(now, agent, entry));
+        for entry in tables.peers.of(peer) {
+            enforce(now, agent, entry);
+        }
     }
 
     /// Checks a new stream, because the verdict may have changed since it was authorised.

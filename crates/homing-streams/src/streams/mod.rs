@@ -18,6 +18,7 @@ mod entry;
 mod evidence;
 mod listener;
 mod outcomes;
+mod peers;
 mod permits;
 mod raw;
 mod records;
@@ -48,13 +49,14 @@ use homing_transport::reset::ResetCause;
 use homing_transport::{IncomingStream, OpenedStream, spans};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tracing::{Span, debug, info};
 
 use crate::calls::{DatedParty, Rates};
 use activity::Load;
 use entry::Entry;
 use outcomes::{Outcome, Outcomes};
+use peers::PeerStreams;
 
 pub use activity::Activity;
 pub use activity::RunningRequest;
@@ -215,6 +217,7 @@ struct Tables {
     listeners: BTreeMap<Service, listener::Queues>,
     console: Option<mpsc::Sender<Stream>>,
     open: BTreeMap<u64, Arc<Entry>>,
+    peers: PeerStreams,
     ended: Outcomes,
     /// Closed streams whose last bytes the peer has not acknowledged yet.
     undelivered: BTreeMap<u64, Load>,
@@ -224,8 +227,6 @@ struct Tables {
     scopes: BTreeMap<NodeId, Scope>,
     /// Whether attestation has been enforced in this run.
     enforces_evidence: bool,
-    /// Bytes received from and sent to a peer over streams that have ended.
-    totals: BTreeMap<NodeId, (u64, u64)>,
 }
 
 /// All streams of one node.
@@ -250,6 +251,8 @@ pub struct Streams {
     backends: Mutex<BTreeMap<Service, Backend>>,
     /// How often the core has said that permits have changed.
     permit_changes: AtomicU64,
+    /// Signals that a peer has got its first open stream, or lost its last.
+    peers_changed: Notify,
 }
 
 impl Streams {
@@ -269,6 +272,7 @@ impl Streams {
             rates: Arc::default(),
             backends: Mutex::default(),
             permit_changes: AtomicU64::new(0),
+            peers_changed: Notify::new(),
         })
     }
 
@@ -383,6 +387,9 @@ impl Streams {
         let entry = Arc::new(Entry::new(id, endpoint, protocol, calls, Arc::downgrade(&switch)));
         let mut tables = self.tables();
         tables.open.insert(entry.id, entry.clone());
+        if tables.peers.insert(entry.clone()) {
+            self.peers_changed.notify_one();
+        }
         // The grant may have changed since the stream was authorised.
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
             entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(&entry.service));
@@ -400,7 +407,7 @@ impl Streams {
     pub fn sever(&self, peer: NodeId) {
         let mut tables = self.tables();
         tables.scopes.remove(&peer);
-        let entries: Vec<_> = tables.open.values().filter(|e| e.peer == peer).cloned().collect();
+        let entries: Vec<_> = tables.peers.of(Some(peer)).cloned().collect();
         drop(tables);
         for entry in entries {
             self.counts.severed.fetch_add(1, Ordering::Relaxed);
@@ -411,7 +418,7 @@ impl Streams {
     /// Resets the incoming streams of `peer` that `scope` does not cover.
     pub fn confine(&self, peer: NodeId, scope: Scope) {
         let mut tables = self.tables();
-        let outside = tables.open.values().filter(|e| is_outside(e, peer, &scope));
+        let outside = tables.peers.of(Some(peer)).filter(|e| is_outside(e, peer, &scope));
         let outside: Vec<_> = outside.cloned().collect();
         tables.scopes.insert(peer, scope);
         drop(tables);
@@ -445,12 +452,6 @@ impl Streams {
         self.tables().listeners.clear();
     }
 
-    /// Lists the peers that have an open stream.
-    pub fn peers(&self) -> Vec<NodeId> {
-        let peers: BTreeSet<_> = self.tables().open.values().map(|entry| entry.peer).collect();
-        peers.into_iter().collect()
-    }
-
     /// Looks up an open or recently closed stream.
     pub fn find(&self, id: u64) -> Option<Outcome> {
         let tables = self.tables();
@@ -463,30 +464,6 @@ impl Streams {
         self.next_id.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a stream with `peer` has opened since [`Self::next_id`] was `first`.
-    pub(crate) fn has_opened(&self, peer: NodeId, first: u64) -> bool {
-        let tables = self.tables();
-        tables.open.range(first..).any(|(_, entry)| entry.peer == peer)
-            || tables.ended.latest().any(|ended| ended.id >= first && ended.facts.peer == peer)
-    }
-
-    /// Counts open streams with `peer`, and bytes received from and sent to it in this run.
-    pub fn traffic(&self, peer: NodeId) -> (u32, u64, u64) {
-        let tables = self.tables();
-        let open = || tables.open.values().filter(|e| e.peer == peer);
-        let ended = tables.totals.get(&peer).copied().unwrap_or_default();
-        let (received, sent) = open().map(|entry| entry.bytes()).fold(ended, add);
-        (open().count() as u32, received, sent)
-    }
-
-    /// Counts open streams, and bytes received and sent in this run.
-    pub fn traffic_of_all(&self) -> (usize, u64, u64) {
-        let tables = self.tables();
-        let live = tables.open.values().map(|entry| entry.bytes());
-        let (received, sent) = tables.totals.values().copied().chain(live).fold((0, 0), add);
-        (tables.open.len(), received, sent)
-    }
-
     fn on_end(&self, entry: &Arc<Entry>) {
         entry.end(Ok(()));
         entry.record_end();
@@ -494,18 +471,15 @@ impl Streams {
         if tables.open.remove(&entry.id).is_none() {
             return;
         }
-        let total = tables.totals.entry(entry.peer).or_default();
-        *total = add(*total, entry.bytes());
+        if tables.peers.remove(entry) {
+            self.peers_changed.notify_one();
+        }
         tables.ended.push(entry.outcome());
     }
 
     fn tables(&self) -> parking_lot::MutexGuard<'_, Tables> {
         self.tables.lock()
     }
-}
-
-fn add(a: (u64, u64), b: (u64, u64)) -> (u64, u64) {
-    (a.0 + b.0, a.1 + b.1)
 }
 
 /// Derives the first stream ID from the clock, so that IDs are not reused after a restart unless

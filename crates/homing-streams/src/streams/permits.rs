@@ -85,13 +85,17 @@ impl Streams {
         self.rates.wait(self.agent.clock.mono(), peer, service, clause)
     }
 
-    /// Reads the permits of all open streams again.
-    pub fn refresh_permits(&self, now: Now, agent: &Agent) {
+    /// Reads the permits of one peer's open streams again, or those of all.
+    pub fn refresh_permits(&self, now: Now, agent: &Agent, peer: Option<NodeId>) {
         let tables = self.tables();
         self.permit_changes.fetch_add(1, Ordering::Release);
-        for entry in tables.open.values() {
+        // Thousands of streams can share one decision.
+        let mut parties = BTreeMap::new();
+        for entry in tables.peers.of(peer) {
             let calls = &entry.calls;
-            calls.refresh(agent, now, self.exposed_backend(&calls.service, calls.direction));
+            let key = (entry.peer, &entry.service, entry.incoming);
+            let party = parties.entry(key).or_insert_with(|| calls.read_party(agent, now));
+            calls.refresh(party.clone(), self.exposed_backend(&calls.service, calls.direction));
         }
     }
 
@@ -100,7 +104,7 @@ impl Streams {
         if changes != self.permit_changes.load(Ordering::Acquire) {
             let (handle, now, source) = (self.agent.clone(), self.agent.now(), entry.calls.clone());
             task::spawn(async move {
-                handle.query(move |agent| source.refresh(agent, now, None)).await
+                handle.query(move |agent| source.refresh(source.read_party(agent, now), None)).await
             });
         }
     }
