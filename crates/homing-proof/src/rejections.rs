@@ -1,6 +1,6 @@
 //! Reports rejected attestation evidence as a health condition, on both sides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use homing_api::words;
@@ -21,6 +21,7 @@ const REVIEW_PAUSE: Duration = Duration::from_secs(1);
 pub struct RejectionWatch {
     /// When to look again; `None` while no peer is rejected.
     due: Option<Mono>,
+    rejected: BTreeSet<NodeId>,
 }
 
 impl RejectionWatch {
@@ -29,7 +30,13 @@ impl RejectionWatch {
         let Event::Attestation { peer, .. } = event else { return };
         let is_rejected =
             || agent.attestation_view(now, *peer).as_ref().and_then(rejection).is_some();
-        if self.due.is_some() || is_rejected() {
+        if !self.rejected.contains(peer) && !is_rejected() {
+            return;
+        }
+        // An update goes through all peers, so many rejections share the one before the next query.
+        if self.rejected.len() > NAMED_MAX {
+            self.due = Some(now.mono);
+        } else {
             self.update(agent, health, now);
         }
     }
@@ -50,6 +57,7 @@ impl RejectionWatch {
         };
         health.set_all(CODE, words::abridged(rejected.iter().map(describe), NAMED_MAX).into_iter());
         self.due = (!rejected.is_empty()).then(|| now.mono.after(REVIEW_PAUSE));
+        self.rejected = rejected.into_keys().collect();
     }
 }
 

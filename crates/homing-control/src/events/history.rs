@@ -1,6 +1,6 @@
 //! Remembers recent changes of paths, locations and trust, in memory only.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use homing_api::events::Event as ApiEvent;
 use homing_base::NodeId;
@@ -25,7 +25,26 @@ const KINDS: [&str; 9] = [
 
 /// The recent events, oldest first.
 #[derive(Debug, Default)]
-pub struct History(Mutex<VecDeque<ApiEvent>>);
+pub struct History(Mutex<Kept>);
+
+#[derive(Debug, Default)]
+struct Kept {
+    events: BTreeMap<u64, ApiEvent>,
+    /// The keys of each peer's events, oldest first.
+    by_peer: BTreeMap<Option<NodeId>, VecDeque<u64>>,
+}
+
+impl Kept {
+    fn drop_oldest_of(&mut self, peer: Option<NodeId>) {
+        let Some(keys) = self.by_peer.get_mut(&peer) else { return };
+        if let Some(key) = keys.pop_front() {
+            self.events.remove(&key);
+        }
+        if keys.is_empty() {
+            self.by_peer.remove(&peer);
+        }
+    }
+}
 
 impl History {
     /// Returns whether an event of the core belongs in the history.
@@ -46,25 +65,27 @@ impl History {
         if !KINDS.contains(&event.kind.as_str()) {
             return;
         }
-        let mut events = self.0.lock();
-        let is_related = |other: &ApiEvent| peer_of(other) == peer_of(event);
-        let previous = events.iter().rfind(|other| is_related(other));
+        let kept = &mut *self.0.lock();
+        let keys = kept.by_peer.entry(peer_of(event)).or_default();
+        let previous = keys.back().and_then(|key| kept.events.get(key));
         if previous.is_some_and(|last| last.kind == event.kind && last.detail == event.detail) {
             return;
         }
-        if events.iter().filter(|other| is_related(other)).count() >= EVENTS_PER_PEER_MAX {
-            let oldest = events.iter().position(is_related).unwrap_or_default();
-            events.remove(oldest);
-        } else if events.len() >= EVENTS_MAX {
-            events.pop_front();
+        let key = kept.events.last_key_value().map_or(0, |(last, _)| last + 1);
+        keys.push_back(key);
+        kept.events.insert(key, event.clone());
+        if keys.len() > EVENTS_PER_PEER_MAX {
+            kept.drop_oldest_of(peer_of(event));
+        } else if kept.events.len() > EVENTS_MAX {
+            let oldest = kept.events.values().next().and_then(peer_of);
+            kept.drop_oldest_of(oldest);
         }
-        events.push_back(event.clone());
     }
 
     /// Lists the events of one peer, or all of them.
     pub fn list(&self, peer: Option<NodeId>) -> Vec<ApiEvent> {
-        let events = self.0.lock();
-        events.iter().filter(|event| peer.is_none() || peer_of(event) == peer).cloned().collect()
+        let events = &self.0.lock().events;
+        events.values().filter(|event| peer.is_none() || peer_of(event) == peer).cloned().collect()
     }
 }
 
