@@ -194,6 +194,13 @@ impl IncomingStream {
         self.span.clone()
     }
 
+    /// Resolves when the peer no longer waits for the answer.
+    #[doc(hidden)]
+    pub fn abandoned(&self) -> impl Future<Output = ()> + Send + use<> {
+        let stopped = self.halves.as_ref().expect("taken only by the answer").0.stopped();
+        async move { drop(stopped.await) }
+    }
+
     /// Accepts the stream and announces the service's protocol.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use homing_base::{NodeId, Service};
 use homing_core::message::Refusal;
 use tokio::sync::mpsc;
 
+use super::listener::Place;
 use super::{BACKLOG_MAX, Stream, Streams};
 
 impl Streams {
@@ -19,12 +20,8 @@ impl Streams {
     }
 
     /// Reserves a place for an authorised stream with its listener or with the console.
-    pub(super) async fn route(
-        &self,
-        peer: NodeId,
-        service: &Service,
-    ) -> Result<(Protocol, mpsc::OwnedPermit<Stream>), Refusal> {
-        match self.listener(service) {
+    pub(super) async fn route(&self, peer: NodeId, service: &Service) -> Result<Place, Refusal> {
+        match self.place(service).await {
             Err(Refusal::NoSuchService) if service.is_console() => {}
             found => return found,
         }
@@ -35,6 +32,6 @@ impl Streams {
         if !named.await.unwrap_or(false) {
             return Err(Refusal::ScopeDenied);
         }
-        Ok((Protocol::Http, console.try_reserve_owned().map_err(|_| Refusal::RateLimited)?))
+        Ok((Protocol::Http, console.reserve_owned().await.map_err(|_| Refusal::NoSuchService)?))
     }
 }

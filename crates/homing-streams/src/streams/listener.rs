@@ -39,10 +39,13 @@ impl TryFrom<String> for Group {
     }
 }
 
+/// A reserved place in a listener's queue, and the protocol that the listener announces.
+pub(super) type Place = (Protocol, mpsc::OwnedPermit<Stream>);
+
 /// The accept queues of one service's listeners.
 #[derive(Debug)]
 pub(super) struct Queues {
-    protocol: Protocol,
+    pub(super) protocol: Protocol,
     group: Option<Group>,
     /// The queue whose turn it is comes first.
     senders: VecDeque<mpsc::Sender<Stream>>,
@@ -50,15 +53,15 @@ pub(super) struct Queues {
 
 impl Queues {
     /// Reserves a place in the next queue that has room.
-    pub(super) fn reserve(&mut self) -> Result<(Protocol, mpsc::OwnedPermit<Stream>), Refusal> {
+    fn reserve(&mut self) -> Option<Place> {
         for _ in 0..self.senders.len() {
             let sender = self.senders[0].clone();
             self.senders.rotate_left(1);
             if let Ok(place) = sender.try_reserve_owned() {
-                return Ok((self.protocol, place));
+                return Some((self.protocol, place));
             }
         }
-        Err(Refusal::RateLimited)
+        None
     }
 
     /// Checks that another listener may join.
@@ -152,8 +155,10 @@ impl Drop for Listener {
         }
         drop(tables);
         while let Ok(stream) = self.incoming.try_recv() {
-            match self.streams.listener(&self.service) {
-                Ok((protocol, place)) if protocol == stream.protocol() => {
+            let place =
+                self.streams.tables().listeners.get_mut(&self.service).and_then(Queues::reserve);
+            match place {
+                Some((protocol, place)) if protocol == stream.protocol() => {
                     self.streams.enqueue(place, stream);
                 }
                 // Dropping a queued stream would look like an empty response to the peer.
@@ -204,6 +209,25 @@ impl Streams {
         tables.listeners.entry(service.clone()).or_insert(first).senders.push_back(sender);
         drop(tables);
         Ok(Listener { service, incoming, streams: self.clone() })
+    }
+
+    /// Reserves a place with one of a service's listeners, and waits for it if all queues are full.
+    pub(super) async fn place(&self, service: &Service) -> Result<Place, Refusal> {
+        loop {
+            let (protocol, queue) = {
+                let mut tables = self.tables();
+                let queues = tables.listeners.get_mut(service).ok_or(Refusal::NoSuchService)?;
+                if let Some(place) = queues.reserve() {
+                    return Ok(place);
+                }
+                queues.senders.rotate_left(1);
+                (queues.protocol, queues.senders[0].clone())
+            };
+            // If this listener has gone, another of its group may be left.
+            if let Ok(slot) = queue.reserve_owned().await {
+                return Ok((protocol, slot));
+            }
+        }
     }
 
     /// Returns the services that have a listener.

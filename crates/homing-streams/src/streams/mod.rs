@@ -10,6 +10,7 @@
 //! grant. While the agent drains, new streams to users' services are refused.
 
 mod activity;
+mod admission;
 mod bytes;
 mod carry;
 mod console;
@@ -30,30 +31,26 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use homing_api::calls::{CallKind, Direction};
+use homing_api::ApiError;
+use homing_api::calls::Direction;
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code};
 use homing_base::permit::Backend;
 use homing_base::{InstanceId, NodeId, Scope, Service};
 use homing_calls::CallLog;
 use homing_control::agent::AgentHandle;
 use homing_control::problem;
-use homing_core::io::TrustState;
-use homing_core::message::Refusal;
-use homing_core::{Answer, Command, Failure};
 use homing_system::opaque::Opaque;
-use homing_system::shares::Shares;
-use homing_system::task;
 use homing_transport::lanes::{LaneAccess, Switch};
 use homing_transport::reset::ResetCause;
-use homing_transport::{IncomingStream, OpenedStream, spans};
+use homing_transport::{OpenedStream, spans};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
-use tracing::{Span, debug, info};
+use tracing::Span;
 
 use crate::calls::{DatedParty, Rates};
 use activity::Load;
+use admission::Turns;
 use entry::Entry;
 use outcomes::{Outcome, Outcomes};
 use peers::PeerStreams;
@@ -65,12 +62,8 @@ pub use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
 
-/// The accept queue per listener, sized for a burst of 1,000 streams. Further ones are refused.
+/// The accept queue per listener, sized for a burst of 1,000 streams. Further ones wait for room.
 pub const BACKLOG_MAX: usize = 1_024;
-/// The queue slots that one peer may hold while its accept replies are blocked.
-const ANSWERS_PER_PEER_MAX: usize = BACKLOG_MAX / 4;
-/// The timeout for sending an accept reply.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One open application stream. Read from `recv`, write to `send`; both are QUIC stream halves.
 #[derive(Debug)]
@@ -215,6 +208,7 @@ pub struct StreamCounts {
 #[derive(Debug, Default)]
 struct Tables {
     listeners: BTreeMap<Service, listener::Queues>,
+    turns: Turns,
     console: Option<mpsc::Sender<Stream>>,
     open: BTreeMap<u64, Arc<Entry>>,
     peers: PeerStreams,
@@ -236,7 +230,6 @@ pub struct Streams {
     agent: AgentHandle,
     tables: Opaque<Mutex<Tables>>,
     next_id: AtomicU64,
-    answers: Arc<Shares>,
     draining: watch::Sender<bool>,
     /// Cloned for each stream that is being accepted, so that a drain does not miss it.
     admitting: Arc<()>,
@@ -263,7 +256,6 @@ impl Streams {
             agent,
             tables: Opaque::new(Mutex::default()),
             next_id: AtomicU64::new(first_id()),
-            answers: Shares::of(ANSWERS_PER_PEER_MAX),
             draining: watch::Sender::new(false),
             admitting: Arc::default(),
             counts: StreamCounts::default(),
@@ -276,88 +268,9 @@ impl Streams {
         })
     }
 
-    /// Authorises an incoming stream and passes it to the service's listener.
-    pub fn on_incoming(&self, incoming: IncomingStream) {
-        let Some(streams) = self.me.upgrade() else { return };
-        task::spawn_in(incoming.span(), async move { streams.admit(incoming).await });
-    }
-
-    async fn admit(&self, incoming: IncomingStream) {
-        let service = incoming.header.service.clone();
-        let authorized = self.authorize(&incoming).await;
-        if let Err(reason) = &authorized {
-            debug!(?reason, "access denied");
-        }
-        let caller = authorized.as_ref().ok().copied();
-        let is_unattested = matches!(authorized, Err(Failure::Unattested { .. }));
-        let authorized = authorized.map_err(|failure| refusal_of(&failure));
-        let admitting = self.admitting.clone();
-        let listener = match authorized {
-            Ok(_) if self.refuses(&service) => {
-                debug!(%service, "stream refused while draining");
-                return incoming.refuse_draining();
-            }
-            Ok(peer) => self.route(peer, &service).await.map(|listener| (peer, listener)),
-            Err(refusal) => Err(refusal),
-        };
-        let listener = listener.and_then(|(peer, listener)| {
-            let share = self.answers.take(peer).ok_or(Refusal::RateLimited)?;
-            Ok((peer, listener, share))
-        });
-        match listener {
-            Ok((peer, (protocol, slot), _share)) => {
-                let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
-                let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
-                let opened = match opened {
-                    Ok(Ok(opened)) => opened,
-                    Ok(Err(error)) => return debug!(%error, "the caller left before the answer"),
-                    Err(_) => return debug!("the caller did not take the answer in time"),
-                };
-                self.counts.accepted.fetch_add(1, Ordering::Relaxed);
-                debug!(peer = %peer.fmt_short(), %service, "stream accepted");
-                debug!("waiting for the service to take the stream");
-                self.enqueue(slot, self.register(party, &service, opened, Direction::In));
-            }
-            Err(refusal) => {
-                self.counts.refused.fetch_add(1, Ordering::Relaxed);
-                info!(target: "homing::event::stream::refused", ?refusal, %service, "stream refused");
-                let endpoint = incoming.endpoint;
-                incoming.refuse(refusal);
-                drop(admitting);
-                let code = problem::of_refusal("", refusal).code;
-                let code = if is_unattested { Code::AttestationRejected } else { code };
-                let call = self.begin_record(Direction::In, CallKind::Stream, &service);
-                let peer = match caller {
-                    None => {
-                        self.agent.query(move |agent| agent.owner_of(endpoint)).await.ok().flatten()
-                    }
-                    known => known,
-                };
-                self.record_failure(call, peer, &service, code).await;
-            }
-        }
-    }
-
-    async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Failure> {
-        let service = incoming.header.service.clone();
-        let command = Command::Authorize { endpoint: incoming.endpoint, service };
-        match self.agent.raw_command(command).await {
-            Ok(Ok(Answer::Authorized { peer })) => Ok(peer),
-            Ok(Err(failure)) => Err(failure),
-            _ => Err(Failure::Unproven { endpoint: incoming.endpoint }),
-        }
-    }
-
     /// Returns the protocol that a service's listener announces.
     pub fn protocol_of(&self, service: &Service) -> Option<Protocol> {
-        self.listener(service).ok().map(|(protocol, _)| protocol)
-    }
-
-    fn listener(
-        &self,
-        service: &Service,
-    ) -> Result<(Protocol, mpsc::OwnedPermit<Stream>), Refusal> {
-        self.tables().listeners.get_mut(service).ok_or(Refusal::NoSuchService)?.reserve()
+        self.tables().listeners.get(service).map(|queues| queues.protocol)
     }
 
     fn enqueue(&self, slot: mpsc::OwnedPermit<Stream>, stream: Stream) {
@@ -491,15 +404,4 @@ fn first_id() -> u64 {
 /// Returns whether `peer` opened this stream for a service outside `scope`.
 fn is_outside(entry: &Entry, peer: NodeId, scope: &Scope) -> bool {
     entry.incoming && entry.peer == peer && !scope.admits(&entry.service)
-}
-
-fn refusal_of(failure: &Failure) -> Refusal {
-    match failure {
-        Failure::NotTrusted { state: TrustState::Expired, .. } => Refusal::TrustExpired,
-        // Older peers would read an unknown refusal as an acceptance.
-        Failure::ScopeDenied { .. } | Failure::Unattested { .. } => Refusal::ScopeDenied,
-        Failure::Limit { .. } => Refusal::RateLimited,
-        Failure::Refused { refusal, .. } => *refusal,
-        _ => Refusal::NotTrusted,
-    }
 }

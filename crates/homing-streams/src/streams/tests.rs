@@ -1,6 +1,6 @@
 //! Tests what a stream records, without a connection.
 
-use homing_api::calls::{Call, CallOutcome};
+use homing_api::calls::{Call, CallKind, CallOutcome};
 use homing_base::permit::Permit;
 use homing_calls::Observer;
 use homing_system::clock::Clock;

@@ -1,0 +1,182 @@
+//! Takes an incoming stream from its header to its listener's queue, or refuses it.
+//!
+//! A stream for which the queue has no room waits until its caller gives up. The transport's limit
+//! on streams per connection bounds their number.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use homing_api::Code;
+use homing_api::calls::{CallKind, Direction};
+use homing_base::{NodeId, Service};
+use homing_control::problem;
+use homing_core::io::TrustState;
+use homing_core::message::Refusal;
+use homing_core::{Answer, Command, Failure};
+use homing_system::task;
+use homing_transport::IncomingStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tracing::{debug, info};
+
+use super::listener::Place;
+use super::{BACKLOG_MAX, Streams};
+
+/// The places in one queue that a peer may hold or wait for before its streams are accepted. Its
+/// other streams line up behind those of other peers.
+const ANSWERS_PER_PEER_MAX: usize = BACKLOG_MAX / 4;
+/// The timeout for sending an accept reply.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Lets each peer's streams to a service take turns.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    lines: BTreeMap<(NodeId, Service), Weak<Semaphore>>,
+    /// The size beyond which the empty lines are removed.
+    sweep_at: usize,
+}
+
+impl Turns {
+    fn line(&mut self, peer: NodeId, service: &Service) -> Arc<Semaphore> {
+        if self.lines.len() > self.sweep_at {
+            self.lines.retain(|_, line| line.strong_count() > 0);
+            self.sweep_at = 2 * self.lines.len();
+        }
+        let known = self.lines.entry((peer, service.clone())).or_default();
+        let line =
+            known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(ANSWERS_PER_PEER_MAX)));
+        *known = Arc::downgrade(&line);
+        line
+    }
+}
+
+impl Streams {
+    /// Authorises an incoming stream and passes it to the service's listener.
+    pub fn on_incoming(&self, incoming: IncomingStream) {
+        let Some(streams) = self.me.upgrade() else { return };
+        task::spawn_in(incoming.span(), async move { streams.admit(incoming).await });
+    }
+
+    async fn admit(&self, incoming: IncomingStream) {
+        let service = incoming.header.service.clone();
+        let peer = match self.authorize(&incoming).await {
+            Ok(peer) => peer,
+            Err(failure) => return self.deny(incoming, failure).await,
+        };
+        let mut reserving = Box::pin(self.reserve(peer, &service));
+        let reserved = if let Some(reserved) = reserving.as_mut().now_or_never() {
+            reserved
+        } else {
+            debug!("waiting for room in the service's queue");
+            let reserved = tokio::select! {
+                reserved = reserving => reserved,
+                () = self.until_refused(&service) => return incoming.refuse_draining(),
+                () = incoming.abandoned() => return debug!("the caller left before the answer"),
+            };
+            // The caller may have lost its access during the wait.
+            if let Err(failure) = self.authorize(&incoming).await {
+                return self.deny(incoming, failure).await;
+            }
+            reserved
+        };
+        let admitting = self.admitting.clone();
+        if self.refuses(&service) {
+            debug!(%service, "stream refused while draining");
+            return incoming.refuse_draining();
+        }
+        match reserved {
+            Ok((place, _turn)) => self.accept(incoming, peer, place).await,
+            Err(refusal) => {
+                drop(admitting);
+                let code = problem::of_refusal("", refusal).code;
+                self.refuse(incoming, Some(peer), refusal, code).await;
+            }
+        }
+    }
+
+    async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Failure> {
+        let service = incoming.header.service.clone();
+        let command = Command::Authorize { endpoint: incoming.endpoint, service };
+        match self.agent.raw_command(command).await {
+            Ok(Ok(Answer::Authorized { peer })) => Ok(peer),
+            Ok(Err(failure)) => Err(failure),
+            _ => Err(Failure::Unproven { endpoint: incoming.endpoint }),
+        }
+    }
+
+    async fn reserve(
+        &self,
+        peer: NodeId,
+        service: &Service,
+    ) -> Result<(Place, OwnedSemaphorePermit), Refusal> {
+        let line = self.tables().turns.line(peer, service);
+        let turn = line.acquire_owned().await.expect("never closed");
+        Ok((self.route(peer, service).await?, turn))
+    }
+
+    /// Resolves when a drain turns the streams to `service` away.
+    async fn until_refused(&self, service: &Service) {
+        let mut draining = self.draining.subscribe();
+        while !self.refuses(service) {
+            draining.changed().await.expect("this table holds the sender");
+        }
+    }
+
+    async fn accept(&self, incoming: IncomingStream, peer: NodeId, (protocol, slot): Place) {
+        let service = incoming.header.service.clone();
+        let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
+        let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
+        let opened = match opened {
+            Ok(Ok(opened)) => opened,
+            Ok(Err(error)) => return debug!(%error, "the caller left before the answer"),
+            Err(_) => return debug!("the caller did not take the answer in time"),
+        };
+        self.counts.accepted.fetch_add(1, Ordering::Relaxed);
+        debug!(peer = %peer.fmt_short(), %service, "stream accepted");
+        debug!("waiting for the service to take the stream");
+        self.enqueue(slot, self.register(party, &service, opened, Direction::In));
+    }
+
+    async fn deny(&self, incoming: IncomingStream, reason: Failure) {
+        debug!(?reason, "access denied");
+        let refusal = refusal_of(&reason);
+        let code = match reason {
+            Failure::Unattested { .. } => Code::AttestationRejected,
+            _ => problem::of_refusal("", refusal).code,
+        };
+        self.refuse(incoming, None, refusal, code).await;
+    }
+
+    async fn refuse(
+        &self,
+        incoming: IncomingStream,
+        caller: Option<NodeId>,
+        refusal: Refusal,
+        code: Code,
+    ) {
+        let service = incoming.header.service.clone();
+        let endpoint = incoming.endpoint;
+        self.counts.refused.fetch_add(1, Ordering::Relaxed);
+        info!(target: "homing::event::stream::refused", ?refusal, %service, "stream refused");
+        incoming.refuse(refusal);
+        let call = self.begin_record(Direction::In, CallKind::Stream, &service);
+        let peer = match caller {
+            None => self.agent.query(move |agent| agent.owner_of(endpoint)).await.ok().flatten(),
+            known => known,
+        };
+        self.record_failure(call, peer, &service, code).await;
+    }
+}
+
+fn refusal_of(failure: &Failure) -> Refusal {
+    match failure {
+        Failure::NotTrusted { state: TrustState::Expired, .. } => Refusal::TrustExpired,
+        // Older peers would read an unknown refusal as an acceptance.
+        Failure::ScopeDenied { .. } | Failure::Unattested { .. } => Refusal::ScopeDenied,
+        Failure::Limit { .. } => Refusal::RateLimited,
+        Failure::Refused { refusal, .. } => *refusal,
+        _ => Refusal::NotTrusted,
+    }
+}
