@@ -15,6 +15,7 @@ pub(crate) fn start_services(node: &Node) {
     agent.spawn(crate::capacity::watch(agent.clone(), relay, health));
     agent.spawn(shared.databases.clone().run());
     agent.spawn(shared.streams.clone().report_peers());
+    shared.streams.take_decided(&shared.transport);
     let files = Files {
         dialer: dialer.clone(),
         message_state: shared.message_state.clone(),

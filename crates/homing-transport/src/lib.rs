@@ -143,6 +143,7 @@ impl Transport {
             relays,
             main_used: Notify::new(),
             report: parking_lot::Mutex::default(),
+            stream_taker: std::sync::OnceLock::new(),
             events,
             doors,
         }));
@@ -247,6 +248,12 @@ impl Transport {
                 shared.links.cut(endpoint);
             }
         });
+    }
+
+    /// Offers each incoming stream to `take`. Only those that it returns become events.
+    #[doc(hidden)]
+    pub fn offer_streams(&self, take: shared::StreamTaker) {
+        self.shared.stream_taker.get_or_init(|| take);
     }
 
     /// Runs a NAT traversal step and reports the result as `Input::Ports`.

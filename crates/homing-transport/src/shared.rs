@@ -1,6 +1,6 @@
 //! The state that the transport's tasks share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use homing_core::io::EndpointFacts;
 use homing_system::opaque::Opaque;
@@ -16,10 +16,14 @@ use crate::pool::Streams;
 use crate::ports::Ports;
 use crate::relay_book::RelayBook;
 use crate::relays::Relays;
+use crate::stream::IncomingStream;
 use crate::types::TransportEvent;
 
 /// Shared by every task of one transport.
 pub(crate) type Shared = Opaque<State>;
+
+/// Takes an incoming stream, or returns it for the queue of events.
+pub(crate) type StreamTaker = Box<dyn Fn(IncomingStream) -> Option<IncomingStream> + Send + Sync>;
 
 pub(crate) struct State {
     pub(crate) doors: Doors,
@@ -35,6 +39,7 @@ pub(crate) struct State {
     /// The latest result of address discovery.
     pub(crate) report: Mutex<Option<NetReport>>,
     pub(crate) facts: watch::Sender<EndpointFacts>,
+    pub(crate) stream_taker: OnceLock<StreamTaker>,
     pub(crate) events: mpsc::Sender<TransportEvent>,
 }
 

@@ -91,7 +91,13 @@ async fn read_header(
         let span = spans::stream(&connection, &send, peer, &header.service);
         span.in_scope(|| debug!("waiting for the access decision"));
         let stream = IncomingStream::new(endpoint, header, connection, (send, recv), span);
-        shared.emit(TransportEvent::Stream(stream)).await;
+        let left = match shared.stream_taker.get() {
+            Some(take) => take(stream),
+            None => Some(stream),
+        };
+        if let Some(stream) = left {
+            shared.emit(TransportEvent::Stream(stream)).await;
+        }
     } else if let Some(offer) = lanes::Offer::decode(&bytes) {
         lanes::answer(shared, &connection, offer, (send, recv)).await;
     } else {

@@ -12,12 +12,13 @@ use futures_util::FutureExt;
 use homing_api::Code;
 use homing_api::calls::{CallKind, Direction};
 use homing_base::{NodeId, Service};
+use homing_control::decisions::Question;
 use homing_control::problem;
 use homing_core::io::TrustState;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
 use homing_system::task;
-use homing_transport::IncomingStream;
+use homing_transport::{IncomingStream, Transport};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{debug, info};
 
@@ -53,6 +54,21 @@ impl Turns {
 }
 
 impl Streams {
+    /// Takes the streams whose decision is published straight from the transport. The others stay
+    /// behind the messages that came before them, which the core may need in order to decide.
+    pub fn take_decided(&self, transport: &Transport) {
+        let streams = self.me.clone();
+        transport.offer_streams(Box::new(move |incoming| {
+            let streams = streams.upgrade()?;
+            let question = Question::Authorize(incoming.endpoint, incoming.header.service.clone());
+            if streams.agent.decisions.answer(question).is_none() {
+                return Some(incoming);
+            }
+            streams.on_incoming(incoming);
+            None
+        }));
+    }
+
     /// Authorises an incoming stream and passes it to the service's listener.
     pub fn on_incoming(&self, incoming: IncomingStream) {
         let Some(streams) = self.me.upgrade() else { return };
