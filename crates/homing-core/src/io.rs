@@ -209,7 +209,10 @@ pub enum Output {
     /// Says that [`Command::Replicas`] may give another answer than before.
     ReplicasChanged,
     /// A grant, policy or membership has changed, so the permits of open streams may differ now.
-    PermitsChanged,
+    PermitsChanged {
+        /// The peer that it concerns, or `None` for any.
+        peer: Option<NodeId>,
+    },
     /// Reports a new, verified record from gossip so that a registry can list it.
     Heard {
         /// The record.

@@ -44,6 +44,7 @@ pub(crate) mod rng;
 pub mod session;
 pub(crate) mod trust;
 pub mod view;
+mod work;
 
 pub use agent::{Agent, access};
 pub use io::{Answer, Batch, Command, Event, Failure, Input, Output, Write};

@@ -347,15 +347,15 @@ impl Driver {
                 self.transport.set_fleet_relays(relays);
             }
             Output::ReplicasChanged => self.replicas_changed.send_replace(()),
-            Output::PermitsChanged => {
-                self.streams.refresh_permits(self.clock.now(), &self.agent, None)
+            Output::PermitsChanged { peer } => {
+                self.streams.refresh_permits(self.clock.now(), &self.agent, peer)
             }
             Output::Ports(request) => self.transport.ports(request),
             Output::Attestation(AttestationRequest::Challenge(challenge)) => {
                 self.verifier.spawn_challenge(challenge)
             }
-            Output::Attestation(AttestationRequest::Enforce) => {
-                self.streams.enforce_evidence(self.clock.now(), &self.agent, None)
+            Output::Attestation(AttestationRequest::Enforce { peer }) => {
+                self.streams.enforce_evidence(self.clock.now(), &self.agent, peer)
             }
             Output::AuditLog(request @ LogRequest::Prove { .. }) => {
                 let audit = self.audit.clone();

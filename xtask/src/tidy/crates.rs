@@ -94,7 +94,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// Shared modules that any protocol in homing-core may import. `cluster` holds only the splitting
 /// rule used by the DHT.
 const COMMON_GROUND: &[&str] =
-    &["audit", "cluster", "deadlines", "ids", "io", "ip", "limits", "message"];
+    &["audit", "cluster", "deadlines", "ids", "io", "ip", "limits", "message", "work"];
 
 /// Lists the source folders of the shell's crates, and of `others`.
 pub fn shell_sources(others: &[&str]) -> Vec<String> {

@@ -1,5 +1,6 @@
 //! What this agent knows about other identities: their latest records, aliases and pinned names.
 
+use std::collections::BTreeSet;
 use std::mem::take;
 
 use homing_base::{Generation, Mono, Name, NodeId, Record, RecordError, UnverifiedRecord};
@@ -42,6 +43,9 @@ impl Part for Context<'_, Directory> {
                 self.accept(record, *from)
             }
             Change::RecordSaved(peer) => self.own().known.mark_durable(*peer),
+            Change::ContactDropped(peer) if self.fleets.machine.is_ephemeral(*peer) => {
+                self.forget_ephemeral(*peer)
+            }
             Change::Pin(name, peer) => {
                 self.persist(vec![Write::Pin { name: name.clone(), peer: *peer }]);
                 self.own().names.keep_pin(name.clone(), *peer);
@@ -83,6 +87,9 @@ impl Context<'_, Directory> {
             batch.extend(peer.and_then(|peer| self.write_record_of(peer)));
             self.persist(batch);
             self.own().names.keep_alias(name, peer);
+            for changed in old.into_iter().chain(peer) {
+                self.emit(Change::NeedChanged(changed));
+            }
         }
         Ok(Answer::Done { changed: old != peer })
     }
@@ -153,22 +160,38 @@ impl Context<'_, Directory> {
     }
 
     fn make_room(&mut self, newest: NodeId) {
-        let mut related = self.related();
-        if self.directory.known.is_overfull() {
-            // A flood must not make this node forget the key of a peer that it or a neighbour uses.
-            let links = &self.connections.links;
-            // Without its record, a peer that has just said `Hello` would pass as unprotected.
-            let linked = [newest].into_iter().chain(self.keys.held_peers()).chain(links.peers());
-            let watched = links.iter().flat_map(|link| link.watches.iter().copied());
-            let is_protected =
-                |peer: &NodeId| self.directory.known.generation(*peer) > Generation::ROOT;
-            related.extend(linked.chain(watched).filter(is_protected).take(self.links_max()));
+        let known = &self.directory.known;
+        let is_cache_full = !self.settings.public && known.is_cache_full(RECORDS_CACHED_MAX);
+        if !is_cache_full && !known.is_overfull() {
+            return;
         }
+        let links = &self.connections.links;
+        // Without its record, a peer that has just said `Hello` would pass as unprotected.
+        let linked = [newest].into_iter().chain(self.keys.held_peers()).chain(links.peers());
+        let linked: BTreeSet<NodeId> = linked.collect();
+        // A flood must not make this node forget the key of a peer that it or a neighbour uses.
+        let watched = links.iter().flat_map(|link| link.watches.iter().copied());
+        let is_protected = |peer: &NodeId| known.generation(*peer) > Generation::ROOT;
+        let protected = linked.iter().copied().chain(watched).filter(is_protected);
+        let mut related = self.related();
+        related.extend(protected.take(self.links_max()));
         let gone = self.own().known.make_room(|peer| related.contains(&peer));
-        if !self.settings.public {
-            self.own().known.trim_cache(RECORDS_CACHED_MAX);
+        if is_cache_full {
+            // Short-lived callers must not push out the record of one that is still calling.
+            let is_used = |peer| related.contains(&peer) || linked.contains(&peer);
+            self.own().known.trim_cache(RECORDS_CACHED_MAX, is_used);
         }
         self.persist(gone.into_iter().map(Write::ForgetRecord).collect());
+    }
+
+    /// Forgets an ephemeral member, unless its record proves that a key or the identity has ended.
+    fn forget_ephemeral(&mut self, peer: NodeId) {
+        let record = self.directory.known.record(peer);
+        let is_proof = record.is_some_and(|r| r.certificate().is_some() || r.is_withdrawn());
+        if !is_proof && !self.settings.public && !self.is_related(peer) {
+            self.own().known.forget(peer);
+            self.persist(vec![Write::ForgetRecord(peer)]);
+        }
     }
 
     /// Reports, once, that another identity has claimed a pinned name.

@@ -32,6 +32,7 @@ mod state;
 mod statements;
 #[cfg(test)]
 mod tests;
+mod touched;
 mod views;
 
 use std::time::Duration;
@@ -195,9 +196,9 @@ impl Agent {
     /// Checks that no change has gone unnoticed, if the tables are small.
     #[cfg(test)]
     fn compare_with_full_scan(&mut self) {
-        const SMALL: usize = 8;
         let state = &self.state;
-        if state.connections.links.len() <= SMALL && state.directory.known.len() <= SMALL {
+        let size = state.connections.links.len().max(state.directory.known.len());
+        if crate::work::may_scan(size) && !state.fleets.machine.has_affected() {
             self.part::<Connections>().check_schedule();
             self.part::<Connections>().check_watches();
             self.part::<Dialer>().check_goals();

@@ -127,6 +127,7 @@ impl State {
 
     /// Collects what decides a peer's access.
     pub(crate) fn access(&self, now: Now, peer: NodeId) -> Access<'_> {
+        crate::work::count();
         Access {
             now,
             me: self.me,

@@ -96,7 +96,8 @@ impl Fleets {
     /// Returns when the first membership shared with `peer` expires, or `None` if there is none.
     #[must_use]
     pub fn shared_until(&self, now: Now, peer: NodeId) -> Option<Wall> {
-        self.shared(now, self.me, peer).map(|(_, ours, theirs)| ours.until.min(theirs.until)).min()
+        let end = |membership: &Membership| membership.until.min(membership.invitation().expires);
+        self.shared(now, self.me, peer).map(|(_, ours, theirs)| end(ours).min(end(theirs))).min()
     }
 
     /// Returns whether a policy applies between this agent and `peer`, or is known to have applied
@@ -122,6 +123,26 @@ impl Fleets {
     pub fn name_of(&self, now: Now, peer: NodeId) -> Option<&Name> {
         self.shared(now, self.me, peer)
             .find_map(|(directory, _, theirs)| directory.party(now.wall, theirs).name)
+    }
+
+    /// Lists an identity's known memberships, valid or not.
+    pub(crate) fn claims_of(&self, node: NodeId) -> impl Iterator<Item = &Membership> {
+        let known = self.fleets.values().filter_map(move |fleet| fleet.directory.member(node));
+        known.map(|member| &member.membership)
+    }
+
+    /// Returns whether an identity is known, and only as an ephemeral member.
+    pub(crate) fn is_ephemeral(&self, node: NodeId) -> bool {
+        self.claims_of(node).next().is_some()
+            && self.claims_of(node).all(|claim| claim.is_ephemeral())
+    }
+
+    /// Returns whether a rule applies to a member as a caller for as long as it holds its name.
+    pub(crate) fn is_named_as_caller(&self, node: NodeId) -> bool {
+        self.claims_of(node).any(|claim| {
+            let directory = &self.fleets[&claim.fleet()].directory;
+            claim.name.as_ref().is_some_and(|name| directory.is_named_as_caller(name))
+        })
     }
 
     /// Applies the policy of each fleet that the two members share. One allowing verdict is enough.

@@ -39,7 +39,7 @@ pub(super) struct Member {
 
 impl Member {
     /// Orders members by when they joined; the greatest is the newest.
-    fn join_order(&self) -> (Wall, NodeId) {
+    pub(super) fn join_order(&self) -> (Wall, NodeId) {
         (self.membership.since, self.membership.node_id())
     }
 }
@@ -62,6 +62,7 @@ impl Directory {
     }
 
     pub(super) fn member(&self, id: NodeId) -> Option<&Member> {
+        crate::work::count();
         self.members.get(&id)
     }
 
@@ -70,7 +71,7 @@ impl Directory {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Member> {
-        self.members.values()
+        self.members.values().inspect(|_| crate::work::count())
     }
 
     pub(super) fn after(&self, id: NodeId) -> impl Iterator<Item = &Member> {
@@ -148,7 +149,7 @@ impl Directory {
     }
 
     /// Lists the other members with an equal claim to a name.
-    fn twins(&self, claim: &Membership) -> impl Iterator<Item = &Member> {
+    pub(super) fn twins(&self, claim: &Membership) -> impl Iterator<Item = &Member> {
         let claimants = claim.name.iter().flat_map(|name| self.claimants(name));
         claimants.filter(|other| are_twins(claim, &other.membership))
     }

@@ -84,12 +84,15 @@ pub const APPLICATION_RETRY: Duration = Duration::from_secs(1);
 pub const EPHEMERAL_GRACE: Duration = Duration::from_secs(10);
 /// How long commands wait for a relay or seed after a start or a join.
 pub const STARTUP: Duration = Duration::from_secs(3);
-/// Members that are admitted to the main door; the least recently used is disconnected.
+/// Members that are admitted to the main door; one without a link makes room for a new one.
 pub const CONTACTS_MAX: usize = 900;
 /// How long a member stays admitted without a link or a stream.
 pub const CONTACT_IDLE: Duration = Duration::from_secs(600);
-/// Minimum interval between checks of the contacts for which nothing is known to have changed.
-pub const CONTACT_REVIEW: Duration = Duration::from_secs(5);
+/// The same for an ephemeral member that this agent has never called. It outlasts the time that the
+/// shell takes to report a stream.
+pub const VISITOR_IDLE: Duration = Duration::from_secs(45);
+/// Ephemeral members that are remembered for one name after they have gone.
+pub const TWINS_GONE_MAX: usize = 16;
 /// Distinct local services that one member may use; beyond this, one service's streams are closed.
 pub const CONTACT_SERVICES_MAX: usize = 1_024;
 /// Members to stay connected to while no relay or seed follows the fleet.

@@ -8,7 +8,7 @@ use homing_base::fleet::{FleetError, FleetId, Membership};
 use homing_base::{NodeId, Now, Record};
 
 use super::directory::Member;
-use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX};
+use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX, TWINS_GONE_MAX};
 use super::{Fleets, Status};
 use crate::io::FleetChange;
 
@@ -26,7 +26,7 @@ pub enum Interest {
 pub struct Affected {
     /// Whether the ledger or this agent's own standing has changed.
     pub everyone: bool,
-    /// The connected or pinned members whose membership or name has changed.
+    /// The members of its fleets whose membership or name has changed.
     pub members: BTreeSet<NodeId>,
 }
 
@@ -34,6 +34,11 @@ impl Fleets {
     /// Returns whose access may have changed since the last call.
     pub fn take_affected(&mut self) -> Affected {
         std::mem::take(&mut self.affected)
+    }
+
+    /// Returns whether [`Fleets::take_affected`] has anything to say.
+    pub(crate) fn has_affected(&self) -> bool {
+        self.affected.everyone || !self.affected.members.is_empty()
     }
 
     /// Notes a change to a member, which can also take its name from another.
@@ -48,7 +53,7 @@ impl Fleets {
                 self.touch_replicas();
             }
             self.touch_replica(node);
-            if self.pinned.contains(&node) || self.peers.contains_key(&node) {
+            if node != self.me && self.fleets[&id].involves(self.me) {
                 self.affected.members.insert(node);
             }
         }
@@ -168,6 +173,7 @@ impl Fleets {
         if self.fleets[&id].directory.member(node).is_none() && self.is_full(id) {
             self.evict(now, id);
         }
+        self.discard_gone_twins(now, &membership);
         // The watchers of tags that the member gives up must hear of it too.
         self.queue_change(id, node);
         let reported = self.first_report(&membership);
@@ -271,6 +277,29 @@ impl Fleets {
         ranked.sort_unstable();
         ranked.truncate(directory.len() / 16);
         ranked.into_iter().for_each(|(.., node)| self.discard(id, node));
+    }
+
+    /// Forgets the oldest ephemeral members that have had a name. Jobs often start from one image
+    /// under one name, and finding its holder takes a pass over all who claim it.
+    fn discard_gone_twins(&mut self, now: Now, claim: &Membership) {
+        let id = claim.fleet();
+        let directory = &self.fleets[&id].directory;
+        let gone = directory.twins(claim).filter(|twin| {
+            // Only a carrier knows who runs. A member asks it again.
+            twin.membership.is_ephemeral()
+                && self.is_evictable(twin)
+                && !(self.public && twin.status.running)
+        });
+        let mut gone: Vec<_> = gone.map(Member::join_order).collect();
+        if gone.len() <= TWINS_GONE_MAX {
+            return;
+        }
+        let holder = directory.holder_for(now.wall, claim);
+        gone.retain(|(_, node)| Some(*node) != holder);
+        gone.sort_unstable();
+        for (_, node) in gone.into_iter().rev().skip(TWINS_GONE_MAX) {
+            self.discard(id, node);
+        }
     }
 
     /// Drops memberships that have ended. A member that can return stays, however long it is away.

@@ -42,6 +42,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId};
 use homing_base::{Generation, IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef};
 
+use crate::deadlines::Deadlines;
 use crate::io::{
     Availability, Failure, FleetCause, FleetChange, FleetEvent, FleetFailure, FleetWrite,
     RequestId, Roster,
@@ -105,7 +106,7 @@ struct Fleet {
     /// The carriers that this one exchanges reports with.
     peerings: BTreeMap<NodeId, peering::Peering>,
     /// The members of carriers that were lost, each with the time until which it counts as running.
-    stranded: BTreeMap<NodeId, Mono>,
+    stranded: Deadlines<NodeId>,
     /// The tags that this agent calls.
     tags: BTreeMap<Name, tags::TagWatch>,
     /// Whether a link to one of its seeds has closed in this run.
@@ -190,7 +191,7 @@ impl Fleet {
             administered: false,
             watched: BTreeMap::new(),
             peerings: BTreeMap::new(),
-            stranded: BTreeMap::new(),
+            stranded: Deadlines::default(),
             tags: BTreeMap::new(),
             has_lost_seed: false,
             settles_at: None,

@@ -62,7 +62,7 @@ impl Fleet {
             if let Some(member) = self.directory.member_mut(node) {
                 member.presence.last_seen = Some(now.wall);
                 member.reported = Some(Status::running(availability));
-                self.stranded.insert(node, now.mono.after(EPHEMERAL_GRACE));
+                self.stranded.set(node, Some(now.mono.after(EPHEMERAL_GRACE)));
             }
         }
     }
@@ -132,8 +132,7 @@ impl Fleets {
     pub(super) fn give_up_on_stranded(&mut self, now: Now) {
         let mut due = Vec::new();
         for (id, fleet) in &mut self.fleets {
-            let ended = fleet.stranded.extract_if(.., |_, until| *until <= now.mono);
-            due.extend(ended.map(|(node, _)| (*id, node)));
+            due.extend(fleet.stranded.take_due(now.mono).into_iter().map(|node| (*id, node)));
         }
         for (id, node) in due {
             self.set_reported(now, id, node, Some(Status::default()));
@@ -141,7 +140,7 @@ impl Fleets {
     }
 
     pub(super) fn stranded_deadline(&self) -> Option<Mono> {
-        self.fleets.values().flat_map(|fleet| fleet.stranded.values()).min().copied()
+        self.fleets.values().filter_map(|fleet| fleet.stranded.next()).min()
     }
 
     /// Queues a report of a peer whose link, record or membership has changed.

@@ -129,6 +129,11 @@ impl Fleets {
         !self.has_informed_seed(id) && (self.has_seed(id) || !self.expects_seed(now, id))
     }
 
+    /// Counts the fleets in which no relay says who runs.
+    pub(crate) fn judged_alone(&self, now: Now) -> usize {
+        self.ids(None).filter(|id| self.judges_alone(now, *id)).count()
+    }
+
     /// Returns whether a peer is a carrier that this node believes about who runs.
     pub(super) fn is_carrying_seed(&self, id: FleetId, node: NodeId) -> bool {
         self.is_seed(id, node) && self.peers.get(&node).is_some_and(|peer| peer.info.public)

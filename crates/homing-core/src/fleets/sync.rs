@@ -48,9 +48,6 @@ impl Fleets {
         self.watchers.forget(node);
         self.tag_watchers.watchers.forget(node);
         self.on_link_lost(now, node, &peer);
-        if !self.pinned.contains(&node) {
-            self.affected.members.remove(&node);
-        }
         for member in self.fleets.values_mut().filter_map(|fleet| fleet.directory.member_mut(node))
         {
             member.presence.last_seen = Some(now.wall);

@@ -31,7 +31,10 @@ pub enum AttestationRequest {
     /// Challenges a peer. The shell always answers with [`AttestationCommand::Report`].
     Challenge(Challenge),
     /// Resets the streams for which [`crate::Agent::stream_objection`] returns a reason.
-    Enforce,
+    Enforce {
+        /// The peer whose streams to check, or `None` for all.
+        peer: Option<NodeId>,
+    },
 }
 
 /// A request for evidence from one instance of a peer.

@@ -172,6 +172,7 @@ impl Links {
     }
 
     pub(crate) fn link(&self, id: LinkId) -> Option<&Link> {
+        crate::work::count();
         self.table.get(&id)
     }
 
@@ -238,16 +239,16 @@ impl Links {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Link> {
-        self.table.values()
+        self.table.values().inspect(|_| crate::work::count())
     }
 
     pub(crate) fn proven(&self) -> impl Iterator<Item = (&Link, PeerIdentity)> {
-        self.table.values().filter_map(|l| l.proven.map(|p| (l, p)))
+        self.iter().filter_map(|l| l.proven.map(|p| (l, p)))
     }
 
     /// Returns the authenticated links to a peer, oldest first.
     pub(crate) fn of(&self, peer: NodeId) -> impl Iterator<Item = &Link> {
-        self.by_peer.get(&peer).into_iter().flatten().filter_map(|id| self.table.get(id))
+        self.by_peer.get(&peer).into_iter().flatten().filter_map(|id| self.link(*id))
     }
 
     /// Lists the IDs of some links, so that the table can be changed while going through them.
@@ -273,7 +274,7 @@ impl Links {
     }
 
     pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> {
-        self.by_peer.keys().copied()
+        self.by_peer.keys().copied().inspect(|_| crate::work::count())
     }
 
     /// Returns whether there is a link that is not only for the DHT.

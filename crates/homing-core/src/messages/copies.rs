@@ -23,6 +23,8 @@ use crate::io::{InboxId, MessageWrite, Outgoing, Placement};
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     holders: BTreeMap<NodeId, Holder>,
+    /// The peers that have entered or left `holders`.
+    pub(super) turnover: BTreeSet<NodeId>,
     links: BTreeMap<NodeId, Link>,
     /// The holder of each copy, oldest first.
     by_number: BTreeMap<u64, NodeId>,
@@ -53,6 +55,9 @@ struct Link {
 impl Copies {
     pub(super) fn insert(&mut self, now: Now, copy: Outgoing) {
         let (holder, bytes) = (self.holders.entry(copy.to).or_default(), cost(&copy.parcel));
+        if holder.copies.is_empty() {
+            self.turnover.insert(copy.to);
+        }
         holder.bytes += bytes;
         self.bytes += bytes;
         let expiry = now.mono.after(copy.expires.since(now.wall));
@@ -69,6 +74,7 @@ impl Copies {
         self.bytes -= cost(&copy.parcel);
         if holder.copies.is_empty() {
             self.holders.remove(&peer);
+            self.turnover.insert(peer);
         }
         Some(copy)
     }

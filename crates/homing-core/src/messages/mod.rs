@@ -177,6 +177,7 @@ impl Messages {
                 self.outbox.on_down(peer);
                 self.copies.on_down(peer);
                 self.reports.on_down(peer);
+                self.topics.on_down(peer);
             }
             MessagesInput::Mail { from, mail, rights } => self.on_mail(now, from, mail, rights),
             MessagesInput::Wakeup => {}
@@ -281,11 +282,18 @@ impl Messages {
         self.outbox.withhold(peer, withheld);
     }
 
+    /// Returns the peers that have begun or ceased to be recipients or holders since the last call.
+    pub(crate) fn take_turnover(&mut self) -> BTreeSet<NodeId> {
+        let mut peers = std::mem::take(&mut self.outbox.turnover);
+        peers.append(&mut self.copies.turnover);
+        peers
+    }
+
     // ---- queries
 
-    /// Lists the connected peers for which something is queued.
-    pub(crate) fn connected_recipients(&self) -> Vec<NodeId> {
-        self.outbox.connected_recipients()
+    /// Returns the peers for which something is queued.
+    pub(crate) fn recipients(&self) -> &BTreeSet<NodeId> {
+        &self.outbox.recipients
     }
 
     /// Lists the messages that should go to another member, or returns `None` if the outbox has no

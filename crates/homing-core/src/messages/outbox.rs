@@ -103,6 +103,10 @@ struct PeerQueue {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outbox {
     peers: BTreeMap<NodeId, PeerQueue>,
+    /// The peers whose queue is not empty.
+    pub(super) recipients: BTreeSet<NodeId>,
+    /// The peers that have entered or left `recipients`.
+    pub(super) turnover: BTreeSet<NodeId>,
     count: usize,
     bytes: usize,
     next_number: u64,
@@ -170,6 +174,9 @@ impl Outbox {
         pending.live += usize::from(!held.durable);
         self.bytes += bytes;
         self.count += 1;
+        if self.recipients.insert(held.message.to) {
+            self.turnover.insert(held.message.to);
+        }
         pending.queue.insert(held.message.number, held);
     }
 
@@ -184,6 +191,10 @@ impl Outbox {
         pending.in_flight.remove(&number);
         self.bytes -= bytes;
         self.count -= 1;
+        if pending.queue.is_empty() {
+            self.recipients.remove(&peer);
+            self.turnover.insert(peer);
+        }
         if pending.queue.is_empty() && !pending.up {
             self.peers.remove(&peer);
         }
@@ -243,9 +254,9 @@ impl Outbox {
         pending.withheld = withheld;
     }
 
-    pub(super) fn connected_recipients(&self) -> Vec<NodeId> {
-        let busy = self.peers.iter().filter(|(_, pending)| pending.up && !pending.queue.is_empty());
-        busy.map(|(peer, _)| *peer).collect()
+    /// Iterates over the queues that hold something.
+    fn queues(&self) -> impl Iterator<Item = (&NodeId, &PeerQueue)> {
+        self.recipients.iter().filter_map(|peer| self.peers.get_key_value(peer))
     }
 
     pub(super) fn is_up(&self, peer: NodeId) -> bool {
@@ -255,11 +266,11 @@ impl Outbox {
     /// Returns the peers that have a batch due.
     pub(super) fn due(&self, now: Mono) -> Vec<NodeId> {
         let due = |pending: &PeerQueue| pending.deadline().is_some_and(|at| at <= now);
-        self.peers.iter().filter(|(_, pending)| due(pending)).map(|(peer, _)| *peer).collect()
+        self.queues().filter(|(_, pending)| due(pending)).map(|(peer, _)| *peer).collect()
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.peers.values().filter_map(PeerQueue::deadline).min()
+        self.queues().filter_map(|(_, pending)| pending.deadline()).min()
     }
 
     /// Returns the next batch for a peer, which is empty if nothing is due.
@@ -345,13 +356,13 @@ impl Outbox {
 
     /// Returns whether any message may still go to another member.
     pub(super) fn has_tagged(&self) -> bool {
-        self.peers.values().flat_map(|pending| pending.queue.values()).any(|e| e.tag.is_some())
+        self.queues().flat_map(|(_, pending)| pending.queue.values()).any(|e| e.tag.is_some())
     }
 
     /// Lists the movable messages whose member is away or draining.
     pub(super) fn stranded(&self, now: Mono) -> Vec<Stranded> {
         let mut stranded = Vec::new();
-        for (to, pending) in &self.peers {
+        for (to, pending) in self.queues() {
             for Entry { message, since, .. } in pending.queue.values() {
                 if let Placement::Movable(tag) = &message.placement
                     && (pending.draining || (!pending.up && now.since(*since) >= MEMBER_WAIT))
@@ -392,7 +403,7 @@ impl Outbox {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Outgoing> {
-        self.peers.values().flat_map(|pending| pending.queue.values()).map(|held| &held.message)
+        self.queues().flat_map(|(_, pending)| pending.queue.values()).map(|held| &held.message)
     }
 
     pub(super) fn state(&self, message: &Outgoing) -> OutgoingState {

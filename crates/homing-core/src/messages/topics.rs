@@ -22,7 +22,7 @@ pub(super) struct Topics {
     kept: BTreeSet<Topic>,
     /// Each peer's subscriptions and whether they are persistent.
     subscribers: BTreeMap<NodeId, BTreeMap<Topic, bool>>,
-    /// The last known instance of each peer.
+    /// The last known instance of each connected peer and subscriber.
     instances: BTreeMap<NodeId, InstanceId>,
 }
 
@@ -65,6 +65,12 @@ impl Topics {
         }
         if let Some(list) = self.subscribers.get_mut(&peer) {
             list.retain(|_, keep| *keep);
+        }
+    }
+
+    pub(super) fn on_down(&mut self, peer: NodeId) {
+        if !self.subscribers.contains_key(&peer) {
+            self.instances.remove(&peer);
         }
     }
 

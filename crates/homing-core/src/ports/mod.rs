@@ -67,7 +67,7 @@ impl Role {
 }
 
 /// A peer that is eligible for an attempt.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pair {
     pub role: Role,
     /// When the relayed link came up.

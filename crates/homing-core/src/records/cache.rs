@@ -15,6 +15,8 @@ pub(crate) struct RecordCache {
     by_name: BTreeMap<Name, BTreeSet<NodeId>>,
     records_max: usize,
     arrivals: u64,
+    /// The unused memory-only entries at the last trim, and all that have arrived since.
+    cached: usize,
 }
 
 #[derive(Debug)]
@@ -43,8 +45,13 @@ pub(crate) enum Freshness {
 
 impl RecordCache {
     pub(crate) fn new(records: Vec<Record>, records_max: usize) -> Self {
-        let mut known =
-            Self { entries: BTreeMap::new(), by_name: BTreeMap::new(), records_max, arrivals: 0 };
+        let mut known = Self {
+            entries: BTreeMap::new(),
+            by_name: BTreeMap::new(),
+            records_max,
+            arrivals: 0,
+            cached: 0,
+        };
         for record in records {
             if matches!(known.freshness(&record), Freshness::First | Freshness::Newer { .. }) {
                 known.keep(record, true);
@@ -139,6 +146,7 @@ impl RecordCache {
         let id = record.node_id();
         let old = self.entries.remove(&id);
         let evidence = old.as_ref().and_then(|e| e.evidence);
+        self.cached += usize::from(!durable);
         self.arrivals += 1;
         let arrival = old.as_ref().map_or(self.arrivals, |e| e.arrival);
         if let Some(name) = old.and_then(|e| e.record.name.clone()) {
@@ -188,14 +196,17 @@ impl RecordCache {
         gone.into_iter().filter(|(_, durable)| *durable).map(|(id, _)| id).collect()
     }
 
-    /// Evicts the oldest memory-only entries beyond `cached_max`.
-    pub(crate) fn trim_cache(&mut self, cached_max: usize) {
-        let mut volatile: Vec<_> = self.entries.iter().filter(|(_, e)| !e.durable).collect();
-        if volatile.len() <= cached_max {
-            return;
-        }
+    pub(crate) fn is_cache_full(&self, cached_max: usize) -> bool {
+        self.cached > cached_max
+    }
+
+    /// Evicts the oldest unused memory-only entries, and frees a sixteenth to amortise the scan.
+    pub(crate) fn trim_cache(&mut self, cached_max: usize, is_used: impl Fn(NodeId) -> bool) {
+        let unused = self.entries.iter().filter(|(id, e)| !e.durable && !is_used(**id));
+        let mut volatile: Vec<_> = unused.collect();
         volatile.sort_by_key(|(id, e)| (e.record.issued, **id));
-        let surplus = volatile.len() - cached_max;
+        let surplus = volatile.len().saturating_sub(cached_max - cached_max / 16);
+        self.cached = volatile.len() - surplus;
         let gone: Vec<_> = volatile.iter().take(surplus).map(|(id, _)| **id).collect();
         gone.into_iter().for_each(|id| self.forget(id));
     }

@@ -287,8 +287,12 @@ impl References {
     }
 
     fn forget_sent(&mut self, peer: NodeId) {
-        self.own.values_mut().for_each(|own| own.announced.retain(|p, _| *p != peer));
-        self.known.values_mut().for_each(|known| known.announced.retain(|p, _| *p != peer));
+        for own in self.own.values_mut() {
+            own.announced.remove(&peer);
+        }
+        for known in self.known.values_mut() {
+            known.announced.remove(&peer);
+        }
     }
 
     fn on_peer_down(&mut self, now: Now, peer: NodeId) {

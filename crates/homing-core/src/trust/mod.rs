@@ -14,8 +14,7 @@ pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::attestation::Requirement;
 use homing_base::cbor::CborError;
@@ -47,6 +46,20 @@ pub(crate) struct Pair {
 impl Pair {
     pub(crate) fn state(&self, now: Now) -> TrustState {
         derive_signed(now, self.ours.as_ref(), self.theirs.as_ref())
+    }
+
+    fn expiries(&self) -> impl Iterator<Item = Wall> {
+        self.ours.iter().chain(&self.theirs).filter(|s| is_consent(s)).filter_map(|s| s.expires)
+    }
+
+    /// Returns whether our statement is still relevant but dated in the future.
+    pub(crate) fn is_misdated(&self, now: Now) -> bool {
+        // Signing a declined request again would reopen it.
+        let is_over = matches!(
+            self.state(now),
+            TrustState::RejectedByPeer | TrustState::RevokedByPeer | TrustState::None
+        );
+        self.ours.as_ref().is_some_and(|s| is_misdated(now, s) && (is_reset(s) || !is_over))
     }
 }
 
@@ -116,6 +129,8 @@ pub(crate) enum StatementRejection {
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     pairs: BTreeMap<NodeId, Pair>,
+    /// When each consent ends or has ended.
+    expiries: BTreeSet<(Wall, NodeId)>,
 }
 
 impl Trust {
@@ -145,7 +160,7 @@ impl Trust {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, &Pair)> {
-        self.pairs.iter().map(|(peer, pair)| (*peer, pair))
+        self.pairs.iter().inspect(|_| crate::work::count()).map(|(peer, pair)| (*peer, pair))
     }
 
     pub(crate) fn state(&self, now: Now, peer: NodeId) -> TrustState {
@@ -207,20 +222,31 @@ impl Trust {
 
     /// Records our statement once it has been persisted.
     pub(crate) fn keep_ours(&mut self, statement: SignedStatement) {
-        let pair = self.pairs.entry(statement.to).or_default();
-        if pair.ours.as_ref().is_none_or(|old| outranks(&statement, old)) {
-            pair.required = statement.requirement().transpose();
-            pair.ours = Some(statement);
-            pair.confirmed = false;
-        }
+        self.update(statement.to, |pair| {
+            if pair.ours.as_ref().is_none_or(|old| outranks(&statement, old)) {
+                pair.required = statement.requirement().transpose();
+                pair.ours = Some(statement);
+                pair.confirmed = false;
+            }
+        });
     }
 
     /// Records the peer's statement once it has been persisted.
     pub(crate) fn keep_theirs(&mut self, peer: NodeId, statement: SignedStatement) {
+        self.update(peer, |pair| {
+            if pair.theirs.as_ref().is_none_or(|old| outranks(&statement, old)) {
+                pair.theirs = Some(statement);
+            }
+        });
+    }
+
+    fn update(&mut self, peer: NodeId, change: impl FnOnce(&mut Pair)) {
         let pair = self.pairs.entry(peer).or_default();
-        if pair.theirs.as_ref().is_none_or(|old| outranks(&statement, old)) {
-            pair.theirs = Some(statement);
+        for end in pair.expiries() {
+            self.expiries.remove(&(end, peer));
         }
+        change(pair);
+        self.expiries.extend(pair.expiries().map(|end| (end, peer)));
     }
 
     /// Returns both statements for sending to the peer.
@@ -285,30 +311,9 @@ impl Trust {
         self.pairs.iter().filter(move |(_, p)| is_undelivered(now, p)).map(|(peer, _)| *peer)
     }
 
-    /// Lists peers for which our statement is still relevant but dated in the future.
-    pub(crate) fn misdated(&self, now: Now) -> impl Iterator<Item = NodeId> {
-        let counts = move |pair: &Pair| {
-            // Signing a declined request again would reopen it.
-            let is_over = matches!(
-                pair.state(now),
-                TrustState::RejectedByPeer | TrustState::RevokedByPeer | TrustState::None
-            );
-            pair.ours.as_ref().is_some_and(|s| is_misdated(now, s) && (is_reset(s) || !is_over))
-        };
-        self.pairs.iter().filter(move |(_, pair)| counts(pair)).map(|(peer, _)| *peer)
-    }
-
-    /// Lists peers whose state has changed since it was last announced.
-    pub(crate) fn unannounced(&self, now: Now) -> Vec<NodeId> {
-        let changed = |p: &Pair| p.announced.unwrap_or(TrustState::None) != p.state(now);
-        self.pairs.iter().filter(|(_, p)| changed(p)).map(|(peer, _)| *peer).collect()
-    }
-
-    /// Returns the time until the next statement expires.
-    pub(crate) fn next_expiry(&self, now: Now) -> Option<Duration> {
-        let both = self.pairs.values().flat_map(|p| [p.ours.as_ref(), p.theirs.as_ref()]);
-        let ends = both.flatten().filter(|s| is_consent(s)).filter_map(|s| s.expires);
-        ends.filter(|end| *end > now.wall).min().map(|end| end.since(now.wall))
+    /// Lists the ends of consents that are later than `time`, in order.
+    pub(crate) fn expiries_after(&self, time: Wall) -> impl Iterator<Item = (Wall, NodeId)> {
+        self.expiries.range((Wall(time.0.saturating_add(1)), NodeId([0; 32]))..).copied()
     }
 }
 

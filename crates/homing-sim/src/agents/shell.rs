@@ -76,7 +76,7 @@ impl Mesh {
             Output::Heard { .. }
             | Output::FleetRelays(_)
             | Output::ReplicasChanged
-            | Output::PermitsChanged => {}
+            | Output::PermitsChanged { .. } => {}
             Output::Audit { time, fact } => self.log_fact(run, time, &fact),
             Output::AuditLog(order) => self.order_log(run, order),
             Output::Keeper { .. } => {}
@@ -343,7 +343,7 @@ impl Mesh {
             | Output::Attestation(_)
             | Output::FleetRelays(_)
             | Output::ReplicasChanged
-            | Output::PermitsChanged => return,
+            | Output::PermitsChanged { .. } => return,
             Output::Admit { endpoint, .. } => (37, endpoint.0.to_vec()),
             Output::Expel { endpoint } => (38, endpoint.0.to_vec()),
             Output::Reply { request, .. } => (39, request.0.to_be_bytes().to_vec()),

@@ -11,6 +11,7 @@ use super::{Authorization, RETRY_MIN};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::state::State;
+use crate::agent::touched::Touched;
 use crate::audit::entry::EvidenceVerdict;
 use crate::io::{AttestationRequest, Challenge, Event, EvidenceStatus, Output, Report};
 
@@ -43,9 +44,9 @@ fn is_current(state: &State, Challenge { peer, instance, endpoint, .. }: &Challe
 }
 
 impl Context<'_, Authorization> {
-    /// Asks the shell to check every open stream again.
-    pub(super) fn enforce(&mut self) {
-        self.output(Output::Attestation(AttestationRequest::Enforce));
+    /// Asks the shell to check the open streams of one peer, or of all, again.
+    pub(super) fn enforce(&mut self, peer: Option<NodeId>) {
+        self.output(Output::Attestation(AttestationRequest::Enforce { peer }));
     }
 
     /// Challenges a connected peer for the required kinds, unless that is already under way.
@@ -98,10 +99,22 @@ impl Context<'_, Authorization> {
 
     /// Applies changed verdicts, sends the challenges that are due and computes the next wakeup.
     pub(super) fn tick_attesters(&mut self) {
-        let conditional = self.statements.trust.iter().filter(|(_, pair)| pair.required.is_some());
-        let known = self.authorization.peers.keys().copied();
-        let peers: BTreeSet<NodeId> = conditional.map(|(peer, _)| peer).chain(known).collect();
-        self.own().wakeup = peers.into_iter().filter_map(|peer| self.tick_attester(peer)).min();
+        let now = self.now.mono;
+        let Touched { mut peers, everyone } = std::mem::take(&mut self.own().touched);
+        peers.extend(self.own().deadlines.take_due(now));
+        if everyone {
+            peers.extend(self.statements.trust.iter().map(|(peer, _)| peer));
+            peers.extend(self.authorization.peers.keys());
+        }
+        for peer in peers {
+            let is_conditional =
+                self.statements.trust.pair(peer).is_some_and(|pair| pair.required.is_some());
+            if is_conditional || self.authorization.peers.contains_key(&peer) {
+                let next = self.tick_attester(peer);
+                self.own().deadlines.set(peer, next);
+                self.own().touched.peers.remove(&peer);
+            }
+        }
     }
 
     fn tick_attester(&mut self, peer: NodeId) -> Option<Mono> {
@@ -141,7 +154,7 @@ impl Context<'_, Authorization> {
         let is_new = attester.logged.is_none();
         let before = std::mem::replace(&mut attester.open, open.clone());
         if !before.is_subset(&open) || is_new {
-            self.enforce();
+            self.enforce(Some(verdicts.peer));
         }
         if !open.is_subset(&before) {
             self.emit(Change::EvidenceAccepted(verdicts.peer));

@@ -21,6 +21,8 @@ use super::change::Change;
 use super::context::{Context, Part};
 use super::protocols::keys;
 use super::state::{Setup, State};
+use super::touched::Touched;
+use crate::deadlines::Deadlines;
 use crate::io::{
     Answer, Challenge, EvidenceStatus, Failure, LinkId, Report, RequestId, ServiceRequirements,
 };
@@ -43,7 +45,9 @@ pub(crate) struct Authorization {
     peers: BTreeMap<NodeId, Attester>,
     /// The calls that wait until their peer's key has been checked.
     unchecked: BTreeMap<NodeId, Vec<Call>>,
-    wakeup: Option<Mono>,
+    touched: Touched,
+    /// When each of `peers` next needs a look, if nothing happens to it.
+    deadlines: Deadlines<NodeId>,
 }
 
 /// A peer that has to present evidence.
@@ -86,7 +90,8 @@ impl Authorization {
             services: Ok(BTreeMap::new()),
             peers: BTreeMap::new(),
             unchecked: BTreeMap::new(),
-            wakeup: None,
+            touched: Touched::default(),
+            deadlines: Deadlines::default(),
         }
     }
 
@@ -106,6 +111,7 @@ impl Authorization {
     }
 
     fn attester(&mut self, peer: NodeId) -> &mut Attester {
+        self.touched.peers.insert(peer);
         self.peers.entry(peer).or_default()
     }
 
@@ -118,7 +124,18 @@ impl Authorization {
 
 impl Part for Context<'_, Authorization> {
     fn on_change(&mut self, change: &Change) {
+        self.own().touched.note(change);
         match change {
+            Change::AccessChanged(None) => self.track_all_granted(),
+            Change::AccessChanged(Some(peer))
+            | Change::ContactAdded(peer)
+            | Change::StatementsChanged(peer)
+            | Change::TrustChanged { peer, .. } => self.track_granted(*peer),
+            // Evidence also ages by the wall clock.
+            Change::Resumed => {
+                let Authorization { peers, touched, .. } = self.own();
+                touched.peers.extend(peers.keys());
+            }
             Change::TrackService { peer, service } => self.track(*peer, service),
             Change::Challenge(peer) => self.challenge(*peer),
             Change::KeyChecked(peer) => {
@@ -131,20 +148,11 @@ impl Part for Context<'_, Authorization> {
     }
 
     fn tick(&mut self) {
-        // A policy may have added a requirement to a service that a member is already using.
-        let untracked = self.fleets.granted().filter(|(peer, service)| {
-            let evidence = self.access(self.now, *peer).incoming(service).evidence;
-            self.authorization.is_untracked(*peer, service, &evidence)
-        });
-        let untracked: Vec<_> = untracked.map(|(peer, service)| (peer, service.clone())).collect();
-        for (peer, service) in untracked {
-            self.track(peer, &service);
-        }
         self.tick_attesters();
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        self.authorization.wakeup
+        self.authorization.deadlines.next()
     }
 }
 
@@ -233,13 +241,32 @@ impl Context<'_, Authorization> {
     /// Replaces the requirements of the local services.
     pub(crate) fn require(&mut self, services: ServiceRequirements) {
         self.own().services = services;
-        self.enforce();
+        self.own().touched.everyone = true;
+        self.enforce(None);
+        self.track_all_granted();
+    }
+
+    fn track_all_granted(&mut self) {
+        for peer in self.fleets.contacts().collect::<Vec<_>>() {
+            self.track_granted(peer);
+        }
+    }
+
+    /// Watches the requirements that have been added to services which a member is already using.
+    fn track_granted(&mut self, peer: NodeId) {
+        let untracked = self.fleets.granted(peer).filter(|service| {
+            let evidence = self.access(self.now, peer).incoming(service).evidence;
+            self.authorization.is_untracked(peer, service, &evidence)
+        });
+        for service in untracked.cloned().collect::<Vec<_>>() {
+            self.track(peer, &service);
+        }
     }
 
     /// Starts watching a service's requirement for this peer, unless it has reached the limit.
     fn track(&mut self, peer: NodeId, service: &Service) {
         // The requirement may be new, with streams already open.
-        self.enforce();
+        self.enforce(Some(peer));
         let called = &mut self.own().attester(peer).called;
         if called.len() < CALLED_MAX {
             called.insert(service.clone());

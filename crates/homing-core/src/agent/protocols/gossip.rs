@@ -7,7 +7,6 @@
 //! An ordinary member of a fleet is a *leaf* while it has a relay. It gossips with nobody: the relay
 //! spreads its record, and it asks the relay for the records that it needs.
 
-use std::collections::BTreeSet;
 use std::mem::take;
 
 use homing_base::{Address, Mono, NodeId, Record};
@@ -20,6 +19,7 @@ use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
 use crate::agent::lookups::is_answer;
 use crate::agent::state::{Setup, State};
+use crate::agent::touched::Partners;
 use crate::gossip::{Config, Gossip, GossipInput, GossipOutput, wire};
 use crate::io::{Answer, Batch, Event, Failure, GossipSettings, GossipView, LinkId, Output, Write};
 use crate::limits::ANSWER_RECORDS_MAX;
@@ -30,7 +30,7 @@ pub(crate) struct GossipState {
     /// `None` when gossip is disabled.
     machine: Option<Box<Gossip<Record>>>,
     /// The peers that the protocol considers connected.
-    up: BTreeSet<NodeId>,
+    up: Partners<()>,
     is_leaf: bool,
     outage: Outage,
 }
@@ -45,7 +45,8 @@ impl GossipState {
             gossip.restore(*now, entries.filter(|(record, _)| record.node_id() != *me));
             Box::new(gossip)
         });
-        Self { machine, up: BTreeSet::new(), is_leaf: false, outage: Outage::default() }
+        let up = Partners::new(|state, peer| link_to(state, peer).map(|_| ()));
+        Self { machine, up, is_leaf: false, outage: Outage::default() }
     }
 
     pub(crate) fn view(&self) -> Option<GossipView> {
@@ -65,6 +66,9 @@ impl GossipState {
 
 impl Part for Context<'_, GossipState> {
     fn on_change(&mut self, change: &Change) {
+        if self.gossip.machine.is_some() {
+            self.own().up.touched.note(change);
+        }
         match change {
             Change::OwnRecordPublished => {
                 if let Some(record) = self.instance.own.record() {
@@ -92,16 +96,8 @@ impl Part for Context<'_, GossipState> {
         if self.review_role() {
             return self.emit(Change::GossipRoleChanged);
         }
-        let peers = self.connections.links.peers();
-        let up: BTreeSet<NodeId> = peers.filter(|peer| self.link(*peer).is_some()).collect();
-        let before = take(&mut self.own().up);
-        for peer in before.difference(&up) {
-            self.feed(GossipInput::PeerDown { peer: *peer });
-        }
-        for peer in up.difference(&before) {
-            self.feed(GossipInput::PeerUp { peer: *peer });
-        }
-        self.own().up = up;
+        self.update_peers();
+        self.gossip.up.check(self);
         if self.next_wakeup().is_some_and(|at| at <= self.now.mono) {
             self.feed(GossipInput::Wakeup);
         }
@@ -119,11 +115,13 @@ impl Protocol for Context<'_, GossipState> {
     const HIGH_VOLUME: bool = true;
 
     fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
-        if !self.gossip.up.contains(&peer) {
+        if self.machine().is_some() && !self.gossip.up.contains(peer) {
             // The peer may have become eligible since the last tick.
-            self.tick();
+            self.own().up.touch(peer);
+            self.update_peers();
+            self.pump();
         }
-        if !self.is_active() || !self.gossip.up.contains(&peer) {
+        if !self.is_active() || !self.gossip.up.contains(peer) {
             self.counters().gossip_ignored += 1;
         } else if let Ok(message) = wire::decode(bytes) {
             self.feed(GossipInput::Message { from: peer, message });
@@ -145,6 +143,15 @@ impl Context<'_, GossipState> {
     fn feed(&mut self, input: GossipInput<Record>) {
         if let (now, Some(machine)) = (self.now, self.machine()) {
             machine.handle(now, input);
+        }
+    }
+
+    fn update_peers(&mut self) {
+        for (peer, up) in self.review_partners(|gossip| &mut gossip.up).changes {
+            self.feed(match up {
+                Some(()) => GossipInput::PeerUp { peer },
+                None => GossipInput::PeerDown { peer },
+            });
         }
     }
 
@@ -196,20 +203,7 @@ impl Context<'_, GossipState> {
     fn is_followed(&self, peer: NodeId) -> bool {
         self.settings.public
             && (self.directory.known.record(peer).is_some()
-                || self.connections.links.iter().any(|link| link.watches.contains(&peer)))
-    }
-
-    /// Returns the link for gossip with `peer`, if the peer is eligible.
-    fn link(&self, peer: NodeId) -> Option<LinkId> {
-        let link = self.connections.usable_link(peer).filter(|link| link.leaf != Some(true))?;
-        let is_public = self.connections.is_public(peer);
-        let may = if self.gossip.is_leaf {
-            // A public node that knows no leaves spreads a record only if it arrives by gossip.
-            is_public && link.leaf.is_none()
-        } else {
-            self.settings.public || is_public || self.is_admitted(peer)
-        };
-        may.then_some(link.id)
+                || self.connections.links.watchers_of(peer).next().is_some())
     }
 
     /// Spreads a record that this node's registry accepted, by gossip and in the DHT.
@@ -282,7 +276,7 @@ impl Context<'_, GossipState> {
                     batch.push(Write::Evidence { first: kept, second: other });
                 }
                 GossipOutput::Muted { peer } => {
-                    if let Some(link) = self.link(peer) {
+                    if let Some(link) = link_to(self, peer) {
                         let what = "gossiped forged records".to_owned();
                         self.notify(Event::Misbehaviour { link, what });
                     }
@@ -292,7 +286,7 @@ impl Context<'_, GossipState> {
         // Records are durable before they are forwarded.
         self.persist(batch);
         for (to, message) in messages {
-            let Some(link) = self.link(to) else { continue };
+            let Some(link) = link_to(self, to) else { continue };
             let is_old = self.connections.predates_certificates(link);
             if let Some(message) = if is_old { message.without_certified() } else { Some(message) }
             {
@@ -336,6 +330,19 @@ impl Context<'_, GossipState> {
     }
 }
 
+/// Returns the link for gossip with `peer`, if the peer is eligible.
+fn link_to(state: &State, peer: NodeId) -> Option<LinkId> {
+    let link = state.connections.usable_link(peer).filter(|link| link.leaf != Some(true))?;
+    let is_public = state.connections.is_public(peer);
+    let may = if state.gossip.is_leaf {
+        // A public node that knows no leaves spreads a record only if it arrives by gossip.
+        is_public && link.leaf.is_none()
+    } else {
+        state.settings.public || is_public || state.is_admitted(peer)
+    };
+    may.then_some(link.id)
+}
+
 /// Returns whether this agent takes no part in gossip because its relay does.
 pub(crate) fn is_leaf(state: &State) -> bool {
     state.gossip.is_leaf
@@ -350,7 +357,7 @@ fn is_ordinary_member(state: &State) -> bool {
         && state.fleets.has_joined()
         && !fleets.ids(None).any(|id| fleets.administers(id))
         && state.mail.machine.subscriptions().is_empty()
-        && !state.handshakes().any(|peer| state.is_pairwise(peer))
+        && !state.statements.has_pairwise()
 }
 
 /// Returns the unexpired record of `peer` in the gossip table.
@@ -370,7 +377,7 @@ pub(crate) fn records_after(state: &State, after: Option<NodeId>) -> impl Iterat
 /// Lists the records of other identities that match `key`, without tombstones.
 pub(crate) fn records_about<'a>(state: &'a State, key: &LookupKey) -> Vec<&'a Record> {
     // What a leaf heard earlier is not kept up to date.
-    let is_current = state.is_active() && !(is_leaf(state) && state.gossip.up.is_empty());
+    let is_current = state.is_active() && !(is_leaf(state) && state.gossip.up.all().is_empty());
     let Some(machine) = state.gossip.machine.as_deref().filter(|_| is_current) else {
         return Vec::new();
     };

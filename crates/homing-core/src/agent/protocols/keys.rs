@@ -18,6 +18,7 @@ use crate::agent::change::Change;
 use crate::agent::context::{Context, Part};
 use crate::agent::dialer::{Seed, SeedTarget};
 use crate::agent::state::{Setup, State};
+use crate::deadlines::Deadlines;
 use crate::io::{LinkId, TrustState};
 use crate::key_checks::KeyMessage;
 use crate::limits::{
@@ -34,6 +35,8 @@ pub(crate) struct KeyState {
     running: BTreeMap<NodeId, Check>,
     /// When the latest check of a peer ended.
     checked: BTreeMap<NodeId, Mono>,
+    /// When to forget each result, unless its peer has a link by then.
+    stale: Deadlines<NodeId>,
     held: BTreeMap<LinkId, HeldLink>,
     next_query: Mono,
     /// Whether a peer could read certificates when it was last linked in this run.
@@ -126,16 +129,18 @@ impl Part for Context<'_, KeyState> {
     }
 
     fn tick(&mut self) {
-        let (now, KeyState { running, checked, held, .. }) = (self.now.mono, &self.keys);
-        let stale: Vec<_> = checked.keys().copied().filter(|p| !is_checked(self, *p)).collect();
+        let now = self.now.mono;
+        let KeyState { running, held, .. } = &self.keys;
         let links = &self.connections.links;
         let closed: BTreeSet<_> =
             held.keys().copied().filter(|l| links.link(*l).is_none()).collect();
         let ended = running.iter().filter(|(peer, check)| self.deadline(**peer, check) <= now);
         let ended: Vec<_> = ended.map(|(peer, _)| *peer).collect();
         self.own().held.retain(|link, _| !closed.contains(link));
-        for peer in stale {
-            self.own().checked.remove(&peer);
+        for peer in self.own().stale.take_due(now) {
+            if !is_checked(self, peer) {
+                self.own().checked.remove(&peer);
+            }
         }
         for peer in ended {
             self.finish_check(peer);
@@ -275,9 +280,11 @@ impl Context<'_, KeyState> {
 
     /// Lets the peer's links and calls go on, except those of an instance that has been replaced.
     fn finish_check(&mut self, peer: NodeId) {
-        let (now, KeyState { running, checked, held, .. }) = (self.now.mono, self.own());
+        let now = self.now.mono;
+        let KeyState { running, checked, stale, held, .. } = self.own();
         running.remove(&peer);
         checked.insert(peer, now);
+        stale.set(peer, Some(now.after(KEY_CHECK_FRESH)));
         let waiting: Vec<_> = held.extract_if(.., |_, held| held.identity.peer == peer).collect();
         for (link, HeldLink { identity, generation, messages }) in waiting {
             if let Some(newer) = self.directory.known.record(peer)

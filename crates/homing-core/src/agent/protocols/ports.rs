@@ -1,15 +1,14 @@
 //! Connects [`crate::ports`] to the agent and selects the peers that port prediction can help.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use homing_base::{Mono, NodeId};
 
 use super::Protocol;
 use crate::agent::change::Change;
-use crate::agent::connections::MainDoor;
 use crate::agent::context::{Context, Part};
-use crate::agent::state::Setup;
+use crate::agent::state::{Setup, State};
+use crate::agent::touched::Partners;
 use crate::io::{LinkId, Output, PortEvent};
 use crate::message::{Message, Network};
 use crate::ports::wire::PortMessage;
@@ -18,17 +17,21 @@ use crate::ports::{Pair, Ports, PortsOutput, Role};
 /// The state of port prediction.
 pub(crate) struct PortState {
     machine: Ports,
+    pairs: Partners<Pair>,
+    /// The machine's deadline, which takes a pass over its pairs to find.
+    wakeup: Option<Mono>,
 }
 
 impl PortState {
     pub(crate) fn new(setup: &mut Setup<'_>) -> Self {
         let seed = if setup.settings.port_prediction { setup.rng.bytes() } else { [0; 32] };
-        Self { machine: Ports::new(seed) }
+        Self { machine: Ports::new(seed), pairs: Partners::new(pair), wakeup: None }
     }
 }
 
 impl Part for Context<'_, PortState> {
     fn on_change(&mut self, change: &Change) {
+        self.own().pairs.touched.note(change);
         if let (Change::NetworkChanged, now) = (change, self.now.mono) {
             self.own().machine.on_network_changed(now);
             self.pump();
@@ -36,13 +39,12 @@ impl Part for Context<'_, PortState> {
     }
 
     fn tick(&mut self) {
-        let (now, pairs) = (self.now.mono, self.pairs());
-        self.own().machine.maintain(now, pairs);
-        self.pump();
+        self.maintain();
+        self.ports.pairs.check(self);
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        self.ports.machine.deadline()
+        self.ports.wakeup
     }
 }
 
@@ -51,7 +53,8 @@ impl Protocol for Context<'_, PortState> {
         let Ok(message) = PortMessage::decode(bytes) else {
             return self.emit(Change::GarbageReceived(link));
         };
-        self.tick();
+        self.own().pairs.touch(peer);
+        self.maintain();
         let now = self.now.mono;
         if self.is_active() && self.is_admitted(peer) {
             self.own().machine.on_message(now, peer, message);
@@ -67,30 +70,14 @@ impl Context<'_, PortState> {
         self.pump();
     }
 
-    /// Lists the trusted peers that are relayed because exactly one NAT is symmetric.
-    fn pairs(&self) -> BTreeMap<NodeId, Pair> {
-        let is_enabled = self.settings.port_prediction && self.is_active();
-        let Some(facts) = self.instance.facts.as_ref().filter(|_| is_enabled) else {
-            return BTreeMap::new();
-        };
-        let pair = |(peer, door): (&NodeId, &MainDoor)| {
-            let link =
-                self.connections.main_link(*peer).filter(|l| l.relayed && l.is_confirmed())?;
-            let named = door.direct.iter().filter_map(|addr| match addr.ip() {
-                IpAddr::V4(ip) => Some(ip),
-                IpAddr::V6(_) => None,
-            });
-            let pair = Pair {
-                role: role(facts.network, door.network, self.me < *peer)?,
-                since: link.proven?.at,
-                endpoint: door.endpoint,
-                dialled: link.dial.is_some(),
-                named: named.collect(),
-            };
-            self.is_admitted(*peer).then_some((*peer, pair))
-        };
-        let doors = self.connections.doors.iter();
-        doors.filter(|(_, door)| door.port_prediction).filter_map(pair).collect()
+    fn maintain(&mut self) {
+        let now = self.now.mono;
+        let review = self.review_partners(|ports| &mut ports.pairs);
+        let PortState { machine, pairs, wakeup } = self.own();
+        if !review.changes.is_empty() || wakeup.is_some_and(|at| at <= now) {
+            machine.maintain(now, pairs.all().clone());
+            self.pump();
+        }
     }
 
     fn pump(&mut self) {
@@ -106,7 +93,28 @@ impl Context<'_, PortState> {
             }
         }
         self.counters().ports = self.ports.machine.counts();
+        self.own().wakeup = self.ports.machine.deadline();
     }
+}
+
+/// Describes a trusted peer that is relayed, if prediction can work between the two networks.
+fn pair(state: &State, peer: NodeId) -> Option<Pair> {
+    let is_enabled = state.settings.port_prediction && state.is_active();
+    let facts = state.instance.facts.as_ref().filter(|_| is_enabled)?;
+    let door = state.connections.doors.get(&peer).filter(|door| door.port_prediction)?;
+    let link = state.connections.main_link(peer).filter(|l| l.relayed && l.is_confirmed())?;
+    let named = door.direct.iter().filter_map(|addr| match addr.ip() {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
+    });
+    let pair = Pair {
+        role: role(facts.network, door.network, state.me < peer)?,
+        since: link.proven?.at,
+        endpoint: door.endpoint,
+        dialled: link.dial.is_some(),
+        named: named.collect(),
+    };
+    state.is_admitted(peer).then_some(pair)
 }
 
 /// Returns our role, or `None` if prediction cannot work between these networks.

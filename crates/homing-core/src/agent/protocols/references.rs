@@ -3,7 +3,6 @@
 //! A node that hides its address relies on its public neighbours to store its references in the
 //! DHT.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,8 @@ use super::dht::{self, Purpose};
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
-use crate::agent::state::Setup;
+use crate::agent::state::{Setup, State};
+use crate::agent::touched::Partners;
 use crate::dht::{DhtCommand, Item, Slot};
 use crate::io::{
     Event, LinkId, ReferenceCommand, ReferenceEvent, ReferenceKey, ReferenceSettings, RequestId,
@@ -27,9 +27,7 @@ use crate::references::{PeerRole, References, ReferencesInput, ReferencesOutput,
 pub(crate) struct ReferenceState {
     pub machine: References,
     /// The peers that the protocol considers connected, each with the link that is up to date.
-    up: BTreeMap<NodeId, (PeerRole, Option<LinkId>)>,
-    /// The peers whose links or trust have changed since they were last compared with `up`.
-    changed: BTreeSet<NodeId>,
+    up: Partners<(PeerRole, LinkId)>,
 }
 
 impl ReferenceState {
@@ -37,27 +35,16 @@ impl ReferenceState {
         let chosen = ReferenceSettings { gossip: settings.gossip.is_some(), ..settings.references };
         let (public, stored) = (settings.public, take(&mut stored.references));
         let machine = References::new(chosen, key.clone(), public, stored, rng.bytes(), *now);
-        Self { machine, up: BTreeMap::new(), changed: BTreeSet::new() }
+        Self { machine, up: Partners::new(partner) }
     }
 }
 
 impl Part for Context<'_, ReferenceState> {
     fn on_change(&mut self, change: &Change) {
+        self.own().up.touched.note(change);
         match change {
-            Change::LinkDown { peer, .. } => {
-                // Messages in flight may be lost, so everything is resent on any remaining link.
-                if let Some((_, link)) = self.own().up.get_mut(peer) {
-                    *link = None;
-                }
-                self.own().changed.insert(*peer);
-            }
-            Change::PeerChanged(peer)
-            | Change::LinkPromoted { peer, .. }
-            | Change::TrustChanged { peer, .. }
-            | Change::ContactAdded(peer)
-            | Change::ContactDropped(peer) => {
-                self.own().changed.insert(*peer);
-            }
+            // Messages in flight may be lost, so everything is resent on any remaining link.
+            Change::LinkDown { peer, .. } => self.own().up.repeat(*peer),
             Change::Started => {
                 for owner in self.directory.known.ids().collect::<Vec<_>>() {
                     self.note_epoch(owner);
@@ -94,6 +81,7 @@ impl Part for Context<'_, ReferenceState> {
             return;
         }
         self.update_peers();
+        self.references.up.check(self);
         if self.next_wakeup().is_some_and(|at| at <= self.now.mono) {
             self.feed(ReferencesInput::Wakeup);
         }
@@ -118,9 +106,9 @@ impl Protocol for Context<'_, ReferenceState> {
             return;
         }
         let Ok(note) = wire::decode(bytes) else { return self.emit(Change::GarbageReceived(link)) };
-        if !self.references.up.contains_key(&peer) {
+        if !self.references.up.contains(peer) {
             // The peer may have become eligible since the last tick.
-            self.own().changed.insert(peer);
+            self.own().up.touch(peer);
             self.update_peers();
         }
         self.feed(ReferencesInput::Note { from: peer, note });
@@ -135,21 +123,11 @@ impl Context<'_, ReferenceState> {
     }
 
     fn update_peers(&mut self) {
-        for peer in take(&mut self.own().changed) {
-            let role = PeerRole {
-                trusted: self.is_admitted(peer),
-                public: self.connections.is_public(peer),
-            };
-            let is_relevant = self.settings.public || role != PeerRole::default();
-            let link = self.connections.usable_link(peer).filter(|_| is_relevant).map(|l| l.id);
-            let up = &mut self.own().up;
-            match link {
-                Some(_) if up.insert(peer, (role, link)) != Some((role, link)) => {
-                    self.feed(ReferencesInput::PeerUp { peer, role })
-                }
-                None if up.remove(&peer).is_some() => self.feed(ReferencesInput::PeerDown { peer }),
-                _ => {}
-            }
+        for (peer, up) in self.review_partners(|references| &mut references.up).changes {
+            self.feed(match up {
+                Some((role, _)) => ReferencesInput::PeerUp { peer, role },
+                None => ReferencesInput::PeerDown { peer },
+            });
         }
     }
 
@@ -229,4 +207,11 @@ impl Context<'_, ReferenceState> {
             self.emit(Change::run_in_dht(purpose, DhtCommand::Put { slot, value, keep: false }));
         }
     }
+}
+
+fn partner(state: &State, peer: NodeId) -> Option<(PeerRole, LinkId)> {
+    let link = state.connections.usable_link(peer)?;
+    let role =
+        PeerRole { trusted: state.is_admitted(peer), public: state.connections.is_public(peer) };
+    (state.settings.public || role != PeerRole::default()).then_some((role, link.id))
 }

@@ -1,7 +1,6 @@
 //! Connects [`crate::audit::witness`] to the agent; connected trusted peers witness each other's
 //! logs.
 
-use std::collections::BTreeMap;
 use std::mem::take;
 
 use homing_base::{Mono, NodeId};
@@ -9,7 +8,8 @@ use homing_base::{Mono, NodeId};
 use super::Protocol;
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
-use crate::agent::state::Setup;
+use crate::agent::state::{Setup, State};
+use crate::agent::touched::Partners;
 use crate::audit::Hash;
 use crate::audit::entry::EvidenceVerdict;
 use crate::audit::witness::{
@@ -23,6 +23,9 @@ pub(crate) struct WitnessState {
     pub machine: Witness,
     /// The owners of the logs that were known to be forked at the start.
     forked: Vec<NodeId>,
+    up: Partners<LinkId>,
+    /// The machine's deadline, which takes a pass over its witnesses to find.
+    wakeup: Option<Mono>,
 }
 
 impl WitnessState {
@@ -31,12 +34,15 @@ impl WitnessState {
         Self {
             machine: Witness::new(key, take(&mut stored.heads), take(&mut stored.forks)),
             forked,
+            up: Partners::new(link_to),
+            wakeup: None,
         }
     }
 }
 
 impl Part for Context<'_, WitnessState> {
     fn on_change(&mut self, change: &Change) {
+        self.own().up.touched.note(change);
         match change {
             Change::Started => {
                 for owner in take(&mut self.own().forked) {
@@ -44,7 +50,10 @@ impl Part for Context<'_, WitnessState> {
                 }
             }
             // Messages in flight may be lost, even if another link remains.
-            Change::LinkDown { peer, .. } => self.own().machine.peer_down(*peer),
+            Change::LinkDown { peer, .. } => {
+                self.own().machine.peer_down(*peer);
+                self.own().up.repeat(*peer);
+            }
             _ => {}
         }
     }
@@ -53,25 +62,12 @@ impl Part for Context<'_, WitnessState> {
         if !self.is_active() {
             return;
         }
-        let (now, connections) = (self.now, &self.connections);
-        let trusted = connections.links.peers().filter(|p| self.has_handshake(*p));
-        let up: BTreeMap<NodeId, LinkId> =
-            trusted.filter_map(|peer| Some((peer, connections.usable_link(peer)?.id))).collect();
-        let witness = &mut self.own().machine;
-        for peer in witness.up().filter(|peer| !up.contains_key(peer)).collect::<Vec<_>>() {
-            witness.peer_down(peer);
-        }
-        for (peer, link) in up {
-            witness.peer_up(now, peer, link);
-        }
-        if witness.next_wakeup().is_some_and(|at| at <= now.mono) {
-            witness.wake(now);
-        }
-        self.pump();
+        self.maintain();
+        self.witness.up.check(self);
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        self.witness.machine.next_wakeup().filter(|_| self.is_active())
+        self.witness.wakeup.filter(|_| self.is_active())
     }
 }
 
@@ -84,7 +80,8 @@ impl Protocol for Context<'_, WitnessState> {
         let Ok(message) = WitnessMessage::decode(bytes) else {
             return self.emit(Change::GarbageReceived(link));
         };
-        self.tick();
+        self.own().up.touch(peer);
+        self.maintain();
         self.own().machine.on_message(now, peer, message);
         self.pump();
     }
@@ -109,7 +106,27 @@ impl Context<'_, WitnessState> {
         Ok(Answer::Cosigned(cosigned))
     }
 
+    fn maintain(&mut self) {
+        let now = self.now;
+        let changes = self.review_partners(|witness| &mut witness.up).changes;
+        let WitnessState { machine, wakeup, .. } = self.own();
+        if changes.is_empty() && wakeup.is_none_or(|at| at > now.mono) {
+            return;
+        }
+        for (peer, link) in changes {
+            match link {
+                Some(link) => machine.peer_up(now, peer, link),
+                None => machine.peer_down(peer),
+            }
+        }
+        if machine.next_wakeup().is_some_and(|at| at <= now.mono) {
+            machine.wake(now);
+        }
+        self.pump();
+    }
+
     fn pump(&mut self) {
+        self.own().wakeup = self.witness.machine.next_wakeup();
         while let Some(output) = self.own().machine.poll_output() {
             match output {
                 WitnessOutput::Persist(write) => self.persist(vec![Write::Witness(write)]),
@@ -150,4 +167,9 @@ impl Context<'_, WitnessState> {
         });
         self.notify(Event::LogForked { owner });
     }
+}
+
+fn link_to(state: &State, peer: NodeId) -> Option<LinkId> {
+    let link = state.connections.usable_link(peer)?;
+    state.has_handshake(peer).then_some(link.id)
 }

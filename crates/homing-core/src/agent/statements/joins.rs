@@ -4,6 +4,8 @@
 //! return then. So the agent signs the grant again as one that narrows. Both sides store that, and
 //! it survives whatever a statement survives.
 
+use std::collections::BTreeSet;
+
 use homing_base::NodeId;
 use tracing::{info, warn};
 
@@ -19,12 +21,12 @@ impl Context<'_, Statements> {
     ///
     /// The trust floor stays. Raising it unasked would void the grants that a moved agent has yet
     /// to recover from its other peers.
-    pub(super) fn narrow_after_joins(&mut self) {
+    pub(super) fn narrow_after_joins(&mut self, peers: &BTreeSet<NodeId>) {
         if !self.fleets.has_joined() || !self.is_active() {
             return;
         }
         let now = self.now;
-        let ours = self.statements.trust.iter().filter_map(|(_, pair)| pair.ours.as_ref());
+        let ours = peers.iter().filter_map(|peer| self.statements.trust.pair(*peer)?.ours.as_ref());
         let due = ours.filter(|s| s.consents(now) && self.access(now, s.to).has_joined_under(s));
         let narrowed: Vec<_> = due.filter_map(|s| s.narrowed(&self.key).ok()).collect();
         let peers: Vec<_> = narrowed.iter().map(|statement| statement.to).collect();

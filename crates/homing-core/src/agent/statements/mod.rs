@@ -8,6 +8,7 @@ mod joins;
 mod namesakes;
 mod options;
 mod recovery;
+mod review;
 mod succession;
 
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ use super::change::Change;
 use super::context::{Context, Part};
 use super::instance::sign_record;
 use super::state::Setup;
+use super::touched::Touched;
 use crate::io::{Command, Event, LinkId, Output, TrustState, Write};
 use crate::limits::EXPIRY_RECHECK;
 use crate::message::{LookupKey, TrustSync};
@@ -37,6 +39,13 @@ pub(crate) struct Statements {
     recovery: Option<Recovery>,
     /// The requesters that have been reported for using a member's name.
     flagged: BTreeSet<NodeId>,
+    /// The peers whose requests wait for an answer.
+    pending: BTreeSet<NodeId>,
+    /// The peers that are trusted without being members.
+    pairwise: BTreeSet<NodeId>,
+    touched: Touched,
+    /// The time up to which expiries have been applied.
+    reviewed_at: Wall,
 }
 
 impl Statements {
@@ -49,13 +58,23 @@ impl Statements {
             trust: Trust::new(*now, *me, std::mem::take(&mut stored.statements)),
             recovery: (lost_store && joins).then(|| Recovery::new(*now)),
             flagged: BTreeSet::new(),
+            pending: BTreeSet::new(),
+            pairwise: BTreeSet::new(),
+            touched: Touched::default(),
+            reviewed_at: now.wall,
         }
     }
 }
 
 impl Part for Context<'_, Statements> {
     fn on_change(&mut self, change: &Change) {
+        self.own().touched.note(change);
         match change {
+            // This part has had its tick by then, and a grant must narrow at once.
+            Change::AccessChanged(_) => {
+                self.review();
+                self.flag_namesakes(self.statements.pending.clone());
+            }
             Change::Started => self.take_over_stored(),
             Change::CommandResolved { request, peer, command } => {
                 let (command, options) = GrantOptions::split(command);
@@ -84,16 +103,12 @@ impl Part for Context<'_, Statements> {
     }
 
     fn tick(&mut self) {
-        self.narrow_after_joins();
-        self.reissue_future_statements();
-        for peer in self.statements.trust.unannounced(self.now) {
-            self.announce(peer);
-        }
-        self.flag_namesakes();
+        self.review();
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        let left = self.statements.trust.next_expiry(self.now)?;
+        let (end, _) = self.statements.trust.expiries_after(self.statements.reviewed_at).next()?;
+        let left = end.since(self.now.wall);
         Some(self.now.mono.after(left.clamp(Duration::from_millis(1), EXPIRY_RECHECK)))
     }
 }
@@ -155,7 +170,7 @@ impl Context<'_, Statements> {
             self.notify(Event::TrustRestored { peer });
         }
         if has_changed {
-            self.output(Output::PermitsChanged);
+            self.output(Output::PermitsChanged { peer: Some(peer) });
         }
         self.on_statements(peer);
     }
@@ -192,7 +207,7 @@ impl Context<'_, Statements> {
             self.output(Output::Sever { peer });
         }
         // The limits of a request end when it expires, without a new statement.
-        self.output(Output::PermitsChanged);
+        self.output(Output::PermitsChanged { peer: Some(peer) });
         info!(peer = %peer.fmt_short(), ?from, ?to, "trust changed");
         self.emit(Change::TrustChanged { peer, from, to });
     }
@@ -204,10 +219,8 @@ impl Context<'_, Statements> {
     /// Persists statements of ours in one batch with `more`, and applies them.
     fn keep(&mut self, statements: Vec<SignedStatement>, more: Option<Write>) {
         self.persist(statements.iter().cloned().map(Write::Statement).chain(more).collect());
-        if !statements.is_empty() {
-            self.output(Output::PermitsChanged);
-        }
         for statement in statements {
+            self.output(Output::PermitsChanged { peer: Some(statement.to) });
             let (peer, trust) = (statement.to, &self.statements.trust);
             let old = trust.pair(peer).and_then(|pair| pair.ours.as_ref());
             let has_new_limits = old.is_some_and(|old| old.limits() != statement.limits());
@@ -268,15 +281,5 @@ impl Context<'_, Statements> {
             limits: pair.ours.as_ref()?.limits().clone(),
         };
         self.sign(peer, terms).ok()
-    }
-
-    /// Reissues statements that were signed while the clock was ahead, because peers would reject
-    /// them. Their lifetimes are preserved.
-    fn reissue_future_statements(&mut self) {
-        if self.is_active() {
-            let misdated = self.statements.trust.misdated(self.now);
-            let renewed = misdated.filter_map(|peer| self.reissue(peer)).collect();
-            self.keep(renewed, None);
-        }
     }
 }

@@ -32,19 +32,15 @@ pub(crate) fn namesake(state: &State, now: Now, peer: NodeId) -> Option<Namesake
 
 impl Context<'_, Statements> {
     /// Reports each such request once.
-    pub(super) fn flag_namesakes(&mut self) {
-        if !self.fleets.has_joined() {
-            return;
-        }
-        let now = self.now;
-        let pending =
-            self.statements.trust.iter().filter(|(_, pair)| pair.state(now) == TrustState::Pending);
-        let found: Vec<_> =
-            pending.filter_map(|(peer, _)| Some((peer, namesake(self, now, peer)?))).collect();
-        let flagged: BTreeSet<_> = found.iter().map(|(peer, _)| *peer).collect();
-        let before = std::mem::replace(&mut self.own().flagged, flagged);
-        for (peer, Namesake { name, fleet, holder }) in found {
-            if !before.contains(&peer) {
+    pub(super) fn flag_namesakes(&mut self, peers: BTreeSet<NodeId>) {
+        for peer in peers {
+            let is_pending = self.statements.pending.contains(&peer);
+            let found = if is_pending { namesake(self, self.now, peer) } else { None };
+            let Some(Namesake { name, fleet, holder }) = found else {
+                self.own().flagged.remove(&peer);
+                continue;
+            };
+            if self.own().flagged.insert(peer) {
                 warn!(peer = %peer.fmt_short(), "a request for trust claims the name of another fleet member");
                 self.notify(Event::MemberNameClaimed { peer, name, fleet, holder });
             }

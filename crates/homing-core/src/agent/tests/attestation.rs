@@ -104,7 +104,7 @@ fn evidence_is_renewed_in_time_and_closes_streams_when_it_runs_out() {
     assert!(
         world.log[seen..]
             .iter()
-            .any(|(_, o)| matches!(o, Output::Attestation(AttestationRequest::Enforce)))
+            .any(|(_, o)| matches!(o, Output::Attestation(AttestationRequest::Enforce { .. })))
     );
     assert!(
         world.events(1).iter().any(|e| matches!(e, Event::Attestation { state: "expired", .. }))

@@ -138,7 +138,7 @@ fn a_revocation_is_durable_then_severs_then_is_told() {
     let mut world = World::friends();
     world.log.clear();
     world.command(1, revoke(2)).unwrap();
-    world.log.retain(|(_, output)| !matches!(output, Output::PermitsChanged));
+    world.log.retain(|(_, output)| !matches!(output, Output::PermitsChanged { .. }));
     let mine: Vec<&Output> = world.log.iter().filter(|(n, _)| *n == 1).map(|(_, o)| o).collect();
     let Output::Persist(batch) = mine[0] else { panic!("first: {:?}", mine[0]) };
     assert!(

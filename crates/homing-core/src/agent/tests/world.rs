@@ -281,7 +281,7 @@ impl World {
             Output::Close { link, .. } => self.cut(link),
             Output::Heard { .. } | Output::Audit { .. } | Output::AuditLog(_) => {}
             Output::Keeper { .. } => {}
-            Output::ReplicasChanged | Output::PermitsChanged => {}
+            Output::ReplicasChanged | Output::PermitsChanged { .. } => {}
             Output::Ports(_) | Output::Attestation(_) | Output::FleetRelays(_) => {}
             Output::Reply { request, answer } => {
                 let twice = self.replies.insert(request.0, answer);

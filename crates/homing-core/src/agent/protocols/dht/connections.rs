@@ -262,6 +262,7 @@ impl Context<'_, DhtState> {
         let (takes_part, sent) = (link.dht.is_some(), link.up_at);
         if link.brief {
             self.own().brief_links.insert(id, BriefLink { sent, pending_since: None });
+            self.own().brief_changed = true;
         }
         let Some(dht) = self.node_mut() else { return };
         dht.dial_queue.unreachable.remove(&peer);
@@ -279,6 +280,10 @@ impl Context<'_, DhtState> {
 
     /// Closes the brief links that have expired, and the least recently used ones beyond the limits.
     pub(super) fn close_brief_links(&mut self) {
+        let is_due = self.dht.brief_deadline.is_some_and(|at| at <= self.now.mono);
+        if !std::mem::take(&mut self.own().brief_changed) && !is_due {
+            return;
+        }
         let (mut unneeded, mut outbound, mut inbound) = (Vec::new(), Vec::new(), Vec::new());
         let mut next: Option<Mono> = None;
         for (id, brief) in &self.dht.brief_links {

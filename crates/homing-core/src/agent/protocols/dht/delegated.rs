@@ -36,10 +36,9 @@ impl DelegatedRecords {
 /// Lists the neighbours that can query the DHT for us; empty if we can do it ourselves.
 pub(crate) fn delegate_links(state: &State) -> impl Iterator<Item = LinkId> {
     let hides = state.has_two_doors() && state.dht.node.is_some();
-    let serving = state.connections.links.proven().filter(move |(link, proven)| {
-        hides && proven.public && !link.brief && link.dht == Some(true)
-    });
-    serving.map(|(link, _)| link.id)
+    let public = state.connections.links.public();
+    let serving = public.filter(move |link| hides && !link.brief && link.dht == Some(true));
+    serving.map(|link| link.id)
 }
 
 /// Returns whether this node can run one more lookup for a neighbour.
@@ -72,6 +71,17 @@ impl Context<'_, DhtState> {
         }
     }
 
+    /// Forgets a neighbour that has gone. Nobody will look for an ephemeral member any more.
+    pub(super) fn forget_delegator(&mut self, peer: NodeId) {
+        let is_ephemeral = self.fleets.machine.is_ephemeral(peer);
+        self.with_node(|dht| {
+            dht.delegated.stored.remove(&peer);
+            if is_ephemeral {
+                dht.delegated.queue.retain(|queued| *queued != peer);
+            }
+        });
+    }
+
     /// Stores the next queued record.
     pub(super) fn put_delegated_record(&mut self) {
         let now = self.now;
@@ -83,12 +93,11 @@ impl Context<'_, DhtState> {
         let Some(peer) = dht.delegated.queue.pop_front().filter(|_| dht.is_joined()) else {
             return;
         };
-        let mut stored = std::mem::take(&mut dht.delegated.stored);
-        stored.retain(|peer, _| self.connections.links.is_connected(*peer));
         let record = self.directory.known.valid(now, peer).cloned();
-        stored.extend(record.iter().map(|record| (peer, record.rank())));
+        let is_linked = self.connections.links.is_connected(peer);
+        let rank = record.as_ref().filter(|_| is_linked).map(|record| (peer, record.rank()));
         self.with_node(|dht| {
-            dht.delegated.stored = stored;
+            dht.delegated.stored.extend(rank);
             for put in record.iter().flat_map(|record| puts(record, false)) {
                 dht.start(Purpose::Nothing, put);
             }

@@ -69,6 +69,8 @@ pub(crate) struct DhtState {
     brief_links: BTreeMap<LinkId, BriefLink>,
     /// No brief link expires before this.
     brief_deadline: Option<Mono>,
+    /// Whether a brief link has come, gone or been heard since that was worked out.
+    brief_changed: bool,
 }
 
 /// This agent as a node of the DHT.
@@ -117,7 +119,16 @@ impl DhtState {
             put_at: None,
             put_last: None,
         });
-        Self { node: node.map(Box::new), brief_links: BTreeMap::new(), brief_deadline: None }
+        Self {
+            node: node.map(Box::new),
+            brief_links: BTreeMap::new(),
+            brief_deadline: None,
+            brief_changed: false,
+        }
+    }
+
+    fn forget_brief_link(&mut self, link: LinkId) {
+        self.brief_changed |= self.brief_links.remove(&link).is_some();
     }
 }
 
@@ -181,12 +192,15 @@ impl Part for Context<'_, DhtState> {
                 self.meet_server(*link, *peer);
             }
             Change::LinkPromoted { link, peer } => {
-                self.own().brief_links.remove(link);
+                self.own().forget_brief_link(*link);
                 self.rejoin_through(*link, *peer);
                 return;
             }
-            Change::LinkDown { link, .. } => {
-                self.own().brief_links.remove(link);
+            Change::LinkDown { link, peer, was_last, .. } => {
+                if *was_last {
+                    self.forget_delegator(*peer);
+                }
+                self.own().forget_brief_link(*link);
                 return;
             }
             Change::HelloRepeated { link, peer, stopped_serving } => {
@@ -246,6 +260,7 @@ impl Protocol for Context<'_, DhtState> {
     fn on_message(&mut self, id: LinkId, peer: NodeId, bytes: &[u8]) {
         if let Some(brief) = self.own().brief_links.get_mut(&id) {
             brief.pending_since = None;
+            self.own().brief_changed = true;
         }
         let link = self.connections.links.link(id).filter(|link| link.dht.is_some());
         let Some(link) = link.filter(|_| node(self).is_some()) else {

@@ -52,8 +52,8 @@ impl Context<'_, DhtState> {
         let is_member =
             dht.settings.role == DhtRole::Auto && !self.settings.public && self.fleets.has_joined();
         let outage = if is_member {
-            let mut links = self.connections.links.proven();
-            let is_linked = links.any(|(l, peer)| peer.public && !l.brief && l.dht == Some(true));
+            let is_linked =
+                self.connections.links.public().any(|l| !l.brief && l.dht == Some(true));
             dht.outage.observe(self, is_linked)
         } else {
             Outage::default()

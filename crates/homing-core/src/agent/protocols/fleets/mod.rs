@@ -2,13 +2,14 @@
 //!
 //! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
 //! `replicas` lists the members that can stand for a tag, `silence` has those checked that do not
-//! answer, and `successors` finds members for the time without a relay.
+//! answer, `successors` finds members for the time without a relay, and `wanted` says which to dial.
 
 mod contacts;
 mod lookups;
 mod replicas;
 mod silence;
 mod successors;
+mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -29,7 +30,7 @@ use crate::io::{
     Answer, Batch, Event, Failure, FleetChange, FleetCommand, FleetEvent, LinkId, RequestId, Write,
 };
 use crate::message::Message;
-pub(crate) use contacts::wanted_members;
+pub(crate) use wanted::wants_member;
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.
 const ENVELOPE_BYTES: usize = 16;
@@ -51,6 +52,7 @@ pub(crate) struct FleetState {
     review: contacts::Review,
     /// The peers with open streams.
     in_use: BTreeSet<NodeId>,
+    wanted: wanted::Wanted,
     commands: BTreeMap<RequestId, lookups::MemberCommand>,
     replica_commands: BTreeMap<RequestId, replicas::ReplicaCommand>,
     silence: silence::Silence,
@@ -79,6 +81,7 @@ impl FleetState {
             pairwise_streams: BTreeMap::new(),
             review: contacts::Review::default(),
             in_use: BTreeSet::new(),
+            wanted: wanted::Wanted::default(),
             commands: BTreeMap::new(),
             replica_commands: BTreeMap::new(),
             silence: silence::Silence::default(),
@@ -88,9 +91,9 @@ impl FleetState {
         }
     }
 
-    /// Lists the peers that the shell has reported open streams with.
-    pub(crate) fn peers_with_streams(&self) -> impl Iterator<Item = NodeId> {
-        self.in_use.iter().copied()
+    /// Returns whether the shell has reported open streams with the peer.
+    pub(crate) fn has_streams(&self, peer: NodeId) -> bool {
+        self.in_use.contains(&peer)
     }
 
     /// Returns whether this agent has joined or administers any fleet.
@@ -130,20 +133,29 @@ impl Part for Context<'_, FleetState> {
             | Change::AvailabilityChanged(peer) => {
                 self.own().unsettled.insert(*peer);
                 self.own().machine.touch_replica(*peer);
+                self.review_soon(*peer);
                 if matches!(change, Change::LinkUp { .. }) {
                     self.look_up_grantee(*peer);
                 }
             }
             Change::LinkPromoted { peer, .. } => {
                 self.own().unsettled.insert(*peer);
+                self.review_soon(*peer);
                 self.update_peers();
             }
+            Change::LivenessChanged(peer) => {
+                self.own().unsettled.insert(*peer);
+                self.review_if_replaced(*peer);
+            }
+            Change::GoalChanged(peer) | Change::NeedChanged(peer) => self.follow_need(*peer),
             Change::StatementsChanged(peer) => {
+                self.own().wanted.has_current_publishers = false;
                 self.review_soon(*peer);
                 self.own().machine.touch_replica(*peer);
             }
             Change::TrustChanged { peer, .. } => {
                 self.review_soon(*peer);
+                self.own().wanted.has_current_publishers = false;
                 self.look_up_namesake(*peer);
                 self.look_up_grantee(*peer);
                 self.own().pairwise_streams.remove(peer);
@@ -167,6 +179,9 @@ impl Part for Context<'_, FleetState> {
             }
             _ => {}
         }
+        if let Some(peer) = change.peer() {
+            self.update_wait(peer);
+        }
     }
 
     fn tick(&mut self) {
@@ -175,7 +190,10 @@ impl Part for Context<'_, FleetState> {
         self.update_peers();
         self.review_silence();
         self.own().machine.handle_wakeup(now);
-        self.review_contacts();
+        // A membership of this agent can begin or end by the clock alone.
+        let concerns_everyone = self.have_own_memberships_changed();
+        self.review_contacts(concerns_everyone);
+        self.review_wanted();
         self.advance_commands();
         self.answer_replica_commands();
         self.request_successors();
@@ -195,7 +213,7 @@ impl Part for Context<'_, FleetState> {
             Some(state.startup_ends).filter(|at| is_waiting && *at > now.mono),
             state.commands.values().map(lookups::MemberCommand::deadline).min(),
             state.replica_commands.values().map(|command| command.deadline).min(),
-            state.silence.deadline(now.mono),
+            state.silence.deadline(),
             self.contacts_deadline(),
         ];
         all.into_iter().flatten().min()
@@ -256,7 +274,7 @@ impl Protocol for Context<'_, FleetState> {
 impl Context<'_, FleetState> {
     pub(crate) fn on_command(&mut self, request: RequestId, command: FleetCommand) {
         let (now, active, name) = (self.now, self.check_active(), self.settings.name.clone());
-        let FleetState { machine, in_use, startup_ends, .. } = self.own();
+        let FleetState { machine, startup_ends, .. } = self.own();
         let changed = match command {
             FleetCommand::Join { token, ephemeral } => {
                 *startup_ends = now.mono.after(STARTUP);
@@ -276,7 +294,7 @@ impl Context<'_, FleetState> {
                 Ok(false)
             }
             FleetCommand::InUse(peers) => {
-                *in_use = peers.into_iter().collect();
+                self.set_in_use(peers.into_iter().collect());
                 Ok(false)
             }
         };
@@ -352,23 +370,24 @@ impl Context<'_, FleetState> {
         if is_tracking && !was_tracking {
             peers.extend(self.connections.links.peers());
         }
-        // No change announces that a peer has become a seed, or that one of its links is suspect.
+        // No change announces that a peer has become a seed.
         peers.extend(self.dialer.seed_peers().chain(self.fleets.machine.seeds()));
         for peer in peers {
             if is_tracking || self.fleets.up.contains_key(&peer) {
                 self.update_peer(peer);
             }
-            if self.connections.links.of(peer).count() > 1 {
-                self.own().unsettled.insert(peer);
-            }
         }
         self.pump();
     }
 
+    fn have_own_memberships_changed(&self) -> bool {
+        self.fleets.machine.own(self.now).ne(&self.instance.own.memberships)
+    }
+
     fn update_own_memberships(&mut self) {
-        let own = || self.fleets.machine.own(self.now);
-        if own().ne(&self.instance.own.memberships) {
-            self.emit(Change::OwnMembershipsChanged(own().cloned().collect()));
+        if self.have_own_memberships_changed() {
+            let own = self.fleets.machine.own(self.now).cloned().collect();
+            self.emit(Change::OwnMembershipsChanged(own));
         }
     }
 
@@ -508,7 +527,7 @@ impl Context<'_, FleetState> {
     }
 }
 
-/// Returns whether a carrier can handle a message without a tick, whose cost grows with its links.
+/// Returns whether a carrier can handle a message without a tick.
 /// Every member sends these regularly.
 fn is_routine(message: &FleetMessage) -> bool {
     match message {

@@ -14,6 +14,7 @@ use super::FleetState;
 use super::lookups::awaits_seed;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::deadlines::Deadlines;
 use crate::fleets::limits::{DOUBT_POLL, DOUBT_TIMEOUT, GIVE_UP_AFTER, SUSPECT_AFTER};
 use crate::links::redial::Goal;
 
@@ -22,6 +23,10 @@ use crate::links::redial::Goal;
 pub(super) struct Silence {
     /// The contacts with an unanswered dial or probe.
     waits: BTreeMap<NodeId, Wait>,
+    /// When each wait has its next step.
+    steps: Deadlines<NodeId>,
+    /// The number of fleets in which no relay could tell who runs, at the last tick.
+    judged: usize,
     /// The linked peers that may have stopped, and since when.
     doubts: BTreeMap<NodeId, Mono>,
     next_poll: Option<Mono>,
@@ -44,15 +49,8 @@ impl Silence {
         self.doubts.contains_key(&peer)
     }
 
-    pub(super) fn deadline(&self, now: Mono) -> Option<Mono> {
-        let waits = self.waits.values().filter_map(|wait| {
-            if wait.is_suspected {
-                Some(wait.since.after(GIVE_UP_AFTER)).filter(|at| *at > now)
-            } else {
-                Some(wait.since.after(SUSPECT_AFTER))
-            }
-        });
-        waits.chain(self.next_poll).min()
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.steps.next().into_iter().chain(self.next_poll).min()
     }
 }
 
@@ -74,14 +72,16 @@ impl Context<'_, FleetState> {
         if !self.fleets.silence.is_in_doubt(peer) {
             let FleetState { silence, machine, .. } = self.own();
             silence.doubts.insert(peer, now);
-            silence.next_poll = Some(now.after(DOUBT_POLL));
+            silence.next_poll.get_or_insert(now.after(DOUBT_POLL));
             machine.touch_replica(peer);
             self.emit(Change::DoubtPeer(peer));
         }
     }
 
     pub(super) fn review_silence(&mut self) {
-        self.review_doubts();
+        if self.fleets.silence.next_poll.is_some_and(|at| at <= self.now.mono) {
+            self.review_doubts();
+        }
         self.review_waits();
     }
 
@@ -116,37 +116,82 @@ impl Context<'_, FleetState> {
         probes.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
+    /// Returns the wait for a contact as it stands now.
+    fn wait_for(&self, peer: NodeId) -> Option<Wait> {
+        let fleets = &self.fleets;
+        let before = fleets.silence.waits.get(&peer).copied();
+        if !fleets.is_contact(peer) {
+            return None;
+        }
+        if self.connections.links.is_connected(peer) {
+            let at = self.probed_at(peer)?;
+            // Nothing here waits for a mere caller, unless its name has to pass to another.
+            let matters = fleets.is_called(peer) || fleets.machine.is_named_as_caller(peer);
+            return matters.then_some(before.filter(|w| w.since == at).unwrap_or(Wait::since(at)));
+        }
+        let is_dialled =
+            self.dialer.goals.contains_key(&Goal::Peer(peer)) || self.requests.needs_link(peer);
+        // A dial that waits for its turn has had no chance to be answered.
+        let before = before.filter(|wait| wait.is_suspected || !self.dialer.is_queued(peer));
+        is_dialled.then_some(before.unwrap_or(Wait::since(self.now.mono)))
+    }
+
+    /// Starts, restarts or ends the wait for a peer, and schedules its next step.
+    pub(super) fn update_wait(&mut self, peer: NodeId) {
+        let wait = self.wait_for(peer);
+        let Silence { waits, steps, judged, .. } = &mut self.own().silence;
+        let Some(wait) = wait else {
+            waits.remove(&peer);
+            return steps.set(peer, None);
+        };
+        waits.insert(peer, wait);
+        let delay = if wait.is_suspected {
+            (*judged > 0).then_some(GIVE_UP_AFTER)
+        } else {
+            Some(SUSPECT_AFTER)
+        };
+        steps.set(peer, delay.map(|delay| wait.since.after(delay)));
+    }
+
     fn review_waits(&mut self) {
-        let (now, before) = (self.now, take(&mut self.own().silence.waits));
-        if self.fleets.contacts.is_empty() {
+        let now = self.now;
+        let judged = if awaits_seed(self) { 0 } else { self.fleets.machine.judged_alone(now) };
+        if std::mem::replace(&mut self.own().silence.judged, judged) != judged {
+            for peer in self.fleets.silence.waits.keys().copied().collect::<Vec<_>>() {
+                self.update_wait(peer);
+            }
+        }
+        for peer in self.own().silence.steps.take_due(now.mono) {
+            self.take_step(peer);
+        }
+        // No change tells of an answered probe, which must not cost a wakeup.
+        while let Some(at) = self.fleets.silence.steps.next()
+            && let Some(peer) = self.own().silence.steps.pop_due(at)
+        {
+            if self.wait_for(peer).is_some() {
+                return self.own().silence.steps.set(peer, Some(at));
+            }
+            self.own().silence.waits.remove(&peer);
+        }
+    }
+
+    fn take_step(&mut self, peer: NodeId) {
+        let now = self.now;
+        self.update_wait(peer);
+        let FleetState { silence, machine, .. } = self.own();
+        let Some(wait) = silence.waits.get_mut(&peer) else { return };
+        let waited = now.mono.since(wait.since);
+        if waited < SUSPECT_AFTER {
             return;
         }
-        let (links, mut waits) = (&self.connections.links, BTreeMap::new());
-        let goals = self.dialer.goals.keys();
-        let goals = goals.filter_map(|goal| if let Goal::Peer(p) = goal { Some(*p) } else { None });
-        for peer in goals.chain(self.requests.needed_links()) {
-            if self.fleets.is_contact(peer) && !links.is_connected(peer) {
-                waits.insert(peer, before.get(&peer).copied().unwrap_or(Wait::since(now.mono)));
-            }
+        if !wait.is_suspected {
+            machine.suspect(now, peer);
+            wait.is_suspected = true;
         }
-        let probed = links.iter().filter(|link| link.liveness.unanswered_probe().is_some());
-        for peer in probed.filter_map(|link| link.peer()) {
-            if let Some(at) = self.probed_at(peer).filter(|_| self.fleets.is_contact(peer)) {
-                let same = before.get(&peer).copied().filter(|wait| wait.since == at);
-                waits.insert(peer, same.unwrap_or(Wait::since(at)));
-            }
+        let give_up_at = (silence.judged > 0).then_some(wait.since.after(GIVE_UP_AFTER));
+        if give_up_at.is_some_and(|at| at <= now.mono) {
+            machine.give_up_on(now, peer);
         }
-        let may_give_up = !awaits_seed(self);
-        let FleetState { silence, machine, .. } = self.own();
-        for (peer, wait) in &mut waits {
-            let waited = now.mono.since(wait.since);
-            if waited >= SUSPECT_AFTER && !std::mem::replace(&mut wait.is_suspected, true) {
-                machine.suspect(now, *peer);
-            }
-            if waited >= GIVE_UP_AFTER && may_give_up {
-                machine.give_up_on(now, *peer);
-            }
-        }
-        silence.waits = waits;
+        silence.steps.set(peer, give_up_at.filter(|at| *at > now.mono));
     }
 }

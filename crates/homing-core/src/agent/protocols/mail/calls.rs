@@ -5,7 +5,7 @@
 //! calls the sender of a message that has been taken. A watch misses what happens while this agent
 //! has no relay, so the records are also looked up with each new seed, and then at long intervals.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId};
@@ -13,14 +13,20 @@ use homing_base::{Mono, NodeId};
 use super::MailState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::deadlines::Deadlines;
+use crate::fleets::limits::MAIL_LINKS_MAX;
 use crate::io::LinkId;
 use crate::message::LookupKey;
 use crate::messages::limits::{CALL, CALL_LINKED, LOOK_FIRST, LOOK_MAX, LOOKS_PER_SECOND};
 
 #[derive(Default)]
 pub(super) struct Calls {
-    /// The peers to link to, and until when.
-    until: BTreeMap<NodeId, Mono>,
+    /// The peers to link to.
+    called: BTreeSet<NodeId>,
+    until: Deadlines<NodeId>,
+    /// The members among those and among the recipients whose turn it is to be linked.
+    wanted: BTreeSet<NodeId>,
+    is_wanted_stale: bool,
     /// The links to seeds at the last tick.
     seed_links: BTreeSet<LinkId>,
     look_at: Mono,
@@ -31,23 +37,57 @@ pub(super) struct Calls {
 }
 
 impl MailState {
-    /// Lists the peers to which a link is needed for messages.
-    pub(crate) fn wanted_links(&self) -> BTreeSet<NodeId> {
-        let recipients = self.machine.outbox().map(|(message, _)| message.to);
-        recipients.chain(self.calls.until.keys().copied()).collect()
+    /// Returns whether a link to a member is needed for messages.
+    pub(crate) fn wants_link(&self, peer: NodeId) -> bool {
+        self.calls.wanted.contains(&peer)
     }
 
     pub(super) fn calls_deadline(&self) -> Option<Mono> {
         let look = self.machine.holders().next().map(|_| self.calls.look_at);
-        self.calls.until.values().copied().chain(look).min()
+        self.calls.until.next().into_iter().chain(look).min()
     }
 }
 
 impl Context<'_, MailState> {
     pub(super) fn call(&mut self, peer: NodeId) {
-        let duration = if self.mail.up.contains_key(&peer) { CALL_LINKED } else { CALL };
+        let duration = if self.mail.up.contains(peer) { CALL_LINKED } else { CALL };
         let until = self.now.mono.after(duration);
-        self.own().calls.until.insert(peer, until);
+        self.own().calls.until.set(peer, Some(until));
+        if self.own().calls.called.insert(peer) {
+            self.note_need(peer);
+        }
+    }
+
+    /// Notes that a peer has begun or ceased to be a recipient, a holder or called.
+    pub(super) fn note_need(&mut self, peer: NodeId) {
+        self.own().calls.is_wanted_stale = true;
+        self.emit(Change::NeedChanged(peer));
+    }
+
+    /// Notes a change that decides whether a waiting peer is a member.
+    pub(super) fn review_wanted_after(&mut self, change: &Change) {
+        let MailState { machine, calls, .. } = self.own();
+        calls.is_wanted_stale |= match change {
+            Change::Started | Change::AccessChanged(None) => true,
+            Change::AccessChanged(Some(peer))
+            | Change::StatementsChanged(peer)
+            | Change::TrustChanged { peer, .. } => {
+                machine.recipients().contains(peer) || calls.called.contains(peer)
+            }
+            _ => false,
+        };
+    }
+
+    fn review_wanted(&mut self) {
+        let MailState { machine, calls, .. } = &self.mail;
+        let waiting = machine.recipients().union(&calls.called).copied();
+        let members = waiting.filter(|peer| self.access(self.now, *peer).is_member());
+        let wanted: BTreeSet<NodeId> = members.take(MAIL_LINKS_MAX).collect();
+        let changed = &wanted ^ &calls.wanted;
+        self.own().calls.wanted = wanted;
+        for peer in changed {
+            self.emit(Change::NeedChanged(peer));
+        }
     }
 
     /// Calls a holder whose record names an instance that has not been asked.
@@ -70,10 +110,20 @@ impl Context<'_, MailState> {
 
     pub(super) fn review_calls(&mut self) {
         let now = self.now.mono;
-        self.own().calls.until.retain(|_, until| *until > now);
-        if self.mail.machine.holders().next().is_none() {
-            return;
+        for peer in self.own().calls.until.take_due(now) {
+            self.own().calls.called.remove(&peer);
+            self.note_need(peer);
         }
+        if self.mail.machine.holders().next().is_some() {
+            self.review_holders();
+        }
+        if std::mem::take(&mut self.own().calls.is_wanted_stale) {
+            self.review_wanted();
+        }
+    }
+
+    fn review_holders(&mut self) {
+        let now = self.now.mono;
         let seeds = self.dialer.seed_peers().filter_map(|peer| self.connections.best_link(peer));
         let seed_links: BTreeSet<LinkId> = seeds.map(|link| link.id).collect();
         let calls = &mut self.own().calls;
@@ -88,8 +138,8 @@ impl Context<'_, MailState> {
 
     /// Looks up the next few holders without a link. A linked peer sends its records itself.
     fn look_for_holders(&mut self) {
-        let MailState { machine, up, calls } = &self.mail;
-        let is_next = |peer: &NodeId| Some(*peer) > calls.position && !up.contains_key(peer);
+        let MailState { machine, up, calls, .. } = &self.mail;
+        let is_next = |peer: &NodeId| Some(*peer) > calls.position && !up.contains(*peer);
         let peers: Vec<NodeId> = machine.holders().filter(is_next).take(LOOKS_PER_SECOND).collect();
         for peer in &peers {
             self.emit(Change::LookUp(LookupKey::NodeId(*peer)));

@@ -6,7 +6,6 @@
 mod calls;
 mod obstacles;
 
-use std::collections::BTreeMap;
 use std::mem::take;
 
 use homing_base::{InstanceId, Mono, NodeId, Service};
@@ -16,7 +15,8 @@ use crate::agent::access::built_in;
 use crate::agent::authorization::{Call, Gate};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
-use crate::agent::state::Setup;
+use crate::agent::state::{Setup, State};
+use crate::agent::touched::{Partners, Review};
 use crate::io::{
     Answer, Batch, Command, Draft, Envelope, Event, EvidenceStatus, Failure, LinkId,
     MessageCommand, MessageEvent, Verdict, Write,
@@ -30,19 +30,24 @@ pub(crate) use obstacles::obstacle;
 pub(crate) struct MailState {
     pub machine: Messages,
     /// The peers that the protocol considers connected.
-    up: BTreeMap<NodeId, (LinkId, InstanceId)>,
+    up: Partners<(LinkId, InstanceId)>,
+    /// The machine's deadline, which takes a pass over its queues to find.
+    wakeup: Option<Mono>,
     calls: calls::Calls,
 }
 
 impl MailState {
     pub(crate) fn new(Setup { now, me, stored, rng, .. }: &mut Setup<'_>) -> Self {
         let machine = Messages::new(*me, rng.bytes(), take(&mut stored.messages), *now);
-        Self { machine, up: BTreeMap::new(), calls: calls::Calls::default() }
+        let wakeup = machine.next_wakeup();
+        Self { machine, up: Partners::new(link_to), wakeup, calls: calls::Calls::default() }
     }
 }
 
 impl Part for Context<'_, MailState> {
     fn on_change(&mut self, change: &Change) {
+        self.own().up.touched.note(change);
+        self.review_wanted_after(change);
         match change {
             Change::CommandResolved { request, peer, command } => {
                 if let Command::Send { draft, .. } = &**command {
@@ -52,12 +57,17 @@ impl Part for Context<'_, MailState> {
             }
             // The peer's messages are sent again, as if it had just connected.
             Change::EvidenceAccepted(peer) | Change::KeyChecked(peer) => {
-                if let Some(&(_, instance)) = self.mail.up.get(peer) {
+                if let Some(&(_, instance)) = self.mail.up.all().get(peer) {
                     self.feed(MessagesInput::PeerUp { peer: *peer, instance });
                     self.pump();
                 }
             }
             Change::RecordAccepted { record, .. } => self.on_record(record.node_id()),
+            Change::AvailabilityChanged(peer) if *peer == self.me => {
+                let draining = self.availability.is_draining();
+                self.own().machine.set_draining(draining);
+                self.pump();
+            }
             Change::StopRequested => {
                 let now = self.now.mono;
                 self.own().machine.flush_reports(now);
@@ -71,29 +81,17 @@ impl Part for Context<'_, MailState> {
         if !self.is_active() {
             return;
         }
-        for peer in self.mail.machine.connected_recipients() {
-            self.follow_denials(peer);
-        }
-        let peers = self.connections.links.peers();
-        let up: BTreeMap<_, _> = peers.filter_map(|peer| Some((peer, self.link(peer)?))).collect();
-        let before = take(&mut self.own().up);
-        for peer in before.keys().filter(|peer| !up.contains_key(peer)) {
-            self.feed(MessagesInput::PeerDown { peer: *peer });
-        }
-        for (peer, place) in up.iter().filter(|(peer, place)| before.get(peer) != Some(place)) {
-            self.feed(MessagesInput::PeerUp { peer: *peer, instance: place.1 });
-        }
-        self.own().up = up;
-        self.follow_draining();
-        if self.mail.machine.next_wakeup().is_some_and(|at| at <= self.now.mono) {
+        self.update_peers();
+        self.mail.up.check(self);
+        if self.mail.wakeup.is_some_and(|at| at <= self.now.mono) {
             self.feed(MessagesInput::Wakeup);
+            self.pump();
         }
-        self.pump();
         self.review_calls();
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        let all = [self.mail.machine.next_wakeup(), self.mail.calls_deadline()];
+        let all = [self.mail.wakeup, self.mail.calls_deadline()];
         all.into_iter().flatten().min().filter(|_| self.is_active())
     }
 }
@@ -108,9 +106,10 @@ impl Protocol for Context<'_, MailState> {
             return;
         }
         let Ok(mail) = wire::decode(bytes) else { return self.emit(Change::GarbageReceived(link)) };
-        if !self.mail.up.contains_key(&peer) {
+        if !self.mail.up.contains(peer) {
             // The peer may have become eligible since the last tick.
-            self.tick();
+            self.own().up.touch(peer);
+            self.update_peers();
         }
         let access = self.access(self.now, peer);
         let may_use = |service| access.incoming(&built_in(service)).is_permitted();
@@ -159,15 +158,22 @@ impl Context<'_, MailState> {
         self.own().machine.withhold(peer, withheld);
     }
 
-    fn follow_draining(&mut self) {
-        let draining = self.availability.is_draining();
-        self.own().machine.set_draining(draining);
-    }
-
-    /// Returns the best link to an admitted peer, with the peer's instance.
-    fn link(&self, peer: NodeId) -> Option<(LinkId, InstanceId)> {
-        let link = self.is_admitted(peer).then(|| self.connections.usable_link(peer))??;
-        Some((link.id, link.proven?.instance))
+    fn update_peers(&mut self) {
+        let Review { mut peers, changes } = self.review_partners(|mail| &mut mail.up);
+        peers.retain(|peer| self.mail.machine.recipients().contains(peer));
+        if peers.is_empty() && changes.is_empty() {
+            return;
+        }
+        for peer in peers {
+            self.follow_denials(peer);
+        }
+        for (peer, up) in changes {
+            self.feed(match up {
+                Some((_, instance)) => MessagesInput::PeerUp { peer, instance },
+                None => MessagesInput::PeerDown { peer },
+            });
+        }
+        self.pump();
     }
 
     /// Checks the evidence of a link's peer for any traffic, or for one of our built-in services.
@@ -276,7 +282,12 @@ impl Context<'_, MailState> {
                 MessagesOutput::Send { to, mail } => {
                     // Messages and receipts are persisted before they are sent.
                     self.persist(take(&mut batch));
-                    if let Some((link, _)) = self.link(to)
+                    let link = link_to(self, to);
+                    // Of two links, the one that was heard last is best, and no change says so.
+                    if link.as_ref() != self.mail.up.all().get(&to) {
+                        self.own().up.touch(to);
+                    }
+                    if let Some((link, _)) = link
                         && self.may_deliver(link, to, &mail)
                     {
                         let message = Message::Mail(wire::encode(&mail));
@@ -296,7 +307,17 @@ impl Context<'_, MailState> {
             }
         }
         self.persist(batch);
+        self.own().wakeup = self.mail.machine.next_wakeup();
+        for peer in self.own().machine.take_turnover() {
+            self.note_need(peer);
+        }
     }
+}
+
+/// Returns the best link to an admitted peer, with the peer's instance.
+fn link_to(state: &State, peer: NodeId) -> Option<(LinkId, InstanceId)> {
+    let link = state.connections.usable_link(peer).filter(|_| state.is_admitted(peer))?;
+    Some((link.id, link.proven?.instance))
 }
 
 fn failure(error: SendError) -> Failure {

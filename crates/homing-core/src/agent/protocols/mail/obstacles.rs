@@ -21,7 +21,7 @@ pub(crate) fn obstacle(state: &State, now: Now, message: &Outgoing) -> Option<Ob
     if let Some(denial) = denial(state, now, peer, message.parcel.topic.is_some()) {
         return Some(denial);
     }
-    if !state.mail.up.contains_key(&peer) {
+    if !state.mail.up.contains(peer) {
         return Some(Obstacle::Offline);
     }
     if keys::needs_check(state, peer) {

@@ -24,7 +24,7 @@ fn denial(world: &World, service: &str, tool: &str) -> Option<String> {
 }
 
 fn changes(world: &World) -> usize {
-    world.log.iter().filter(|entry| matches!(entry, (DB, Output::PermitsChanged))).count()
+    world.log.iter().filter(|entry| matches!(entry, (DB, Output::PermitsChanged { .. }))).count()
 }
 
 #[test]

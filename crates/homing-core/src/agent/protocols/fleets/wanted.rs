@@ -1,0 +1,99 @@
+//! Chooses the members to stay connected to, and says when that choice changes.
+
+use std::collections::BTreeSet;
+
+use homing_base::{NodeId, Service};
+
+use super::FleetState;
+use super::lookups::awaits_seed;
+use crate::agent::access::built_in;
+use crate::agent::change::Change;
+use crate::agent::context::Context;
+use crate::agent::state::State;
+use crate::fleets::limits::{MAIL_LINKS_MAX, MEMBERS_CACHED_MAX, RING_CANDIDATES_MAX, RING_LINKS};
+use crate::links::redial::Goal;
+
+/// The members that are wanted without a stream or a message.
+#[derive(Default)]
+pub(super) struct Wanted {
+    /// The counters of this agent's applications, and its successors on the ring.
+    standing: BTreeSet<NodeId>,
+    /// Those whose topics this agent may read, if it subscribes to any.
+    publishers: BTreeSet<NodeId>,
+    /// Whether `publishers` was chosen for a subscriber, and no access has changed since.
+    pub has_current_publishers: bool,
+}
+
+/// Returns whether to stay connected to a member.
+pub(crate) fn wants_member(state: &State, peer: NodeId) -> bool {
+    let fleets = &state.fleets;
+    // The streams of a killed job take a while to end. If it lives, it dials again itself.
+    let has_gone = || fleets.is_visitor(peer) && !state.connections.links.is_connected(peer);
+    (fleets.has_streams(peer) && fleets.is_contact(peer) && !has_gone())
+        || state.mail.wants_link(peer)
+        || fleets.wanted.standing.contains(&peer)
+        || fleets.wanted.publishers.contains(&peer)
+}
+
+impl Context<'_, FleetState> {
+    pub(super) fn review_wanted(&mut self) {
+        let standing = standing(self);
+        let mut changed = &standing ^ &self.fleets.wanted.standing;
+        self.own().wanted.standing = standing;
+        let subscribes = !self.mail.machine.subscriptions().is_empty();
+        if !subscribes || !self.fleets.wanted.has_current_publishers {
+            let publishers = if subscribes { publishers(self) } else { BTreeSet::new() };
+            let wanted = &mut self.own().wanted;
+            changed.extend(&publishers ^ &wanted.publishers);
+            wanted.publishers = publishers;
+            wanted.has_current_publishers = subscribes;
+        }
+        for peer in changed {
+            self.emit(Change::NeedChanged(peer));
+        }
+    }
+
+    /// Takes the peers that the shell has open streams with.
+    pub(super) fn set_in_use(&mut self, peers: BTreeSet<NodeId>) {
+        let changed = &peers ^ &self.fleets.in_use;
+        self.own().in_use = peers;
+        for peer in changed {
+            self.emit(Change::NeedChanged(peer));
+        }
+    }
+}
+
+fn standing(state: &State) -> BTreeSet<NodeId> {
+    let machine = &state.fleets.machine;
+    let mut wanted: BTreeSet<NodeId> = machine.counters().collect();
+    for id in machine.ids(None) {
+        if !machine.expects_seed(state.now, id) && !awaits_seed(state) {
+            wanted.extend(ring(state, machine.successors(state.now, id)));
+        }
+    }
+    wanted
+}
+
+fn publishers(state: &State) -> BTreeSet<NodeId> {
+    let machine = &state.fleets.machine;
+    let topic = built_in(Service::TOPIC);
+    let may_subscribe =
+        |peer: &NodeId| state.access(state.now, *peer).outgoing(&topic).is_permitted();
+    let mut wanted = BTreeSet::new();
+    for id in machine.ids(None) {
+        let known = machine.successors(state.now, id).take(MEMBERS_CACHED_MAX);
+        wanted.extend(known.filter(may_subscribe).take(MAIL_LINKS_MAX));
+    }
+    wanted
+}
+
+/// Takes successors until enough of them are reachable, so that notices spread without a relay.
+fn ring(state: &State, successors: impl Iterator<Item = NodeId>) -> impl Iterator<Item = NodeId> {
+    successors.take(RING_CANDIDATES_MAX).scan(0, |reachable, peer| {
+        let is_needed = *reachable < RING_LINKS;
+        let has_failed =
+            state.dialer.goals.get(&Goal::Peer(peer)).is_some_and(|goal| goal.failures() > 0);
+        *reachable += usize::from(state.connections.links.is_connected(peer) || !has_failed);
+        is_needed.then_some(peer)
+    })
+}
