@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use homing_base::fleet::limits::{LEDGER_BYTES_MAX, MEMBERSHIP_BYTES_MAX};
 use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX};
+use homing_base::rate::Rate;
 
 /// The other relays that a relay's node links to, for all its fleets together.
 pub const PEERED_RELAYS_MAX: usize = 64;
@@ -26,7 +27,9 @@ pub const BATCH_BYTES_MAX: usize = 48 * 1_024;
 /// Bytes of notices that one peer can request per [`ROUND`].
 pub const SYNC_BYTES_MAX: usize = 4 * LEDGER_BYTES_MAX;
 /// Names whose changes are pushed to one peer, and likewise tags; the oldest is dropped.
-pub const WATCHES_MAX: usize = 256;
+pub const WATCHES_MAX: usize = 1_024;
+/// The same at a node whose revision is below 4.
+pub const WATCHES_OLD_MAX: usize = 256;
 /// Tags that an agent follows per fleet; the least recently used is dropped.
 pub const TAGS_MAX: usize = 32;
 /// Members that an agent knows per tag; those that run come first.
@@ -55,7 +58,15 @@ pub const DOUBT_POLL: Duration = Duration::from_millis(100);
 pub const GIVE_UP_AFTER: Duration = Duration::from_millis(1_500);
 /// Peers that one query is sent to.
 pub const SOURCES_MAX: usize = 4;
-/// Time allowed for the answer to a lookup.
+/// Lookups that await an answer; further ones queue. It is well below the length of a link's queue.
+pub const FINDS_RUNNING_MAX: usize = 64;
+/// The pace of lookups. A peer drops what exceeds 64 fleet messages a second, or 1,024 at once.
+pub const FINDS: Rate = Rate::new(40, 640);
+/// Time after which a needed lookup is sent again, in case it was dropped; doubles each time.
+pub const FIND_REPEAT_FIRST: Duration = Duration::from_secs(2);
+/// How long such a lookup waits for a seed that stays connected.
+pub const FIND_PATIENCE: Duration = Duration::from_secs(120);
+/// Time allowed for an answer that a lookup can do without.
 pub const FIND_TIMEOUT: Duration = Duration::from_millis(700);
 /// Time allowed for a page of the roster.
 pub const ROSTER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -84,6 +95,8 @@ pub const APPLICATION_RETRY: Duration = Duration::from_secs(1);
 pub const EPHEMERAL_GRACE: Duration = Duration::from_secs(10);
 /// How long commands wait for a relay or seed after a start or a join.
 pub const STARTUP: Duration = Duration::from_secs(3);
+/// How much longer they wait while their first exchange with one is under way.
+pub const STARTUP_SLOW: Duration = Duration::from_secs(60);
 /// Members that are admitted to the main door; one without a link makes room for a new one.
 pub const CONTACTS_MAX: usize = 900;
 /// How long a member stays admitted without a link or a stream.
@@ -112,7 +125,7 @@ const _: () = assert!(
 const _: () = assert!(REPLICAS_MAX < CONTACTS_MAX);
 const _: () = assert!(REPLICAS_MAX < crate::limits::RECORDS_CACHED_MAX);
 const _: () = assert!(REPLICAS_MAX <= TAG_PAGES_MAX * PAGE_MEMBERS_MAX);
-const _: () = assert!(FLEETS_MAX * TAGS_MAX <= WATCHES_MAX);
+const _: () = assert!(FLEETS_MAX * TAGS_MAX <= WATCHES_OLD_MAX);
 const _: () = assert!(
     crate::limits::SILENCE_PROBE.as_millis()
         + SUSPECT_AFTER.as_millis()

@@ -6,7 +6,7 @@
 //! | `own` | joining, renewing, leaving, and counting an invitation's uses |
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `members`, `directory` | the known memberships and their names |
-//! | `queries`, `watches` | lookups and the roster, and the later changes of a name |
+//! | `lookups`, `queries`, `watches` | lookups and the roster, and the later changes of a name |
 //! | `status` | whether a member runs and takes calls |
 //! | `tags`, `tag_watchers` | the members with a tag, for a caller and on its relay |
 //! | `peering` | what carriers tell each other about members |
@@ -22,6 +22,7 @@ mod confirmations;
 mod departures;
 mod directory;
 pub mod limits;
+mod lookups;
 mod members;
 mod own;
 mod peering;
@@ -91,6 +92,7 @@ pub struct Fleets {
     /// Members that are exempt from eviction.
     pinned: BTreeSet<NodeId>,
     queries: BTreeMap<RequestId, queries::Query>,
+    lookups: lookups::Lookups,
     next_round: Mono,
     next_report: Mono,
     outputs: VecDeque<FleetsOutput>,
@@ -238,6 +240,7 @@ impl Fleets {
             affected: Affected::default(),
             pinned: BTreeSet::new(),
             queries: BTreeMap::new(),
+            lookups: lookups::Lookups::new(now.mono),
             next_round: now.mono.after(ROUND),
             next_report: now.mono,
             outputs: VecDeque::new(),
@@ -328,6 +331,7 @@ impl Fleets {
         });
         let round = (!self.fleets.is_empty()).then_some(self.next_round);
         let queries = self.queries.values().map(|query| query.next_wakeup(now));
+        let queries = queries.chain(self.lookups.deadline(now.mono));
         let carried =
             [self.report_deadline(), self.stranded_deadline(), self.tag_watchers.deadline()];
         own.chain(round).chain(queries).chain(carried.into_iter().flatten()).min()

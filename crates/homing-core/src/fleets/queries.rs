@@ -1,18 +1,21 @@
 //! Looks up members and lists them, so that a member need not store the whole fleet.
 //!
 //! Answers are verified like any other membership. Only seeds are trusted to report which tags
-//! claimed a name first. A query that no seed has answered is repeated at the next seed.
+//! claimed a name first. A query that no seed has answered is repeated at the next seed. A lookup
+//! that is needed waits for as long as its seed stays connected, because slow does not mean unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice};
 use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
 
 use super::directory::{Directory, Member};
 use super::limits::{
-    EPHEMERAL_GRACE, FIND_TIMEOUT, HANDOVER, PAGE_MEMBERS_MAX, REPEATS_MAX, ROSTER_TIMEOUT,
-    SOURCES_MAX, WATCHES_MAX,
+    EPHEMERAL_GRACE, FIND_PATIENCE, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER, PAGE_MEMBERS_MAX,
+    ROSTER_TIMEOUT, SOURCES_MAX, WATCHES_MAX, WATCHES_OLD_MAX,
 };
+use super::lookups::Lookup;
 use super::wire::{Exchange, Listing};
 use super::{Fleets, FleetsOutput, Interest, failure};
 use crate::io::{Failure, FleetCause, RequestId, Roster, RosterEntry};
@@ -20,7 +23,7 @@ use crate::limits::SOFTWARE_CHARS_MAX;
 use crate::message::LookupKey;
 
 /// What depends on the answer to a query.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     /// The caller can go on with what it knows, so the query does not wait for a seed.
     Refresh,
@@ -39,20 +42,30 @@ pub(super) struct Query {
     open: BTreeSet<(FleetId, NodeId)>,
     /// The fleets in which it has found nothing, and no seed has answered.
     unanswered: BTreeSet<FleetId>,
-    is_repeated: bool,
+    /// When to ask the same seeds again, and the wait that ends then.
+    repeat: Option<(Mono, Duration)>,
     /// `None` for a lookup.
     page: Option<Page>,
 }
 
 impl Query {
     fn new(now: Now, question: Exchange, need: Need, page: Option<Page>) -> Self {
-        let (deadline, ends) = (now.mono, now.mono.after(HANDOVER));
-        let (open, unanswered) = Default::default();
-        Self { question, need, deadline, ends, open, unanswered, is_repeated: false, page }
+        let is_patient = need == Need::Answer && page.is_none();
+        Self {
+            question,
+            need,
+            deadline: now.mono,
+            ends: now.mono.after(if is_patient { FIND_PATIENCE } else { HANDOVER }),
+            open: BTreeSet::new(),
+            unanswered: BTreeSet::new(),
+            repeat: is_patient.then_some((now.mono.after(FIND_REPEAT_FIRST), FIND_REPEAT_FIRST)),
+            page,
+        }
     }
 
     pub(super) fn next_wakeup(&self, now: Now) -> Mono {
-        if self.deadline > now.mono { self.deadline } else { self.ends }
+        let later = self.repeat.map_or(self.ends, |(at, _)| at.min(self.ends));
+        if self.deadline > now.mono { self.deadline } else { later }
     }
 }
 
@@ -79,18 +92,13 @@ impl Fleets {
         })
     }
 
-    /// Looks up a member in one or all of this agent's fleets; [`FleetsOutput::Found`] follows.
-    pub fn find(
-        &mut self,
-        now: Now,
-        request: RequestId,
-        fleet: Option<&Name>,
-        key: &LookupKey,
-        need: Need,
-    ) {
-        let query = Query::new(now, Exchange::Find(request.0, key.clone()), need, None);
-        let fleets = self.ids(fleet).collect();
-        self.start(now, request, query, fleets);
+    /// Sends the queued lookups whose turn has come.
+    pub(super) fn start_lookups(&mut self, now: Now) {
+        while let Some((request, Lookup { fleet, key, need })) = self.lookups.start_next(now.mono) {
+            let query = Query::new(now, Exchange::Find(request.0, key), need, None);
+            let fleets = self.ids(fleet.as_ref()).collect();
+            self.start(now, request, query, fleets);
+        }
     }
 
     /// Requests a page of members; [`FleetsOutput::Roster`] follows.
@@ -122,12 +130,11 @@ impl Fleets {
             self.ask(now, *id, &mut query);
         }
         query.unanswered = fleets;
-        self.queries.insert(request, query);
-        self.finish_queries(now);
+        self.advance(now, request, query);
     }
 
-    /// Sends a query to the sources that do not have it, and returns whether there were any.
-    fn ask(&mut self, now: Now, id: FleetId, query: &mut Query) -> bool {
+    /// Sends a query to the sources that do not have it.
+    fn ask(&mut self, now: Now, id: FleetId, query: &mut Query) {
         let mut sources = self.sources(now, id);
         sources.retain(|node| query.open.insert((id, *node)));
         for node in &sources {
@@ -135,7 +142,6 @@ impl Fleets {
             query.deadline = now.mono.after(timeout);
             self.send(*node, id, query.question.clone());
         }
-        !sources.is_empty()
     }
 
     /// Chooses the peers to ask: seeds if any follows the fleet, otherwise members.
@@ -156,33 +162,36 @@ impl Fleets {
         }
     }
 
-    /// Repeats the queries that have a new seed to ask, and ends those with nothing to wait for.
     pub(super) fn finish_queries(&mut self, now: Now) {
-        let mut queries = std::mem::take(&mut self.queries);
-        for query in queries.values_mut() {
-            query.open.retain(|(id, node)| self.follows(*node, *id));
-            query.is_repeated &= !query.open.is_empty();
+        for (request, query) in std::mem::take(&mut self.queries) {
+            self.advance(now, request, query);
         }
-        let mut repeats = queries.values().filter(|query| query.is_repeated).count();
-        for (request, mut query) in queries {
-            let mut awaits_seed = false;
-            if query.ends <= now.mono {
-                query.unanswered.clear();
+        self.start_lookups(now);
+    }
+
+    /// Repeats a query if it has a new seed to ask, or ends it if it has nothing to wait for.
+    fn advance(&mut self, now: Now, request: RequestId, mut query: Query) {
+        query.open.retain(|(id, node)| self.follows(*node, *id));
+        if query.ends <= now.mono {
+            query.unanswered.clear();
+        }
+        if let Some((_, wait)) = query.repeat.filter(|(at, _)| *at <= now.mono) {
+            query.repeat = Some((now.mono.after(2 * wait), 2 * wait));
+            query.open.retain(|(id, node)| !self.is_seed(*id, *node));
+        }
+        let mut awaits_seed = false;
+        for id in query.unanswered.clone() {
+            awaits_seed |= query.need == Need::Answer && self.expects_seed(now, id);
+            if self.has_seed(id) {
+                self.ask(now, id, &mut query);
             }
-            for id in query.unanswered.clone() {
-                awaits_seed |= query.need == Need::Answer && self.expects_seed(now, id);
-                if repeats < REPEATS_MAX && self.has_seed(id) && self.ask(now, id, &mut query) {
-                    (repeats, query.is_repeated) = (repeats + 1, true);
-                }
-            }
-            if awaits_seed || (now.mono < query.deadline && !query.open.is_empty()) {
-                self.queries.insert(request, query);
-            } else {
-                self.outputs.push_back(match query.page {
-                    Some(page) => FleetsOutput::Roster(request, page.finish(now)),
-                    None => FleetsOutput::Found(request),
-                });
-            }
+        }
+        if awaits_seed || (now.mono < query.deadline && !query.open.is_empty()) {
+            self.queries.insert(request, query);
+        } else if let Some(page) = query.page {
+            self.outputs.push_back(FleetsOutput::Roster(request, page.finish(now)));
+        } else {
+            self.outputs.extend(self.lookups.finish(request).into_iter().map(FleetsOutput::Found));
         }
     }
 
@@ -332,17 +341,19 @@ impl Fleets {
                     query.open.retain(|(other, _)| *other != id);
                     query.unanswered.remove(&id);
                     query.need = Need::Refresh;
+                    let max = if self.knows_checks(from) { WATCHES_MAX } else { WATCHES_OLD_MAX };
                     let watched = &mut self.fleet_mut(id).watched;
-                    let name = found
-                        .name
-                        .clone()
-                        .filter(|_| listings[0].holds_name && watched.len() < WATCHES_MAX);
+                    if watched.len() >= max {
+                        // The source has dropped its oldest watch, whichever that was.
+                        watched.clear();
+                    }
+                    let name = found.name.clone().filter(|_| listings[0].holds_name);
                     watched.extend(name.map(|name| (name, from)));
                 }
             }
         }
-        self.queries.insert(request, query);
-        self.finish_queries(now);
+        self.advance(now, request, query);
+        self.start_lookups(now);
     }
 
     /// Returns a listing's membership, which is correctly signed but may not be valid.

@@ -143,6 +143,10 @@ impl Fleets {
         self.peers.get(&node).is_some_and(|peer| peer.revision >= 3)
     }
 
+    pub(super) fn knows_checks(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.revision >= 4)
+    }
+
     /// Returns whether a peer is a seed that announces who starts, drains and stops.
     pub(super) fn is_informed(&self, id: FleetId, node: NodeId) -> bool {
         self.is_carrying_seed(id, node) && self.knows_statuses(node)

@@ -13,8 +13,9 @@ use crate::message::LookupKey;
 
 /// The revision of this protocol. Revision 1 added confirmations, and absent members in lists.
 /// Revision 2 added reports between carriers, and signed departures. Revision 3 added watches of
-/// tags, and names that follow running members.
-pub const REVISION: u8 = 3;
+/// tags, and names that follow running members. Revision 4 added checks of any suspected member,
+/// and more watches.
+pub const REVISION: u8 = 4;
 
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]

@@ -3,45 +3,65 @@
 //! A command that names a member is tracked until it ends, and starts again if the name gets a new
 //! holder meanwhile.
 
-use homing_base::Mono;
+use std::collections::{BTreeMap, BTreeSet};
+
+use homing_base::{Address, Mono, NodeId};
 
 use super::FleetState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::naming::{self, fleet_of, lookup_key};
 use crate::agent::state::State;
+use crate::agent::{dialer, overload};
+use crate::deadlines::Deadlines;
 use crate::fleets::Need;
-use crate::fleets::limits::REPEATS_MAX;
-use crate::io::{Command, PeerRef, RequestId};
+use crate::fleets::limits::{REPEATS_MAX, STARTUP_SLOW};
+use crate::io::{Command, Failure, PeerRef, RequestId};
 use crate::message::LookupKey;
 
-/// A command whose peer may be a member.
-pub(super) struct MemberCommand {
+/// The commands whose peer may be a member.
+#[derive(Default)]
+pub(super) struct MemberCommands {
+    all: BTreeMap<RequestId, MemberCommand>,
+    /// Those that are new, or wait for the first seed.
+    awaiting_seed: BTreeSet<RequestId>,
+    /// Those that have been resolved, by what they name.
+    running: BTreeSet<(LookupKey, RequestId)>,
+    /// When each of the others stops waiting.
+    pub deadlines: Deadlines<RequestId>,
+}
+
+struct MemberCommand {
     command: Command,
     reference: PeerRef,
-    stage: Stage,
     /// When the command stops waiting for a seed, early enough to leave time to connect.
     seed_deadline: Mono,
     ends: Mono,
 }
 
-impl MemberCommand {
-    pub(super) fn deadline(&self) -> Mono {
-        if self.stage == Stage::AwaitingSeed { self.seed_deadline } else { self.ends }
+impl MemberCommands {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
     }
-}
 
-#[derive(Clone, Copy, PartialEq)]
-enum Stage {
-    AwaitingSeed,
-    Resolving,
-    Running,
+    pub(super) fn remove(&mut self, request: RequestId) {
+        if let Some(tracked) = self.all.remove(&request) {
+            self.awaiting_seed.remove(&request);
+            self.running.remove(&(lookup_key(&tracked.reference), request));
+            self.deadlines.set(request, None);
+        }
+    }
+
+    fn naming(&self, key: LookupKey) -> impl Iterator<Item = RequestId> {
+        let range = (key.clone(), RequestId(0))..=(key, RequestId(u64::MAX));
+        self.running.range(range).map(|(_, request)| *request)
+    }
 }
 
 impl FleetState {
     /// Counts the commands that are waiting for a fleet.
     pub(crate) fn member_lookups(&self) -> usize {
-        self.commands.values().filter(|tracked| tracked.stage != Stage::Running).count()
+        self.commands.all.len() - self.commands.running.len()
     }
 }
 
@@ -49,6 +69,37 @@ impl FleetState {
 pub(super) fn awaits_seed(state: &State) -> bool {
     state.now.mono < state.fleets.startup_ends
         && state.dialer.seeds.iter().any(|seed| seed.peer != Some(state.me))
+}
+
+/// Returns whether that is so, or the first exchange with a relay is slow but under way.
+pub(super) fn is_joining(state: &State) -> bool {
+    let machine = &state.fleets.machine;
+    let is_syncing = |seed| {
+        state.connections.is_public(seed)
+            && !machine.ids(None).any(|id| machine.is_in_sync(seed, id))
+    };
+    let is_early = state.now.mono < state.fleets.startup_ends.after(STARTUP_SLOW);
+    let is_under_way = || {
+        dialer::is_joining(state)
+            || overload::awaits_seed(state)
+            || state.dialer.seed_peers().any(is_syncing)
+    };
+    state.fleets.has_joined() && (awaits_seed(state) || (is_early && is_under_way()))
+}
+
+fn is_unknown(state: &State, reference: &PeerRef) -> bool {
+    matches!(naming::resolve(state, state.now, reference, 0), Err(Failure::NotFound { .. }))
+}
+
+/// Returns whether only a seed that is still connecting can say who is meant.
+fn depends_on_seed(state: &State, reference: &PeerRef) -> bool {
+    let has_other_source =
+        || state.connections.links.peers().any(|peer| !state.dialer.is_seed(peer));
+    let is_member = fleet_of(reference).is_some();
+    is_joining(state)
+        && (is_member || state.has_relay())
+        && !has_other_source()
+        && is_unknown(state, reference)
 }
 
 /// Returns whether a command can go on without an answer, because its peer and a route are known.
@@ -73,10 +124,10 @@ impl Context<'_, FleetState> {
         // Without a fleet, the command can only succeed if a seed returns a lost membership.
         let seed_deadline =
             if self.fleets.has_joined() { now.after(ends.since(now) / 3) } else { ends };
-        let stage = Stage::AwaitingSeed;
-        self.own()
-            .commands
-            .insert(request, MemberCommand { command, reference, stage, seed_deadline, ends });
+        let commands = &mut self.own().commands;
+        commands.all.insert(request, MemberCommand { command, reference, seed_deadline, ends });
+        commands.awaiting_seed.insert(request);
+        commands.deadlines.set(request, Some(seed_deadline));
     }
 
     /// Asks this agent's fleets about a member that is not known here.
@@ -90,36 +141,60 @@ impl Context<'_, FleetState> {
     }
 
     pub(super) fn advance_commands(&mut self) {
-        for request in self.fleets.commands.keys().copied().collect::<Vec<_>>() {
-            let MemberCommand { stage, ends, .. } = self.fleets.commands[&request];
-            match stage {
-                Stage::Running => self.follow_name(request),
-                _ if ends <= self.now.mono || !self.is_active() => self.resume_command(request),
-                Stage::AwaitingSeed => self.find_member(request),
-                Stage::Resolving => {}
-            }
+        for request in self.fleets.commands.awaiting_seed.clone() {
+            self.find_member(request);
+        }
+        let until = if self.is_active() { self.now.mono } else { Mono::MAX };
+        for request in self.own().commands.deadlines.take_due(until) {
+            self.stop_waiting(request);
         }
     }
 
     fn find_member(&mut self, request: RequestId) {
-        let (now, awaits_seed) = (self.now, awaits_seed(self));
-        let is_located = is_located(self, &self.fleets.commands[&request].reference);
-        let FleetState { machine, commands, .. } = self.own();
-        let Some(tracked) = commands.get_mut(&request) else { return };
-        let (fleet, key) = (fleet_of(&tracked.reference), lookup_key(&tracked.reference));
+        let now = self.now;
+        let machine = &self.fleets.machine;
+        let MemberCommand { ref reference, seed_deadline, ends, .. } =
+            self.fleets.commands.all[&request];
+        let fleet = fleet_of(reference).cloned();
+        let key = lookup_key(reference);
         let is_ready = |id| {
             machine.has_seed(id)
                 && machine.ledger(id).is_some_and(|ledger| ledger.policy().is_some())
         };
-        if awaits_seed && now.mono < tracked.seed_deadline && !machine.ids(fleet).any(is_ready) {
-            return;
+        if !machine.ids(fleet.as_ref()).any(is_ready) {
+            if awaits_seed(self) && now.mono < seed_deadline {
+                return;
+            }
+            if depends_on_seed(self, reference) {
+                return self.own().commands.deadlines.set(request, Some(ends));
+            }
         }
-        if is_located && machine.is_settled(now, fleet, &key) {
+        let is_located = is_located(self, reference);
+        if is_located && machine.is_settled(now, fleet.as_ref(), &key) {
             return self.resume_command(request);
         }
-        tracked.stage = Stage::Resolving;
+        let FleetState { machine, commands, .. } = self.own();
+        commands.awaiting_seed.remove(&request);
+        // A member that is known must not be missed because its relay is slow.
+        let until = if is_located { now.mono.after(ends.since(now.mono) / 2) } else { ends };
+        commands.deadlines.set(request, Some(until));
         let need = if is_located { Need::Refresh } else { Need::Answer };
-        machine.find(now, request, fleet, &key, need);
+        machine.find(now, request, fleet.as_ref(), &key, need);
+    }
+
+    /// Runs a command with what is known. While an answer is due, its peer is not called unknown.
+    fn stop_waiting(&mut self, request: RequestId) {
+        let FleetState { machine, commands, .. } = &self.fleets;
+        let reference = &commands.all[&request].reference;
+        let is_due = commands.awaiting_seed.contains(&request)
+            || machine.ids(fleet_of(reference)).any(|id| machine.expects_seed(self.now, id));
+        if is_due && self.is_active() && is_unknown(self, reference) {
+            let what = format!("the fleet's relay to say where {reference} is");
+            self.own().commands.remove(request);
+            self.finish(request, Err(Failure::Busy { what }));
+        } else {
+            self.resume_command(request);
+        }
     }
 
     /// Asks a new seed about the peers of running commands, which may have moved or been replaced
@@ -127,23 +202,43 @@ impl Context<'_, FleetState> {
     pub(super) fn refresh_commands(&mut self) {
         let now = self.now;
         let FleetState { machine, commands, .. } = self.own();
-        let running = commands.iter().filter(|(_, tracked)| tracked.stage == Stage::Running);
-        for (request, MemberCommand { reference, .. }) in running.take(REPEATS_MAX) {
-            machine.find(now, *request, fleet_of(reference), &lookup_key(reference), Need::Refresh);
+        for (key, request) in commands.running.iter().take(REPEATS_MAX) {
+            let fleet = fleet_of(&commands.all[request].reference);
+            machine.find(now, *request, fleet, key, Need::Refresh);
         }
     }
 
     pub(super) fn resume_command(&mut self, request: RequestId) {
-        if let Some(tracked) = self.own().commands.get_mut(&request)
-            && std::mem::replace(&mut tracked.stage, Stage::Running) != Stage::Running
+        let commands = &mut self.own().commands;
+        if let Some(tracked) = commands.all.get(&request)
+            && commands.running.insert((lookup_key(&tracked.reference), request))
         {
+            commands.awaiting_seed.remove(&request);
+            commands.deadlines.set(request, None);
             self.run_command(request);
+        }
+    }
+
+    /// Follows the names of the commands that may mean a member, or of all commands.
+    pub(super) fn follow_names(&mut self, member: Option<NodeId>) {
+        let FleetState { machine, commands, .. } = &self.fleets;
+        let requests: BTreeSet<RequestId> = match member {
+            None => commands.running.iter().map(|(_, request)| *request).collect(),
+            Some(peer) => {
+                let names = machine.claims_of(peer).filter_map(|claim| claim.name.clone());
+                let ids =
+                    [LookupKey::NodeId(peer), LookupKey::Address(Address::of(&peer).prefix())];
+                names.map(LookupKey::Name).chain(ids).flat_map(|key| commands.naming(key)).collect()
+            }
+        };
+        for request in requests {
+            self.follow_name(request);
         }
     }
 
     /// Restarts a waiting command whose name has a new holder.
     fn follow_name(&mut self, request: RequestId) {
-        let reference = &self.fleets.commands[&request].reference;
+        let reference = &self.fleets.commands.all[&request].reference;
         if let Ok(Some(holder)) = naming::member(self, self.now, reference)
             && self.requests.waits_for_other(request, holder)
         {
@@ -152,7 +247,7 @@ impl Context<'_, FleetState> {
     }
 
     fn run_command(&mut self, request: RequestId) {
-        let MemberCommand { command, ends, .. } = &self.fleets.commands[&request];
+        let MemberCommand { command, ends, .. } = &self.fleets.commands.all[&request];
         self.emit(Change::Locate { request, command: Box::new(command.clone()), ends: *ends });
     }
 }

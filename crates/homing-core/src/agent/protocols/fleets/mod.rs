@@ -53,7 +53,7 @@ pub(crate) struct FleetState {
     /// The peers with open streams.
     in_use: BTreeSet<NodeId>,
     wanted: wanted::Wanted,
-    commands: BTreeMap<RequestId, lookups::MemberCommand>,
+    commands: lookups::MemberCommands,
     replica_commands: BTreeMap<RequestId, replicas::ReplicaCommand>,
     silence: silence::Silence,
     /// The time until which a relay or seed is expected to connect.
@@ -82,7 +82,7 @@ impl FleetState {
             review: contacts::Review::default(),
             in_use: BTreeSet::new(),
             wanted: wanted::Wanted::default(),
-            commands: BTreeMap::new(),
+            commands: lookups::MemberCommands::default(),
             replica_commands: BTreeMap::new(),
             silence: silence::Silence::default(),
             startup_ends: now.mono.after(STARTUP),
@@ -174,9 +174,8 @@ impl Part for Context<'_, FleetState> {
             Change::FindMember { request, reference, command, ends } => {
                 self.track_command(*request, reference, command, *ends)
             }
-            Change::Finished { request, .. } => {
-                self.own().commands.remove(request);
-            }
+            Change::Finished { request, .. } => self.own().commands.remove(*request),
+            Change::AccessChanged(member) => self.follow_names(*member),
             _ => {}
         }
         if let Some(peer) = change.peer() {
@@ -211,7 +210,7 @@ impl Part for Context<'_, FleetState> {
             (state.needs_tick || has_work).then_some(now.mono),
             state.machine.next_wakeup(now),
             Some(state.startup_ends).filter(|at| is_waiting && *at > now.mono),
-            state.commands.values().map(lookups::MemberCommand::deadline).min(),
+            state.commands.deadlines.next(),
             state.replica_commands.values().map(|command| command.deadline).min(),
             state.silence.deadline(),
             self.contacts_deadline(),
