@@ -52,6 +52,12 @@ pub const CHANGES_QUEUED_MAX: usize = 2 * REPLICAS_MAX;
 pub const SUSPECT_AFTER: Duration = Duration::from_millis(300);
 /// Time for a member in doubt to answer a probe, before it counts as stopped. Its link has longer.
 pub const DOUBT_TIMEOUT: Duration = Duration::from_millis(600);
+/// Further time for each caller that suspects it, because a crowd of callers makes a member slow.
+pub const DOUBT_PER_CALLER: Duration = Duration::from_millis(10);
+/// The pace of suspicions, which share a peer's budget with [`FINDS`].
+pub const SUSPECTS: Rate = Rate::new(16, 128);
+/// How long a caller that has suspected a member is told when it stops or starts.
+pub const SUSPICION_KEPT: Duration = Duration::from_secs(10);
 /// Interval at which a member in doubt is checked for an answer.
 pub const DOUBT_POLL: Duration = Duration::from_millis(100);
 /// How long a member is dialled before it counts as stopped, if no relay can tell.

@@ -7,7 +7,7 @@
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `lookups`, `queries`, `watches` | lookups and the roster, and the later changes of a name |
-//! | `status` | whether a member runs and takes calls |
+//! | `status`, `suspects` | whether a member runs and takes calls |
 //! | `tags`, `tag_watchers` | the members with a tag, for a caller and on its relay |
 //! | `peering` | what carriers tell each other about members |
 //! | `departures` | members that leave |
@@ -32,6 +32,7 @@ mod replica_log;
 mod rows;
 mod status;
 mod succession;
+mod suspects;
 mod sync;
 mod tag_watchers;
 mod tags;
@@ -93,6 +94,7 @@ pub struct Fleets {
     pinned: BTreeSet<NodeId>,
     queries: BTreeMap<RequestId, queries::Query>,
     lookups: lookups::Lookups,
+    suspects: suspects::Suspects,
     next_round: Mono,
     next_report: Mono,
     outputs: VecDeque<FleetsOutput>,
@@ -241,6 +243,7 @@ impl Fleets {
             pinned: BTreeSet::new(),
             queries: BTreeMap::new(),
             lookups: lookups::Lookups::new(now.mono),
+            suspects: suspects::Suspects::new(now.mono),
             next_round: now.mono.after(ROUND),
             next_report: now.mono,
             outputs: VecDeque::new(),
@@ -312,6 +315,7 @@ impl Fleets {
         if self.next_round <= now.mono {
             self.next_round = now.mono.after(ROUND);
             self.sweep(now);
+            self.suspects.sweep(now.mono);
             self.compare_ledgers();
             self.check_reports();
         }

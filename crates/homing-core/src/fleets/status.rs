@@ -15,7 +15,7 @@ use homing_base::limits::SERVICES_MAX;
 use homing_base::{NodeId, Now};
 
 use super::limits::HANDOVER;
-use super::wire::{Exchange, Listing};
+use super::wire::Listing;
 use super::{Fleets, FleetsOutput, Peer};
 use crate::io::{Availability, Presence};
 
@@ -93,20 +93,6 @@ impl Fleets {
         known.any(|member| member.status.availability.draining)
     }
 
-    /// Has a member checked that is slow to answer, although it is believed to run.
-    pub fn suspect(&mut self, now: Now, node: NodeId) {
-        for id in self.believed_running_in(node) {
-            if self.public {
-                self.on_suspect(now, self.me, id, node);
-            } else if self.judges_alone(now, id) {
-                self.doubt(node);
-            }
-            for seed in self.informed_seeds(id).collect::<Vec<_>>() {
-                self.send(seed, id, Exchange::Suspect(node));
-            }
-        }
-    }
-
     /// Takes a member that cannot be dialled for stopped, in the fleets where no relay can tell.
     pub fn give_up_on(&mut self, now: Now, node: NodeId) {
         for id in self.believed_running_in(node) {
@@ -116,7 +102,7 @@ impl Fleets {
         }
     }
 
-    fn believed_running_in(&self, node: NodeId) -> Vec<FleetId> {
+    pub(super) fn believed_running_in(&self, node: NodeId) -> Vec<FleetId> {
         let fleets = self.involved().filter(|(_, fleet)| {
             fleet.directory.member(node).is_some_and(|member| member.status.running)
         });
@@ -125,7 +111,7 @@ impl Fleets {
 
     /// Returns whether no relay says who runs. While one relay replaces another, a failed dial says
     /// nothing about the member.
-    fn judges_alone(&self, now: Now, id: FleetId) -> bool {
+    pub(super) fn judges_alone(&self, now: Now, id: FleetId) -> bool {
         !self.has_informed_seed(id) && (self.has_seed(id) || !self.expects_seed(now, id))
     }
 
@@ -152,7 +138,7 @@ impl Fleets {
         self.is_carrying_seed(id, node) && self.knows_statuses(node)
     }
 
-    fn informed_seeds(&self, id: FleetId) -> impl Iterator<Item = NodeId> {
+    pub(super) fn informed_seeds(&self, id: FleetId) -> impl Iterator<Item = NodeId> {
         self.seeds_of(id).filter(move |node| self.is_informed(id, *node))
     }
 
@@ -160,33 +146,9 @@ impl Fleets {
         self.informed_seeds(id).next().is_some()
     }
 
-    fn doubt(&mut self, node: NodeId) {
+    pub(super) fn doubt(&mut self, node: NodeId) {
         if self.peers.contains_key(&node) {
             self.outputs.push_back(FleetsOutput::Doubt(node));
-        }
-    }
-
-    /// Probes a member if another could take its place, or has the carrier with its link do so.
-    pub(super) fn on_suspect(&mut self, now: Now, from: NodeId, id: FleetId, node: NodeId) {
-        let fleet = &self.fleets[&id];
-        let Some(member) = fleet.directory.member(node).filter(|_| self.public) else { return };
-        if fleet.peerings.contains_key(&from) {
-            return self.doubt(node);
-        }
-        if fleet.directory.valid(now.wall, from).is_none() {
-            return;
-        }
-        if !member.status.running {
-            // The caller has missed the news.
-            for listing in self.status_and_holder(now, id, node) {
-                self.send(from, id, Exchange::Holder(Box::new(listing)));
-            }
-        } else if fleet.directory.is_shared(&member.membership) || self.is_watched(id, member) {
-            let carriers = fleet.carriers_of(node).filter(|carrier| self.knows_statuses(*carrier));
-            for carrier in carriers.collect::<Vec<_>>() {
-                self.send(carrier, id, Exchange::Suspect(node));
-            }
-            self.doubt(node);
         }
     }
 
@@ -232,6 +194,7 @@ impl Fleets {
         if status == member.status {
             return;
         }
+        let has_started_or_stopped = status.running != member.status.running;
         let may_move_name =
             status.rank() != member.status.rank() && directory.is_shared(&member.membership);
         if let Some(member) = self.fleet_mut(id).directory.member_mut(node) {
@@ -246,6 +209,9 @@ impl Fleets {
         }
         if may_move_name && self.public {
             self.announce_status(now, id, node);
+        }
+        if has_started_or_stopped {
+            self.tell_suspecters(now, id, node);
         }
     }
 

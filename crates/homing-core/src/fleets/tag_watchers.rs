@@ -6,7 +6,6 @@ use homing_base::fleet::FleetId;
 use homing_base::{Mono, Name, NodeId, Now};
 
 use super::Fleets;
-use super::directory::Member;
 use super::limits::{CHANGES_INTERVAL, CHANGES_QUEUED_MAX, LISTED_STOPPED_MAX, PAGE_MEMBERS_MAX};
 use super::watches::Watchers;
 use super::wire::Exchange;
@@ -48,14 +47,6 @@ impl Fleets {
         let listings = page.map(|member| self.current_listing(now, directory, member)).collect();
         self.tag_watchers.watchers.add(from, id, tag);
         self.send(from, id, Exchange::Members(query, listings));
-    }
-
-    /// Returns whether this agent or a peer follows one of a member's tags.
-    pub(super) fn is_watched(&self, id: FleetId, member: &Member) -> bool {
-        member.membership.tags.iter().any(|tag| {
-            self.fleets[&id].tags.contains_key(tag)
-                || self.tag_watchers.watchers.of(id, tag).next().is_some()
-        })
     }
 
     /// Queues a member for the watchers of its tags. What does not fit waits for their renewal.

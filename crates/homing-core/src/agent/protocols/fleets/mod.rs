@@ -30,6 +30,7 @@ use crate::io::{
     Answer, Batch, Event, Failure, FleetChange, FleetCommand, FleetEvent, LinkId, RequestId, Write,
 };
 use crate::message::Message;
+pub(crate) use silence::is_vouched_for;
 pub(crate) use wanted::wants_member;
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.
@@ -449,7 +450,11 @@ impl Context<'_, FleetState> {
         let is_request = match &message {
             FleetMessage::About(
                 _,
-                Exchange::Find(..) | Exchange::List(..) | Exchange::Tagged(..) | Exchange::Apply(_),
+                Exchange::Find(..)
+                | Exchange::List(..)
+                | Exchange::Tagged(..)
+                | Exchange::Apply(_)
+                | Exchange::Suspect(_),
             ) => true,
             // A relay would otherwise probe all its members after each notice.
             FleetMessage::About(_, Exchange::Notices { notices, .. }) => {

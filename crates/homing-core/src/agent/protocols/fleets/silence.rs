@@ -14,8 +14,11 @@ use super::FleetState;
 use super::lookups::awaits_seed;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::state::State;
 use crate::deadlines::Deadlines;
-use crate::fleets::limits::{DOUBT_POLL, DOUBT_TIMEOUT, GIVE_UP_AFTER, SUSPECT_AFTER};
+use crate::fleets::limits::{
+    DOUBT_PER_CALLER, DOUBT_POLL, DOUBT_TIMEOUT, GIVE_UP_AFTER, SUSPECT_AFTER,
+};
 use crate::links::redial::Goal;
 
 /// The members that this agent is waiting to hear from.
@@ -52,6 +55,11 @@ impl Silence {
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.steps.next().into_iter().chain(self.next_poll).min()
     }
+}
+
+/// Returns whether a linked relay says that a member runs. It checks one that keeps us waiting.
+pub(crate) fn is_vouched_for(state: &State, peer: NodeId) -> bool {
+    state.fleets.is_contact(peer) && state.fleets.machine.is_vouched_for(peer)
 }
 
 impl Context<'_, FleetState> {
@@ -91,8 +99,7 @@ impl Context<'_, FleetState> {
             let links = self.connections.links.of(peer).filter(|link| !link.brief);
             let heard = links.map(|link| link.liveness.heard).max();
             let is_open = heard.is_some_and(|heard| heard <= since);
-            let is_late =
-                self.probed_at(peer).is_some_and(|at| now.mono.since(at) >= DOUBT_TIMEOUT);
+            let is_late = is_open && self.is_late(peer);
             let FleetState { silence, machine, .. } = self.own();
             if !is_open {
                 machine.set_silent(now, peer, false);
@@ -107,6 +114,17 @@ impl Context<'_, FleetState> {
         // The answer to a probe does not make the parts tick.
         let silence = &mut self.own().silence;
         silence.next_poll = (!silence.doubts.is_empty()).then(|| now.mono.after(DOUBT_POLL));
+    }
+
+    /// Returns whether a peer in doubt has had its time to answer.
+    fn is_late(&self, peer: NodeId) -> bool {
+        let now = self.now.mono;
+        let Some(probed) = self.probed_at(peer) else { return false };
+        let start = probed.max(self.connections.stalled_at.unwrap_or_default());
+        let lag = self.connections.links.of(peer).map(|link| link.liveness.lag(now)).max();
+        let others = self.fleets.machine.suspecters(now, peer).skip(1).count();
+        let crowd = DOUBT_PER_CALLER * u32::try_from(others).unwrap_or(u32::MAX);
+        now.since(start) >= DOUBT_TIMEOUT.max(3 * lag.unwrap_or_default()) + crowd
     }
 
     /// Returns since when every link to a peer has had an unanswered probe.
@@ -178,6 +196,7 @@ impl Context<'_, FleetState> {
     fn take_step(&mut self, peer: NodeId) {
         let now = self.now;
         self.update_wait(peer);
+        let is_awaited = self.requests.needs_link(peer);
         let FleetState { silence, machine, .. } = self.own();
         let Some(wait) = silence.waits.get_mut(&peer) else { return };
         let waited = now.mono.since(wait.since);
@@ -185,7 +204,9 @@ impl Context<'_, FleetState> {
             return;
         }
         if !wait.is_suspected {
-            machine.suspect(now, peer);
+            if !machine.suspect(now, peer, is_awaited) {
+                return silence.steps.set(peer, Some(now.mono.after(SUSPECT_AFTER)));
+            }
             wait.is_suspected = true;
         }
         let give_up_at = (silence.judged > 0).then_some(wait.since.after(GIVE_UP_AFTER));
