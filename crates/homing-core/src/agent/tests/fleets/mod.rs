@@ -1,6 +1,7 @@
 //! Tests of fleets, with a relay that is not a member.
 
 mod access;
+mod crowds;
 mod failover;
 mod handshakes;
 mod idle;

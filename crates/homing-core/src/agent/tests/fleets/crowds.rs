@@ -1,0 +1,245 @@
+//! Many members at once, and many that come and go.
+
+use super::*;
+use crate::fleets::limits::{CONTACTS_MAX, FINDS_RUNNING_MAX, TWINS_GONE_MAX};
+use crate::fleets::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
+use crate::message::Message;
+use crate::work;
+
+const RELAY: u8 = 9;
+const JOB: u8 = 3;
+
+impl Fleet {
+    /// Starts the database and a worker, and returns a token for ephemeral workers.
+    fn for_jobs() -> (Self, Token) {
+        let (mut fleet, ..) = Self::new(|n, run| Settings {
+            dht: Some(DhtSettings::default()),
+            port_prediction: true,
+            ..relayed(n, run)
+        });
+        let token = fleet.invite("worker", |invitation| invitation.ephemeral = Some(true));
+        fleet.world.kill(ADMIN);
+        fleet.world.run_for(secs(5));
+        (fleet, token)
+    }
+
+    /// Has a new member link to the relay and call the database, without time passing. Returns its
+    /// links, which stay silent from then on.
+    fn visit(&mut self, number: u64, name: &str, token: &Token) -> [(u8, LinkId); 2] {
+        let mut host = World::new();
+        host.now = self.world.now;
+        host.keys.insert(JOB, IdentityKey::from_seed(instance(JOB, number, 7).0));
+        host.start(JOB, Settings { name: name.parse().ok(), ..settings(JOB, number) });
+        let join = FleetCommand::Join { token: Box::new(token.clone()), ephemeral: true };
+        host.command(JOB, Command::Fleet(join)).unwrap();
+        let link = host.stranger(JOB, instance(0, 0, 0));
+        let Message::Hello(mut hello) = host.heard(JOB, link)[0].clone() else { panic!() };
+        hello.leaf = Some(true);
+        let membership = host.agent(JOB).fleets(host.clock(JOB)).remove(0).membership.unwrap();
+        let summary = Summary {
+            fleet: self.ledger.id(),
+            name: self.ledger.name().clone(),
+            digest: self.ledger.digest(),
+            administers: None,
+        };
+        let introduction = FleetMessage::FleetHello(FleetHello {
+            fleets: vec![summary],
+            memberships: vec![membership.bytes().to_vec().into()],
+            reply: true,
+            revision: Some(REVISION),
+        });
+        let endpoint = instance(JOB, number, 1);
+        self.world.log.clear();
+        self.world.disks.clear();
+        let links = [RELAY, DB].map(|n| {
+            let link = self.world.stranger(n, endpoint);
+            self.world.inject(n, link, Message::Hello(hello.clone()));
+            self.world.inject(n, link, Message::Fleet(introduction.encode()));
+            (n, link)
+        });
+        assert!(self.count(DB, |output| matches!(output, Output::Admit { .. })) > 0, "{number}");
+        let service = "5432".parse().unwrap();
+        self.world.command(DB, Command::Authorize { endpoint, service }).unwrap();
+        links
+    }
+
+    fn cut(&mut self, (n, link): (u8, LinkId)) {
+        self.world.input(n, Input::LinkDown { link, reason: "killed".into() });
+    }
+
+    /// Adds callers. As many stay linked as the limits comfortably allow.
+    fn gather(&mut self, count: u64, token: &Token) {
+        for number in 0..count {
+            let [to_relay, to_database] = self.visit(number, &format!("job-{number}"), token);
+            if number >= 800 {
+                self.cut(to_database);
+            }
+            if number >= 8_000 {
+                self.cut(to_relay);
+            }
+        }
+    }
+
+    fn count(&self, n: u8, is_counted: fn(&Output) -> bool) -> usize {
+        self.world.log.iter().filter(|(who, output)| *who == n && is_counted(output)).count()
+    }
+
+    fn begin_resolving(&mut self, n: u8, name: &str) -> u64 {
+        self.world.begin(n, Command::Resolve { peer: name.parse().unwrap(), timeout: secs(20) })
+    }
+}
+
+fn is_find(output: &Output) -> bool {
+    let Output::Send { message: Message::Fleet(bytes), .. } = output else { return false };
+    matches!(FleetMessage::decode(bytes), Ok(FleetMessage::About(_, Exchange::Find(..))))
+}
+
+/// Counts what a first call, a second one and a short-lived caller cost all agents together.
+fn work_among(peers: u64) -> [u64; 3] {
+    let (mut fleet, token) = Fleet::for_jobs();
+    fleet.gather(peers, &token);
+    fleet.world.run_for(millis(20));
+    let first = work::measure(|| fleet.open_stream(WORKER));
+    fleet.world.run_for(millis(50));
+    let second = work::measure(|| fleet.open_stream(WORKER));
+    // Now and then a full table frees a sixteenth of itself.
+    let visits = (peers..peers + 3).map(|number| {
+        work::measure(|| {
+            for link in fleet.visit(number, &format!("job-{number}"), &token) {
+                fleet.cut(link);
+            }
+        })
+    });
+    [first, second, visits.min().unwrap()]
+}
+
+fn assert_work_is_flat(peers: u64, extra_percent: u64) {
+    let few = work_among(10);
+    let many = work_among(peers);
+    for (few, many) in few.into_iter().zip(many) {
+        assert!(
+            few > 0 && many <= few + few * extra_percent / 100,
+            "{few} visits among 10, {many} among {peers}"
+        );
+    }
+}
+
+#[test]
+fn a_call_costs_the_same_among_eighty_peers_as_among_ten() {
+    assert_work_is_flat(80, 10);
+}
+
+#[test]
+fn thousands_of_peers_do_not_make_a_call_dearer() {
+    // The tables are full, so each new caller also evicts an old one.
+    assert_work_is_flat(10_000, 50);
+}
+
+#[test]
+fn thousands_of_callers_that_have_gone_do_not_push_out_one_that_stays() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    fleet.open_stream(WORKER);
+    for number in 0..2_000 {
+        for link in fleet.visit(number, &format!("job-{number}"), &token) {
+            fleet.cut(link);
+        }
+        assert!(!fleet.has_severed(DB, WORKER));
+    }
+    assert_eq!(fleet.world.agent(DB).state.fleets.contacts().count(), CONTACTS_MAX);
+    assert!(fleet.world.view(DB, WORKER).unwrap().record.is_some());
+}
+
+#[test]
+fn a_killed_job_is_not_dialled_or_asked_about_and_is_soon_forgotten() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    fleet.add(JOB, "job", &token);
+    fleet.world.log.clear();
+    fleet.open_stream(JOB);
+    assert_eq!(fleet.count(DB, |it| matches!(it, Output::PermitsChanged { peer: None })), 0);
+    fleet.command(DB, FleetCommand::InUse(vec![id(JOB)])).unwrap();
+    fleet.world.run_for(secs(3));
+    fleet.world.dark.insert(JOB);
+    fleet.world.log.clear();
+    fleet.world.run_for(secs(30));
+    let is_search = |output: &Output| match output {
+        Output::Send { message, .. } => {
+            matches!(message, Message::Ask(_) | Message::Watch(_) | Message::Fleet(_))
+        }
+        other => matches!(other, Output::Dial { .. }),
+    };
+    assert_eq!(fleet.count(DB, is_search), 0);
+    assert!(!fleet.has_severed(DB, JOB), "a stream can outlast an outage");
+    fleet.command(DB, FleetCommand::InUse(Vec::new())).unwrap();
+    fleet.world.run_for(secs(85));
+    assert!(fleet.world.view(DB, JOB).is_none());
+}
+
+#[test]
+fn a_job_that_was_forgotten_can_call_again() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    fleet.add(JOB, "job", &token);
+    fleet.open_stream(JOB);
+    fleet.world.run_for(secs(180));
+    assert!(fleet.has_severed(DB, JOB));
+    fleet.open_stream(JOB);
+}
+
+#[test]
+fn a_relay_remembers_few_of_the_jobs_that_had_one_name() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    for number in 0..30 {
+        for link in fleet.visit(number, "job", &token) {
+            fleet.cut(link);
+        }
+    }
+    let known = fleet.world.agent(RELAY).state.fleets.machine.membership_count();
+    // The others are the newest job, the holder before it, the database and the worker.
+    assert_eq!(known, TWINS_GONE_MAX + 4);
+}
+
+#[test]
+fn a_burst_of_lookups_is_merged_and_queued_and_outlasts_their_loss() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    fleet.gather(100, &token);
+    fleet.world.block(WORKER, RELAY);
+    let names = (0..300).map(|number| format!("job-{}.research", number % 100));
+    let requests: Vec<_> = names.map(|name| fleet.begin_resolving(WORKER, &name)).collect();
+    assert_eq!(fleet.count(WORKER, is_find), FINDS_RUNNING_MAX);
+    fleet.world.stuck.clear();
+    fleet.world.run_for(secs(4));
+    assert!(requests.iter().all(|request| fleet.world.replies[request].is_ok()));
+    assert_eq!(fleet.count(WORKER, is_find), FINDS_RUNNING_MAX + 100);
+}
+
+#[test]
+fn a_member_is_unknown_only_once_the_relay_has_said_so() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    let unknown = fleet.connect(WORKER, "nobody.research", "5432");
+    assert!(matches!(unknown, Err(Failure::NotFound { .. })), "{unknown:?}");
+    fleet.world.dark.insert(JOB);
+    fleet.start(JOB, "job");
+    fleet.join(JOB, &token).unwrap();
+    let patient = fleet.begin_resolving(JOB, "postgres.research");
+    for _ in 0..4 {
+        let early = fleet.connect(JOB, "postgres.research", "5432");
+        assert!(matches!(early, Err(Failure::Busy { .. })), "{early:?}");
+    }
+    fleet.world.dark.clear();
+    fleet.world.command(JOB, Command::NetworkChanged).unwrap();
+    fleet.world.run_for(secs(1));
+    assert!(fleet.world.replies[&patient].is_ok());
+}
+
+#[test]
+fn a_relay_vouches_for_a_member_until_it_fails_a_check() {
+    let (mut fleet, _) = Fleet::for_jobs();
+    let is_vouched_for =
+        |fleet: &Fleet| fleet.world.agent(WORKER).state.fleets.machine.is_vouched_for(id(DB));
+    fleet.world.dark.insert(DB);
+    let request = fleet.world.begin(WORKER, ping(DB));
+    fleet.world.run_for(millis(200));
+    assert!(is_vouched_for(&fleet));
+    fleet.world.run_for(millis(1_750));
+    assert!(!is_vouched_for(&fleet));
+    assert!(matches!(fleet.world.replies[&request], Err(Failure::Offline { .. })));
+}
