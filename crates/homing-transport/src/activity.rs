@@ -3,6 +3,43 @@
 //! QUIC acknowledges a packet when it arrives, however long the peer's core then takes to answer.
 
 use iroh::endpoint::Connection;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::limits::ANSWER_CHECK_PERIOD;
+
+/// Whether a link waits for an answer.
+#[derive(Default)]
+pub(crate) struct PendingAnswer {
+    /// The acknowledgements that had arrived when the question was sent.
+    asked: watch::Sender<Option<u64>>,
+}
+
+impl PendingAnswer {
+    pub(crate) fn on_question(&self, connection: &Connection) {
+        self.asked.send_replace(Some(acknowledgements(connection)));
+    }
+
+    pub(crate) fn clear(&self) {
+        self.asked.send_if_modified(|asked| asked.take().is_some());
+    }
+
+    /// Waits until the peer has acknowledged a question, but is slow to answer it. No timer runs
+    /// while no question is open.
+    pub(crate) async fn until_slow(&self, connection: &Connection) {
+        let mut asked = self.asked.subscribe();
+        loop {
+            let Some(before) = *asked.borrow_and_update() else {
+                asked.changed().await.ok();
+                continue;
+            };
+            let is_open = timeout(ANSWER_CHECK_PERIOD, asked.changed()).await.is_err();
+            if is_open && acknowledgements(connection) > before {
+                return self.clear();
+            }
+        }
+    }
+}
 
 /// Counts the acknowledgements that a connection has received. One is overdue if the count stays the
 /// same for a few round trips after a write.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! core Output ──► Transport::{dial, send, close, admit, expel, sever, ports}
-//! core Input  ◄── TransportEvent::Input {LinkUp, Message, Garbage, LinkDown, DialFailed, Endpoint, Ports}
+//! core Input  ◄── TransportEvent::Input {LinkUp, Message, Garbage, LinkAlive, LinkDown, DialFailed, Endpoint, Ports}
 //! shell       ◄── TransportEvent::{Stream, RelayDown, RelayUp, PathChanged, NetworkChanged}
 //! ```
 //! `homing/mesh/1` carries control messages and `homing/stream/1` application streams ([`stream`]).

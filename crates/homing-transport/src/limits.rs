@@ -23,6 +23,8 @@ pub(crate) const HANDSHAKE_STEP_MAX: Duration = Duration::from_secs(30);
 pub const ADMIT_GRACE: Duration = Duration::from_millis(500);
 /// The queued events from which the core is behind.
 pub(crate) const EVENTS_BEHIND: usize = 32;
+/// How often a link that waits for an answer looks whether its packets are acknowledged.
+pub(crate) const ANSWER_CHECK_PERIOD: Duration = Duration::from_millis(250);
 /// How long the core has to close the links of an expelled endpoint.
 pub const EXPEL_GRACE: Duration = Duration::from_secs(2);
 /// The total timeout of a dial. The core expects a result within 10 s.

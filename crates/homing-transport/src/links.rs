@@ -4,6 +4,7 @@
 //! bounded queue and flushes it before closing. An oversized frame closes the link.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -19,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tracing::{Span, debug};
 
+use crate::activity::PendingAnswer;
 use crate::doors::remote_of;
 use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use crate::shared::Shared;
@@ -49,6 +51,7 @@ struct Link {
     connection: Connection,
     door: Door,
     queue: mpsc::Sender<Job>,
+    answer: Arc<PendingAnswer>,
 }
 
 enum Job {
@@ -72,7 +75,9 @@ impl Links {
         let (queue, jobs) = mpsc::channel(LINK_QUEUE_MESSAGES_MAX);
         let NewLink { connection, send, recv, dial, door } = new;
         let remote = remote_of(&connection);
-        self.table().insert(link, Link { connection: connection.clone(), door, queue });
+        let answer = Arc::new(PendingAnswer::default());
+        let entry = Link { connection: connection.clone(), door, queue, answer: answer.clone() };
+        self.table().insert(link, entry);
         self.by_endpoint.lock().insert((remote, link));
         if door == Door::Main {
             shared.main_used.notify_one();
@@ -81,7 +86,7 @@ impl Links {
         self.tasks.spawn(follow_path(shared.clone(), link, connection.path_events()));
         let up = LinkUp { link, dial, remote, door };
         let span = spans::link(link, &connection);
-        let reading = read(shared.clone(), up, connection, recv, span.clone());
+        let reading = read(shared.clone(), up, connection, recv, answer, span.clone());
         self.tasks.spawn(task::in_span(span, reading.boxed()));
     }
 
@@ -96,6 +101,11 @@ impl Links {
         let mut frame = Vec::with_capacity(bytes.len() + 4);
         frame.extend((bytes.len() as u32).to_be_bytes());
         frame.extend(bytes);
+        if matches!(message, Message::Hello(_) | Message::Ping(_))
+            && let Some(link) = self.table().get(&link)
+        {
+            link.answer.on_question(&link.connection);
+        }
         self.queue(link, Job::Send(frame));
     }
 
@@ -201,6 +211,7 @@ async fn read(
     up: LinkUp,
     connection: Connection,
     mut recv: RecvStream,
+    answer: Arc<PendingAnswer>,
     span: Span,
 ) {
     let link = up.link;
@@ -216,7 +227,13 @@ async fn read(
     let mut listening = shared.emit(TransportEvent::Input(Input::LinkUp(up))).await;
     let mut end = String::from("the peer finished");
     while listening {
-        let input = match frame(&mut recv).await {
+        let next = tokio::select! {
+            biased;
+            next = frame(&mut recv) => next,
+            never = report_slow_answers(&shared, link, &connection, &answer) => match never {},
+        };
+        answer.clear();
+        let input = match next {
             Ok(Some(bytes)) => match Message::decode(&bytes) {
                 Ok(message) => {
                     let count = bytes.len() as u64;
@@ -248,6 +265,19 @@ async fn read(
     shared.links.by_endpoint.lock().remove(&(remote_of(&connection), link));
     close_now(&connection, ByeReason::Idle);
     shared.emit(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;
+}
+
+/// Tells the core whenever the peer is late with an answer, although it is there.
+async fn report_slow_answers(
+    shared: &Shared,
+    link: LinkId,
+    connection: &Connection,
+    answer: &PendingAnswer,
+) -> Infallible {
+    loop {
+        answer.until_slow(connection).await;
+        shared.emit(TransportEvent::Input(Input::LinkAlive { link })).await;
+    }
 }
 
 enum FrameError {

@@ -144,6 +144,18 @@ async fn slow_diallers_keep_their_places_and_keep_nobody_out() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_acknowledges_a_ping_without_answering_is_alive() {
+    let mut a = Peer::private(&[]).await;
+    let mut b = Peer::private(&[]).await;
+    let target = b.target(Door::Main, &[]);
+    let (at_a, _) = connect(&mut a, &mut b, 1, target).await;
+    let alive = |i| matches!(i, Input::LinkAlive { link } if link == at_a.link).then_some(());
+    a.input("a sign of life", alive).await;
+    a.transport.send(at_a.link, &Message::Ping(2));
+    a.input("another one", alive).await;
+}
+
 /// These must finish within the transport's own deadlines.
 mod timed {
     use super::*;
