@@ -134,6 +134,10 @@ pub struct Hello {
     /// Whether the sender reads key certificates and [`Message::Keys`].
     #[n(10)]
     pub certificates: Option<bool>,
+    /// Whether the sender keeps candidates that arrive early, and takes a member's streams before the
+    /// main doors are linked.
+    #[n(11)]
+    pub early: Option<bool>,
 }
 
 /// The payload of [`Hello::proof`].
@@ -213,7 +217,7 @@ pub struct TrustSync {
     pub yours: Option<Vec<u8>>,
 }
 
-/// In-band candidates: sent only over an authenticated link to a trusted peer.
+/// In-band candidates: sent only to an endpoint that is known to be a trusted peer's.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Candidates {

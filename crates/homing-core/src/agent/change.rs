@@ -78,8 +78,10 @@ pub(crate) enum Change {
     ProbePeer(NodeId),
     /// Find out within seconds whether a peer's links still work.
     DoubtPeer(NodeId),
-    /// Send our candidates again, because the peer has ignored them so far.
-    ResendCandidates(NodeId),
+    /// A contact has sent its memberships and the state of its ledgers.
+    ContactGreeted(NodeId),
+    /// A peer that is not admitted has sent its candidates.
+    CandidatesOffered(NodeId),
     /// Give a message to its protocol again, because what it was waiting for has happened.
     Redeliver { link: LinkId, peer: NodeId, message: Box<Message> },
 

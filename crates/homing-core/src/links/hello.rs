@@ -11,7 +11,7 @@ use crate::limits::SOFTWARE_CHARS_MAX;
 use crate::message::{ByeReason, EndpointProof, Hello, MESH_VERSION};
 
 /// Header, two keys and a signature: an honest proof has 153 bytes.
-const PROOF_BYTES_MAX: usize = 256;
+pub(crate) const PROOF_BYTES_MAX: usize = 256;
 
 /// Signs a proof that `endpoint` belongs to `instance`.
 pub(crate) fn sign_proof(key: &IdentityKey, instance: InstanceId, endpoint: InstanceId) -> Vec<u8> {

@@ -60,6 +60,7 @@ pub(crate) struct Link {
     pub reads_availability: bool,
     /// Whether the peer's version reads what working keys have signed.
     pub reads_certificates: bool,
+    pub introduction: Introduction,
     /// The location from the peer's record.
     pub place: Option<Reach>,
     /// The peer's sanitised software version.
@@ -82,6 +83,15 @@ pub(crate) struct PeerIdentity {
     pub at: Mono,
     /// Whether the peer has shown that it accepted our `Hello`.
     pub confirmed: bool,
+}
+
+/// How far a link has got in introducing the two main doors.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Introduction {
+    /// Whether the peer's `Hello` allows early candidates and streams.
+    pub may_be_early: bool,
+    /// The candidates that arrived before the peer was admitted.
+    pub offered: Option<Box<Candidates>>,
 }
 
 /// The state last sent over a link, kept to avoid repeats.
@@ -119,6 +129,7 @@ impl Link {
             leaf: None,
             reads_availability: false,
             reads_certificates: false,
+            introduction: Introduction::default(),
             place: None,
             software: None,
             budgets: BTreeMap::new(),

@@ -52,6 +52,7 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
         leaf: None,
         availability: None,
         certificates: None,
+        early: None,
     })
 }
 
@@ -81,6 +82,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         leaf: None,
         availability: None,
         certificates: None,
+        early: None,
     };
     let refused = Some(Refusal::ScopeDenied);
     let down = vec!["web".parse().expect("a service")];

@@ -90,6 +90,7 @@ impl Hostile {
             leaf: None,
             availability: None,
             certificates: None,
+            early: None,
         };
         Message::Hello(hello).encode()
     }

@@ -1,6 +1,5 @@
-//! Sends this agent's record, statements, candidates and watches on every link that lacks them.
+//! Sends this agent's record and statements on every link that lacks them.
 
-use homing_base::limits::{DIRECT_ADDRESSES_MAX, RELAYS_MAX};
 use homing_base::{Mono, NodeId};
 
 use super::Connections;
@@ -8,7 +7,7 @@ use crate::agent::context::Context;
 use crate::io::LinkId;
 use crate::limits::{REDIAL_MAX, TRUST_REPEAT_FIRST};
 use crate::links::Link;
-use crate::message::{Candidates, Message};
+use crate::message::Message;
 use crate::trust::is_undelivered;
 
 impl Context<'_, Connections> {
@@ -78,42 +77,5 @@ impl Context<'_, Connections> {
         self.statements.trust.pair(link.peer()?).filter(|pair| is_undelivered(self.now, pair))?;
         let wait = TRUST_REPEAT_FIRST.saturating_mul(1 << link.last_sent.trust_repeats.min(8));
         Some(link.last_sent.trust_at.after(wait.min(REDIAL_MAX)))
-    }
-
-    /// Sends our main door's addresses to a peer that is admitted to it.
-    pub(super) fn send_candidates(&mut self, peer: NodeId) {
-        let is_ready = self.is_active() && self.instance.own.record().is_some();
-        let facts = self.instance.facts.as_ref().filter(|_| is_ready && self.is_admitted(peer));
-        let Some(facts) = facts else { return };
-        let candidates = Candidates {
-            endpoint: self.settings.main,
-            proof: self.instance.main_proof.clone(),
-            direct: facts.direct.iter().take(DIRECT_ADDRESSES_MAX).copied().collect(),
-            relays: facts.relays.iter().take(RELAYS_MAX).cloned().collect(),
-            network: facts.network,
-            port_prediction: self.settings.port_prediction.then_some(true),
-        };
-        for id in self.connections.links.ids_of(peer) {
-            let Some(Link { last_sent, .. }) = self.link_mut(id) else { continue };
-            if last_sent.candidates.as_ref() != Some(&candidates) {
-                last_sent.candidates = Some(candidates.clone());
-                self.send(id, Message::Candidates(candidates.clone()));
-            }
-        }
-    }
-
-    pub(super) fn send_candidates_to_all(&mut self) {
-        for peer in self.connections.links.peers().collect::<Vec<_>>() {
-            self.send_candidates(peer);
-        }
-    }
-
-    pub(super) fn resend_candidates(&mut self, peer: NodeId) {
-        for id in self.connections.links.ids_of(peer) {
-            if let Some(link) = self.link_mut(id) {
-                link.last_sent.candidates = None;
-            }
-        }
-        self.send_candidates(peer);
     }
 }

@@ -25,7 +25,10 @@ impl Context<'_, Connections> {
         match self.instance.own.superseded().cloned() {
             _ if self.instance.stopped => self.close(up.link, ByeReason::Stopping),
             _ if crowded => self.close(up.link, ByeReason::Overload),
-            None => self.send_hello(up.link),
+            None => {
+                self.send_hello(up.link);
+                self.send_candidates_early(up.link);
+            }
             // A superseded run waits for its successor's `Hello`, and redirects everyone else.
             // QUIC shows the successor the link's stream only once something is sent on it.
             Some(successor) if up.remote == successor.instance && up.dial.is_some() => {
@@ -58,6 +61,7 @@ impl Context<'_, Connections> {
             leaf: Some(gossip::is_leaf(self)),
             availability: Some(true),
             certificates: Some(true),
+            early: Some(true),
         };
         let (sequence, peer) = (record.sequence, link.peer());
         if let Some(link) = self.link_mut(id) {
@@ -116,6 +120,7 @@ impl Context<'_, Connections> {
             link.brief |= link.dial.is_none() && hello.brief == Some(true);
             (link.dht, link.leaf) = (hello.dht, hello.leaf);
             link.reads_availability = hello.availability == Some(true);
+            link.introduction.may_be_early = hello.early == Some(true);
             link.reads_certificates = hello.certificates == Some(true);
             if hello.public == Some(true) {
                 link.liveness.tolerate_delays(now.mono.since(link.up_at));

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORDS_PER_MESSAGE_MAX, RELAYS_MAX};
-use homing_base::{NodeId, Record, RelayRef};
+use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
+use homing_base::{NodeId, Record};
 use minicbor::bytes::ByteVec;
 use tracing::debug;
 
-use super::{Connections, MainDoor};
+use super::Connections;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::protocols;
-use crate::io::{LinkId, Output, Write};
+use crate::io::{LinkId, Output};
 use crate::limits::{GARBAGE_MAX, WATCHES_MAX};
-use crate::links::hello;
-use crate::message::{ByeReason, Candidates, Message};
+use crate::message::{ByeReason, Message};
 
 impl Context<'_, Connections> {
     /// Charges a message to its budget and notes that the link is alive. Returns whether to handle it.
@@ -107,38 +106,6 @@ impl Context<'_, Connections> {
                 self.emit(Change::RecordFound { record: Box::new(record), from: Some(id) });
             }
         }
-    }
-
-    pub(crate) fn on_candidates(&mut self, id: LinkId, peer: NodeId, candidates: Candidates) {
-        // The peer resends its candidates once it is admitted here too.
-        let record = self.directory.known.record(peer).filter(|_| self.is_admitted(peer));
-        let Some(record) = record else { return };
-        let port_prediction = candidates.port_prediction == Some(true);
-        let Candidates { endpoint, proof, direct, relays, network, .. } = candidates;
-        if direct.len() > DIRECT_ADDRESSES_MAX
-            || relays.len() > RELAYS_MAX
-            || !relays.iter().all(RelayRef::is_well_formed)
-        {
-            return self.close_for_violation(id, "invalid or too many candidates");
-        }
-        let proven = self.connections.links.link(id).and_then(|link| link.proven);
-        if proven.is_none_or(|proven| proven.instance != record.instance) {
-            return;
-        }
-        if !hello::binds(record, endpoint, proof.as_deref()) {
-            return self.close_for_violation(id, "candidates lack a valid endpoint proof");
-        }
-        if !direct.is_empty() && self.connections.last_addresses.get(&peer) != Some(&direct) {
-            self.persist(vec![Write::LastAddresses { peer, direct: direct.clone() }]);
-            self.own().last_addresses.insert(peer, direct.clone());
-        }
-        self.note_endpoint(endpoint, peer);
-        let is_same = |old: &&MainDoor| old.endpoint == endpoint && old.direct == direct;
-        let old = self.connections.doors.get(&peer).filter(is_same);
-        let since = old.map_or(self.now.mono, |old| old.since);
-        let door = MainDoor { endpoint, direct, relays, network, port_prediction, since };
-        self.own().doors.insert(peer, door);
-        self.emit(Change::PeerChanged(peer));
     }
 
     /// Replaces a link's watches, and sends the retirements among the new ones. A watcher that was

@@ -2,10 +2,11 @@
 //!
 //! `hello` authenticates a link, `messages` takes what arrives on it, `announcements` keeps the peer
 //! up to date, `usage` decides whether it is in use, `schedule` says when it needs attention, and
-//! `upkeep` probes it. `watches` follows the moves of peers. This file has the state and closes
-//! links.
+//! `upkeep` probes it. `watches` follows the moves of peers. `candidates` introduces the main
+//! doors. This file has the state and closes links.
 
 mod announcements;
+mod candidates;
 mod clock_skew;
 mod hello;
 mod messages;
@@ -155,7 +156,7 @@ impl Part for Context<'_, Connections> {
             // A grant can become a full one while trust stays mutual.
             Change::StatementsChanged(peer) if self.is_pairwise(*peer) => self.admit(*peer),
             Change::StatementsChanged(peer) => self.send_trust(*peer),
-            Change::ResendCandidates(peer) => self.resend_candidates(*peer),
+            Change::ContactGreeted(peer) => self.on_contact_greeted(*peer),
             Change::PeerMoved(record) => self.on_moved(record),
             Change::KeyReplaced { record, was_stolen } => self.on_key_replaced(record, *was_stolen),
             Change::RecordAccepted { record, from } => self.on_record(record, *from),
@@ -285,6 +286,8 @@ impl Context<'_, Connections> {
             self.output(Output::Admit { endpoint, peer });
         }
         self.send_trust(peer);
+        // The door opens before the peer learns where it is.
+        self.take_offered_candidates(peer);
         self.send_candidates(peer);
     }
 

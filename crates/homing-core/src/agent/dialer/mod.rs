@@ -144,6 +144,11 @@ impl Dialer {
         self.goals.contains_key(&Goal::Peer(peer)) || self.is_seed(peer)
     }
 
+    /// Returns the peer for which a dial is to make an ordinary link.
+    pub(crate) fn peer_of(&self, dial: DialId) -> Option<NodeId> {
+        if let Goal::Peer(peer) = self.dials.get(&dial)? { Some(*peer) } else { None }
+    }
+
     pub(crate) fn is_for_dht(&self, dial: DialId) -> bool {
         matches!(self.dials.get(&dial), Some(Goal::Dht(_)))
     }

@@ -23,6 +23,7 @@ pub(super) fn hello(record: &Record) -> Message {
         leaf: None,
         availability: None,
         certificates: None,
+        early: None,
     })
 }
 

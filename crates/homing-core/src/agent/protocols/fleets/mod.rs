@@ -171,6 +171,7 @@ impl Part for Context<'_, FleetState> {
                 self.add_contact(*peer);
                 self.expect_link(*peer);
             }
+            Change::CandidatesOffered(peer) => self.add_contact(*peer),
             Change::StreamPermitted { peer, service } => self.note_stream(*peer, service),
             Change::FindMember { request, reference, command, ends } => {
                 self.track_command(*request, reference, command, *ends)
@@ -265,8 +266,7 @@ impl Protocol for Context<'_, FleetState> {
         }
         self.pump();
         if is_hello && self.fleets.is_contact(peer) {
-            // The peer ignored candidates that were sent before it accepted our membership.
-            self.emit(Change::ResendCandidates(peer));
+            self.emit(Change::ContactGreeted(peer));
         }
     }
 }
