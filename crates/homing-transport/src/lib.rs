@@ -196,7 +196,7 @@ impl Transport {
         let connection = self.shared.links.connection(link);
         self.shared.links.close(link, reason);
         if let (ByeReason::Superseded, Some(old)) = (reason, connection) {
-            self.tasks.spawn(streams::drain_superseded(self.shared.clone(), old));
+            streams::drain_superseded(&self.shared, &self.tasks, old);
         }
     }
 
@@ -309,6 +309,15 @@ impl Transport {
     pub fn path(&self, link: LinkId) -> Option<PathView> {
         let connection = self.shared.links.connection(link)?;
         path::view(&connection, &self.shared)
+    }
+
+    /// Returns the path of a peer's newest stream connection, if its endpoint has no link.
+    fn unlinked_path(&self, peer: NodeId) -> Option<PathView> {
+        let shared = &self.shared;
+        let mut endpoints = self.endpoints_of(peer);
+        endpoints
+            .retain(|it| !shared.links.reaches(*it) && !shared.streams.draining().contains(it));
+        path::view(shared.streams.connections_with(*endpoints.last()?).last()?, shared)
     }
 
     /// Returns this node's reachability.

@@ -13,21 +13,33 @@ use crate::activity::packets_received;
 use crate::doors::remote_of;
 use crate::shared::Shared;
 use crate::stream::{CLOSE_SEVERED, IncomingStream, RESET_REFUSED, StreamHeader, read_frame};
+use crate::tasks::Tasks;
 use crate::types::TransportEvent;
 use crate::{lanes, limits, path, spans};
 
 /// Resets the streams of a superseded instance unless it acknowledges the close of its link.
-pub(crate) async fn drain_superseded(shared: Arc<Shared>, old: Connection) {
-    // The entry is removed when the endpoint is expelled.
+pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: Connection) {
+    // A front link also speaks for a main door that has streams, but no link yet.
+    let mut endpoints = shared.admission.siblings(remote_of(&old));
+    endpoints.retain(|other| {
+        !shared.links.reaches(*other)
+            && !shared.streams.connections_with(*other).is_empty()
+            && !shared.streams.draining().contains(other)
+    });
+    endpoints.push(remote_of(&old));
+    // The entries are removed when the endpoints are expelled.
     if shared.admission.holds(remote_of(&old)) {
-        shared.streams.draining().insert(remote_of(&old));
+        shared.streams.draining().extend(&endpoints);
     }
-    let rtt = path::view(&old, &shared).map(|view| view.rtt).unwrap_or_default();
+    let rtt = path::view(&old, shared).map(|view| view.rtt).unwrap_or_default();
     let grace = limits::SUPERSEDED_GRACE.max(4 * rtt);
-    // The link closes as soon as the peer acknowledges.
-    if timeout(grace, old.closed()).await.is_err() {
-        shared.streams.sever(&[remote_of(&old)]);
-    }
+    let shared = shared.clone();
+    tasks.spawn(async move {
+        // The link closes as soon as the peer acknowledges.
+        if timeout(grace, old.closed()).await.is_err() {
+            shared.streams.sever(&endpoints);
+        }
+    });
 }
 
 /// Closes a silent connection that has lost its link: at once if the peer has come back as a new
@@ -113,6 +125,10 @@ async fn read_header(
 /// Tracks a connection and returns how many its endpoint has.
 pub(crate) fn register(shared: &Arc<Shared>, connection: &Connection) -> usize {
     connection.set_receive_window(limits::STREAMS_WINDOW_BYTES.into());
+    // A direct path may need a fresh external address, and there may be no main link yet.
+    if !connection.paths().iter().any(|path| path.is_ip()) {
+        shared.main_used.notify_one();
+    }
     let count = shared.streams.insert(connection);
     let endpoint = remote_of(connection);
     let known = shared.admission.siblings(endpoint);

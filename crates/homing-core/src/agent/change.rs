@@ -78,6 +78,8 @@ pub(crate) enum Change {
     ProbePeer(NodeId),
     /// Find out within seconds whether a peer's links still work.
     DoubtPeer(NodeId),
+    /// Send our candidates again, because the peer may have ignored them so far.
+    ResendCandidates(NodeId),
     /// A contact has sent its memberships and the state of its ledgers.
     ContactGreeted(NodeId),
     /// A peer that is not admitted has sent its candidates.

@@ -18,11 +18,11 @@ use crate::io::{AttestationRequest, Challenge, Event, EvidenceStatus, Output, Re
 /// How long to wait before challenging a rejected peer again if it makes no calls.
 const RETRY_IDLE: Duration = Duration::from_secs(30);
 
-/// Prepares a challenge for every kind of evidence, if the peer's main door is connected.
+/// Prepares a challenge for every kind of evidence, if the peer is ready for streams.
 pub(crate) fn challenge_for(state: &State, now: Now, peer: NodeId) -> Option<Challenge> {
-    let link = state.connections.main_link(peer).filter(|link| link.is_confirmed())?;
+    let (link, door) = state.connections.link_for_streams(peer)?;
     let (instance, kinds) = (link.proven?.instance, EvidenceKind::ALL.iter().copied().collect());
-    let challenge = Challenge { peer, instance, endpoint: link.remote, kinds, started: now };
+    let challenge = Challenge { peer, instance, endpoint: door.endpoint, kinds, started: now };
     Some(challenge).filter(|challenge| state.is_active() && is_current(state, challenge))
 }
 

@@ -1,7 +1,8 @@
 //! Exchanges the keys and addresses of the main doors with admitted peers.
 //!
 //! A member sends its candidates right after its `Hello`, whose record holds its membership. The other
-//! side can then admit it and answer, so that one round trip introduces both doors.
+//! side can then admit it and answer, so that one round trip introduces both doors. Streams need no more
+//! than that: the front link *stands in* until the main doors are linked.
 
 use homing_base::limits::{CERTIFIED_EXTRA_BYTES, DIRECT_ADDRESSES_MAX, RELAYS_MAX};
 use homing_base::{NodeId, RelayRef};
@@ -61,14 +62,36 @@ impl Context<'_, Connections> {
         }
     }
 
-    pub(super) fn on_contact_greeted(&mut self, peer: NodeId) {
-        // An older version ignores candidates that arrive before it has accepted our membership.
+    /// Repeats them for an older version, which ignores those that arrive before it has admitted us.
+    pub(super) fn resend_candidates(&mut self, peer: NodeId) {
         for id in self.connections.links.ids_of(peer) {
             if let Some(link) = self.link_mut(id).filter(|link| !link.introduction.may_be_early) {
                 link.last_sent.candidates = None;
             }
         }
         self.send_candidates(peer);
+    }
+
+    pub(super) fn on_contact_greeted(&mut self, peer: NodeId) {
+        self.resend_candidates(peer);
+        self.review_stand_ins(peer);
+    }
+
+    /// Lets a contact's streams begin once the main doors are introduced. If the ledgers differ, the
+    /// streams wait for the main link, so that a newer policy or a removal arrives before them.
+    fn review_stand_ins(&mut self, peer: NodeId) {
+        let fleets = &self.fleets.machine;
+        if !self.fleets.is_contact(peer) || !fleets.ids(None).any(|id| fleets.is_in_sync(peer, id))
+        {
+            return;
+        }
+        for id in self.connections.links.ids_of(peer) {
+            let Some(Link { introduction, brief: false, .. }) = self.link_mut(id) else { continue };
+            if introduction.may_be_early && introduction.is_accepted && !introduction.stands_in {
+                introduction.stands_in = true;
+                self.emit(Change::PeerChanged(peer));
+            }
+        }
     }
 
     pub(crate) fn on_candidates(&mut self, id: LinkId, peer: NodeId, candidates: Candidates) {
@@ -130,6 +153,10 @@ impl Context<'_, Connections> {
         let since = old.map_or(self.now.mono, |old| old.since);
         let door = MainDoor { endpoint, direct, relays, network, port_prediction, since };
         self.own().doors.insert(peer, door);
+        if let Some(link) = self.link_mut(id) {
+            link.introduction.is_accepted = true;
+        }
+        self.review_stand_ins(peer);
         self.emit(Change::PeerChanged(peer));
     }
 }

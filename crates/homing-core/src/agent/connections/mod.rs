@@ -86,6 +86,13 @@ impl Connections {
         links.max_by_key(|l| (!l.liveness.is_suspected(), l.is_confirmed(), l.liveness.heard))
     }
 
+    /// Returns the link that shows the peer to be ready for streams, and the door that takes them.
+    pub(crate) fn link_for_streams(&self, peer: NodeId) -> Option<(&Link, &MainDoor)> {
+        let main = self.main_link(peer).filter(|link| link.is_confirmed());
+        let link = main.or_else(|| self.links.of(peer).find(|link| link.introduction.stands_in));
+        link.zip(self.doors.get(&peer))
+    }
+
     pub(crate) fn best_link(&self, peer: NodeId) -> Option<&Link> {
         self.links.best(peer, self.doors.get(&peer).map(|door| door.endpoint))
     }
@@ -156,6 +163,7 @@ impl Part for Context<'_, Connections> {
             // A grant can become a full one while trust stays mutual.
             Change::StatementsChanged(peer) if self.is_pairwise(*peer) => self.admit(*peer),
             Change::StatementsChanged(peer) => self.send_trust(*peer),
+            Change::ResendCandidates(peer) => self.resend_candidates(*peer),
             Change::ContactGreeted(peer) => self.on_contact_greeted(*peer),
             Change::PeerMoved(record) => self.on_moved(record),
             Change::KeyReplaced { record, was_stolen } => self.on_key_replaced(record, *was_stolen),
@@ -311,9 +319,10 @@ impl Context<'_, Connections> {
     /// Closes the links to a peer's previous instance.
     fn on_moved(&mut self, new: &Record) {
         let (now, peer) = (self.now.mono, new.node_id());
+        let serving = self.connections.link_for_streams(peer).map(|(_, door)| door.endpoint);
         let Connections { links, admission, doors, .. } = self.own();
         doors.remove(&peer);
-        let is_linked = |endpoint| links.reaches(endpoint);
+        let is_linked = |endpoint| links.reaches(endpoint) || serving == Some(endpoint);
         admission.drain(now, peer, new.instance, is_linked);
         let stale = links.of(peer).filter(|l| l.proven.is_some_and(|p| p.instance != new.instance));
         for id in stale.map(|link| link.id).collect::<Vec<_>>() {

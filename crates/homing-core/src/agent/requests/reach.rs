@@ -95,14 +95,14 @@ impl Context<'_, Requests> {
         began: Mono,
         is_over: bool,
     ) {
-        let link = self.connections.main_link(peer).filter(|link| link.is_confirmed());
+        let ready = self.connections.link_for_streams(peer);
         let access = self.access(self.now, peer);
-        let evidence =
-            match link.map_or(access, |link| access.at(link.remote)).outgoing(service).check() {
-                Ok(evidence) => evidence,
-                Err(failure) => return self.reply(request, Err(failure)),
-            };
-        if let Some((link, door)) = link.zip(self.connections.doors.get(&peer)) {
+        let access = ready.map_or(access, |(_, door)| access.at(door.endpoint));
+        let evidence = match access.outgoing(service).check() {
+            Ok(evidence) => evidence,
+            Err(failure) => return self.reply(request, Err(failure)),
+        };
+        if let Some((link, door)) = ready {
             let connected = Answer::Connected { peer, link: link.id, target: door.target() };
             match self.gate(peer, None, &evidence) {
                 Gate::Open => self.reply(request, Ok(connected)),

@@ -170,7 +170,7 @@ fn describe(
         ReplicaHealth::Ready
     };
     let is_listed = |service: &Service| record.is_some_and(|it| it.services.contains(service));
-    let link = state.connections.main_link(peer).filter(|link| link.is_confirmed());
+    let link = state.connections.link_for_streams(peer).map(|(link, _)| link);
     Ok(Replica {
         peer,
         name: membership.name.clone(),

@@ -3,6 +3,7 @@
 mod access;
 mod crowds;
 mod failover;
+mod first_calls;
 mod handshakes;
 mod idle;
 mod joins;
