@@ -105,6 +105,11 @@ pub const RELAY_BRIEFING: Duration = Duration::from_secs(30);
 pub const DIAL_STALE: Duration = Duration::from_secs(3);
 /// Time the other side is given to open the main-door link first.
 pub const MAIN_DIAL_DELAY: Duration = Duration::from_millis(1_500);
+/// How long a first call has to itself before the main doors are linked. If the relay fails meanwhile,
+/// that link is up before the front link counts as dead.
+pub const MAIN_DIAL_AFTER_CALL: Duration = Duration::from_secs(1);
+/// Time that a member which has dialled the front door is given to dial the main door too.
+pub const MAIN_DIAL_BY_CALLER: Duration = Duration::from_secs(10);
 /// Peers that are kept connected because trust is mutual.
 pub const TRUSTED_CONNECTED_MAX: usize = 256;
 /// Peers to join through, relays included.

@@ -1,12 +1,14 @@
 //! Lists the ways to reach a peer, and explains why there is none.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use homing_base::{NodeId, Record};
 
 use super::dialer::{Seed, SeedTarget};
 use super::state::State;
 use crate::io::{DialTarget, Door, PeerHint};
+use crate::limits::{MAIN_DIAL_AFTER_CALL, MAIN_DIAL_BY_CALLER, MAIN_DIAL_DELAY};
 use crate::links::redial::Goal;
 
 /// A dial target and its description for error messages.
@@ -57,6 +59,21 @@ pub(super) fn to_main_door(state: &State, peer: NodeId) -> Option<Route> {
     let door = state.connections.doors.get(&peer)?;
     (!door.direct.is_empty() || !door.relays.is_empty())
         .then(|| (door.target(), format!("its main door at {} addresses", door.direct.len())))
+}
+
+/// Returns how long to wait before the first dial of a main door, so that only one side dials.
+pub(super) fn main_dial_delay(state: &State, peer: NodeId) -> Duration {
+    let early = state.connections.links.of(peer).filter(|link| link.introduction.may_be_early);
+    let link = early.max_by_key(|link| link.dial).filter(|_| state.fleets.is_contact(peer));
+    match link {
+        Some(link) if link.introduction.stands_in && state.requests.connects_to(peer) => {
+            MAIN_DIAL_AFTER_CALL
+        }
+        Some(link) if link.dial.is_some() => Duration::ZERO,
+        Some(_) if !state.requests.needs_link(peer) => MAIN_DIAL_BY_CALLER,
+        _ if state.me > peer => MAIN_DIAL_DELAY,
+        _ => Duration::ZERO,
+    }
 }
 
 pub(super) fn to_seed(state: &State, seed: &Seed) -> Vec<Route> {

@@ -14,8 +14,7 @@ use crate::agent::protocols::fleets;
 use crate::agent::routes::{self, Route};
 use crate::agent::{lookups, overload};
 use crate::limits::{
-    DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, MAIN_DIAL_DELAY,
-    TRUSTED_CONNECTED_MAX,
+    DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, TRUSTED_CONNECTED_MAX,
 };
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial};
@@ -123,7 +122,7 @@ impl Context<'_, Dialer> {
         let now = self.now.mono;
         if !self.dialer.goals.contains_key(&goal) {
             let delay = match goal {
-                Goal::Main(peer) if self.me > peer => MAIN_DIAL_DELAY,
+                Goal::Main(peer) => routes::main_dial_delay(self, peer),
                 _ => Duration::ZERO,
             };
             self.own().goals.insert(goal, Redial::due_at(now.after(delay)));
@@ -156,6 +155,9 @@ impl Context<'_, Dialer> {
                 Some(Urgency::Call)
             }
             Goal::Peer(_) => Some(Urgency::Background),
+            Goal::Main(peer) if self.connections.link_for_streams(peer).is_some() => {
+                Some(Urgency::Background)
+            }
             Goal::Main(_) => Some(Urgency::MainDoor),
             Goal::Seed(_) | Goal::Dht(_) => None,
         }

@@ -74,3 +74,20 @@ fn early_candidates_get_a_stranger_nothing() {
     assert_eq!(fleet.logged(5, is_candidates) + fleet.logged(DB, is_candidates), 0);
     assert_eq!(fleet.logged(DB, |o| matches!(o, Output::Admit { .. } | Output::Dial { .. })), 0);
 }
+
+#[test]
+fn the_caller_alone_links_the_main_doors_after_its_first_call() {
+    for (caller, host, name) in [(WORKER, DB, "postgres"), (DB, WORKER, "worker-1")] {
+        let mut fleet = Fleet::before_first_call();
+        fleet.connect(caller, name, "ping").unwrap();
+        fleet.world.run_for(millis(500));
+        assert_eq!(fleet.linked_doors(), [Door::Front]);
+        // Losing the relay's path meanwhile does not disconnect them.
+        fleet.world.block(caller, host);
+        fleet.world.run_for(secs(4));
+        assert_eq!(fleet.linked_doors(), [Door::Main]);
+        assert_eq!(fleet.logged(host, |output| matches!(output, Output::Dial { .. })), 0);
+        let is_loss = |o: &Output| matches!(o, Output::Notify(Event::PeerDisconnected { .. }));
+        assert_eq!(fleet.logged(caller, is_loss), 0);
+    }
+}
