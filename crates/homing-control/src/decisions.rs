@@ -133,7 +133,7 @@ impl Decisions {
     /// If one of those ends any access, an output says so, as it must for the open streams.
     pub fn before_input(&self, input: &Input) {
         let is_routine = match input {
-            Input::Wakeup => true,
+            Input::Wakeup | Input::LinkAlive { .. } => true,
             Input::Message { message, .. } => {
                 matches!(**message, Message::Ping(_) | Message::Pong(_))
             }

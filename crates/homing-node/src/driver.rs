@@ -12,8 +12,9 @@ mod watches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use homing_base::Record;
+use homing_base::{Mono, Record};
 use homing_control::agent::{Reply, Request};
 use homing_control::decisions::{Decisions, Question};
 use homing_control::events::Events;
@@ -86,6 +87,8 @@ pub(crate) struct Driver {
     replies: BTreeMap<RequestId, PendingReply>,
     next_request: u64,
     stopping: bool,
+    /// Since when the transport's queue has not been empty.
+    backlog_since: Option<Mono>,
     /// Changes that wait to learn from the next commit whether the store works again.
     postponed: Vec<(Command, PendingReply)>,
     watches: Watches,
@@ -97,6 +100,8 @@ pub(crate) struct Driver {
 
 /// How many records a subscriber may fall behind before it must reread the table.
 pub(crate) const GOSSIPED_MAX: usize = 4_096;
+/// How long the transport's queue may stay filled before a peer's answer could be stuck in it.
+const BACKLOG_AGE_MAX: Duration = Duration::from_millis(250);
 
 impl Driver {
     pub(crate) fn new(mut agent: Agent, store: Store, audit: Arc<AuditLog>, node: &Shared) -> Self {
@@ -122,6 +127,7 @@ impl Driver {
             replies: BTreeMap::new(),
             next_request: 0,
             stopping: false,
+            backlog_since: None,
             postponed: Vec::new(),
             watches: Watches::new(node),
             gossiped: node.gossiped.clone(),
@@ -170,6 +176,8 @@ impl Driver {
                 return self.flush().await;
             }
             self.advance_disk();
+            self.backlog_since =
+                (!wire.is_empty()).then(|| self.backlog_since.unwrap_or_else(|| self.clock.mono()));
             let deadline = self.agent.next_wakeup().into_iter().chain(self.writes.deadline()).min();
             // The choice among those that are ready is random, so that none can starve another.
             tokio::select! {
@@ -236,7 +244,12 @@ impl Driver {
 
     fn handle(&mut self, input: Input) {
         self.decisions.before_input(&input);
-        self.agent.handle(self.clock.now(), input);
+        let now = self.clock.now();
+        // Any input serves the deadlines that have passed, so this has to come before each.
+        if self.backlog_since.is_some_and(|since| now.mono.since(since) >= BACKLOG_AGE_MAX) {
+            self.agent.note_backlog(now);
+        }
+        self.agent.handle(now, input);
     }
 
     fn on_head(&mut self, head: &mut watch::Receiver<Option<SignedNote>>) {
