@@ -328,6 +328,13 @@ macro_rules! expect_answer {
 }
 pub use expect_answer;
 
+/// Runs a change to its end even if its caller leaves, so that a file and the memory stay in step.
+pub async fn uninterrupted<T: Send + 'static>(
+    change: impl Future<Output = T> + Send + 'static,
+) -> Result<T, ApiError> {
+    task::spawn(HomeFlag::current().scope(change)).await.map_err(|_| problem::stopping())
+}
+
 /// Runs blocking work off the async threads.
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,

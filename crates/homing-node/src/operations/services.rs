@@ -5,6 +5,7 @@ use homing_api::agent::Done;
 use homing_api::cards::{PublishCardRequest, PublishedCard};
 use homing_api::exposures::{ExposeRequest, Exposed, FullExposeRequest, FullServices, Services};
 use homing_base::Service;
+use homing_control::agent::uninterrupted;
 use homing_proxy::exposure::{HeldExposure, HoldOptions};
 
 use crate::node::Node;
@@ -24,7 +25,8 @@ impl Node {
     /// # Errors
     /// Those of [`Node::expose`].
     pub async fn full_expose(&self, request: FullExposeRequest) -> Result<Exposed, ApiError> {
-        self.shared.exposures.expose(request).await
+        let exposures = self.shared.exposures.clone();
+        uninterrupted(async move { exposures.expose(request).await }).await?
     }
 
     /// Exposes a service until the returned guard is dropped.
@@ -44,7 +46,9 @@ impl Node {
     /// `not_found`; `already_exists` if it is declared; or `disk_full`
     /// or `permission_denied`, in which case the service remains.
     pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
-        let done = self.shared.exposures.unexpose(name).await?;
+        let exposures = self.shared.exposures.clone();
+        let service = name.clone();
+        let done = uninterrupted(async move { exposures.unexpose(&service).await }).await??;
         self.shared.attester.file.update(|state| drop(state.services.remove(name))).await?;
         Ok(done)
     }

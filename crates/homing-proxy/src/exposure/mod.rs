@@ -65,7 +65,7 @@ use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
 use homing_base::{NodeId, Service};
-use homing_control::agent::AgentHandle;
+use homing_control::agent::{AgentHandle, blocking};
 use homing_core::Command;
 use homing_core::io::ExposedPorts;
 use homing_home::health::Health;
@@ -183,14 +183,18 @@ impl Exposures {
         self.damaged.clone().map_or(Ok(()), Err)
     }
 
-    fn save(&self, with: Option<&Entry>, without: Option<&Service>) -> Result<(), ApiError> {
+    async fn save(&self, with: Option<&Entry>, without: Option<&Service>) -> Result<(), ApiError> {
+        let path = self.path.clone();
+        let entries = self.lasting_entries(with, without);
+        blocking(move || file::write(&path, entries)).await?
+    }
+
+    fn lasting_entries(&self, with: Option<&Entry>, without: Option<&Service>) -> Vec<Entry> {
         let table = self.table.lock();
         let kept = table.iter().filter(|((_, hold), _)| hold.is_none()).map(|(_, e)| &e.entry);
         let kept = kept.filter_map(|e| self.declared.get(&e.name).map_or(Some(e), Option::as_ref));
         let kept = kept.filter(|e| with.is_none_or(|with| with.name != e.name));
-        let kept = kept.filter(|e| without != Some(&e.name)).chain(with).cloned().collect();
-        drop(table);
-        file::write(&self.path, kept)
+        kept.filter(|e| without != Some(&e.name)).chain(with).cloned().collect()
     }
 
     /// Starts offering a service to peers and saves it for later starts.
@@ -204,7 +208,7 @@ impl Exposures {
         }
         self.expect_undeclared(&entry.name)?;
         let running = self.start(&entry, None).await?;
-        if let Err(error) = self.save(Some(&entry), None) {
+        if let Err(error) = self.save(Some(&entry), None).await {
             running.stop(&self.streams, Duration::ZERO).await;
             self.report_ports(None).await;
             return Err(error);
@@ -227,7 +231,7 @@ impl Exposures {
                 .hint(format!("{HOMING} expose list"))
         })?;
         if hold.is_none() {
-            self.save(None, Some(name))?;
+            self.save(None, Some(name)).await?;
         }
         for key in &keys {
             self.withdraw(key, Duration::ZERO).await;
