@@ -1,5 +1,6 @@
 //! Tests whole nodes through their Rust API and the local API.
 
+mod admission;
 mod api;
 mod common;
 mod exposure;

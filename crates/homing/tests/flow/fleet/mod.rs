@@ -21,6 +21,7 @@ mod relays;
 mod removals;
 mod routes;
 mod scale;
+mod slow_disks;
 mod tags;
 mod token_files;
 mod tokens;
