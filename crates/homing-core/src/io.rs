@@ -124,7 +124,7 @@ pub enum Input {
 /// An action for the shell; outputs must be performed in order.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// Writes the batch atomically and durably before any later output is performed.
+    /// Writes the batch atomically and durably before any later output that depends on it.
     Persist(Batch),
     /// Starts a connection attempt, which ends in [`Input::LinkUp`] or [`Input::DialFailed`] within
     /// 10 s.
@@ -182,7 +182,7 @@ pub enum Output {
     },
     /// Reports an event to the user.
     Notify(Event),
-    /// Appends a signed entry to the audit log before any later output is performed.
+    /// Appends a signed entry to the audit log before any later output that announces it.
     Audit {
         /// The time of the entry.
         time: Wall,
