@@ -1,0 +1,118 @@
+//! The part of a call that waits for one peer, and tells a slow one from a dead one.
+
+use std::time::Duration;
+
+use homing_base::Mono;
+
+use crate::limits::{
+    ACCEPT_MIN, LATENESS_MAX, OVERLOAD_SILENCE_MAX, PAUSE_FIRST, PAUSE_MAX, SILENCE_MAX, USEFUL_MIN,
+};
+
+/// Why a peer has not accepted a call yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setback {
+    /// The call is queued, or there is evidence that the peer is alive.
+    Busy,
+    /// The peer has answered that it has no room.
+    Full,
+    /// The peer has had its chance to answer.
+    Silent,
+    /// The connection has ended before the answer, as it does when the peer has moved.
+    Broken,
+    /// The peer has answered that it is about to stop.
+    Draining,
+    /// The name, route or service does not exist, as between two instances of the peer.
+    Missing,
+    /// Waiting does not help, as after a denial.
+    Final,
+}
+
+impl Setback {
+    /// Returns whether a call can fail this way while its peer is being replaced.
+    #[must_use]
+    pub fn may_be_replacement(self) -> bool {
+        matches!(self, Self::Silent | Self::Broken | Self::Draining | Self::Missing)
+    }
+}
+
+/// The wait for one peer. It consists of periods, each of which must bring a sign of life.
+#[derive(Clone, Debug)]
+pub struct Attempt {
+    began: Mono,
+    period_ends: Mono,
+    ends: Mono,
+    last_progress: Mono,
+    pause: Duration,
+    has_broken: bool,
+    /// Whether another member could take the call.
+    has_rivals: bool,
+}
+
+impl Attempt {
+    pub(crate) fn new(now: Mono, period: Duration, ends: Mono, has_rivals: bool) -> Self {
+        Self {
+            began: now,
+            period_ends: now.after(period).min(ends),
+            ends,
+            last_progress: now,
+            pause: PAUSE_FIRST,
+            has_broken: false,
+            has_rivals,
+        }
+    }
+
+    /// Returns how long to wait for an answer before reporting a setback.
+    #[must_use]
+    pub fn period(&self, now: Mono) -> Duration {
+        self.period_ends.since(now)
+    }
+
+    /// Returns the time until the attempt ends in any case.
+    #[must_use]
+    pub fn left(&self, now: Mono) -> Duration {
+        self.ends.since(now)
+    }
+
+    /// Notes that there is a link to the peer, which is now asked for a stream.
+    pub fn on_linked(&mut self, now: Mono) {
+        self.period_ends = self.period_ends.max(now.after(ACCEPT_MIN)).min(self.ends);
+    }
+
+    /// Returns the pause after which the attempt goes on, or `None` if it has failed.
+    pub fn on_setback(&mut self, now: Mono, setback: Setback) -> Option<Duration> {
+        match setback {
+            Setback::Full if self.has_rivals => return None,
+            Setback::Busy | Setback::Full => self.last_progress = now,
+            Setback::Silent if now.since(self.period_ends) > LATENESS_MAX => {}
+            Setback::Broken if !self.has_broken => {
+                self.has_broken = true;
+                // The period is not renewed, so that a dead peer is reported no later for this.
+                if self.period(now) > USEFUL_MIN {
+                    return Some(Duration::ZERO);
+                }
+            }
+            Setback::Silent | Setback::Broken if self.excuses_silence(now) => {}
+            _ => return None,
+        }
+        self.renew(now)
+    }
+
+    /// Under overload, signs of life are rare. The longer they have come, the longer the next may
+    /// take. The first period does not count, since a peer that has just died can seem busy in it.
+    fn excuses_silence(&self, now: Mono) -> bool {
+        let overload = self.last_progress.since(self.began).saturating_sub(SILENCE_MAX);
+        now.since(self.last_progress) < OVERLOAD_SILENCE_MAX.min(2 * overload)
+    }
+
+    fn renew(&mut self, now: Mono) -> Option<Duration> {
+        let mut pause = Duration::ZERO;
+        // An answer that came at once would come at once again.
+        if self.period(now) > USEFUL_MIN {
+            pause = self.pause;
+            self.pause = PAUSE_MAX.min(2 * pause);
+        }
+        let resumes = now.after(pause);
+        self.period_ends = self.period_ends.max(resumes.after(SILENCE_MAX)).min(self.ends);
+        (self.left(resumes) > USEFUL_MIN).then_some(pause)
+    }
+}

@@ -1,0 +1,26 @@
+//! Decides how long a call waits, and what is tried again and where. It does no I/O.
+//!
+//! ```text
+//!          ┌── busy: go on ──┐
+//!          ▼                 │
+//! ──► attempt at one peer ───┴──► stream ──► request ──► response
+//!       ▲       │ failed or slow                │ lost
+//!       ├───────┤ another member                │
+//!       ├───────┘ a new round, for a successor  │
+//!       └───────────────────────────────────────┘ if sending it again is harmless
+//! ```
+//! One [`Call`] goes from the gateway through the dialer and back, so they share one deadline and
+//! one list of members to avoid. See `docs/design/calls.md`. Not here: which member is best.
+//!
+//! This crate is internal: its public items may change in any release.
+
+mod attempt;
+mod call;
+pub mod call_limit;
+mod limits;
+#[cfg(test)]
+mod tests;
+
+pub use attempt::{Attempt, Setback};
+pub use call::{Call, Fate, Loss, Recipient, Verdict};
+pub use call_limit::CallLimit;

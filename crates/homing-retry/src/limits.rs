@@ -1,0 +1,35 @@
+//! The limits of a call.
+
+use std::time::Duration;
+
+/// How long a call waits for a sign of life: enough to find a peer that has moved, yet under 2 s.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(1_800);
+/// The longest silence that is excused after a call has been held up for long.
+pub(crate) const OVERLOAD_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// How long a call may be held up although its peer is alive.
+pub(crate) const BUSY_MAX: Duration = Duration::from_secs(120);
+/// The longest that a call waits for a successor, unless the user chose a timeout.
+pub(crate) const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(30);
+/// A wait that ends this much too late shows that this agent is busy, and may have missed an answer.
+pub(crate) const LATENESS_MAX: Duration = Duration::from_millis(400);
+/// The time that a peer gets to accept a stream, however long its link took.
+pub(crate) const ACCEPT_MIN: Duration = Duration::from_secs(1);
+/// Nothing is begun with less time than this.
+pub(crate) const USEFUL_MIN: Duration = Duration::from_millis(200);
+/// The first pause before a peer is asked again. It doubles each time.
+pub(crate) const PAUSE_FIRST: Duration = Duration::from_millis(25);
+/// The longest such pause.
+pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(400);
+/// How long a member may take before the next is dialled too, or a third of a shorter timeout.
+pub(crate) const HEAD_START: Duration = Duration::from_millis(400);
+/// The same for a member that shows signs of life, or half of a user's timeout.
+pub(crate) const HEARD_HEAD_START: Duration = Duration::from_secs(4);
+/// The members that are dialled in one round.
+pub(crate) const DIALS_MAX: usize = 8;
+/// The members that are dialled at once.
+pub(crate) const RACERS_MAX: usize = 3;
+/// How often one request to a tag is sent.
+pub(crate) const SENDS_MAX: usize = 8;
+/// How often an idempotent request is repeated after a member may have seen it, in case it is the
+/// request that kills them.
+pub(crate) const REPEATS_MAX: usize = 2;
