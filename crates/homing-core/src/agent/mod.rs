@@ -119,6 +119,7 @@ impl Agent {
     #[must_use]
     pub fn is_busy(&self, now: Now, peer: NodeId, since: Mono) -> bool {
         overload::is_busy(&self.state, now.mono, peer, since)
+            || overload::is_unasked(&self.state, now.mono, peer, since)
     }
 
     fn part<P>(&mut self) -> Context<'_, P> {

@@ -8,7 +8,7 @@ use homing_base::{Mono, NodeId};
 use super::dialer::{self, Seed, SeedTarget};
 use super::protocols::fleets;
 use super::state::State;
-use crate::limits::{BUSY_MEMORY, DIAL_CHANCE, IN_FLIGHT_MAX, LAG_MIN};
+use crate::limits::{BUSY_MEMORY, DIAL_CHANCE, IN_FLIGHT_MAX, LAG_MIN, SILENCE_PROBE};
 use crate::links::Link;
 use crate::links::redial::Goal;
 
@@ -67,6 +67,15 @@ pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bo
         });
     }
     is_congested(state, now, since) || awaits_seed(state) || is_dialling(state, now, peer, since)
+}
+
+/// Returns whether a linked peer has had no probe to answer during a long wait. Among hundreds of
+/// links, each is probed only every few seconds.
+pub(super) fn is_unasked(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
+    let is_young = |sent: Mono| now.since(sent) < SILENCE_PROBE * 3 / 4;
+    let link = state.connections.best_link(peer).filter(|link| !link.brief);
+    now.since(since) >= 2 * SILENCE_PROBE
+        && link.is_some_and(|link| link.liveness.unanswered_probe().is_none_or(is_young))
 }
 
 /// Returns whether a peer's dial has not had its chance yet, or is known to lead to a running peer.

@@ -181,6 +181,15 @@ impl Agent {
             || self.state.connections.doors.get(&peer).is_some_and(|door| door.endpoint != endpoint)
     }
 
+    /// Returns the endpoint at which `peer` takes calls, unless it has no link or is draining.
+    #[must_use]
+    pub fn serving_endpoint(&self, peer: NodeId) -> Option<InstanceId> {
+        let connections = &self.state.connections;
+        let endpoint = connections.doors.get(&peer)?.endpoint;
+        let serves = connections.links.is_connected(peer) && !self.is_leaving(peer, endpoint);
+        serves.then_some(endpoint)
+    }
+
     /// Returns whether a call that has failed should wait, because its peer is being replaced.
     #[must_use]
     pub fn expects_successor(&self, now: Now, reference: &PeerRef) -> bool {
