@@ -7,11 +7,23 @@ use hyper::header::{
 use hyper::http::response::Parts;
 use hyper::{HeaderMap, StatusCode, Version};
 
-/// Marks the `target_down` response of a peer's daemon, whose program has not seen the request.
+/// Marks a response of a peer's daemon, whose program has not seen the request.
 /// It lasts one hop, so a program's own response never carries it.
 pub const UNPROCESSED: HeaderName = HeaderName::from_static("homing-unprocessed");
 
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+/// Names the rule behind a refusal of a peer's daemon.
+pub(crate) const RULE: HeaderName = HeaderName::from_static("homing-rule");
+
+/// What a daemon writes before it closes a kept stream, for a request that may be on its way.
+pub const FAREWELL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nhoming-unprocessed: 1\r\n\
+                              connection: close\r\ncontent-length: 0\r\n\r\n";
+/// The value of [`KEEP_ALIVE`] with which a request asks for a [`FAREWELL`].
+pub const FAREWELL_WANTED: &str = "homing-farewell=wanted";
+/// The value of [`KEEP_ALIVE`] with which a response promises a [`FAREWELL`].
+pub const FAREWELL_GIVEN: &str = "homing-farewell=given";
+
+/// The parameters of a kept connection, which every proxy removes.
+pub const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
 

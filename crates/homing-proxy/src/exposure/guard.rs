@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use homing_api::{ApiError, Code};
 use homing_base::permit::{Ask, Clause, McpAsk, Permit, plain_path};
+use homing_gateway::hop::UNPROCESSED;
 use homing_streams::calls::{CallSource, Denial};
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -69,6 +70,11 @@ impl Refusal {
         headers.insert("grpc-status", status.into());
         headers.insert("grpc-message", message.parse().expect("it is printable ASCII"));
         response
+    }
+
+    /// Builds the response to a request of which the program has seen nothing.
+    pub(super) fn into_unprocessed(self) -> Response<Full<Bytes>> {
+        unprocessed(self.into_response())
     }
 
     /// Builds the 403 or 429, which carries this refusal as an extension for the call's record.
@@ -133,6 +139,12 @@ impl Upgrade {
             Self::Other => calls.filtered().await,
         }
     }
+}
+
+/// Marks a refusal as one after which the caller may send its request to another replica.
+pub(super) fn unprocessed<B>(mut response: Response<B>) -> Response<B> {
+    response.headers_mut().insert(UNPROCESSED, HeaderValue::from_static("1"));
+    response
 }
 
 /// Returns the content type of a gRPC request.

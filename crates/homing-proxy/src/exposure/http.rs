@@ -3,9 +3,12 @@
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::FutureExt;
 use homing_api::{ApiError, Code};
 use homing_gateway::downstream::{self, Close, DeferredError, LastRequest};
+use homing_gateway::hop::UNPROCESSED;
 use homing_gateway::limits::HEAD_BYTES_MAX;
 use homing_streams::streams::Activity;
 use http_body_util::{Either, Full};
@@ -27,7 +30,7 @@ use super::problem::problem;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tools::{RequestBody, ResponseBody};
-use super::{headers, origin, roots, sessions, tools};
+use super::{farewell, headers, origin, roots, sessions, tools};
 
 /// The body of a response from a web server, a directory, the bridge or this node.
 pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
@@ -109,8 +112,13 @@ async fn connection(
     // A peer that half-closes after its request still expects the response.
     server.half_close(true);
     let mut served = server.serve_connection(io, answer).with_upgrades();
+    let was_closed = AtomicBool::new(false);
+    let closing = closing.map(|()| was_closed.store(true, Ordering::Relaxed));
     let ended = serve_or_drain!(Pin::new(&mut served), closing);
     let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner()) else { return ended };
+    if activity.owes_farewell() {
+        farewell::close(&mut io.stream, &ended, was_closed.load(Ordering::Relaxed)).await.ok();
+    }
     match last.close(&ended) {
         Close::Now => {}
         Close::Reset => {
@@ -133,6 +141,7 @@ async fn answer_counted(
     let mut record = Record::begin(&context.calls, &mut request);
     let (is_get, is_http1) =
         (request.method() == Method::GET, request.version() != Version::HTTP_2);
+    let wants_farewell = farewell::is_wanted(&request);
     let grpc = guard::grpc_type(request.headers());
     let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
     let mut response = pin!(answer(request, context, &mut record)).instrument(span.clone()).await;
@@ -154,8 +163,13 @@ async fn answer_counted(
     if let Some(kind) = grpc
         && let Some(refusal) = response.extensions_mut().remove::<Refusal>()
     {
+        let is_unprocessed = response.headers().contains_key(UNPROCESSED);
         response = own(refusal.into_grpc_response(kind)).map(Either::Left);
+        if is_unprocessed {
+            response = guard::unprocessed(response);
+        }
     }
+    farewell::on_response(&mut response, wants_farewell, activity);
     response.map(|body| RecordedBody {
         body,
         error: DeferredError::default(),
@@ -176,7 +190,7 @@ async fn answer(
         return own(problem(StatusCode::BAD_REQUEST, "usage", why)).map(Either::Left);
     }
     match (guard::admit(&request, &record.permit, &context.calls), &mut record.call) {
-        (Err(refusal), _) => return own(refusal.into_response()).map(Either::Left),
+        (Err(refusal), _) => return own(refusal.into_unprocessed()).map(Either::Left),
         (Ok(Some(rule)), Some(call)) => call.rule = Some(rule),
         (Ok(_), _) => {}
     }

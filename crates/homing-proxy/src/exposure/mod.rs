@@ -23,6 +23,7 @@ mod detect;
 mod directory;
 mod down;
 mod failures;
+mod farewell;
 mod file;
 mod forwarded;
 mod framing;

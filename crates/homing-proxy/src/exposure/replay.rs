@@ -99,6 +99,10 @@ impl AsyncWrite for ReplayStream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // The stream stays open for `farewell::close`, which knows how hyper has ended.
+        if self.stream.activity().owes_farewell() {
+            return Poll::Ready(Ok(()));
+        }
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

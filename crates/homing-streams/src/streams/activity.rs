@@ -16,8 +16,8 @@ use std::time::Duration;
 use homing_base::Mono;
 use homing_system::clock;
 
-/// How long a stream has to be silent to count as idle. A gateway sends a request that cannot be
-/// repeated only on a stream that was active far more recently.
+/// How long a stream has to be silent to count as idle. Unless it is owed a farewell, a gateway
+/// sends a request that cannot be repeated only on a stream that was active more recently.
 pub(super) const QUIET: Duration = Duration::from_secs(2);
 
 /// The work that a drain waits for.
@@ -49,6 +49,7 @@ pub struct Activity {
     caller_is_done: AtomicBool,
     /// Whether the requests are reported one by one.
     is_http: AtomicBool,
+    owes_farewell: AtomicBool,
     requests: AtomicUsize,
     /// Responses that stay open for events and need not ever end.
     feeds: AtomicUsize,
@@ -76,6 +77,21 @@ impl Activity {
     /// Sets whether requests are reported: with [`Self::request`], or as calls if they go out.
     pub fn set_http(&self, is_http: bool) {
         self.is_http.store(is_http, Relaxed);
+    }
+
+    /// Sets whether the caller has been promised a farewell before the stream closes.
+    pub fn set_owes_farewell(&self, owes_farewell: bool) {
+        self.owes_farewell.store(owes_farewell, Relaxed);
+    }
+
+    /// Returns whether the caller has been promised a farewell.
+    pub fn owes_farewell(&self) -> bool {
+        self.owes_farewell.load(Relaxed)
+    }
+
+    /// Notes that the latest bytes belong to no request.
+    pub fn set_quiet(&self) {
+        self.moved_at.store(0, Relaxed);
     }
 
     /// Counts an HTTP request as running until the result is dropped.

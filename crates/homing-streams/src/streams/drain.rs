@@ -16,6 +16,8 @@ use super::{Entry, Stream, Streams};
 
 /// How often a draining connection with an open response is checked.
 const RESPONSE_CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// The time in which the notice of a drain takes effect at most callers.
+const NOTICE_TIME: Duration = Duration::from_millis(200);
 /// How many periods of [`QUIET`] the last bytes of a closed stream may take to arrive.
 const DELIVERY_PERIODS_MAX: usize = 30;
 
@@ -79,6 +81,15 @@ impl Streams {
     pub async fn may_close(&self, activity: &Activity) {
         let mut draining = self.draining.subscribe();
         while draining.wait_for(|is_draining| *is_draining).await.is_ok() {
+            if activity.owes_farewell() {
+                // Such a caller stops using the stream once it has the notice. A request from before
+                // is still served, because a long body could not be sent again.
+                sleep(NOTICE_TIME).await;
+                if activity.has_open_response() {
+                    continue;
+                }
+                return;
+            }
             let left = activity.until_quiet();
             if left.is_zero() && !activity.has_open_response() {
                 return;

@@ -146,12 +146,12 @@ pub(super) async fn refuse(
     feed: Option<Arc<Feed>>,
 ) -> Response<OwnBody> {
     match (refusal, feed) {
-        (Refusal::Plain(denial), _) => own(guard::Refusal::from(denial).into_response()),
+        (Refusal::Plain(denial), _) => own(guard::Refusal::from(denial).into_unprocessed()),
         (Refusal::Messages(refused), Some(feed)) => {
             feed.refusals.send(events(&refused.responses).into()).await.ok();
             with_denial(StatusCode::ACCEPTED, refused.denial, String::new())
         }
-        (Refusal::Messages(refused), None) => refuse_messages(refused),
+        (Refusal::Messages(refused), None) => guard::unprocessed(refuse_messages(refused)),
         (Refusal::Doubt(doubt, body), _) => {
             let (denial, response) = judge::refuse(doubt, judge::observe(&body), origin);
             let status = match doubt {
