@@ -3,7 +3,9 @@
 use std::error::Error;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use homing_http::Stream;
 use hyper::body::{Body, Incoming};
@@ -16,10 +18,21 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::expectation::Expectation;
 use crate::hop;
 use crate::limits::{FIELDS_MAX, HTTP2_PING, HTTP2_WINDOW_BYTES, RESPONSE_HEAD_BYTES_MAX};
+use crate::mesh::Host;
 use crate::replay::Outgoing;
 
 /// The sending end of a connection.
-pub(crate) enum Connection {
+pub(crate) struct Connection {
+    sender: Sender,
+    /// The peer's daemon, if that is the next hop.
+    pub(crate) host: Option<Arc<dyn Host>>,
+    /// Whether the next hop says, when it closes, which requests it has not read.
+    pub(crate) announces_close: bool,
+    /// How long it has waited in the pool for the current request.
+    pub(crate) idle: Duration,
+}
+
+enum Sender {
     Http1(http1::SendRequest<Outgoing>),
     Http2(http2::SendRequest<Outgoing>),
 }
@@ -54,7 +67,7 @@ impl Connection {
                 .max_header_list_size(RESPONSE_HEAD_BYTES_MAX as u32);
             let (sender, connection) = builder.handshake(io).await.map_err(unsent)?;
             tokio::spawn(connection);
-            return Ok(Self::Http2(sender));
+            return Ok(Self::new(Sender::Http2(sender)));
         }
         let mut builder = http1::Builder::new();
         builder
@@ -65,7 +78,12 @@ impl Connection {
             .allow_obsolete_multiline_headers_in_responses(true);
         let (sender, connection) = builder.handshake(io).await.map_err(unsent)?;
         tokio::spawn(connection.with_upgrades());
-        Ok(Self::Http1(sender))
+        Ok(Self::new(Sender::Http1(sender)))
+    }
+
+    fn new(sender: Sender) -> Self {
+        let announces_close = matches!(sender, Sender::Http2(_));
+        Self { sender, host: None, announces_close, idle: Duration::ZERO }
     }
 
     /// Sends a request that has an absolute URI.
@@ -74,8 +92,8 @@ impl Connection {
         mut request: Request<Outgoing>,
         form: Form,
     ) -> Result<Response<Incoming>, Unanswered> {
-        let sent = match self {
-            Self::Http1(sender) => {
+        let sent = match &mut self.sender {
+            Sender::Http1(sender) => {
                 let expectation = prepare_http1(&mut request, form);
                 let sent = sender.try_send_request(request).await;
                 let status = sent.as_ref().ok().map(Response::status);
@@ -84,7 +102,7 @@ impl Connection {
                 }
                 sent
             }
-            Self::Http2(sender) => sender.try_send_request(request).await,
+            Sender::Http2(sender) => sender.try_send_request(request).await,
         };
         sent.map_err(|error| Unanswered {
             is_unprocessed: error.message().is_some()
@@ -95,16 +113,30 @@ impl Connection {
 
     /// Returns another handle, if the connection carries several requests at once.
     pub(crate) fn share(&self) -> Option<Self> {
-        match self {
-            Self::Http1(_) => None,
-            Self::Http2(sender) => Some(Self::Http2(sender.clone())),
+        let Sender::Http2(sender) = &self.sender else { return None };
+        Some(Self { sender: Sender::Http2(sender.clone()), host: self.host.clone(), ..*self })
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        matches!(self.sender, Sender::Http2(_))
+    }
+
+    /// Returns whether its last request keeps it from taking another.
+    pub(crate) fn is_occupied(&self) -> bool {
+        matches!(&self.sender, Sender::Http1(sender) if !sender.is_ready())
+    }
+
+    /// Waits until it can take another request or has closed.
+    pub(crate) async fn vacated(&mut self) {
+        if let Sender::Http1(sender) = &mut self.sender {
+            sender.ready().await.ok();
         }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        match self {
-            Self::Http1(sender) => sender.is_closed(),
-            Self::Http2(sender) => sender.is_closed(),
+        match &self.sender {
+            Sender::Http1(sender) => sender.is_closed(),
+            Sender::Http2(sender) => sender.is_closed(),
         }
     }
 }

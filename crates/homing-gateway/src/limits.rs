@@ -35,19 +35,25 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// Concurrent requests per HTTP/2 connection. Further ones wait.
 pub const REQUESTS_PER_CONNECTION_MAX: u32 = 256;
-/// Idle streams kept per peer and service for the next request; further ones are closed.
-pub const IDLE_STREAMS_MAX: usize = 32;
-/// How long an idle stream is kept.
+/// Idle connections kept to each host outside the mesh; further ones are closed.
+pub const IDLE_CONNECTIONS_MAX: usize = 32;
+/// How long an idle connection to a web server is kept.
 pub const IDLE_MAX: Duration = Duration::from_secs(30);
-/// How long a stream may have been idle and still carry a request that cannot be retried. This is
-/// shorter than a daemon restart, but long enough for back-to-back requests to share a stream.
-pub const FRESH_IDLE_MAX: Duration = Duration::from_millis(50);
-/// The same for a connection to a web server. The shortest common keep-alive is gunicorn's 2 s.
+/// How long an idle stream is kept. Its host would close it after 30 s.
+pub const STREAM_IDLE_MAX: Duration = Duration::from_secs(28);
+/// The idle connections to one service that are kept for that long.
+pub const LONG_IDLE_MAX: usize = 256;
+/// How long further ones are kept. Each takes a place at its host that another caller may need.
+pub const SURPLUS_IDLE_MAX: Duration = Duration::from_secs(5);
+/// Requests that follow each other this closely outlast an outage, as one running request does.
+pub const BACK_TO_BACK: Duration = Duration::from_millis(50);
+/// How long a connection that may close unannounced can have been idle and still carry a request
+/// that cannot be repeated. gunicorn closes one after 2 s, and so does an older daemon that drains.
 pub const SERVER_FRESH_IDLE_MAX: Duration = Duration::from_secs(1);
 /// How long requests may go on reaching the previous holder of a name over pooled streams.
 pub const HOLDER_CACHE: Duration = Duration::from_millis(50);
-/// Services of agents that have pools. At the limit, all pools are dropped and filled again.
-pub const POOLED_PEERS_MAX: usize = 1_024;
+/// Services of agents that have pools. At the limit, the longest unused pool is dropped.
+pub const POOLED_PEERS_MAX: usize = 4_096;
 /// How often expired streams are closed, while any are pooled.
 pub const SWEEP_PERIOD: Duration = Duration::from_secs(1);
 /// How long an HTTP/2 request waits to share the stream that another one is opening.
@@ -56,11 +62,6 @@ pub const SHARE_WAIT_MAX: Duration = Duration::from_millis(250);
 pub const REPLAY_BYTES_MAX: usize = 1_024 * 1_024;
 /// The same for a request to a web server. It is less, because peers decide how many there are.
 pub const SERVER_REPLAY_BYTES_MAX: usize = 64 * 1_024;
-/// The members with a tag that one request is sent to.
-pub const ATTEMPTS_MAX: usize = 8;
-/// How often an idempotent request is repeated after a member may have seen it, in case it is the
-/// request that kills them.
-pub const REPEATS_MAX: usize = 2;
 /// How long a JSON request to a tag is held back to find the A2A task that it continues.
 pub const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
 /// Sessions, tasks and contexts whose member is remembered. At the limit, the half that has been

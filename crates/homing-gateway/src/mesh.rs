@@ -1,8 +1,11 @@
 //! The gateway's interface to peers, implemented by the node and by tests.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, Name, NodeId};
+use homing_retry::Call;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
@@ -13,11 +16,9 @@ pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     /// Marks the stream to be reset on drop instead of closed cleanly.
     fn abort(&mut self);
 
-    /// Notes that the stream carries the requests that [`Mesh::begin_request`] reports.
-    fn on_pooled(&self) {}
-
-    /// Returns the agent at the other end, if there is one.
-    fn peer(&self) -> Option<NodeId> {
+    /// Notes that the stream carries the requests that [`Mesh::begin_request`] reports. Returns the
+    /// agent at the other end, if there is one.
+    fn on_pooled(&self) -> Option<Arc<dyn Host>> {
         None
     }
 }
@@ -34,12 +35,8 @@ impl MeshStream for Box<dyn MeshStream> {
         (**self).abort();
     }
 
-    fn on_pooled(&self) {
-        (**self).on_pooled();
-    }
-
-    fn peer(&self) -> Option<NodeId> {
-        (**self).peer()
+    fn on_pooled(&self) -> Option<Arc<dyn Host>> {
+        (**self).on_pooled()
     }
 }
 
@@ -48,33 +45,48 @@ impl MeshStream for Box<dyn MeshStream> {
 pub struct Holder {
     /// The agent.
     pub node: NodeId,
-    /// The instance in its newest known record.
-    pub instance: Option<InstanceId>,
+    /// The endpoint at which this run takes streams.
+    pub endpoint: InstanceId,
 }
 
-/// The members with a tag that may serve a request.
-#[derive(Clone, Copy, Debug)]
-pub enum Choice<'a> {
-    /// Any but these.
-    Except(&'a [NodeId]),
-    /// The one that holds the request's session or task.
-    Only(NodeId),
+/// The other end of some kept streams.
+#[async_trait]
+pub trait Host: Send + Sync + 'static {
+    /// Returns the agent.
+    fn holder(&self) -> Holder;
+
+    /// Notes that a request is being sent.
+    fn on_request(&self);
+
+    /// Notes that a response has begun.
+    fn on_response(&self);
+
+    /// Returns whether a request should have been acknowledged by now, and has not.
+    fn is_overdue(&self) -> bool;
+
+    /// Waits to see whether the host has died without acknowledging the request just sent.
+    async fn is_gone(&self) -> bool;
 }
 
 /// The member that serves one request to a tag. The request counts as open until this is dropped.
 #[async_trait]
 pub trait Replica: Send + Sync + 'static {
     /// Returns the member.
-    fn holder(&self) -> Holder;
+    fn member(&self) -> NodeId;
 
     /// Returns its name in the fleet.
     fn name(&self) -> Option<Name>;
 
-    /// Opens a stream. If that is slow or fails, another member of the [`Choice`] may stand in.
+    /// Opens a stream. If that is slow or fails, another member may stand in.
     ///
     /// # Errors
     /// As [`Mesh::open`].
-    async fn open(&mut self) -> Result<Box<dyn MeshStream>, ApiError>;
+    async fn open(&mut self, call: &mut Call) -> Result<Box<dyn MeshStream>, ApiError>;
+
+    /// Lists the members that have the same rules for this agent, and so refuse the same requests.
+    async fn alike(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
 
     /// Reports that the member has begun its response.
     fn on_answer(&self);
@@ -91,19 +103,19 @@ pub trait Mesh: Send + Sync + 'static {
         false
     }
 
-    /// Returns the agent that `peer` means now, as far as is known without asking the network.
+    /// Returns the agent that `peer` means now, if it has a link and is not draining.
     async fn holder(&self, _peer: &Peer) -> Option<Holder> {
         None
     }
 
-    /// Chooses the member for one request to a tag.
+    /// Chooses the member for one request to a tag: the call's owner, or any that it does not exclude.
     ///
     /// # Errors
     /// `not_found`, `no_such_service`, `peer_offline`, `target_down` or `policy_denied`.
     async fn choose(
         &self,
         target: &Target,
-        _choice: Choice<'_>,
+        _call: &mut Call,
     ) -> Result<Box<dyn Replica>, ApiError> {
         Err(ApiError::new(Code::NotFound, format!("no member has {}", target.peer)))
     }
@@ -113,10 +125,11 @@ pub trait Mesh: Send + Sync + 'static {
         None
     }
 
-    /// Opens a stream to a trusted peer's service, with a timeout. For a tag, any member may do.
+    /// Opens a stream to a trusted peer's service. For a tag, any member may do.
     ///
     /// # Errors
     /// `peer_not_trusted`, `scope_denied`, `not_found`, `no_such_service`, `peer_offline`,
     /// `no_route` or `timeout`.
-    async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError>;
+    async fn open(&self, target: &Target, call: &mut Call)
+    -> Result<Box<dyn MeshStream>, ApiError>;
 }

@@ -3,7 +3,7 @@
 //! hyper's own pool does not say whether a request was written or its stream was new, and these
 //! facts decide what may be retried ([`crate::upstream`], [`crate::client`]).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,7 +13,9 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::connection::Connection;
-use crate::limits::{POOLED_PEERS_MAX, SHARE_WAIT_MAX, SWEEP_PERIOD};
+use crate::limits::{
+    LONG_IDLE_MAX, POOLED_PEERS_MAX, SHARE_WAIT_MAX, SURPLUS_IDLE_MAX, SWEEP_PERIOD,
+};
 
 /// Idle connections, by a key that says what they may be used for.
 #[derive(Clone)]
@@ -21,6 +23,14 @@ pub(crate) struct Pool<K> {
     slots: Arc<Mutex<Slots<K>>>,
     /// The most HTTP/1 connections under one key.
     room: usize,
+}
+
+/// When an idle connection can carry a request.
+pub(crate) enum Fit {
+    Now,
+    /// Neither it nor an older one will do for this request.
+    NotNow,
+    Never,
 }
 
 struct Slots<K> {
@@ -31,7 +41,7 @@ struct Slots<K> {
 #[derive(Default)]
 struct Slot {
     /// The most recently used is last. For HTTP/2 there is one, which requests share.
-    idle: Vec<Idle>,
+    idle: VecDeque<Idle>,
     opening: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -47,30 +57,54 @@ impl<K: Clone + Eq + Hash + Send + 'static> Pool<K> {
         Self { slots: Arc::new(Mutex::new(slots)), room }
     }
 
-    /// Returns a connection that has been idle for at most `idle_max`. An HTTP/2 request waits
-    /// briefly for one that another is opening, and others wait while it holds the returned turn.
+    /// Returns a connection that has been idle for at most `idle_max`. An HTTP/2 request that finds
+    /// none waits for its [turn](Self::turn).
     pub(crate) async fn take_or_turn(
         &self,
         key: &K,
         idle_max: Duration,
         http2: bool,
     ) -> (Option<Connection>, Option<OwnedMutexGuard<()>>) {
-        let kept = self.take(key, idle_max);
+        let fit = |kept: &Connection| if kept.idle <= idle_max { Fit::Now } else { Fit::NotNow };
+        let kept = self.take(key, &fit);
         if kept.is_some() || !http2 {
             return (kept, None);
         }
-        let opening = self.with_slot(key.clone(), |slot| slot.opening.clone());
-        let turn = timeout(SHARE_WAIT_MAX, opening.lock_owned()).await.ok();
-        (self.take(key, idle_max), turn)
+        let turn = self.turn(key).await;
+        (self.take(key, &fit), turn)
     }
 
-    fn take(&self, key: &K, idle_max: Duration) -> Option<Connection> {
+    /// Waits briefly for the HTTP/2 connection that another request is opening. Others wait while
+    /// the result is held.
+    pub(crate) async fn turn(&self, key: &K) -> Option<OwnedMutexGuard<()>> {
+        let opening = self.with_slot(key.clone(), |slot| slot.opening.clone());
+        timeout(SHARE_WAIT_MAX, opening.lock_owned()).await.ok()
+    }
+
+    pub(crate) fn has(&self, key: &K) -> bool {
+        self.slots.lock().by_key.get(key).is_some_and(|slot| !slot.idle.is_empty())
+    }
+
+    /// Returns the most recently used connection that fits.
+    pub(crate) fn take(&self, key: &K, fit: &dyn Fn(&Connection) -> Fit) -> Option<Connection> {
         let now = Instant::now();
         let mut slots = self.slots.lock();
-        let slot = slots.by_key.get_mut(key)?;
-        slot.expire(now);
-        let newest = slot.idle.last().filter(|idle| now <= idle.since + idle_max)?;
-        newest.connection.share().or_else(|| Some(slot.idle.pop()?.connection))
+        let idle = &mut slots.by_key.get_mut(key)?.idle;
+        loop {
+            let newest = idle.back_mut()?;
+            newest.connection.idle = now.saturating_duration_since(newest.since);
+            let verdict = if newest.is_over(now) { Fit::Never } else { fit(&newest.connection) };
+            match verdict {
+                Fit::Now if newest.connection.is_shared() => return newest.connection.share(),
+                Fit::Now => return idle.pop_back().map(|newest| newest.connection),
+                Fit::NotNow => {
+                    // The new connection takes its place, or unusable ones would pile up.
+                    idle.pop_front();
+                    return None;
+                }
+                Fit::Never => drop(idle.pop_back()),
+            }
+        }
     }
 
     pub(crate) fn close_idle(&self, key: &K) {
@@ -80,18 +114,15 @@ impl<K: Clone + Eq + Hash + Send + 'static> Pool<K> {
     }
 
     /// Keeps a connection for `kept`, counted from when it can take another request.
-    pub(crate) fn put(&self, key: K, connection: Connection, kept: Duration) {
-        match connection {
-            Connection::Http1(mut sender) if !sender.is_ready() => {
-                let pool = self.clone();
-                tokio::spawn(async move {
-                    if sender.ready().await.is_ok() {
-                        pool.insert(key, Connection::Http1(sender), kept);
-                    }
-                });
-            }
-            ready => self.insert(key, ready, kept),
+    pub(crate) fn put(&self, key: K, mut connection: Connection, kept: Duration) {
+        if !connection.is_occupied() {
+            return self.insert(key, connection, kept);
         }
+        let pool = self.clone();
+        tokio::spawn(async move {
+            connection.vacated().await;
+            pool.insert(key, connection, kept);
+        });
     }
 
     fn insert(&self, key: K, connection: Connection, kept: Duration) {
@@ -99,12 +130,12 @@ impl<K: Clone + Eq + Hash + Send + 'static> Pool<K> {
         if connection.is_closed() {
             return;
         }
-        let room = if matches!(connection, Connection::Http2(_)) { 1 } else { self.room };
+        let room = if connection.is_shared() { 1 } else { self.room };
         self.with_slot(key, |slot| {
             if slot.idle.len() >= room {
-                slot.idle.remove(0);
+                slot.idle.pop_front();
             }
-            slot.idle.push(Idle { connection, since: Instant::now(), kept });
+            slot.idle.push_back(Idle { connection, since: Instant::now(), kept });
         });
     }
 
@@ -114,7 +145,11 @@ impl<K: Clone + Eq + Hash + Send + 'static> Pool<K> {
             tokio::spawn(sweep(Arc::downgrade(&self.slots)));
         }
         if slots.by_key.len() >= POOLED_PEERS_MAX && !slots.by_key.contains_key(&key) {
-            slots.by_key.clear();
+            let last_use = |slot: &Slot| slot.idle.back().map(|idle| idle.since);
+            let oldest = slots.by_key.iter().min_by_key(|(_, slot)| last_use(slot));
+            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
+                slots.by_key.remove(&oldest);
+            }
         }
         change(slots.by_key.entry(key).or_default())
     }
@@ -140,6 +175,15 @@ async fn sweep<K>(slots: Weak<Mutex<Slots<K>>>) {
 
 impl Slot {
     fn expire(&mut self, now: Instant) {
-        self.idle.retain(|idle| now <= idle.since + idle.kept && !idle.connection.is_closed());
+        self.idle.retain(|idle| !idle.is_over(now));
+        while self.idle.len() > LONG_IDLE_MAX && now > self.idle[0].since + SURPLUS_IDLE_MAX {
+            self.idle.pop_front();
+        }
+    }
+}
+
+impl Idle {
+    fn is_over(&self, now: Instant) -> bool {
+        now > self.since + self.kept || self.connection.is_closed()
     }
 }

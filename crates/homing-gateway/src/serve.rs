@@ -26,7 +26,7 @@ use crate::downstream::{self, Close, LastRequest};
 use crate::guard::OwnNames;
 use crate::limits::{
     CONNECTIONS_MAX, CONNECTIONS_MIN, DRAIN_BYTES_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT,
-    HEAD_BYTES_MAX, HEAD_MAX, IDLE_STREAMS_MAX, LISTEN_QUEUE_MAX, REQUESTS_PER_CONNECTION_MAX,
+    HEAD_BYTES_MAX, HEAD_MAX, IDLE_CONNECTIONS_MAX, LISTEN_QUEUE_MAX, REQUESTS_PER_CONNECTION_MAX,
 };
 use crate::mesh::{Mesh, MeshStream};
 use crate::owner::Owners;
@@ -84,7 +84,7 @@ pub async fn serve(
     let owners = Arc::new(Owners::new(listener.local_addr()?));
     let gateway = Gateway {
         upstream: Upstream::new(mesh.clone()),
-        external: Client::new(IDLE_STREAMS_MAX),
+        external: Client::new(IDLE_CONNECTIONS_MAX),
         mesh,
         names,
         settings,

@@ -2,6 +2,7 @@
 
 use homing_api::{ApiError, Code, HOMING};
 use homing_http::Scheme;
+use homing_retry::{Call, CallLimit};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
@@ -20,7 +21,9 @@ pub(crate) async fn open(
     mesh_only: bool,
 ) -> Result<Box<dyn MeshStream>, ApiError> {
     match destination {
-        Destination::Mesh(target) => gateway.mesh.open(target).await,
+        Destination::Mesh(target) => {
+            gateway.mesh.open(target, &mut Call::new(CallLimit::PATIENT)).await
+        }
         Destination::External { host, .. } if mesh_only => Err(blocked_host(host)),
         Destination::External { host, port } => {
             ExternalHost::new(gateway, Scheme::Https, host, *port)?.tunnel().await

@@ -1,101 +1,62 @@
-//! Sends requests to peers, and decides what is retried and where.
+//! Sends requests to peers, and again for as long as their [`Call`] says so.
 //!
-//! | what happened | a name or address | a tag |
-//! |---|---|---|
-//! | no stream could be opened | fails; the mesh has waited and retried | likewise, among members |
-//! | nothing was written, or HTTP/2 refused it | once more, on a new stream | another member |
-//! | the daemon answered `target_down` | fails | another member |
-//! | the stream broke | once more if idempotent | another member if idempotent |
-//!
-//! A pooled stream may have been closed a moment ago, so only safe requests without a body
-//! (RFC 9110 §9.2) use those that have been idle for long.
+//! Not here: which kept stream will do ([`crate::kept`]), and how far a lost request has come
+//! ([`crate::failure`]).
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use homing_api::{ApiError, Code};
-use homing_base::with_causes;
+use homing_retry::{Call, CallLimit, Fate, Loss, Recipient, Verdict};
 use hyper::body::Incoming;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{Request, Response, StatusCode, Version};
-use parking_lot::Mutex;
-use tokio::time::Instant;
+use hyper::{Request, Response, Version};
 use tracing::debug;
 
 use crate::affinity::{Affinities, Conversation};
-use crate::connection::{Connection, Form, Unanswered, find};
+use crate::connection::{Connection, Form};
+use crate::failure::{Failure, fate_of};
 use crate::forwarded::Forwarded;
-use crate::hop::UNPROCESSED;
-use crate::limits::{
-    ATTEMPTS_MAX, FRESH_IDLE_MAX, HOLDER_CACHE, IDLE_MAX, IDLE_STREAMS_MAX, POOLED_PEERS_MAX,
-    REPEATS_MAX, REPLAY_BYTES_MAX,
-};
-use crate::mesh::{Choice, Holder, Mesh, MeshStream, Replica};
-use crate::pool::Pool;
-use crate::replay::{self, Outgoing, Replay};
+use crate::hop::{FAREWELL_GIVEN, FAREWELL_WANTED, KEEP_ALIVE};
+use crate::kept::{KeptStreams, Key};
+use crate::limits::{BACK_TO_BACK, REPLAY_BYTES_MAX};
+use crate::mesh::{Mesh, Replica};
+use crate::replay::{self, Replay};
 use crate::target::{Peer, Target};
 
 /// The response headers that name the member which served a request to a tag.
 const REPLICA: HeaderName = HeaderName::from_static("homing-replica");
 const REPLICA_ID: HeaderName = HeaderName::from_static("homing-replica-id");
 
-/// The holder of each name or address, and when it was looked up.
-type Holders = HashMap<Peer, (Option<Holder>, Instant)>;
-
 /// The client side of the gateway.
 #[derive(Clone)]
 pub(crate) struct Upstream {
     mesh: Arc<dyn Mesh>,
-    holders: Arc<Mutex<Holders>>,
-    pool: Pool<Key>,
+    kept: Arc<KeptStreams>,
     affinities: Arc<Affinities>,
 }
 
-/// What a pooled stream may be used for.
-#[derive(Clone, PartialEq, Eq, Hash)]
-struct Key {
-    target: Target,
-    holder: Option<Holder>,
-    http2: bool,
-}
-
 /// A request across its attempts.
-struct Call<'a> {
+struct Exchange<'a> {
     target: &'a Target,
     head: Parts,
     body: Replay,
-    /// A retry gets a new stream, because the pooled ones may all be closed.
-    is_retry: bool,
+    call: Call,
+    /// The member of the current attempt, if the target is a tag.
+    replica: Option<Box<dyn Replica>>,
+    /// Whether the current attempt uses a kept stream.
+    was_kept: bool,
+    /// The result of the attempt before, for when no other member is left.
+    earlier: Option<Box<Answer>>,
 }
 
-/// Where one attempt goes.
-enum Recipient<'a> {
-    Holder(Option<Holder>),
-    Replica(&'a mut Box<dyn Replica>),
-}
-
-/// A failed attempt.
-struct Failure {
-    error: ApiError,
-    progress: Progress,
-    /// Whether the stream came from the pool, so that the peer itself may be well.
-    was_pooled: bool,
-}
-
-/// How far a request has come.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Progress {
-    NoStream,
-    /// The program has provably not seen it.
-    Unprocessed,
-    Unknown,
-}
+/// What the client is told: a response with the member that gave it, or an error.
+type Answer = Result<(Response<Incoming>, Option<Box<dyn Replica>>), ApiError>;
 
 impl Upstream {
     pub(crate) fn new(mesh: Arc<dyn Mesh>) -> Self {
-        let pool = Pool::new(IDLE_STREAMS_MAX);
-        Self { mesh, holders: Arc::default(), pool, affinities: Arc::default() }
+        let kept = Arc::new(KeptStreams::new(mesh.clone()));
+        Self { mesh, kept, affinities: Arc::default() }
     }
 
     /// Sends a request to a peer's service, keeping its HTTP version.
@@ -104,233 +65,201 @@ impl Upstream {
         target: &Target,
         request: Request<Incoming>,
     ) -> Result<Response<Forwarded>, ApiError> {
-        let (head, body) = request.into_parts();
-        let body = Replay::new(replay::boxed(body), REPLAY_BYTES_MAX);
-        let mut call = Call { target, head, body, is_retry: false };
-        if matches!(target.peer, Peer::Tag(_)) {
-            return self.to_tag(call).await;
+        let mut exchange = Exchange::new(target, request);
+        let mut conversation = None;
+        if exchange.is_to_tag() {
+            conversation = Some(Box::pin(exchange.read_conversation(&self.affinities)).await);
         }
-        let mut body = call.first_body()?;
-        loop {
-            let holder = Recipient::Holder(self.holder(&target.peer).await);
-            let failure = match self.attempt(&call, body, holder).await {
-                Ok(response) => return Ok(response.map(Forwarded::new)),
-                Err(failure) => failure,
+        let (response, replica) = loop {
+            let lost = match self.attempt(&mut exchange).await {
+                Ok((response, None)) => break (response, exchange.replica.take()),
+                Ok((response, Some(fate))) => Box::pin(exchange.on_loss(fate, Ok(response))),
+                Err(Failure { error, fate }) => Box::pin(exchange.on_loss(fate, Err(error))),
             };
-            if call.is_retry || !failure.is_broken_stream() {
-                return Err(failure.error);
+            if let Some(answer) = lost.await {
+                break answer?;
             }
-            body = call.retry(&failure).ok_or(failure.error)?;
-        }
-    }
-
-    /// Returns the agent that `peer` means now.
-    async fn holder(&self, peer: &Peer) -> Option<Holder> {
-        let now = Instant::now();
-        let known = self.holders.lock().get(peer).copied();
-        if let Some((holder, _)) = known.filter(|(_, checked)| now < *checked + HOLDER_CACHE) {
-            return holder;
-        }
-        let holder = self.mesh.holder(peer).await;
-        let mut holders = self.holders.lock();
-        if holders.len() >= POOLED_PEERS_MAX {
-            holders.clear();
-        }
-        holders.insert(peer.clone(), (holder, now));
-        holder
-    }
-
-    async fn to_tag(&self, mut call: Call<'_>) -> Result<Response<Forwarded>, ApiError> {
-        let conversation =
-            Conversation::read(&self.affinities, call.target, &mut call.head, &call.body).await;
-        let (mut owner, mut body) = (conversation.owner(), call.first_body()?);
-        let (mut avoid, mut earlier) = (Vec::new(), None);
-        let (mut attempts, mut repeats) = (0, 0);
-        loop {
-            let choice = owner.map_or(Choice::Except(&avoid), |owner| Choice::Only(owner.member));
-            debug!("choosing a replica");
-            let failure = match self.mesh.choose(call.target, choice).await {
-                Ok(mut replica) => match self.try_replica(&call, body, &mut replica).await {
-                    Ok(response) => return Ok(served(response, replica, conversation)),
-                    Err(failure) if failure.progress == Progress::NoStream => failure,
-                    Err(failure) if failure.was_pooled && failure.is_broken_stream() => failure,
-                    Err(failure) => {
-                        avoid.push(replica.holder().node);
-                        failure
-                    }
-                },
-                Err(error) => Failure::no_stream(error),
-            };
-            attempts += 1;
-            repeats += usize::from(failure.progress == Progress::Unknown);
-            match owner {
-                Some(gone) if failure.is_absence() && gone.holds_session => {
-                    return Err(session_ended(call.target, &failure.error));
-                }
-                // Another member says in the client's own dialect that it does not know the task.
-                Some(_) if failure.is_absence() => owner = None,
-                Some(_) if !failure.was_pooled => return Err(failure.error),
-                None if failure.progress == Progress::NoStream => {
-                    return Err(earlier.unwrap_or(failure.error));
-                }
-                _ => {}
-            }
-            let may_go_on = attempts < ATTEMPTS_MAX && repeats <= REPEATS_MAX;
-            let Some(again) = call.retry(&failure).filter(|_| may_go_on) else {
-                return Err(failure.error);
-            };
-            (body, earlier) = (again, Some(failure.error));
-        }
-    }
-
-    async fn try_replica(
-        &self,
-        call: &Call<'_>,
-        body: Outgoing,
-        replica: &mut Box<dyn Replica>,
-    ) -> Result<Response<Incoming>, Failure> {
-        let failure = match self.attempt(call, body, Recipient::Replica(&mut *replica)).await {
-            Ok(response) if is_target_down(&response) => Failure::target_down(call.target),
-            Ok(response) => {
-                replica.on_answer();
-                return Ok(response);
-            }
-            Err(failure) => failure,
         };
-        if failure.progress != Progress::NoStream && !call.body.has_failed() {
-            replica.on_failure();
-        }
-        Err(failure)
+        Ok(match replica.zip(conversation) {
+            Some((replica, conversation)) => served(response, replica, conversation),
+            None => response.map(Forwarded::new),
+        })
     }
 
-    /// Sends a request once, on a pooled stream if it may use one.
+    /// Sends a request once. The response has a fate unless it comes from the program.
     async fn attempt(
         &self,
-        call: &Call<'_>,
-        body: Outgoing,
-        recipient: Recipient<'_>,
-    ) -> Result<Response<Incoming>, Failure> {
-        let holder = match &recipient {
-            Recipient::Holder(holder) => *holder,
-            Recipient::Replica(replica) => Some(replica.holder()),
-        };
-        let http2 = call.head.version == Version::HTTP_2;
-        let mut key = Key { target: call.target.clone(), holder, http2 };
-        let is_safe = call.head.method.is_safe() && call.body.is_empty();
-        let idle_max = if is_safe { IDLE_MAX } else { FRESH_IDLE_MAX };
-        let (pooled, turn) = if call.is_retry {
-            (None, None)
-        } else {
-            self.pool.take_or_turn(&key, idle_max, http2).await
-        };
-        let was_pooled = pooled.is_some();
-        let failure =
-            |unanswered: Unanswered| Failure::of_http(call.target, &unanswered, was_pooled);
-        let mut connection = match pooled {
-            Some(connection) => connection,
-            None => {
-                let stream = self.open(&mut key, recipient).await.map_err(Failure::no_stream)?;
-                stream.on_pooled();
-                let opened = Connection::over(Box::new(stream), http2).await.map_err(failure)?;
-                if let Some(shared) = opened.share() {
-                    self.pool.put(key.clone(), shared, idle_max);
-                }
-                opened
-            }
-        };
-        drop(turn);
-        debug!(was_pooled, is_retry = call.is_retry, "waiting for the host's response");
-        let sent =
-            connection.send(Request::from_parts(call.head.clone(), body), Form::Origin).await;
-        let response = sent.map_err(failure)?;
+        exchange: &mut Exchange<'_>,
+    ) -> Result<(Response<Incoming>, Option<Fate>), Failure> {
+        let target = exchange.target;
+        let (key, mut connection) = Box::pin(self.connection(exchange)).await?;
+        debug!(was_kept = exchange.was_kept, "waiting for the host's response");
+        let response = exchange.send(&mut connection).await?;
+        let fate = fate_of(&response, &exchange.head.method);
+        if fate == Some(Fate::Unread) {
+            return Err(Failure::unread(target));
+        }
         // A daemon that has not read a body may be about to close the stream.
-        if call.body.is_empty() || !is_target_down(&response) {
-            self.pool.put(key, connection, idle_max);
+        if fate.is_none() || exchange.body.is_empty() {
+            self.kept.put(key, connection);
+        }
+        if let Some(replica) = &exchange.replica {
+            if fate == Some(Fate::Down) {
+                return Err(Failure::target_down(target));
+            }
+            replica.on_answer();
+        }
+        Ok((response, fate))
+    }
+
+    /// Chooses the member if the target is a tag, and takes a kept stream or opens one.
+    async fn connection(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {
+        let target = exchange.target;
+        exchange.was_kept = false;
+        if exchange.is_to_tag() {
+            debug!("choosing a replica");
+            let chosen = self.mesh.choose(target, &mut exchange.call).await;
+            exchange.replica = Some(chosen.map_err(Failure::no_stream)?);
+        }
+        let key = exchange.key();
+        let is_safe = exchange.is_safe();
+        let mut turn = None;
+        if exchange.call.may_reuse() {
+            let mut kept = self.kept.take(&key, is_safe).await;
+            if kept.is_none() && key.http2 {
+                turn = self.kept.turn(&key).await;
+                kept = self.kept.take(&key, is_safe).await;
+            }
+            if let Some(connection) = kept {
+                exchange.was_kept = true;
+                return Ok((key, connection));
+            }
+        }
+        let opened = Box::pin(self.open(exchange)).await;
+        drop(turn);
+        opened
+    }
+
+    async fn open(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {
+        let target = exchange.target;
+        let opening = match &mut exchange.replica {
+            Some(replica) => replica.open(&mut exchange.call),
+            None => self.mesh.open(target, &mut exchange.call),
+        };
+        let stream = opening.await.map_err(Failure::no_stream)?;
+        // Another member may have stood in.
+        let key = exchange.key();
+        let host = stream.on_pooled();
+        let opened = Connection::over(Box::new(stream), key.http2).await;
+        let mut connection = opened.map_err(|cause| Failure::of_http(target, &cause))?;
+        connection.host = host;
+        self.kept.on_opened(&key, &connection);
+        Ok((key, connection))
+    }
+}
+
+impl<'a> Exchange<'a> {
+    fn new(target: &'a Target, request: Request<Incoming>) -> Self {
+        let (head, body) = request.into_parts();
+        let body = Replay::new(replay::boxed(body), REPLAY_BYTES_MAX);
+        let call = Call::new(CallLimit::PATIENT);
+        Self { target, head, body, call, replica: None, was_kept: false, earlier: None }
+    }
+
+    fn is_to_tag(&self) -> bool {
+        matches!(self.target.peer, Peer::Tag(_))
+    }
+
+    fn is_safe(&self) -> bool {
+        self.head.method.is_safe() && self.body.is_empty()
+    }
+
+    fn key(&self) -> Key {
+        let member = self.replica.as_ref().map(|replica| replica.member());
+        Key { target: self.target.clone(), member, http2: self.head.version == Version::HTTP_2 }
+    }
+
+    /// Ties the call to the member that holds its session or task.
+    async fn read_conversation(&mut self, affinities: &Arc<Affinities>) -> Conversation {
+        let conversation =
+            Conversation::read(affinities, self.target, &mut self.head, &self.body).await;
+        self.call.set_recipient(match conversation.owner() {
+            Some(owner) if owner.holds_session => Recipient::Session(owner.member),
+            Some(owner) => Recipient::Task(owner.member),
+            None => Recipient::AnyMember,
+        });
+        conversation
+    }
+
+    /// Writes the request, and waits for the head of its response.
+    async fn send(&mut self, connection: &mut Connection) -> Result<Response<Incoming>, Failure> {
+        let Some(body) = self.body.restart() else {
+            let error = ApiError::new(Code::Usage, "the request body is incomplete");
+            return Err(Failure::no_stream(error));
+        };
+        let mut request = Request::from_parts(self.head.clone(), body);
+        if !self.was_kept && !connection.announces_close {
+            request.headers_mut().insert(KEEP_ALIVE, HeaderValue::from_static(FAREWELL_WANTED));
+        }
+        let host = connection.host.clone();
+        if let Some(host) = &host {
+            host.on_request();
+        }
+        // A safe request can afford to wait for the stream to break, since it is then repeated.
+        let watched = host.as_ref().filter(|_| !self.is_safe() && connection.idle > BACK_TO_BACK);
+        let is_gone = async {
+            let Some(host) = watched else { return false };
+            host.is_gone().await
+        };
+        let sent = tokio::select! {
+            biased;
+            sent = connection.send(request, Form::Origin) => sent,
+            true = is_gone => return Err(Failure::silent(self.target)),
+        };
+        let response = sent.map_err(|cause| Failure::of_http(self.target, &cause))?;
+        if let Some(host) = &host {
+            host.on_response();
+        }
+        if !self.was_kept {
+            let promise = response.headers().get(KEEP_ALIVE);
+            connection.announces_close |= promise.is_some_and(|value| value == FAREWELL_GIVEN);
         }
         Ok(response)
     }
 
-    /// Opens a stream, and corrects `key` if another agent has taken over in the meantime.
-    async fn open(
-        &self,
-        key: &mut Key,
-        recipient: Recipient<'_>,
-    ) -> Result<Box<dyn MeshStream>, ApiError> {
-        if let Recipient::Replica(replica) = recipient {
-            let stream = replica.open().await?;
-            key.holder = Some(replica.holder());
-            return Ok(stream);
-        }
-        let stream = self.mesh.open(&key.target).await?;
-        if let Some((expected, node)) = key.holder.zip(stream.peer())
-            && expected.node != node
-        {
-            key.holder = Some(Holder { node, instance: None });
-        }
-        Ok(stream)
-    }
-}
-
-impl Call<'_> {
-    fn first_body(&self) -> Result<Outgoing, ApiError> {
-        let broken = || ApiError::new(Code::Usage, "the request body is incomplete");
-        self.body.restart().ok_or_else(broken)
-    }
-
-    /// Returns the body for another attempt, if that is harmless and possible.
-    fn retry(&mut self, failure: &Failure) -> Option<Outgoing> {
-        let Failure { error, progress, was_pooled } = failure;
-        debug!(code = %error.code, %error, reason = error.why, was_pooled, "an attempt failed");
-        if *progress == Progress::Unknown && !self.head.method.is_idempotent() {
-            debug!("not repeating a request that the program may have processed");
-            return None;
-        }
-        self.is_retry = true;
-        self.body.restart()
-    }
-}
-
-impl Failure {
-    fn no_stream(error: ApiError) -> Self {
-        Self { error, progress: Progress::NoStream, was_pooled: false }
-    }
-
-    fn target_down(target: &Target) -> Self {
-        let message = format!("the program behind {} is down", target.path());
-        let error = ApiError::new(Code::TargetDown, message)
-            .hint(format!("see which members are affected: {} services", homing_api::HOMING));
-        Self { error, progress: Progress::Unprocessed, was_pooled: false }
-    }
-
-    fn of_http(target: &Target, unanswered: &Unanswered, was_pooled: bool) -> Self {
-        let cause = &unanswered.cause;
-        let error = find::<ApiError>(cause).cloned().unwrap_or_else(|| {
-            ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
-                .why(with_causes(cause))
-                .hint(
-                    "the peer stopped during the request, or does not support this version of HTTP",
-                )
-        });
-        // The peer's daemon resets a stream in these ways before its program is reached.
-        let is_unreached = matches!(error.code, Code::TargetDown | Code::LimitReached);
-        let is_unprocessed = unanswered.is_unprocessed || is_unreached;
-        let progress = if is_unprocessed { Progress::Unprocessed } else { Progress::Unknown };
-        Self { error, progress, was_pooled }
-    }
-
-    fn is_broken_stream(&self) -> bool {
-        self.progress != Progress::NoStream && self.error.code == Code::StreamBroken
-    }
-
-    /// Returns whether the member, or its program, has stopped or is about to.
-    fn is_absence(&self) -> bool {
-        use Code::{NoRoute, NoSuchService, NotFound, PeerOffline, StreamBroken, Timeout};
-        match self.error.code {
-            Code::TargetDown => true,
-            PeerOffline | NoRoute | Timeout | StreamBroken | NotFound | NoSuchService => {
-                self.progress == Progress::NoStream
+    /// Ends an attempt that the program has not answered. Returns `None` if another one follows.
+    async fn on_loss(
+        &mut self,
+        fate: Fate,
+        result: Result<Response<Incoming>, ApiError>,
+    ) -> Option<Answer> {
+        let was_kept = self.was_kept;
+        debug!(?fate, error = ?result.as_ref().err(), was_kept, "an attempt failed");
+        let replica = self.replica.take();
+        let is_response = result.is_ok();
+        if let Some(replica) = &replica {
+            if matches!(fate, Fate::Down | Fate::Broken | Fate::Cut) && !self.body.has_failed() {
+                replica.on_failure();
             }
-            _ => false,
+            if is_response && self.call.owner().is_none() {
+                let alike = replica.alike().await;
+                self.call.exclude(&alike);
+            }
+        }
+        let member = replica.as_ref().map(|replica| replica.member());
+        let is_idempotent = self.head.method.is_idempotent();
+        let answer = result.map(|response| (response, replica));
+        match self.call.on_loss(Loss { fate, member, was_kept, is_idempotent }) {
+            // The restart stops the upload, and with it a response that may yet be the answer.
+            Verdict::Again if is_response || self.body.restart().is_some() => {
+                self.earlier = Some(Box::new(answer));
+                None
+            }
+            Verdict::Again | Verdict::Fail => Some(answer),
+            Verdict::Exhausted => Some(self.earlier.take().map_or(answer, |earlier| *earlier)),
+            Verdict::SessionEnded => {
+                Some(answer.map_err(|cause| session_ended(self.target, &cause)))
+            }
         }
     }
 }
@@ -341,7 +270,7 @@ fn served(
     replica: Box<dyn Replica>,
     conversation: Conversation,
 ) -> Response<Forwarded> {
-    let member = replica.holder().node;
+    let member = replica.member();
     let id = member.to_string();
     let name = replica.name().map_or_else(|| id.clone(), |name| name.to_string());
     for (header, text) in [(REPLICA, name), (REPLICA_ID, id)] {
@@ -360,8 +289,4 @@ fn served(
 fn session_ended(target: &Target, cause: &ApiError) -> ApiError {
     let message = format!("the member of {} that held this session is gone", target.peer);
     ApiError::new(Code::NotFound, message).why(cause.message.clone()).hint("start a new session")
-}
-
-fn is_target_down(response: &Response<Incoming>) -> bool {
-    response.status() == StatusCode::BAD_GATEWAY && response.headers().contains_key(UNPROCESSED)
 }

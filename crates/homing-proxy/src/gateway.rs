@@ -8,16 +8,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::agent::ServedGateway;
 use homing_api::calls::CallKind;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, Name, NodeId, Service};
-use homing_gateway::{Choice, Holder, Mesh, MeshStream, Peer, Replica, Settings, Target};
+use homing_control::agent::peer_ref;
+use homing_gateway::{Call, Holder, Host, Mesh, MeshStream, Peer, Replica, Settings, Target};
 use homing_home::config::GatewayConfig;
-use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
 use homing_streams::replicas::Lease;
 use homing_streams::streams::Stream;
@@ -25,12 +24,10 @@ use homing_system::{boxed, task};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
+use crate::hosts::Hosts;
+
 /// The default listen address.
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
-/// The timeout for opening a stream: enough to find a peer that has moved, yet under 2 s.
-const OPEN_MAX: CallLimit = CallLimit { timeout: Duration::from_millis(1_800), extensible: true };
-/// The pauses before asking again a peer whose queue of new streams is full, as it is in a burst.
-const BUSY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
 
 /// The gateway that this daemon serves.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +53,7 @@ impl GatewayRole {
         let addr = wanted.listen.unwrap_or(LISTEN);
         let off = |e| dialer.health.raise("gateway_off", format!("cannot listen on {addr}: {e}"));
         let (listen, listener) = bound.map_err(off).ok()?;
-        let mesh = Arc::new(NodeMesh { dialer: dialer.clone() });
+        let mesh = Arc::new(NodeMesh { dialer: Arc::new(dialer.clone()), hosts: Hosts::default() });
         let settings = Settings { mesh_only: wanted.mesh_only };
         let until_end = dialer.agent.ended();
         task::spawn(async move {
@@ -80,8 +77,10 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
 }
 
 /// The mesh as this node reaches it.
+#[derive(Clone)]
 struct NodeMesh {
-    dialer: Dialer,
+    dialer: Arc<Dialer>,
+    hosts: Hosts,
 }
 
 #[async_trait]
@@ -96,77 +95,78 @@ impl Mesh for NodeMesh {
     }
 
     async fn holder(&self, peer: &Peer) -> Option<Holder> {
-        let view = self.dialer.agent.view(&peer.to_string()).await?;
-        Some(Holder { node: view.node_id, instance: view.record.map(|record| record.instance) })
+        let now = self.dialer.agent.now();
+        let reference = peer_ref(&peer.to_string()).ok()?;
+        let holder = self.dialer.agent.query(move |agent| {
+            let node = agent.resolve_locally(now, &reference).ok()?;
+            Some(Holder { node, endpoint: agent.serving_endpoint(node)? })
+        });
+        holder.await.ok()?
     }
 
-    async fn choose(
-        &self,
-        target: &Target,
-        choice: Choice<'_>,
-    ) -> Result<Box<dyn Replica>, ApiError> {
+    async fn choose(&self, target: &Target, call: &mut Call) -> Result<Box<dyn Replica>, ApiError> {
         let Target { peer: Peer::Tag(tag), service } = target else {
             return Err(ApiError::new(Code::Internal, format!("{} is not a tag", target.peer)));
         };
         let began = self.dialer.agent.clock.mono();
-        let (lease, avoid) = match choice {
-            Choice::Except(avoid) => (
-                self.dialer.lease_replica(tag, Some(service), avoid, OPEN_MAX).await,
-                Some(avoid.to_vec()),
-            ),
-            Choice::Only(member) => {
-                (self.dialer.lease_member(tag, service, member, OPEN_MAX.timeout).await, None)
+        let leased = self.dialer.lease_replica(tag, Some(service), call).await;
+        match leased {
+            Ok(lease) => {
+                Ok(Box::new(Chosen { mesh: self.clone(), service: service.clone(), lease }))
             }
-        };
-        let lease = match lease {
-            Ok(lease) => lease,
-            Err(error) => {
-                return Err(failed(&self.dialer, &tag.to_string(), service, began, error).await);
-            }
-        };
-        Ok(Box::new(Chosen { dialer: self.dialer.clone(), service: service.clone(), lease, avoid }))
+            // The client gets the refusal, which is in the call log already.
+            Err(error) if call.was_refused() => Err(error),
+            Err(error) => Err(failed(&self.dialer, &tag.to_string(), service, began, error).await),
+        }
     }
 
-    async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
+    async fn open(
+        &self,
+        target: &Target,
+        call: &mut Call,
+    ) -> Result<Box<dyn MeshStream>, ApiError> {
         let peer = target.peer.to_string();
-        let opened =
-            while_busy(|| self.dialer.connect_for_user(&peer, &target.service, OPEN_MAX)).await;
+        let opened = self.dialer.connect_for_call(&peer, &target.service, call).await;
         // The dialer has recorded a failure.
-        opened.inspect_err(|_| count_failure(&self.dialer)).map(TrustedStream::boxed)
+        let stream = opened.inspect_err(|_| count_failure(&self.dialer))?;
+        Ok(TrustedStream::boxed(self, stream))
     }
 }
 
 /// The member that serves one request to a tag.
 struct Chosen {
-    dialer: Dialer,
+    mesh: NodeMesh,
     service: Service,
     lease: Arc<Lease>,
-    /// The members that may not stand in for it; `None` if none may.
-    avoid: Option<Vec<NodeId>>,
 }
 
 #[async_trait]
 impl Replica for Chosen {
-    fn holder(&self) -> Holder {
-        Holder { node: self.lease.peer, instance: self.lease.instance }
+    fn member(&self) -> NodeId {
+        self.lease.peer
     }
 
     fn name(&self) -> Option<Name> {
         self.lease.name.clone()
     }
 
-    async fn open(&mut self) -> Result<Box<dyn MeshStream>, ApiError> {
-        let Self { dialer, service, lease, avoid } = &*self;
-        let open = || dialer.open_leased(lease.clone(), service, avoid.as_deref(), OPEN_MAX);
-        let (peer, began) = (lease.peer, dialer.agent.clock.mono());
-        let (lease, stream) = match while_busy(open).await {
-            Ok(opened) => opened,
-            Err(error) => {
-                return Err(failed(dialer, &peer.to_string(), service, began, error).await);
+    async fn open(&mut self, call: &mut Call) -> Result<Box<dyn MeshStream>, ApiError> {
+        let dialer = &self.mesh.dialer;
+        let began = dialer.agent.clock.mono();
+        let opened = dialer.open_leased(self.lease.clone(), &self.service, call).await;
+        match opened {
+            Ok((lease, stream)) => {
+                self.lease = lease;
+                Ok(TrustedStream::boxed(&self.mesh, stream))
             }
-        };
-        self.lease = lease;
-        Ok(TrustedStream::boxed(stream))
+            Err(error) => {
+                Err(failed(dialer, &self.lease.peer.to_string(), &self.service, began, error).await)
+            }
+        }
+    }
+
+    async fn alike(&self) -> Vec<NodeId> {
+        self.mesh.dialer.members_like(&self.lease, &self.service).await
     }
 
     fn on_answer(&self) {
@@ -195,32 +195,18 @@ fn count_failure(dialer: &Dialer) {
     dialer.streams.counts.gateway_unconnected.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Repeats a call that its peer has no room for.
-async fn while_busy<T, F>(open: impl Fn() -> F) -> Result<T, ApiError>
-where
-    F: Future<Output = Result<T, ApiError>>,
-{
-    for pause in BUSY_PAUSES_MS {
-        match open().await {
-            Err(error) if error.code == Code::RateLimited => {}
-            opened => return opened,
-        }
-        tokio::time::sleep(Duration::from_millis(pause)).await;
-    }
-    open().await
-}
-
 /// A stream that breaks when trust with the peer ends, or when its replica dies.
 struct TrustedStream {
+    mesh: NodeMesh,
     stream: Stream,
     /// Resolves when that happens, and is `None` afterwards.
     severed: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl TrustedStream {
-    fn boxed(stream: Stream) -> Box<dyn MeshStream> {
+    fn boxed(mesh: &NodeMesh, stream: Stream) -> Box<dyn MeshStream> {
         stream.allow_lanes();
-        Box::new(Self { severed: Some(Box::pin(stream.severed())), stream })
+        Box::new(Self { mesh: mesh.clone(), severed: Some(Box::pin(stream.severed())), stream })
     }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
@@ -241,12 +227,9 @@ impl MeshStream for TrustedStream {
         self.stream.cut();
     }
 
-    fn on_pooled(&self) {
+    fn on_pooled(&self) -> Option<Arc<dyn Host>> {
         self.stream.activity().set_http(true);
-    }
-
-    fn peer(&self) -> Option<NodeId> {
-        Some(self.stream.peer())
+        Some(self.mesh.hosts.of(&self.mesh.dialer, &self.stream))
     }
 }
 

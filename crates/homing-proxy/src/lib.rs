@@ -7,6 +7,7 @@
 
 pub mod exposure;
 pub mod gateway;
+mod hosts;
 pub mod missing;
 pub mod readiness;
 pub mod tun;

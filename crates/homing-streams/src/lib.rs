@@ -5,8 +5,8 @@
 //!
 //! This crate is internal: its public items may change in any release.
 
+mod attempt;
 pub mod attestation;
-pub mod call_limit;
 pub mod calls;
 pub mod dialer;
 pub mod drain;
@@ -18,3 +18,5 @@ pub mod replicas;
 pub mod reports;
 pub mod service_list;
 pub mod streams;
+
+pub use homing_retry::call_limit;

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::call_limit::CallLimit;
-use crate::dialer::{Dialer, Draining};
+use crate::dialer::Dialer;
 use crate::streams::Stream;
 
 const MARK: &str = "homing-report";
@@ -48,8 +48,7 @@ impl Dialer {
     pub async fn open_card(&self, peer: NodeId) -> Result<Stream, ApiError> {
         let card = Service::CARD.parse().expect("a valid service name");
         let limit = CallLimit { timeout: TIMEOUT, extensible: false };
-        let answer = self.try_connect(peer, &card, limit).await?;
-        answer.map_err(|Draining| problem::draining(&peer.to_string()))
+        self.try_connect(peer, &card, limit).await
     }
 }
 

@@ -10,7 +10,7 @@ use futures_util::{StreamExt, stream};
 use homing_api::{ApiError, Code};
 use homing_base::{Name, NodeId};
 use homing_gateway::limits::REPLAY_BYTES_MAX;
-use homing_gateway::{Choice, Holder, Mesh, MeshStream, Replica, Settings, Target, hop};
+use homing_gateway::{Call, Mesh, MeshStream, Replica, Settings, Target, hop};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -27,6 +27,10 @@ enum Mode {
     Offline,
     /// Its daemon answers `target_down`.
     Down,
+    /// Its daemon refuses the request by a rule.
+    Denying,
+    /// Its daemon refuses a part of the request, after the rest has run.
+    DenyingPart,
     /// Its program answers 502.
     Failing,
     /// It reads the request and breaks the stream.
@@ -50,11 +54,11 @@ struct Chosen(Arc<Member>);
 
 #[async_trait]
 impl Mesh for Fleet {
-    async fn choose(&self, _: &Target, choice: Choice<'_>) -> Result<Box<dyn Replica>, ApiError> {
-        let fits = |member: &&Arc<Member>| match choice {
+    async fn choose(&self, _: &Target, call: &mut Call) -> Result<Box<dyn Replica>, ApiError> {
+        let fits = |member: &&Arc<Member>| match call.owner() {
             _ if member.mode() == Mode::Offline => false,
-            Choice::Except(avoid) => !avoid.contains(&member.id()),
-            Choice::Only(id) => id == member.id(),
+            None => !call.excluded().contains(&member.id()),
+            Some(id) => id == member.id(),
         };
         let turn = self.turn.fetch_add(1, Ordering::SeqCst);
         let member = self.members.iter().cycle().skip(turn % 3).take(3).find(fits);
@@ -63,22 +67,22 @@ impl Mesh for Fleet {
         Ok(Box::new(Chosen(member.clone())))
     }
 
-    async fn open(&self, _: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
+    async fn open(&self, _: &Target, _: &mut Call) -> Result<Box<dyn MeshStream>, ApiError> {
         Err(ApiError::new(Code::Internal, "a request must choose its member"))
     }
 }
 
 #[async_trait]
 impl Replica for Chosen {
-    fn holder(&self) -> Holder {
-        Holder { node: self.0.id(), instance: None }
+    fn member(&self) -> NodeId {
+        self.0.id()
     }
 
     fn name(&self) -> Option<Name> {
         format!("w{}", self.0.number).parse().ok()
     }
 
-    async fn open(&mut self) -> Result<Box<dyn MeshStream>, ApiError> {
+    async fn open(&mut self, _: &mut Call) -> Result<Box<dyn MeshStream>, ApiError> {
         Ok(Box::new(TcpStream::connect(self.0.address).await.unwrap()))
     }
 
@@ -130,6 +134,10 @@ impl Member {
         let response = match self.mode() {
             Mode::Crashing => return Err("crashed".to_owned()),
             Mode::Down => response.status(502).header(hop::UNPROCESSED, "1"),
+            Mode::Denying => {
+                response.status(403).header("homing-rule", "1").header(hop::UNPROCESSED, "1")
+            }
+            Mode::DenyingPart => response.status(403).header("homing-rule", "1"),
             Mode::Failing => response.status(502),
             _ if head.uri.path() == "/initialize" => response.header("mcp-session-id", "s1"),
             _ => response,
@@ -221,6 +229,8 @@ async fn only_unprocessed_or_idempotent_requests_go_to_another_member() {
     for version in ["", " HTTP/2"] {
         for (mode, method, expected) in [
             (Mode::Down, "POST", "200 w1"),
+            (Mode::Denying, "POST", "200 w1"),
+            (Mode::DenyingPart, "POST", "403 w0"),
             (Mode::Failing, "GET", "502 w0"),
             (Mode::Crashing, "POST", "502 -"),
             (Mode::Crashing, "PUT", "200 w1"),
@@ -231,6 +241,8 @@ async fn only_unprocessed_or_idempotent_requests_go_to_another_member() {
             assert_eq!(fleet.outcome(&line, &[], "{}").await, expected, "{line}");
         }
     }
+    fleet.set(&[Mode::Denying; 3]);
+    assert_eq!(fleet.outcome("POST /", &[], "{}").await, "403 w2");
     fleet.set(&[Mode::Down; 3]);
     let (head, body) = fleet.send("POST /", &[], "{}").await.into_parts();
     assert!(!head.headers.contains_key(hop::UNPROCESSED));

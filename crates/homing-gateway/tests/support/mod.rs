@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use bytes::Bytes;
 use homing_api::{ApiError, Code};
-use homing_gateway::{Mesh, MeshStream, Settings, Target};
+use homing_gateway::{Call, Mesh, MeshStream, Settings, Target};
 use homing_testing::WAIT_LIMIT;
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -38,7 +38,7 @@ impl TestMesh {
 
 #[async_trait]
 impl Mesh for TestMesh {
-    async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
+    async fn open(&self, target: &Target, _: &mut Call) -> Result<Box<dyn MeshStream>, ApiError> {
         let peer = target.peer.to_string();
         let place = self.places.lock().unwrap().get(&format!("{}.{peer}", target.service)).copied();
         let code = match peer.as_str() {

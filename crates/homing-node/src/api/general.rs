@@ -18,7 +18,9 @@ pub(super) async fn openapi() -> Response {
 }
 
 pub(super) async fn ping(State(s): AppState, headers: HeaderMap, bytes: Body) -> Answer<Pong> {
-    json(s.node.ping_within(body(bytes)?, awaits_evidence(&headers)).await)
+    let fields = bytes.as_ref().ok().and_then(|bytes| serde_json::from_slice(bytes).ok());
+    let has_timeout = fields.is_some_and(|it: serde_json::Value| it.get("timeout_ms").is_some());
+    json(s.node.ping_within(body(bytes)?, !has_timeout || awaits_evidence(&headers)).await)
 }
 
 #[derive(Debug, Deserialize)]

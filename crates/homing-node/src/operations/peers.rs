@@ -20,7 +20,7 @@ use homing_core::io::{Layer, Resolution as Resolved};
 use homing_core::view::{DhtView, PeerView};
 use homing_core::{Answer, Command};
 use homing_home::config::peer_hint;
-use homing_streams::call_limit::{CallLimit, Delay, EXTENSION, is_timeout};
+use homing_streams::call_limit::CallLimit;
 use homing_transport::paths;
 
 use super::{explained, millis, reason, status_of};
@@ -76,7 +76,7 @@ impl Node {
         self.ping_within(request, false).await
     }
 
-    /// Works like [`Node::ping`]. If the timeout is `extensible`, attestation may add to it.
+    /// Works like [`Node::ping`]. If the timeout is `extensible`, a busy peer gets more time.
     pub(crate) async fn ping_within(
         &self,
         request: PingRequest,
@@ -84,14 +84,12 @@ impl Node {
     ) -> Result<Pong, ApiError> {
         let limit = CallLimit { timeout: within(request.timeout_ms)?, extensible };
         let name = &self.one_agent(&request.peer, Service::PING, limit.timeout).await?;
-        let peer = peer_ref(name)?;
-        let send = |timeout| self.command(name, Command::Ping { peer: peer.clone(), timeout });
-        let mut answer = send(limit.timeout).await;
-        if is_timeout(&answer) && self.shared.dialer.exchanges.delay(name).await {
-            answer = limit.extend(name, Delay::Attestation, send(EXTENSION)).await;
-        }
+        let dialer = &self.shared.dialer;
         let ping = Service::PING.parse().expect("a service name");
-        let answer = self.shared.dialer.with_evidence_reason(name, &ping, answer).await?;
+        let answer = match dialer.ping(name, limit).await {
+            Ok(answer) => answer,
+            Err(error) => return Err(dialer.with_evidence_reason(name, &ping, error).await),
+        };
         expect_answer!(Answer::Pinged { peer, rtt, link } = answer);
         let now = self.now();
         let view = self.query(move |agent| agent.peer(now, peer)).await?;

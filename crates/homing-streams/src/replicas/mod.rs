@@ -10,14 +10,16 @@ mod set;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::ApiError;
+use homing_api::{ApiError, Code};
 use homing_base::fleet::TagRef;
-use homing_base::{Mono, NodeId, Service};
+use homing_base::{NodeId, Service};
+use homing_core::{Answer, Command};
+use homing_retry::{Call, CallLimit, Recipient, Setback};
 use homing_system::{boxed, task};
 use homing_transport::reset::ResetCause;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use crate::call_limit::CallLimit;
 use crate::dialer::Dialer;
 use crate::streams::Stream;
 use set::ReplicaSet;
@@ -25,20 +27,17 @@ use set::ReplicaSet;
 pub use set::Lease;
 pub(crate) use set::ReplicaSets;
 
-/// The longest pause before a call that waits for a successor looks again.
-const SUCCESSOR_PAUSE: Duration = Duration::from_millis(200);
-
 impl Dialer {
     /// Opens a stream to a service of any member that has the tag.
     pub(crate) async fn connect_to_tag(
         &self,
         tag: &TagRef,
         service: &Service,
-        limit: CallLimit,
+        call: &mut Call,
     ) -> Result<Stream, ApiError> {
-        let ends = self.agent.clock.mono().after(limit.with_successor());
-        let first = self.lease_replica(tag, Some(service), &[], limit).await?;
-        let (lease, stream) = self.open_until(first, service, &[], limit, ends).await?;
+        call.set_recipient(Recipient::AnyMember);
+        let first = self.lease_replica(tag, Some(service), call).await?;
+        let (lease, stream) = self.open_any(first, service, call).await?;
         lease.on_answer();
         self.follow(&stream, lease.set.clone(), Some(lease));
         Ok(stream)
@@ -53,105 +52,104 @@ impl Dialer {
         avoid: &[NodeId],
         timeout: Duration,
     ) -> Result<NodeId, ApiError> {
-        let limit = CallLimit { timeout, extensible: false };
-        Ok(self.lease_replica(tag, service, avoid, limit).await?.peer)
+        let mut call = Call::new(CallLimit { timeout, extensible: false });
+        call.exclude(avoid);
+        Ok(self.lease_replica(tag, service, &mut call).await?.peer)
     }
 
-    /// Chooses the member for one request, other than those in `avoid`.
+    /// Chooses a member that may take the call.
     #[boxed]
     pub async fn lease_replica(
         &self,
         tag: &TagRef,
         service: Option<&Service>,
-        avoid: &[NodeId],
-        limit: CallLimit,
+        call: &mut Call,
     ) -> Result<Arc<Lease>, ApiError> {
-        let ends = self.agent.clock.mono().after(limit.with_successor());
-        self.lease_until(&self.replica_set(tag, service), avoid, limit.timeout, ends).await
-    }
-
-    /// Leases the member that holds a request's session.
-    #[boxed]
-    pub async fn lease_member(
-        &self,
-        tag: &TagRef,
-        service: &Service,
-        member: NodeId,
-        timeout: Duration,
-    ) -> Result<Arc<Lease>, ApiError> {
-        let set = self.replica_set(tag, Some(service));
-        self.refresh(&set, timeout).await?;
-        set.lease(member).ok_or_else(|| explain::lost(tag, member))
-    }
-
-    /// Opens a stream for requests to the leased member, or to any that is outside `avoid`. Without
-    /// `avoid`, no other will do. Returns the lease of the one that has accepted.
-    #[boxed]
-    pub async fn open_leased(
-        &self,
-        lease: Arc<Lease>,
-        service: &Service,
-        avoid: Option<&[NodeId]>,
-        limit: CallLimit,
-    ) -> Result<(Arc<Lease>, Stream), ApiError> {
-        let ends = self.agent.clock.mono().after(limit.with_successor());
-        let (lease, stream) = match avoid {
-            Some(avoid) => self.open_until(lease, service, avoid, limit, ends).await?,
-            None => (lease.clone(), self.dial(&lease, service, limit).await?),
-        };
-        self.follow(&stream, lease.set.clone(), None);
-        Ok((lease, stream))
-    }
-
-    async fn lease_until(
-        &self,
-        set: &Arc<ReplicaSet>,
-        avoid: &[NodeId],
-        timeout: Duration,
-        ends: Mono,
-    ) -> Result<Arc<Lease>, ApiError> {
+        let clock = self.agent.clock;
+        let set = self.replica_set(tag, service);
         loop {
-            self.refresh(set, timeout).await?;
-            if let Some(lease) = set.choose(avoid) {
-                return Ok(lease);
+            let mut attempt = call.attempt(clock.mono());
+            while let Err(error) = self.refresh(&set, attempt.period(clock.mono())).await {
+                let is_slow = error.code == Code::Timeout;
+                let setback = if is_slow { Setback::Busy } else { Setback::Final };
+                sleep(attempt.on_setback(clock.mono(), setback).ok_or(error)?).await;
             }
-            if !self.pause_for_successor(set, avoid, ends).await {
+            if let Some(member) = call.owner() {
+                return set.lease(member).ok_or_else(|| explain::lost(tag, member));
+            }
+            if let Some(lease) = set.choose(call.excluded()) {
+                // The other half of the time is for the member itself.
+                let limit = attempt.left(clock.mono()) / 2;
+                if limit.is_zero() || timeout(limit, lease.admitted()).await.unwrap_or(true) {
+                    return Ok(lease);
+                }
+            } else if !self.await_next_round(&set, call).await {
                 return Err(set.shortage());
             }
         }
     }
 
-    async fn open_until(
+    /// Opens a stream for requests to the leased member, or to another that may take the call.
+    /// Returns the lease of the one that has accepted.
+    pub async fn open_leased(
         &self,
-        mut first: Arc<Lease>,
+        lease: Arc<Lease>,
         service: &Service,
-        avoid: &[NodeId],
-        mut limit: CallLimit,
-        ends: Mono,
+        call: &mut Call,
+    ) -> Result<(Arc<Lease>, Stream), ApiError> {
+        let (lease, stream) = self.open_any(lease, service, call).await?;
+        self.follow(&stream, lease.set.clone(), None);
+        Ok((lease, stream))
+    }
+
+    /// Lists the members that have the same rules for this agent as the leased one.
+    #[boxed]
+    pub async fn members_like(&self, lease: &Lease, service: &Service) -> Vec<NodeId> {
+        let tag = lease.set.tag.clone();
+        let service = service.clone();
+        let list =
+            Command::Replicas { tag, service: Some(service.clone()), timeout: Duration::ZERO };
+        let Ok(Ok(Answer::Replicas(all))) = self.agent.raw_command(list).await else {
+            return Vec::new();
+        };
+        let now = self.agent.now();
+        let leased = lease.peer;
+        let alike = self.agent.query(move |agent| {
+            let permit = |peer| agent.access(now, peer).outgoing(&service).permit;
+            let model = permit(leased);
+            let members = all.into_iter().map(|replica| replica.peer);
+            members.filter(|peer| permit(*peer) == model).collect::<Vec<_>>()
+        });
+        alike.await.unwrap_or_default()
+    }
+
+    #[boxed]
+    async fn open_any(
+        &self,
+        first: Arc<Lease>,
+        service: &Service,
+        call: &mut Call,
     ) -> Result<(Arc<Lease>, Stream), ApiError> {
         let set = first.set.clone();
+        let mut lease = first;
         loop {
-            limit.timeout = limit.timeout.min(ends.since(self.agent.clock.mono()));
-            let error = match self.race(first, service, avoid, limit).await {
-                Ok(opened) => return Ok(opened),
-                Err(error) => error,
-            };
-            if !self.pause_for_successor(&set, avoid, ends).await {
-                return Err(error);
+            let opened = self.race(lease, service, call).await;
+            if opened.is_ok() || !self.await_next_round(&set, call).await {
+                return opened;
             }
-            first = self.lease_until(&set, avoid, limit.timeout, ends).await?;
+            lease = self.lease_replica(&set.tag, Some(service), call).await?;
         }
     }
 
-    /// Waits a moment if a successor is expected and there is time to call it. Returns whether so.
-    async fn pause_for_successor(&self, set: &ReplicaSet, avoid: &[NodeId], ends: Mono) -> bool {
+    /// Waits for the call's next round, and returns whether there is one.
+    async fn await_next_round(&self, set: &ReplicaSet, call: &mut Call) -> bool {
         let mut updates = set.updated.subscribe();
-        let has_time = ends.since(self.agent.clock.mono()) > 2 * SUCCESSOR_PAUSE;
-        if !has_time || !self.expects_replica(set, avoid).await {
+        let expects_successor = self.expects_replica(set, call.excluded()).await;
+        let Some(pause) = call.next_round(self.agent.clock.mono(), expects_successor) else {
             return false;
-        }
-        debug!("waiting for a replica's successor");
-        let _ = tokio::time::timeout(SUCCESSOR_PAUSE, updates.changed()).await;
+        };
+        debug!(expects_successor, "waiting for a replica that can take the call");
+        let _ = timeout(pause, updates.changed()).await;
         true
     }
 

@@ -1,98 +1,149 @@
 //! Opens a stream to the first member that accepts one, dialling the next when one fails or is slow.
 //!
-//! No byte of the caller's is sent before a stream is accepted, so any member may stand in. After
-//! Happy Eyeballs (RFC 8305 §5).
+//! No byte of the caller's is sent before a stream is accepted, so any member may stand in.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use homing_api::ApiError;
 use homing_base::{NodeId, Service};
-use homing_control::problem;
+use homing_retry::{Attempt, Call, Setback};
+use tokio::sync::OwnedSemaphorePermit;
 use tracing::debug;
 
-use super::{Lease, explain};
-use crate::call_limit::CallLimit;
-use crate::dialer::{CORE_AHEAD, Dialer, Draining};
+use super::explain;
+use super::set::{Lease, ReplicaSet};
+use crate::dialer::{Dialer, Failed};
 use crate::streams::Stream;
 
-/// How long a member may take before the next is dialled too, or a third of a shorter timeout.
-const HEAD_START: Duration = Duration::from_millis(400);
-/// The members that are dialled for one stream.
-const DIALS_MAX: usize = 8;
+/// How long the dials that have lost a race may go on.
+const LOSERS_MAX: Duration = Duration::from_secs(5);
+
+type Dial = BoxFuture<'static, (NodeId, Result<Stream, Failed>)>;
 
 impl Dialer {
-    /// Dials `first`, then other members outside `avoid`, until one accepts.
+    /// Runs one round of a call: dials `first`, then other members, until one accepts.
     pub(super) async fn race(
         &self,
         first: Arc<Lease>,
         service: &Service,
-        avoid: &[NodeId],
-        limit: CallLimit,
+        call: &mut Call,
     ) -> Result<(Arc<Lease>, Stream), ApiError> {
-        let (set, ends) = (first.set.clone(), self.agent.clock.mono().after(limit.timeout));
-        let left = || ends.since(self.agent.clock.mono());
-        let (mut tried, mut failures) = (avoid.to_vec(), Vec::new());
-        let (mut dials, mut next) = (FuturesUnordered::new(), Some(first));
-        let mut started: Vec<Arc<Lease>> = Vec::new();
+        let clock = self.agent.clock;
+        let set = first.set.clone();
+        let mut dials = FuturesUnordered::new();
+        let mut running: Vec<Arc<Lease>> = Vec::new();
+        let mut failures = Vec::new();
+        let mut suspect: Option<Arc<Lease>> = None;
+        let mut since = self.since_now();
+        let mut next = Some((first, None));
         loop {
-            if let Some(lease) = next {
-                tried.push(lease.peer);
-                started.push(lease.clone());
-                let (dialer, service) = (self.clone(), service.clone());
-                let timeout = if limit.extensible { limit.timeout } else { left() };
-                dials.push(async move {
-                    let result =
-                        dialer.dial(&lease, &service, CallLimit { timeout, ..limit }).await;
-                    (lease, result)
+            if let Some((lease, place)) = next.take() {
+                let attempt = call.dial(clock.mono(), lease.peer);
+                dials.push(self.dial(lease.peer, service, attempt, place));
+                running.push(lease);
+                since = self.since_now();
+            }
+            let Some(latest) = running.last().cloned() else {
+                return Err(match call.owner().and_then(|_| failures.pop()) {
+                    Some((_, _, error)) => error,
+                    None => explain::refusals(&set.tag, service, failures),
                 });
-            }
-            let head_start = HEAD_START.min(limit.timeout / 3).max(CORE_AHEAD);
-            match tokio::time::timeout(head_start, dials.next()).await {
-                Ok(Some((winner, Ok(stream)))) => {
-                    for outrun in started.iter().take_while(|lease| lease.peer != winner.peer) {
-                        outrun.on_failure();
+            };
+            let race_at = call.race_at(clock.mono());
+            let slow = async {
+                clock.until(race_at).await;
+                let place = self.extra_dials.clone().acquire_owned().await.ok();
+                (place, self.is_heard(latest.peer, since).await)
+            };
+            let (peer, result) = tokio::select! {
+                biased;
+                Some(ended) = dials.next() => ended,
+                (place, is_heard) = slow => {
+                    debug!(is_heard, "waiting for a replica to accept");
+                    if call.on_slow(clock.mono(), is_heard) {
+                        // A member that has a link and says nothing has probably died. A first
+                        // contact is often slow, and must not move to a member that has work.
+                        let rival = if latest.instance.is_some() && !is_heard {
+                            suspect = Some(latest.clone());
+                            set.choose(&call.avoided())
+                        } else {
+                            set.choose_idle(&call.avoided())
+                        };
+                        next = rival.map(|lease| (lease, place));
                     }
-                    // A cancelled handshake would leave a slow member just as slow the next time.
-                    if !dials.is_empty() {
-                        self.agent.spawn(dials.for_each(|(_, late)| async move {
-                            if let Ok(stream) = late {
-                                stream.cut();
-                            }
-                        }));
+                    continue;
+                }
+            };
+            let index = running.iter().position(|lease| lease.peer == peer);
+            let lease = running.remove(index.expect("each dial has a lease"));
+            let failed = match result {
+                Ok(stream) => {
+                    if let Some(suspect) = suspect.filter(|suspect| suspect.peer != peer) {
+                        suspect.on_failure();
                     }
-                    return Ok((winner, stream));
+                    self.finish_losers(set, dials);
+                    return Ok((lease, stream));
                 }
-                Ok(Some((lease, Err(error)))) => {
-                    failures.push((lease.peer, lease.name.clone(), error))
-                }
-                Ok(None) => return Err(explain::refusals(&set.tag, service, failures)),
-                Err(_) => debug!("waiting for a replica to accept; another may be dialled"),
+                Err(failed) => failed,
+            };
+            report(&lease, &failed);
+            call.on_failure(failed.setback);
+            failures.push((peer, lease.name.clone(), failed.error));
+            if call.may_dial(clock.mono()) {
+                next = set.choose(&call.avoided()).map(|lease| (lease, None));
             }
-            let may_dial = started.len() < DIALS_MAX && left() > 2 * CORE_AHEAD;
-            next = if may_dial { set.choose(&tried) } else { None };
         }
     }
 
-    /// Opens a stream to one member, and has it avoided for a while if that fails.
-    pub(super) async fn dial(
+    fn dial(
         &self,
-        lease: &Lease,
+        peer: NodeId,
         service: &Service,
-        limit: CallLimit,
-    ) -> Result<Stream, ApiError> {
-        let error = match self.try_connect(lease.peer, service, limit).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(Draining)) => {
-                lease.on_draining();
-                problem::draining(&lease.peer.to_string())
-            }
-            Err(error) => error,
+        attempt: Attempt,
+        place: Option<OwnedSemaphorePermit>,
+    ) -> Dial {
+        let dialer = self.clone();
+        let service = service.clone();
+        let dial = async move {
+            let _place = place;
+            (peer, dialer.attempt_by_id(peer, &service, attempt).await)
         };
-        debug!(peer = lease.peer.fmt_short(), code = %error.code, %error, "avoiding a replica");
-        lease.on_failure();
-        Err(error)
+        dial.boxed()
     }
+
+    /// A cancelled handshake would leave a slow member just as slow the next time.
+    fn finish_losers(&self, set: Arc<ReplicaSet>, mut dials: FuturesUnordered<Dial>) {
+        if dials.is_empty() {
+            return;
+        }
+        let finish = async move {
+            while let Some((peer, result)) = dials.next().await {
+                match result {
+                    Ok(stream) => stream.cut(),
+                    Err(failed) => {
+                        if let Some(lease) = set.lease(peer) {
+                            report(&lease, &failed);
+                        }
+                    }
+                }
+            }
+        };
+        self.agent.spawn(tokio::time::timeout(LOSERS_MAX, finish).map(drop));
+    }
+}
+
+/// Has a member avoided for a while, unless it was only busy.
+fn report(lease: &Lease, failed: &Failed) {
+    match failed.setback {
+        Setback::Busy | Setback::Full => return,
+        Setback::Draining => lease.on_draining(),
+        _ => {}
+    }
+    let error = &failed.error;
+    debug!(peer = lease.peer.fmt_short(), code = %error.code, %error, "avoiding a replica");
+    lease.on_failure();
 }

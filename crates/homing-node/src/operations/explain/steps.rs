@@ -72,10 +72,6 @@ impl Finding {
         self.state == StepState::Failed
     }
 
-    pub(super) fn into_unknown(self) -> Self {
-        Self { state: StepState::Unknown, ..self }
-    }
-
     /// Replaces a node ID in the words with the agent's name.
     pub(super) fn naming(self, end: &End) -> Self {
         let named = |text: String| text.replace(&end.id.to_string(), &end.label);

@@ -24,7 +24,7 @@ const NAMED_MAX: usize = 10;
 pub(super) struct Denials {
     /// These refuse the stream, so a call goes on to another member.
     of_service: Vec<String>,
-    /// These take the stream, and then refuse the request.
+    /// These take the stream, and then refuse the request. Only the gateway goes on after that.
     of_request: Vec<String>,
     /// This agent has paused these.
     paused: Vec<String>,
@@ -51,9 +51,7 @@ impl Denials {
             return rule;
         }
         let members = list(&self.of_request);
-        rule.noting(&format!("but it is denied at {members}, where a call to the tag may go"))
-            .into_unknown()
-            .hint("call a member by its name, or give all members with the tag the same rules")
+        rule.noting(&format!("it is denied at {members}, which only the gateway avoids"))
     }
 }
 

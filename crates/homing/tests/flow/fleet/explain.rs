@@ -200,7 +200,7 @@ fn the_members_of_a_tag_that_deny_a_request_are_named() {
     until_members(admin, 4);
     let rule = "from = '*'\nto = 'db-2'\nservices = ['web']\npaths = ['/admin']\naction = 'deny'";
     set_policy(admin, &format!("{POLICY}[[rule]]\n{rule}\n"));
-    let steps = until_steps(admin, "self tag:db web --path /admin", "++?+++~");
+    let steps = until_steps(admin, "self tag:db web --path /admin", "++++++~");
     assert!(text(&steps[2]["detail"]).contains("denied at db-2 (research rule 6)"), "{steps}");
     until_steps(admin, "self tag:db web --path /docs", "++++++~");
 

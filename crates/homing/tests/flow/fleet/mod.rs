@@ -17,6 +17,7 @@ mod messages;
 mod names;
 mod oidc;
 mod policy;
+mod posts;
 mod relays;
 mod removals;
 mod routes;
@@ -128,6 +129,12 @@ pub(super) fn expose_echo(home: &Home, services: &[&str]) {
 
 /// Opens a stream to an echo service and checks that it answers, or returns the API's error.
 pub(super) fn open(home: &Home, peer: &str, service: &str) -> Result<UnixStream, Value> {
+    let stream = connect(home, peer, service)?;
+    if echoes(&stream) { Ok(stream) } else { Err("the stream broke".into()) }
+}
+
+/// Opens a stream, or returns the API's error.
+fn connect(home: &Home, peer: &str, service: &str) -> Result<UnixStream, Value> {
     let mut stream = UnixStream::connect(home.path("homing.sock")).unwrap();
     stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let request = format!(
@@ -147,7 +154,7 @@ pub(super) fn open(home: &Home, peer: &str, service: &str) -> Result<UnixStream,
             .unwrap()
             .unwrap());
     }
-    if echoes(&stream) { Ok(stream) } else { Err("the stream broke".into()) }
+    Ok(stream)
 }
 
 pub(super) fn echoes(mut stream: &UnixStream) -> bool {

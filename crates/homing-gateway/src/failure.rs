@@ -1,0 +1,89 @@
+//! Finds out how far a request to a peer has come, when the peer's program has not answered it.
+
+use homing_api::{ApiError, Code, HOMING};
+use homing_base::with_causes;
+use homing_retry::Fate;
+use hyper::body::Incoming;
+use hyper::{Method, Response, StatusCode};
+
+use crate::connection::{Unanswered, find};
+use crate::hop::{RULE, UNPROCESSED};
+use crate::target::Target;
+
+/// A request that got no response.
+pub(crate) struct Failure {
+    pub(crate) error: ApiError,
+    pub(crate) fate: Fate,
+}
+
+impl Failure {
+    pub(crate) fn no_stream(error: ApiError) -> Self {
+        use Code::{NoRoute, NoSuchService, NotFound, PeerOffline, StreamBroken, Timeout};
+        let is_absent = matches!(
+            error.code,
+            PeerOffline
+                | NoRoute
+                | Timeout
+                | StreamBroken
+                | NotFound
+                | NoSuchService
+                | Code::TargetDown
+        );
+        Self { error, fate: if is_absent { Fate::Absent } else { Fate::Unopened } }
+    }
+
+    pub(crate) fn target_down(target: &Target) -> Self {
+        let message = format!("the program behind {} is down", target.path());
+        let error = ApiError::new(Code::TargetDown, message)
+            .hint(format!("see which members are affected: {HOMING} services"));
+        Self { error, fate: Fate::Down }
+    }
+
+    pub(crate) fn unread(target: &Target) -> Self {
+        let message = format!("{} closed the stream before it read the request", target.path());
+        let error = ApiError::new(Code::StreamBroken, message).hint("send the request again");
+        Self { error, fate: Fate::Unread }
+    }
+
+    pub(crate) fn silent(target: &Target) -> Self {
+        let peer = &target.peer;
+        let error = ApiError::new(Code::PeerOffline, format!("{peer} is not answering"))
+            .why("the request was sent but not acknowledged, so it may or may not have arrived")
+            .hint(format!("{HOMING} wait online {peer} --timeout 10m"));
+        Self { error, fate: Fate::Cut }
+    }
+
+    pub(crate) fn of_http(target: &Target, unanswered: &Unanswered) -> Self {
+        let cause = &unanswered.cause;
+        let error = find::<ApiError>(cause).cloned().unwrap_or_else(|| {
+            ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
+                .why(with_causes(cause))
+                .hint(
+                    "the peer stopped during the request, or does not support this version of HTTP",
+                )
+        });
+        let fate = match (error.code, unanswered.is_unprocessed) {
+            (Code::StreamBroken, true) => Fate::Unread,
+            (Code::StreamBroken, false) => Fate::Broken,
+            // The peer's daemon resets a stream in these ways before its program is reached.
+            (Code::TargetDown, _) => Fate::Down,
+            (Code::LimitReached, _) | (_, true) => Fate::Refused,
+            _ => Fate::Cut,
+        };
+        Self { error, fate }
+    }
+}
+
+/// Returns the fate of a request that the peer's daemon has answered in place of its program.
+pub(crate) fn fate_of(response: &Response<Incoming>, method: &Method) -> Option<Fate> {
+    let is_unprocessed = response.headers().contains_key(UNPROCESSED);
+    if response.headers().contains_key(RULE) {
+        // A rule can also refuse the rest of a batch whose other calls have run.
+        return (is_unprocessed || method.is_safe()).then_some(Fate::Refused);
+    }
+    match response.status() {
+        StatusCode::BAD_GATEWAY if is_unprocessed => Some(Fate::Down),
+        StatusCode::SERVICE_UNAVAILABLE if is_unprocessed => Some(Fate::Unread),
+        _ => None,
+    }
+}

@@ -1,0 +1,268 @@
+//! Waits for one peer, for its link and then for a stream, as long as an [`Attempt`] allows.
+//!
+//! This file gathers the evidence that tells a busy peer from a silent one.
+
+use std::time::Duration;
+
+use homing_api::{ApiError, Code};
+use homing_base::{Mono, NodeId, Service};
+use homing_control::agent::peer_ref;
+use homing_control::problem;
+use homing_core::message::Refusal;
+use homing_core::{Answer, Command, Failure};
+use homing_retry::{Attempt, Call, CallLimit, Setback};
+use homing_system::boxed;
+use homing_transport::StreamError;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+
+use crate::attestation::wire::{self, Request};
+use crate::dialer::{CORE_AHEAD, Callee, Dialer, Failed};
+use crate::streams::Stream;
+
+/// A live peer accepts or refuses a stream within this time; a shorter timeout proves nothing.
+const SILENCE_MIN: Duration = Duration::from_millis(950);
+
+/// What arrives this soon after a wait began may have been sent by a peer that has died since.
+const IN_FLIGHT_MAX: Duration = Duration::from_millis(250);
+
+/// How long the core's answer is awaited after the deadline, because it names the cause.
+const CORE_LATENESS_MAX: Duration = Duration::from_millis(500);
+
+/// The time allowed for asking a peer why it refused a call.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The moment from which signs of life count.
+#[derive(Clone, Copy)]
+pub(crate) struct Since {
+    time: Mono,
+    stream_id: u64,
+}
+
+impl Dialer {
+    /// Pings a peer, and waits for a busy one as a stream would.
+    #[boxed]
+    pub async fn ping(&self, name: &str, limit: CallLimit) -> Result<Answer, ApiError> {
+        let clock = self.agent.clock;
+        let mut attempt = Call::new(limit).attempt(clock.mono());
+        loop {
+            let timeout = attempt.period(clock.mono());
+            let ping = Command::Ping { peer: peer_ref(name)?, timeout };
+            let failed = match self.ask_core(Callee::as_written(name), ping, &attempt).await {
+                Ok(answer) => return Ok(answer),
+                Err(failed) => failed,
+            };
+            sleep(attempt.on_setback(clock.mono(), failed.setback).ok_or(failed.error)?).await;
+        }
+    }
+
+    /// Opens a stream to one peer, without waiting for its successor.
+    pub(crate) async fn attempt(
+        &self,
+        callee: Callee<'_>,
+        service: &Service,
+        mut attempt: Attempt,
+    ) -> Result<Stream, Failed> {
+        let began = self.agent.clock.mono();
+        loop {
+            let failed = match self.connect_once(callee, service, &mut attempt, began).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(error)) => Box::pin(self.of_stream(callee, service, error, &attempt)).await,
+                Err(failed) => return Err(failed),
+            };
+            self.pause_after(failed, &mut attempt).await?;
+        }
+    }
+
+    /// Waits for a link, and then for the answer to one stream. The outer error ends the attempt.
+    async fn connect_once(
+        &self,
+        callee: Callee<'_>,
+        service: &Service,
+        attempt: &mut Attempt,
+        began: Mono,
+    ) -> Result<Result<Stream, StreamError>, Failed> {
+        let clock = self.agent.clock;
+        let mut first_id = self.streams.next_id();
+        let answer = self.link(callee, service, attempt).await?;
+        let Answer::Connected { peer, target, .. } = answer else {
+            let message = format!("unexpected answer: {answer:?}");
+            return Err(ApiError::new(Code::Internal, message).into());
+        };
+        attempt.on_linked(clock.mono());
+        // The attempt ends first, since it knows more about the cause than the transport.
+        let patience = attempt.left(clock.mono()) + SILENCE_MIN;
+        // A stream that the peer is holding must not be opened a second time.
+        let mut opening = Box::pin(self.open(peer, &target, service, patience));
+        loop {
+            if let Ok(opened) = timeout(attempt.period(clock.mono()), &mut opening).await {
+                return opened.map_err(Failed::from);
+            }
+            let failed = self.of_delay(callee, peer, first_id, began).await;
+            first_id = self.streams.next_id();
+            self.pause_after(failed, attempt).await?;
+        }
+    }
+
+    /// Asks the core for a link. A dial outlives its command, so asking again loses nothing.
+    async fn link(
+        &self,
+        callee: Callee<'_>,
+        service: &Service,
+        attempt: &mut Attempt,
+    ) -> Result<Answer, Failed> {
+        debug!("waiting for a link to the peer");
+        loop {
+            let timeout = attempt.period(self.agent.clock.mono()).saturating_sub(CORE_AHEAD);
+            let peer = peer_ref(callee.peer)?;
+            let command = Command::Connect { peer, service: service.clone(), timeout };
+            match self.ask_core(callee, command, attempt).await {
+                Ok(answer) => return Ok(answer),
+                Err(failed) => self.pause_after(failed, attempt).await?,
+            }
+        }
+    }
+
+    /// Returns when the attempt goes on, or returns the failure if it does not.
+    async fn pause_after(&self, failed: Failed, attempt: &mut Attempt) -> Result<(), Failed> {
+        let Some(pause) = attempt.on_setback(self.agent.clock.mono(), failed.setback) else {
+            return Err(failed);
+        };
+        debug!(reason = ?failed.setback, error = %failed.error, "still waiting for the peer");
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    async fn ask_core(
+        &self,
+        callee: Callee<'_>,
+        command: Command,
+        attempt: &Attempt,
+    ) -> Result<Answer, Failed> {
+        let limit = attempt.left(self.agent.clock.mono()) + CORE_LATENESS_MAX;
+        let Ok(outcome) = timeout(limit, self.agent.raw_command(command)).await else {
+            let message = format!("this agent is too busy to call {}", callee.label);
+            return Err(busy(ApiError::new(Code::Timeout, message).hint(LONGER_TIMEOUT)));
+        };
+        let failure = match outcome? {
+            Ok(answer) => return Ok(answer),
+            Err(failure) => failure,
+        };
+        let error = self.explain_failure(callee.label, &failure).await;
+        if error.code == Code::Timeout && self.exchanges.delay(callee.peer).await {
+            return Err(attesting(callee.label));
+        }
+        Err(if matches!(failure, Failure::Busy { .. }) { busy(error) } else { error.into() })
+    }
+
+    /// Finds out why a linked peer has neither accepted nor refused a stream.
+    async fn of_delay(
+        &self,
+        callee: Callee<'_>,
+        peer: NodeId,
+        first_id: u64,
+        began: Mono,
+    ) -> Failed {
+        let label = callee.label;
+        let waited = self.agent.clock.mono().since(began);
+        if self.exchanges.delay(callee.peer).await {
+            return attesting(label);
+        }
+        if waited < SILENCE_MIN {
+            return problem::timeout_too_short(label).into();
+        }
+        let now = self.agent.now();
+        let is_busy = self.agent.query(move |agent| agent.is_busy(now, peer, began));
+        if is_busy.await.unwrap_or(false) || self.streams.has_opened(peer, first_id) {
+            let message = format!("{label} is too busy to accept a stream");
+            let hint = "try again, with fewer connections at once";
+            return busy(ApiError::new(Code::Timeout, message).hint(hint));
+        }
+        self.with_missing_relay(problem::silent(label, waited)).into()
+    }
+
+    async fn of_stream(
+        &self,
+        callee: Callee<'_>,
+        service: &Service,
+        cause: StreamError,
+        attempt: &Attempt,
+    ) -> Failed {
+        let error = problem::of_stream(callee.label, &cause);
+        let setback = match cause {
+            StreamError::Draining => Setback::Draining,
+            StreamError::Refused(Refusal::RateLimited) => Setback::Full,
+            StreamError::Refused(_) => {
+                let view = self.agent.view(callee.peer).await;
+                let of_key = view.and_then(|view| problem::keys::of_peer(callee.label, &view));
+                let limit = EXPLAIN_TIMEOUT.min(attempt.left(self.agent.clock.mono()));
+                let error = of_key.unwrap_or(error);
+                return self.explain_denial(callee, service, error, limit).await.into();
+            }
+            StreamError::Reset(_) => return error.into(),
+            _ => Setback::Broken,
+        };
+        Failed { setback, error }
+    }
+
+    pub(crate) fn since_now(&self) -> Since {
+        Since { time: self.agent.clock.mono(), stream_id: self.streams.next_id() }
+    }
+
+    /// Returns whether a peer has made a link, sent something on one, or accepted another stream.
+    pub(crate) async fn is_heard(&self, peer: NodeId, since: Since) -> bool {
+        let now = self.agent.now();
+        let heard_after = since.time.after(IN_FLIGHT_MAX);
+        let is_heard = self.agent.query(move |agent| {
+            let links = agent.peer(now, peer).links;
+            links.iter().any(|link| link.proven_at > since.time || link.last_heard > heard_after)
+        });
+        is_heard.await.unwrap_or(false) || self.streams.has_opened(peer, since.stream_id)
+    }
+
+    /// Asks a peer that denied a service whether our attestation evidence is the reason.
+    #[boxed]
+    pub async fn with_evidence_reason(
+        &self,
+        peer: &str,
+        service: &Service,
+        error: ApiError,
+    ) -> ApiError {
+        self.explain_denial(Callee::as_written(peer), service, error, EXPLAIN_TIMEOUT).await
+    }
+
+    async fn explain_denial(
+        &self,
+        callee: Callee<'_>,
+        service: &Service,
+        error: ApiError,
+        limit: Duration,
+    ) -> ApiError {
+        if error.code != Code::ScopeDenied {
+            return error;
+        }
+        let now = self.agent.clock.mono();
+        let mut attempt = Call::new(CallLimit { timeout: limit, extensible: false }).attempt(now);
+        let reason = async {
+            let opened = self.connect_once(callee, &wire::service(), &mut attempt, now).await;
+            let request = Request::Explain(service.clone());
+            wire::ask(&mut opened.ok()?.ok()?, &request).await.ok()?.err()
+        };
+        let reason = timeout(limit, reason).await.ok().flatten();
+        reason.map_or(error, |reason| problem::evidence_refused(callee.label, &reason))
+    }
+}
+
+const LONGER_TIMEOUT: &str = "try again, or use a longer --timeout";
+
+fn busy(error: ApiError) -> Failed {
+    Failed { setback: Setback::Busy, error }
+}
+
+fn attesting(peer: &str) -> Failed {
+    let message = format!("attestation with {peer} did not finish in time");
+    let why = "the peer was reached, but the hardware has not produced its evidence yet";
+    busy(ApiError::new(Code::Timeout, message).why(why).hint(LONGER_TIMEOUT))
+}
