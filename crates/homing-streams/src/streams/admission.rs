@@ -3,9 +3,7 @@
 //! A stream for which the queue has no room waits until its caller gives up. The transport's limit
 //! on streams per connection bounds their number.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -19,39 +17,14 @@ use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
 use homing_system::task;
 use homing_transport::{IncomingStream, Transport};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tracing::{debug, info};
 
+use super::Streams;
 use super::listener::Place;
-use super::{BACKLOG_MAX, Streams};
 
-/// The places in one queue that a peer may hold or wait for before its streams are accepted. Its
-/// other streams line up behind those of other peers.
-const ANSWERS_PER_PEER_MAX: usize = BACKLOG_MAX / 4;
 /// The timeout for sending an accept reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Lets each peer's streams to a service take turns.
-#[derive(Debug, Default)]
-pub(super) struct Turns {
-    lines: BTreeMap<(NodeId, Service), Weak<Semaphore>>,
-    /// The size beyond which the empty lines are removed.
-    sweep_at: usize,
-}
-
-impl Turns {
-    fn line(&mut self, peer: NodeId, service: &Service) -> Arc<Semaphore> {
-        if self.lines.len() > self.sweep_at {
-            self.lines.retain(|_, line| line.strong_count() > 0);
-            self.sweep_at = 2 * self.lines.len();
-        }
-        let known = self.lines.entry((peer, service.clone())).or_default();
-        let line =
-            known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(ANSWERS_PER_PEER_MAX)));
-        *known = Arc::downgrade(&line);
-        line
-    }
-}
 
 impl Streams {
     /// Takes the streams whose decision is published straight from the transport. The others stay

@@ -25,6 +25,8 @@ mod raw;
 mod records;
 #[cfg(test)]
 mod tests;
+mod traffic;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -50,10 +52,10 @@ use tracing::Span;
 
 use crate::calls::{DatedParty, Rates};
 use activity::Load;
-use admission::Turns;
 use entry::Entry;
 use outcomes::{Outcome, Outcomes};
 use peers::PeerStreams;
+use turns::Turns;
 
 pub use activity::Activity;
 pub use activity::RunningRequest;

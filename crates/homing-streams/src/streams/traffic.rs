@@ -1,0 +1,55 @@
+//! Reports which peers have streams, and how many bytes those have carried.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_base::NodeId;
+use homing_core::Command;
+use homing_core::io::FleetCommand;
+use homing_system::boxed;
+
+use super::Streams;
+use super::peers::Total;
+
+/// The delay of a report to the core; well below the time after which it closes an idle link.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
+
+impl Streams {
+    /// Keeps the core informed of the peers that have open streams, whose links it must keep. It
+    /// knows of a short stream from the call that opened it.
+    #[boxed]
+    pub async fn report_peers(self: Arc<Self>) {
+        let mut reported = Vec::new();
+        loop {
+            self.peers_changed.notified().await;
+            tokio::time::sleep(REPORT_DELAY).await;
+            let peers: Vec<NodeId> = self.tables().peers.open.keys().copied().collect();
+            if peers != reported {
+                reported.clone_from(&peers);
+                let _ = self.agent.raw_command(Command::Fleet(FleetCommand::InUse(peers))).await;
+            }
+        }
+    }
+
+    /// Returns whether a stream with `peer` has opened since [`Self::next_id`] was `first`.
+    pub(crate) fn has_opened(&self, peer: NodeId, first: u64) -> bool {
+        let peers = &self.tables().peers;
+        peers.open.get(&peer).is_some_and(|open| open.range(first..).next().is_some())
+            || peers.total(peer).highest_id >= first
+    }
+
+    /// Counts open streams with `peer`, and bytes received from and sent to it in this run.
+    pub fn traffic(&self, peer: NodeId) -> (u32, u64, u64) {
+        let peers = &self.tables().peers;
+        let total = peers.of(Some(peer)).fold(peers.total(peer), Total::with);
+        (peers.open.get(&peer).map_or(0, BTreeMap::len) as u32, total.received, total.sent)
+    }
+
+    /// Counts open streams, and bytes received and sent in this run.
+    pub fn traffic_of_all(&self) -> (usize, u64, u64) {
+        let tables = self.tables();
+        let total = tables.open.values().fold(tables.peers.total_of_all, Total::with);
+        (tables.open.len(), total.received, total.sent)
+    }
+}
