@@ -8,21 +8,21 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::affinity::Watcher;
 use crate::downstream::DeferredError;
-use crate::mesh::Replica;
+use crate::outcome::Judge;
 
 /// A peer's or host's response body.
 pub(crate) struct Forwarded {
     body: Incoming,
     error: DeferredError<hyper::Error>,
-    /// Counts the request as open at the member that serves it.
-    pub(crate) replica: Option<Box<dyn Replica>>,
+    /// Counts the request as open at the member that serves it, and reports its outcome.
+    pub(crate) judge: Option<Judge>,
     /// Reads each piece before the client can act on it.
     pub(crate) watcher: Option<Watcher>,
 }
 
 impl Forwarded {
     pub(crate) fn new(body: Incoming) -> Self {
-        Self { body, error: DeferredError::default(), replica: None, watcher: None }
+        Self { body, error: DeferredError::default(), judge: None, watcher: None }
     }
 }
 
@@ -34,8 +34,12 @@ impl Body for Forwarded {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let Self { body, error, watcher, .. } = self.get_mut();
-        let frame = ready!(error.poll(body, cx));
+        let Self { body, error, watcher, judge } = self.get_mut();
+        let polled = error.poll(body, cx);
+        if let Some(judge) = judge {
+            judge.on_poll(&polled);
+        }
+        let frame = ready!(polled);
         if let (Some(watcher), Some(Ok(frame))) = (watcher, &frame)
             && let Some(data) = frame.data_ref()
         {

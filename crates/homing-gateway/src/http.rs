@@ -169,7 +169,7 @@ fn relay_response(
     let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if let (true, Some(near)) = (switches, near) {
         let far = hyper::upgrade::on(&mut response);
-        let held = (gateway.permit.clone(), response.body_mut().replica.take());
+        let held = (gateway.permit.clone(), response.body_mut().judge.take());
         tokio::spawn(async move {
             let _held = held;
             if let (Ok(near), Ok(far)) = tokio::join!(near, far) {

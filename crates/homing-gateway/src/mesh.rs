@@ -93,6 +93,9 @@ pub trait Replica: Send + Sync + 'static {
 
     /// Reports that the member has failed the request, so that it is avoided for a while.
     fn on_failure(&self);
+
+    /// Reports whether its program has served the request. A member that keeps failing is paused.
+    fn on_end(&self, _is_served: bool) {}
 }
 
 /// Opens streams to peers.

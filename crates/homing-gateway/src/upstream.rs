@@ -10,7 +10,7 @@ use homing_retry::{Call, CallLimit, Fate, Loss, Recipient, Verdict};
 use hyper::body::Incoming;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{Request, Response, Version};
+use hyper::{Method, Request, Response, Version};
 use tracing::debug;
 
 use crate::affinity::{Affinities, Conversation};
@@ -21,6 +21,7 @@ use crate::hop::{FAREWELL_GIVEN, FAREWELL_WANTED, KEEP_ALIVE};
 use crate::kept::{KeptStreams, Key};
 use crate::limits::{BACK_TO_BACK, REPLAY_BYTES_MAX};
 use crate::mesh::{Mesh, Replica};
+use crate::outcome::{AwaitedHead, Judge};
 use crate::replay::{self, Replay};
 use crate::target::{Peer, Target};
 
@@ -81,7 +82,9 @@ impl Upstream {
             }
         };
         Ok(match replica.zip(conversation) {
-            Some((replica, conversation)) => served(response, replica, conversation),
+            Some((replica, conversation)) => {
+                served(response, &exchange.head.method, replica, conversation)
+            }
             None => response.map(Forwarded::new),
         })
     }
@@ -211,11 +214,16 @@ impl<'a> Exchange<'a> {
             let Some(host) = watched else { return false };
             host.is_gone().await
         };
+        let awaited = AwaitedHead(self.replica.as_deref());
         let sent = tokio::select! {
             biased;
             sent = connection.send(request, Form::Origin) => sent,
-            true = is_gone => return Err(Failure::silent(self.target)),
+            true = is_gone => {
+                awaited.end();
+                return Err(Failure::silent(self.target));
+            }
         };
+        awaited.end();
         let response = sent.map_err(|cause| Failure::of_http(self.target, &cause))?;
         if let Some(host) = &host {
             host.on_response();
@@ -267,6 +275,7 @@ impl<'a> Exchange<'a> {
 /// Names the member in its response, and ties to it what the response begins.
 fn served(
     mut response: Response<Incoming>,
+    method: &Method,
     replica: Box<dyn Replica>,
     conversation: Conversation,
 ) -> Response<Forwarded> {
@@ -279,8 +288,9 @@ fn served(
         }
     }
     let watcher = conversation.on_response(member, response.status(), response.headers());
+    let judge = Judge::new(replica, method, response.status(), response.headers());
     let mut response = response.map(Forwarded::new);
-    response.body_mut().replica = Some(replica);
+    response.body_mut().judge = Some(judge);
     response.body_mut().watcher = watcher;
     response
 }

@@ -15,6 +15,7 @@ use homing_api::calls::CallKind;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, Name, NodeId, Service};
 use homing_control::agent::peer_ref;
+use homing_core::replicas::Outcome;
 use homing_gateway::{Call, Holder, Host, Mesh, MeshStream, Peer, Replica, Settings, Target};
 use homing_home::config::GatewayConfig;
 use homing_streams::dialer::Dialer;
@@ -175,6 +176,10 @@ impl Replica for Chosen {
 
     fn on_failure(&self) {
         self.lease.on_failure();
+    }
+
+    fn on_end(&self, is_served: bool) {
+        self.lease.on_outcome(if is_served { Outcome::Served } else { Outcome::Failed });
     }
 }
 
