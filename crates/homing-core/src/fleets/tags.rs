@@ -182,12 +182,10 @@ impl Fleets {
             .then_some((&member.membership, &member.status))
     }
 
-    /// Returns whether a seed has begun to list a tag's members for the first time, and has more.
+    /// Returns whether a seed still owes pages of the first list of a tag's members.
     #[must_use]
     pub fn is_listing(&self, id: FleetId, tag: &Name) -> bool {
-        self.tag_watch(id, tag).is_some_and(|watch| {
-            !watch.is_listed && watch.paging.as_ref().is_some_and(|paging| paging.pages > 1)
-        })
+        self.tag_watch(id, tag).is_some_and(|watch| !watch.is_listed && watch.paging.is_some())
     }
 
     fn tag_watch(&self, id: FleetId, tag: &Name) -> Option<&TagWatch> {
@@ -315,7 +313,7 @@ impl Fleets {
         if let Some(after) = next.filter(|_| has_room) {
             return self.request_page(now, id, tag, paging, after);
         }
-        if paging.pages > 1 && self.tag_watch(id, tag).is_some_and(|watch| !watch.is_listed) {
+        if self.tag_watch(id, tag).is_some_and(|watch| !watch.is_listed) {
             // Calls wait for the end of the list, even if its last page is empty.
             self.replica_log.note_all();
         }

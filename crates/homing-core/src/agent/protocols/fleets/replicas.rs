@@ -8,7 +8,7 @@ use homing_base::fleet::{FleetId, Membership, TagRef};
 use homing_base::{Mono, NodeId, Now, Service};
 
 use super::FleetState;
-use super::lookups::awaits_seed;
+use super::lookups::{awaits_seed, is_joining};
 use crate::agent::Agent;
 use crate::agent::context::{Context, Outcome};
 use crate::agent::state::State;
@@ -56,7 +56,8 @@ impl Context<'_, FleetState> {
                     self.own().replica_commands.insert(request, command);
                     continue;
                 }
-                Ok(_) => self.list_replicas(&command),
+                Ok(false) => self.list_known_replicas(&command),
+                Ok(true) => self.list_replicas(&command),
                 Err(failure) => Err(failure),
             };
             self.finish(request, outcome);
@@ -76,6 +77,17 @@ impl Context<'_, FleetState> {
             is_ready &= is_listed || !(awaits_seed || machine.expects_seed(now, id));
         }
         Ok(is_ready)
+    }
+
+    /// Answers without a seed's list. While that is on its way, having no member proves nothing.
+    fn list_known_replicas(&self, command: &ReplicaCommand) -> Outcome {
+        let known = self.list_replicas(command);
+        let has_members = matches!(&known, Ok(Answer::Replicas(all)) if !all.is_empty());
+        let is_coming = is_joining(self) || is_listing(self, &command.tag);
+        if !has_members && is_coming && self.fleets.has_joined() {
+            return Err(Failure::Busy { what: format!("the members with {}", command.tag) });
+        }
+        known
     }
 
     fn list_replicas(&self, ReplicaCommand { tag, service, .. }: &ReplicaCommand) -> Outcome {
@@ -134,12 +146,16 @@ impl Agent {
         Changes { version, members: changed.map(|peers| peers.into_iter().map(current).collect()) }
     }
 
-    /// Returns whether a relay is in the middle of its first list of the members with a tag.
+    /// Returns whether a relay still owes pages of its first list of the members with a tag.
     #[must_use]
     pub fn is_listing(&self, tag: &TagRef) -> bool {
-        let machine = &self.state.fleets.machine;
-        machine.ids(tag.fleet.as_ref()).any(|id| machine.is_listing(id, &tag.tag))
+        is_listing(&self.state, tag)
     }
+}
+
+fn is_listing(state: &State, tag: &TagRef) -> bool {
+    let machine = &state.fleets.machine;
+    machine.ids(tag.fleet.as_ref()).any(|id| machine.is_listing(id, &tag.tag))
 }
 
 /// Describes a member, unless this agent may not call it.
