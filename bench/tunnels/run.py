@@ -29,6 +29,11 @@ from ends import SINK
 from stage import ADDR, ENDS, FIREWALLS, A, B, Stage, retry
 
 Figures = dict[str, float]
+# wrk builds this request once, so it costs the client no more than a GET.
+SMALL_POST = """wrk.method = "POST"
+wrk.headers["Content-Type"] = "application/json"
+wrk.body = '{"model": "small", "input": "' .. string.rep("x", 100) .. '"}'
+"""
 PEERS = {
     "ssh": ("sshd", ways.ssh),
     "haproxy": ("haproxy", ways.haproxy),
@@ -67,11 +72,13 @@ def set_up(stage: Stage, options: argparse.Namespace) -> dict[str, ways.Way]:
 
 def measure(stage: Stage, way: ways.Way, seconds: float) -> Figures:
     figures: Figures = json.loads(stage.run(A, *ENDS, "measure", way.host, way.port, seconds))
-    for connections in 1, 32:
-        url = f"http://{way.host}:{way.port + 2}/@agent-b/web/"
-        report = stage.run(A, "wrk", "-t1", "-d1s", f"-c{connections}", url)
-        assert "Non-2xx" not in report and "errors" not in report, report
-        figures[f"HTTP/s x{connections}"] = float(re.findall(r"Requests/sec: +(\S+)", report)[0])
+    url = f"http://{way.host}:{way.port + 2}/@agent-b/web/"
+    for method, flags in ("GET", []), ("POST", ["-s", stage.file("post.lua", SMALL_POST)]):
+        for connections in 1, 32:
+            report = stage.run(A, "wrk", "-t1", "-d1s", f"-c{connections}", *flags, url)
+            assert "Non-2xx" not in report and "errors" not in report, report
+            rate = float(re.findall(r"Requests/sec: +(\S+)", report)[0])
+            figures[f"{method}/s x{connections}"] = rate
     return figures
 
 
