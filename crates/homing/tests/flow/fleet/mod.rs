@@ -5,6 +5,7 @@ mod choosing;
 mod clock;
 mod explain;
 mod failing;
+mod fan;
 mod handshakes;
 mod http_rules;
 mod invitations;
