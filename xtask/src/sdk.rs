@@ -99,8 +99,14 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
     };
     // The SDK's settings also apply to the examples and the benchmarks that extend them.
     let sdk = root.join(PYTHON_DIR);
-    let folders =
-        ["..", "../../examples", "../../bench/sdk", "../../bench/burst", "../../bench/tunnels"];
+    let folders = [
+        "..",
+        "../../examples",
+        "../../bench/sdk",
+        "../../bench/burst",
+        "../../bench/fleet",
+        "../../bench/tunnels",
+    ];
     report.part("ruff", || {
         each([
             ruff(&sdk, &["format", "--check"], &folders),

@@ -106,6 +106,17 @@ impl Daemon {
         Ok(())
     }
 
+    /// Kills the daemon and deletes its home.
+    pub fn delete(mut self) -> Result<()> {
+        self.kill()?;
+        Ok(std::fs::remove_dir_all(&self.home)?)
+    }
+
+    pub fn has_exited(&mut self) -> Result<bool> {
+        let Some(child) = &mut self.child else { return Ok(true) };
+        Ok(child.try_wait()?.is_some())
+    }
+
     /// Sends a signal such as `TERM` to the daemon.
     pub fn signal(&self, name: &str) -> Result<()> {
         let script = format!("kill -s {name} {}", self.pid()?);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use serde_json::json;
 
-use super::hosts::{Fleet, Member, Relay};
+use super::hosts::{Fleet, Member, Relay, SETTLE};
 use super::network::Network;
 use super::options::Options;
 use super::results::{Results, figure, maximum};
@@ -17,8 +17,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// No call that starts later than this after an event may fail.
 const FAILURE_SECONDS_MAX: f64 = 3.0;
 const REMOVAL_SECONDS_MAX: f64 = 5.0;
-/// How long the fleet is left alone before the first call.
-const SETTLE: Duration = Duration::from_secs(5);
 /// How long calls are made before each event, and after it.
 const BEFORE: Duration = Duration::from_secs(1);
 const AFTER: Duration = Duration::from_secs(7);
@@ -66,7 +64,7 @@ struct Call {
 }
 
 pub fn measure(network: &Network, options: &Options, results: &mut Results) -> Result<()> {
-    let mut fleet = Fleet::create(network, &options.binaries[0], RELAYS)?;
+    let mut fleet = Fleet::create(network, &options.binaries[0], options.mixed.as_deref(), RELAYS)?;
     let removals = RELAYS * options.faults.len();
     results.progress(&format!("starting {} members, and {removals} to remove", options.members));
     fleet.grow(options.members + removals)?;

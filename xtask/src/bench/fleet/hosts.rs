@@ -7,8 +7,14 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::network::{Host, Network};
+use super::options::Options;
+use super::usage::Meter;
 use crate::bench::daemon::Daemon;
 
+/// The name that stands for all of a fleet's `members`.
+pub const TAG: &str = "tag:worker";
+/// How long a fleet is left alone before the first call.
+pub const SETTLE: Duration = Duration::from_secs(5);
 const FLEET: &str = "bench";
 /// How long any step of the set-up may take.
 const SETUP_LIMIT: Duration = Duration::from_secs(60);
@@ -19,6 +25,8 @@ const BATCH: usize = 4;
 pub struct Fleet<'a> {
     network: &'a Network,
     binary: PathBuf,
+    /// The binary of the members with odd numbers, if it is another.
+    mixed: Option<PathBuf>,
     token: String,
     pub relays: Vec<Relay>,
     /// The member with the fleet's key, which is not one of `members`.
@@ -40,7 +48,12 @@ pub struct Relay {
 
 impl<'a> Fleet<'a> {
     /// Starts the relays and the key holder, and creates the fleet.
-    pub fn create(network: &'a Network, binary: &Path, relays: usize) -> Result<Self> {
+    pub fn create(
+        network: &'a Network,
+        binary: &Path,
+        mixed: Option<&Path>,
+        relays: usize,
+    ) -> Result<Self> {
         let relays: Vec<_> =
             (0..relays).map(|_| Relay::new(network, binary)).collect::<Result<_>>()?;
         let mut admin = Member::new(network, binary)?;
@@ -48,9 +61,24 @@ impl<'a> Fleet<'a> {
         admin.spawn(&flags)?;
         admin.wait_online()?;
         admin.daemon.json(&["fleet", "create", FLEET])?;
-        let invited = admin.daemon.json(&["fleet", "invite", FLEET, "--tag", "worker"])?;
-        let token = invited["token"].as_str().context("the invitation has no token")?.to_owned();
-        Ok(Self { network, binary: binary.to_owned(), token, relays, admin, members: Vec::new() })
+        let token = admin.invite("worker")?;
+        let mixed = mixed.map(Path::to_owned);
+        Ok(Self {
+            network,
+            binary: binary.to_owned(),
+            mixed,
+            token,
+            relays,
+            admin,
+            members: Vec::new(),
+        })
+    }
+
+    /// Starts a fleet with one relay and `size` members.
+    pub fn of_size(network: &'a Network, options: &Options, size: usize) -> Result<Self> {
+        let mut fleet = Self::create(network, &options.binaries[0], options.mixed.as_deref(), 1)?;
+        fleet.grow(size)?;
+        Ok(fleet)
     }
 
     /// Adds members until there are `size`.
@@ -58,7 +86,7 @@ impl<'a> Fleet<'a> {
         while self.members.len() < size {
             let first = self.members.len();
             for index in first..size.min(first + BATCH) {
-                self.members.push(Member::new(self.network, &self.binary)?);
+                self.members.push(Member::new(self.network, self.binary_of(index))?);
                 self.start(index)?;
             }
             self.members[first..].iter().try_for_each(Member::wait_online)?;
@@ -90,6 +118,30 @@ impl<'a> Fleet<'a> {
     pub fn spare_relay(&self) -> Result<Relay> {
         Relay::new(self.network, &self.binary)
     }
+
+    /// Starts a member that is not one of `members`, and does not have their tag.
+    pub fn hub(&self) -> Result<Member> {
+        let mut hub = Member::new(self.network, &self.binary)?;
+        hub.spawn(&["--join", &self.admin.invite("hub")?])?;
+        hub.wait_online()?;
+        Ok(hub)
+    }
+
+    /// Starts an ephemeral member on `host`. Its local API answers, but it may still be joining.
+    pub fn ephemeral(&self, host: &Host, number: usize) -> Result<Member> {
+        let name = format!("job{number}");
+        let daemon = Daemon::new(self.binary_of(number), self.network.scratch(), &name)?;
+        let daemon = daemon.in_namespace(host.namespace());
+        let mut member = Member { daemon, host: host.clone(), name };
+        member.spawn(&["--join", &self.token, "--ephemeral"])?;
+        let answer = until(|| member.daemon.request("/v1/info", None));
+        answer.with_context(|| format!("starting {}\n{}", member.name, member.daemon.log()))?;
+        Ok(member)
+    }
+
+    fn binary_of(&self, number: usize) -> &Path {
+        self.mixed.as_deref().filter(|_| number % 2 == 1).unwrap_or(&self.binary)
+    }
 }
 
 impl Member {
@@ -100,6 +152,22 @@ impl Member {
 
     fn spawn(&mut self, flags: &[&str]) -> Result<()> {
         self.daemon.spawn(&[&["daemon", "run", "--hostname", &self.name], flags].concat())
+    }
+
+    fn invite(&self, tag: &str) -> Result<String> {
+        let invited = self.daemon.json(&["fleet", "invite", FLEET, "--tag", tag])?;
+        Ok(invited["token"].as_str().context("the invitation has no token")?.to_owned())
+    }
+
+    /// Stops the daemon cleanly, and starts it again without waiting for it.
+    pub fn restart(&mut self) -> Result<()> {
+        self.daemon.signal("TERM")?;
+        until(|| self.daemon.has_exited()?.then_some(()).context("the daemon does not stop"))?;
+        self.spawn(&[])
+    }
+
+    pub fn meter(&self) -> Result<Meter<'_>> {
+        Meter::start(&self.daemon, &self.host)
     }
 
     pub fn wait_online(&self) -> Result<()> {

@@ -13,6 +13,7 @@ use super::results::{Results, figure, maximum, median};
 use super::usage::{self, Usage};
 use crate::bench::daemon::Daemon;
 
+const SIZES: [usize; 3] = [15, 150, 500];
 /// The figures of each daemon, with their limits for the median member.
 const COLUMNS: [(&str, Option<f64>); 6] = [
     ("kb_per_min", Some(20.0)),
@@ -29,8 +30,9 @@ const RELAY_MEMBERS: f64 = 500.0;
 const AFTERMATH: Duration = Duration::from_secs(10);
 
 pub fn measure(network: &Network, options: &Options, results: &mut Results) -> Result<()> {
-    let mut fleet = Fleet::create(network, &options.binaries[0], options.relays)?;
-    for &size in &options.sizes {
+    let mut fleet =
+        Fleet::create(network, &options.binaries[0], options.mixed.as_deref(), options.relays)?;
+    for &size in options.sizes.as_deref().unwrap_or(&SIZES) {
         results.progress(&format!("growing the fleet to {size} members"));
         fleet.grow(size)?;
         let Options { settle, window, .. } = options;

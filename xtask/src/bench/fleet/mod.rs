@@ -6,14 +6,22 @@
 //! The inner xtask has its own processes, mounts and network. It exits when the outer one does, for
 //! whatever reason. The kernel then ends every daemon, and the shell removes their homes.
 
+mod churn;
+mod failing;
 mod failover;
+mod fan;
 pub(super) mod hosts;
 mod idle;
+mod load;
 mod moves;
 mod network;
+mod open;
 mod options;
 mod overload;
+mod removal;
 pub(super) mod results;
+mod script;
+mod trips;
 mod usage;
 
 use std::os::unix::process::CommandExt;
@@ -94,6 +102,12 @@ fn measure_inside(options: &Options, scratch: PathBuf) -> Result<bool> {
         Measurement::Moves => moves::measure(&network, options, &mut results),
         Measurement::Failover => failover::measure(&network, options, &mut results),
         Measurement::Overload => overload::measure(&network, options, &mut results),
+        Measurement::Fan => fan::measure(&network, options, &mut results),
+        Measurement::Churn => churn::measure(&network, options, &mut results),
+        Measurement::Trips => trips::measure(&network, options, &mut results),
+        Measurement::Open => open::measure(&network, options, &mut results),
+        Measurement::Failing => failing::measure(&network, options, &mut results),
+        Measurement::Removal => removal::measure(&network, options, &mut results),
     });
     // The figures before a failure are still worth having.
     println!("{}", if options.json { format!("{:#}", results.json()) } else { results.text() });

@@ -36,7 +36,7 @@ struct Death {
 pub fn measure(network: &Network, options: &Options, results: &mut Results) -> Result<()> {
     let mut runs = Vec::new();
     for binary in &options.binaries {
-        let mut fleet = Fleet::create(network, binary, 1)?;
+        let mut fleet = Fleet::create(network, binary, options.mixed.as_deref(), 1)?;
         fleet.grow(2)?;
         runs.push((fleet, Vec::new(), Vec::new()));
     }

@@ -9,8 +9,11 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+
+use super::script::Script;
 
 /// Each link has only two ends, so all links can use the same hardware addresses.
 const ROUTER_MAC: &str = "02:00:00:00:00:01";
@@ -25,6 +28,7 @@ pub struct Network {
     hosts: AtomicU16,
 }
 
+#[derive(Clone)]
 pub struct Host {
     /// The name of its namespace, its port on the router and its home.
     pub name: String,
@@ -49,6 +53,25 @@ impl Network {
     /// Returns the directory for the hosts' homes.
     pub fn scratch(&self) -> &Path {
         &self.scratch
+    }
+
+    /// Delays every packet between hosts that are added later, until the result is dropped.
+    ///
+    /// Not every kernel has netem, so packets take a detour into the device `near` and out of
+    /// `far`. The route to it goes away with the script.
+    pub fn delay(&self, one_way: Duration) -> Result<Script> {
+        shell("for c in all default; do echo 0 > /proc/sys/net/ipv4/conf/$c/rp_filter; done")?;
+        let seconds = one_way.as_secs_f64().to_string();
+        let link = Script::start("bench/tunnels/ends.py", &["link", &seconds, "0"])?;
+        shell(
+            "for _ in $(seq 100); do ip link show far 2>&1 && break; sleep 0.1; done
+            ip link set far up
+            ip link set near up
+            ip route add default dev near table 100
+            ip rule add table 100
+            ip rule add iif far table main",
+        )?;
+        Ok(link)
     }
 
     /// Adds a host with an address that has never been used.

@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::churn::BATCHES;
 use super::failover::Fault;
 
 pub const USAGE: &str = "\
-usage: cargo xtask bench fleet [idle] [moves] [failover] [overload] [OPTIONS]
+usage: cargo xtask bench fleet [MEASUREMENT...] [OPTIONS]
 
 Runs real daemons with default settings, each in its own network namespace. The default is idle.
-Exits with 1 if a figure misses its limit.
+Exits with 1 if a figure misses its limit. The measurements from fan onwards need python3.
 
   --binary PATH      The binary to measure [default: $HOMING_BIN, or a release build]
+  --mixed PATH       Run every other member on this binary; not relays, hubs or the key holder
   --json             Print the results as JSON
   --keep             Keep the daemons' homes and logs
 
@@ -33,7 +35,25 @@ failover: calls between random pairs while each of three relays fails in turn
 
 overload: a fleet starts at once while its relay is short of CPU for one --window
   --members N        The size of the fleet [default: 50]
-  --share PERCENT    The share of the time in which the relay runs [default: 5]";
+  --share PERCENT    The share of the time in which the relay runs [default: 5]
+
+fan: one hub calls all members, all call one, and all call one that restarts; slow jobs to a tag
+  --sizes N,N...     Start a fleet of each of these sizes [default: 40,150,500]
+  --baseline PATH    Allow hubs half of this binary's CPU time per peer at the first size
+
+churn: short-lived members call one server, which is idle for a --window before and afterwards
+  --callers N        The number of such members [default: 5000]
+  --settle SECONDS   The wait before the first window [default: 40]
+  --rest SECONDS     The wait before the second [default: 120]
+
+trips: round trips and bytes of a first call, and of a POST after a pause; needs /dev/net/tun
+
+open: slow requests that are open at once between two members, and the memory for each
+  --requests N       The number of requests, which must be below `ulimit -Hn` [default: 10000]
+
+failing: 1,000 requests to three replicas, of which one answers 503
+
+removal: how soon a member that keeps calling loses its access";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Measurement {
@@ -41,6 +61,12 @@ pub enum Measurement {
     Moves,
     Failover,
     Overload,
+    Fan,
+    Churn,
+    Trips,
+    Open,
+    Failing,
+    Removal,
 }
 
 /// The settings that [`USAGE`] describes.
@@ -49,9 +75,12 @@ pub struct Options {
     pub measurements: Vec<Measurement>,
     /// All are compared in `moves`. The other measurements use the first.
     pub binaries: Vec<PathBuf>,
+    pub mixed: Option<PathBuf>,
+    pub baseline: Option<PathBuf>,
     pub json: bool,
     pub keep: bool,
-    pub sizes: Vec<usize>,
+    /// Each measurement has its own default.
+    pub sizes: Option<Vec<usize>>,
     pub relays: usize,
     pub settle: Duration,
     pub window: Duration,
@@ -60,6 +89,9 @@ pub struct Options {
     pub rate: u32,
     pub faults: Vec<Fault>,
     pub share_percent: u32,
+    pub callers: usize,
+    pub rest: Duration,
+    pub requests: usize,
 }
 
 impl Options {
@@ -67,9 +99,11 @@ impl Options {
         let mut options = Self {
             measurements: Vec::new(),
             binaries: Vec::new(),
+            mixed: None,
+            baseline: None,
             json: false,
             keep: false,
-            sizes: vec![15, 150, 500],
+            sizes: None,
             relays: 1,
             settle: Duration::from_secs(40),
             window: Duration::from_secs(60),
@@ -78,6 +112,9 @@ impl Options {
             rate: 10,
             faults: Fault::ALL.to_vec(),
             share_percent: 5,
+            callers: 5_000,
+            rest: Duration::from_secs(120),
+            requests: 10_000,
         };
         let mut args = args.iter().map(String::as_str);
         while let Some(arg) = args.next() {
@@ -86,9 +123,13 @@ impl Options {
         if options.measurements.is_empty() {
             options.measurements.push(Measurement::Idle);
         }
-        ensure!(options.sizes.is_sorted_by(|a, b| a < b), "--sizes must be in ascending order");
+        let sizes = options.sizes.as_deref().unwrap_or_default();
+        ensure!(sizes.is_sorted_by(|a, b| a < b), "--sizes must be in ascending order");
         ensure!(options.members >= 2, "--members must be at least 2");
         ensure!(options.share_percent < 100, "--share must be less than 100");
+        ensure!(options.callers >= BATCHES, "--callers must be at least {BATCHES}");
+        let has_fan = options.measurements.contains(&Measurement::Fan);
+        ensure!(has_fan || options.baseline.is_none(), "--baseline applies only to fan");
         Ok(options)
     }
 
@@ -99,10 +140,20 @@ impl Options {
             "moves" => self.measurements.push(Measurement::Moves),
             "failover" => self.measurements.push(Measurement::Failover),
             "overload" => self.measurements.push(Measurement::Overload),
+            "fan" => self.measurements.push(Measurement::Fan),
+            "churn" => self.measurements.push(Measurement::Churn),
+            "trips" => self.measurements.push(Measurement::Trips),
+            "open" => self.measurements.push(Measurement::Open),
+            "failing" => self.measurements.push(Measurement::Failing),
+            "removal" => self.measurements.push(Measurement::Removal),
             "--json" => self.json = true,
             "--keep" => self.keep = true,
             "--binary" => self.binaries.push(std::fs::canonicalize(value()?)?),
-            "--sizes" => self.sizes = value()?.split(',').map(positive).collect::<Result<_>>()?,
+            "--mixed" => self.mixed = Some(std::fs::canonicalize(value()?)?),
+            "--baseline" => self.baseline = Some(std::fs::canonicalize(value()?)?),
+            "--sizes" => {
+                self.sizes = Some(value()?.split(',').map(positive).collect::<Result<_>>()?)
+            }
             "--relays" => self.relays = positive(value()?)?,
             "--settle" => self.settle = Duration::from_secs(value()?.parse()?),
             "--window" => self.window = Duration::from_secs(positive(value()?)?),
@@ -113,6 +164,9 @@ impl Options {
                 self.faults = value()?.split(',').map(Fault::named).collect::<Result<_>>()?
             }
             "--share" => self.share_percent = positive(value()?)?,
+            "--callers" => self.callers = positive(value()?)?,
+            "--rest" => self.rest = Duration::from_secs(value()?.parse()?),
+            "--requests" => self.requests = positive(value()?)?,
             _ => bail!("see `cargo xtask bench fleet --help`"),
         }
         Ok(())
@@ -140,7 +194,16 @@ mod tests {
 
     #[test]
     fn values_that_cannot_be_measured_are_refused() {
-        for line in ["--sizes 9,3", "--rate 0", "--members 1", "--window", "--faults melt", "x"] {
+        for line in [
+            "--sizes 9,3",
+            "--rate 0",
+            "--members 1",
+            "--window",
+            "--faults melt",
+            "--callers 4",
+            "idle --baseline /",
+            "x",
+        ] {
             assert!(parse(line).is_err(), "{line}");
         }
     }

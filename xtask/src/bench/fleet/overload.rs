@@ -19,8 +19,7 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
 pub fn measure(network: &Network, options: &Options, results: &mut Results) -> Result<()> {
     let size = options.members;
-    let mut fleet = Fleet::create(network, &options.binaries[0], 1)?;
-    fleet.grow(size)?;
+    let mut fleet = Fleet::of_size(network, options, size)?;
     let mut relay = fleet.relays.remove(0);
     fleet.members.iter_mut().try_for_each(|member| member.daemon.kill())?;
     // A fresh relay has no links left over from the killed daemons.

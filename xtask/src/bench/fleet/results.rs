@@ -10,12 +10,14 @@ pub type Row = Vec<(&'static str, Value)>;
 pub struct Results {
     began: Instant,
     tables: Vec<(&'static str, Vec<Row>)>,
+    /// Every figure that has a limit, beside that limit.
+    limits: Vec<Row>,
     missed: Vec<String>,
 }
 
 impl Results {
     pub fn new() -> Self {
-        Self { began: Instant::now(), tables: Vec::new(), missed: Vec::new() }
+        Self { began: Instant::now(), tables: Vec::new(), limits: Vec::new(), missed: Vec::new() }
     }
 
     /// Prints a line of progress on standard error.
@@ -36,9 +38,30 @@ impl Results {
 
     /// Notes a miss if `value` is above `limit`.
     pub fn limit(&mut self, what: &str, value: f64, limit: f64) {
-        if value > limit {
-            self.miss(format!("{what}: {} is above the limit of {limit}", figure(value)));
+        self.judge(what, value, "at most", limit, value <= limit);
+    }
+
+    /// Notes a miss if `value` is below `limit`.
+    pub fn at_least(&mut self, what: &str, value: f64, limit: f64) {
+        self.judge(what, value, "at least", limit, value >= limit);
+    }
+
+    fn judge(&mut self, what: &str, value: f64, bound: &str, limit: f64, is_kept: bool) {
+        if !is_kept {
+            self.miss(format!("{what}: {} should be {bound} {}", figure(value), figure(limit)));
         }
+        self.limits.push(vec![
+            ("figure", json!(what)),
+            ("value", figure(value)),
+            ("bound", json!(bound)),
+            ("limit", figure(limit)),
+        ]);
+    }
+
+    /// Lists the tables that have rows, with the limits last.
+    fn tables(&self) -> impl Iterator<Item = (&str, &Vec<Row>)> {
+        let tables = self.tables.iter().map(|(name, rows)| (*name, rows));
+        tables.chain([("limits", &self.limits)]).filter(|(_, rows)| !rows.is_empty())
     }
 
     pub fn miss(&mut self, text: String) {
@@ -51,7 +74,7 @@ impl Results {
 
     pub fn json(&self) -> Value {
         let object = |row: &Row| row.iter().cloned().collect::<Value>();
-        let tables = self.tables.iter();
+        let tables = self.tables();
         let mut all: Map<_, _> = tables
             .map(|(name, rows)| (name.to_string(), rows.iter().map(object).collect()))
             .collect();
@@ -61,7 +84,7 @@ impl Results {
 
     pub fn text(&self) -> String {
         let mut lines = Vec::new();
-        for (name, rows) in &self.tables {
+        for (name, rows) in self.tables() {
             let mut cells =
                 vec![rows[0].iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>()];
             cells.extend(rows.iter().map(|row| row.iter().map(|(_, value)| cell(value)).collect()));

@@ -31,6 +31,22 @@ pub struct Usage {
     pub written_kb: f64,
 }
 
+/// Measures what one daemon uses from a moment on.
+pub struct Meter<'a> {
+    daemon: (&'a Daemon, &'a Host),
+    before: Vec<Counters>,
+}
+
+impl<'a> Meter<'a> {
+    pub fn start(daemon: &'a Daemon, host: &'a Host) -> Result<Self> {
+        Ok(Self { daemon: (daemon, host), before: read(&[(daemon, host)])? })
+    }
+
+    pub fn read(&self) -> Result<Usage> {
+        Ok(since(&[self.daemon], &self.before)?.remove(0))
+    }
+}
+
 /// Reads the counters of several daemons.
 pub fn read(daemons: &[(&Daemon, &Host)]) -> Result<Vec<Counters>> {
     let (at, traffic) = (Instant::now(), network::traffic()?);
