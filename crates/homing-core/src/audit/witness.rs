@@ -14,7 +14,7 @@
 mod comparison;
 mod cosigning;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use homing_base::derived::Delegation;
@@ -79,6 +79,9 @@ struct OwnLog {
     /// When to send the latest checkpoint to the witnesses that were skipped.
     catch_up_at: Option<Mono>,
     witnesses: BTreeMap<NodeId, Peer>,
+    /// The witnesses whose cosignature has not arrived. This outlasts their links, because one can
+    /// hold the newest checkpoint although its answer was lost.
+    unanswered: BTreeSet<NodeId>,
     /// The text, size and cosignatures of the latest cosigned checkpoint.
     collected: (String, u64, BTreeMap<NodeId, (NoteSignature, Delegation)>),
 }
@@ -196,6 +199,7 @@ impl Witness {
             submit_at: None,
             catch_up_at: None,
             witnesses: BTreeMap::new(),
+            unanswered: BTreeSet::new(),
             collected: (String::new(), 0, BTreeMap::new()),
         });
         if empty {
@@ -324,7 +328,8 @@ impl Witness {
         let size = own.head.1.size;
         let everyone = own.catch_up_at.take_if(|at| *at <= now.mono).is_some();
         for (rank, (witness, peer)) in own.witnesses.iter_mut().enumerate() {
-            let Some(old) = peer.holds.filter(|old| *old < size && peer.since.is_none()) else {
+            let is_due = |old: &u64| *old < size || own.unanswered.contains(witness);
+            let Some(old) = peer.holds.filter(|old| is_due(old) && peer.since.is_none()) else {
                 continue;
             };
             if everyone || rank < FANOUT || old == 0 {
@@ -354,6 +359,7 @@ impl Witness {
                 own.head = (note.clone(), head);
             }
             peer.submitted = Some(note.clone());
+            own.unanswered.insert(witness);
             let submission = Submission {
                 delegation: own.delegation.clone(),
                 note: note.to_string(),
@@ -457,6 +463,7 @@ impl Witness {
         let Some(note) = peer.submitted.take().filter(|note| note.text == cosigned.text) else {
             return;
         };
+        own.unanswered.remove(&from);
         let size = head.size;
         (peer.since, peer.holds, peer.head) = (None, Some(size), Some(head.clone()));
         if head.size < own.head.1.size {

@@ -160,6 +160,32 @@ fn a_log_restored_from_an_old_copy_signs_nothing() {
 }
 
 #[test]
+fn a_lost_cosignature_is_asked_for_again_although_the_log_has_not_grown() {
+    for is_link_replaced in [true, false] {
+        let mut nodes = [Node::new(1), Node::new(2)];
+        let [owner, witness] = nodes.each_ref().map(Node::id);
+        nodes[0].open(START);
+        join(&mut nodes);
+        settle(START, &mut nodes);
+        nodes[0].append(START, "entry");
+        wake(later(3), &mut nodes[..1]);
+        let Some(WitnessOutput::Send(_, submit)) = nodes[0].said.pop() else { panic!("not sent") };
+        nodes[1].machine.on_message(later(3), owner, submit);
+        settle(later(3), &mut nodes[1..]);
+        assert_eq!(nodes[1].machine.held_for(owner).count(), 1);
+        assert_eq!(nodes[0].cosigners(), 0);
+        if is_link_replaced {
+            nodes[0].machine.peer_down(witness);
+            nodes[0].machine.peer_up(later(3), witness, LinkId(2));
+        }
+        for second in 3..if is_link_replaced { 7 } else { 70 } {
+            wake(later(second), &mut nodes);
+        }
+        assert_eq!(nodes[0].cosigners(), 1, "link replaced: {is_link_replaced}");
+    }
+}
+
+#[test]
 fn a_lost_query_is_repeated_on_the_same_link_until_it_is_answered() {
     let mut nodes = [Node::new(1), Node::new(2)];
     nodes[0].open(START);
