@@ -158,12 +158,12 @@ impl AgentHandle {
     /// Returns the agent that a name or address means now, without asking the network.
     #[boxed]
     pub async fn holder(&self, peer: &str) -> Option<NodeId> {
-        self.holder_instance(peer).await.map(|(holder, _)| holder)
+        self.holder_endpoint(peer).await.map(|(holder, _)| holder)
     }
 
-    /// Works like [`Self::holder`], and adds the instance in that agent's record.
+    /// Works like [`Self::holder`], and adds the endpoint at which that agent takes calls.
     #[boxed]
-    pub async fn holder_instance(&self, peer: &str) -> Option<Holder> {
+    pub async fn holder_endpoint(&self, peer: &str) -> Option<Holder> {
         let reference = peer_ref(peer).ok()?;
         if let Some(holder) = self.decisions.holder(&reference) {
             return Some(holder);

@@ -29,7 +29,7 @@ const ENTRIES_MAX: usize = 16_384;
 
 /// A peer's name and address, and its memberships in this agent's fleets.
 pub type Caller = (PeerSummary, Vec<Membership>);
-/// The agent that a name means, and the instance in its record.
+/// The agent that a name means, and its endpoint if it is linked and not draining.
 pub type Holder = (NodeId, Option<InstanceId>);
 
 /// A command whose answer can be published.
@@ -198,9 +198,10 @@ impl Decisions {
     /// another can lose its name without an output.
     pub(crate) fn resolve(&self, agent: &Agent, reference: &PeerRef) -> Option<Holder> {
         let now = self.clock.now();
-        let view = agent.peer(now, agent.resolve_locally(now, reference).ok()?);
-        let holder = (view.node_id, view.record.as_ref().map(|record| record.instance));
-        if !view.links.is_empty() {
+        let peer = agent.resolve_locally(now, reference).ok()?;
+        let endpoint = agent.serving_endpoint(peer);
+        let holder = (peer, endpoint);
+        if endpoint.is_some() {
             self.write(now, Key::Holder(reference.clone()), Entry::Holder(holder));
         }
         Some(holder)

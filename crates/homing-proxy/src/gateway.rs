@@ -14,7 +14,6 @@ use homing_api::agent::ServedGateway;
 use homing_api::calls::CallKind;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, Name, NodeId, Service};
-use homing_control::agent::peer_ref;
 use homing_core::replicas::Outcome;
 use homing_gateway::{Call, Holder, Host, Mesh, MeshStream, Peer, Replica, Settings, Target};
 use homing_home::config::GatewayConfig;
@@ -96,13 +95,8 @@ impl Mesh for NodeMesh {
     }
 
     async fn holder(&self, peer: &Peer) -> Option<Holder> {
-        let now = self.dialer.agent.now();
-        let reference = peer_ref(&peer.to_string()).ok()?;
-        let holder = self.dialer.agent.query(move |agent| {
-            let node = agent.resolve_locally(now, &reference).ok()?;
-            Some(Holder { node, endpoint: agent.serving_endpoint(node)? })
-        });
-        holder.await.ok()?
+        let (node, endpoint) = self.dialer.agent.holder_endpoint(&peer.to_string()).await?;
+        Some(Holder { node, endpoint: endpoint? })
     }
 
     async fn choose(&self, target: &Target, call: &mut Call) -> Result<Box<dyn Replica>, ApiError> {
