@@ -306,11 +306,6 @@ impl Trust {
         self.pairs.values().filter(|p| p.state(now) == TrustState::Pending).count() >= PENDING_MAX
     }
 
-    /// Lists the peers to dial because they have not confirmed a recent statement.
-    pub(crate) fn undelivered(&self, now: Now) -> impl Iterator<Item = NodeId> {
-        self.pairs.iter().filter(move |(_, p)| is_undelivered(now, p)).map(|(peer, _)| *peer)
-    }
-
     /// Lists the ends of consents that are later than `time`, in order.
     pub(crate) fn expiries_after(&self, time: Wall) -> impl Iterator<Item = (Wall, NodeId)> {
         self.expiries.range((Wall(time.0.saturating_add(1)), NodeId([0; 32]))..).copied()

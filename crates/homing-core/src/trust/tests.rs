@@ -99,12 +99,12 @@ fn a_confirmed_statement_needs_no_delivery() {
     let mut trust = Trust::default();
     let ours = statement((1, 2), Request, 1, None);
     trust.keep_ours(ours.clone());
-    assert_eq!(trust.undelivered(now()).count(), 1);
+    assert!(super::is_undelivered(now(), trust.pair(id(2)).unwrap()));
     let sync = TrustSync { mine: None, yours: Some(ours.bytes().to_vec()) };
     trust.learn(now(), id(1), id(2), &sync, None);
-    assert_eq!(trust.undelivered(now()).count(), 0);
+    assert!(!super::is_undelivered(now(), trust.pair(id(2)).unwrap()));
     trust.keep_ours(statement((1, 2), Revoke, 2, None));
-    assert_eq!(trust.undelivered(now()).count(), 1);
+    assert!(super::is_undelivered(now(), trust.pair(id(2)).unwrap()));
 }
 
 #[test]
