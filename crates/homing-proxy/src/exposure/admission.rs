@@ -9,6 +9,7 @@
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use futures_util::future::poll_immediate;
 use homing_base::{Mono, NodeId};
@@ -18,9 +19,10 @@ use homing_system::clock;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
+use super::address::TargetAddress;
 use super::limits::{
     BUSY_PAUSE_FIRST, BUSY_PAUSE_MAX, CONNECTIONS_MAX, DESCRIPTORS_RESERVED_MIN, HANDSHAKE_SPACING,
-    STANDSTILL_MAX,
+    NEAR_HANDSHAKE_MAX, NEAR_HANDSHAKE_TIMEOUT, NEAR_STANDSTILL_MAX, STANDSTILL_MAX,
 };
 use super::places::{Place, Places};
 use super::probe::Upstream;
@@ -33,6 +35,7 @@ pub(super) struct Admission {
     turn: Places,
     /// Since when the target has been busy without taking a connection.
     busy_since: Mutex<Option<Mono>>,
+    is_near: AtomicBool,
     lacks_descriptors: AtomicBool,
 }
 
@@ -49,6 +52,7 @@ impl Admission {
             connections,
             turn: Places::new(1),
             busy_since: Mutex::default(),
+            is_near: AtomicBool::new(false),
             lacks_descriptors: AtomicBool::new(false),
         }
     }
@@ -82,14 +86,21 @@ impl Admission {
         if is_full == Some(true) && self.note_busy() {
             return Ok(None);
         }
+        let began = clock::awake_since_boot();
+        let standstill = self.busy_since.lock().map_or(Duration::ZERO, |since| began.since(since));
+        let is_prompt =
+            is_full.is_none() && self.is_near.load(Relaxed) && standstill < NEAR_STANDSTILL_MAX;
         let mut connecting = pin!(self.upstream.connect());
         // On this machine, the connection is in the listen queue when the system call returns.
         let early = match is_full {
             Some(_) => poll_immediate(&mut connecting).await,
+            None if is_prompt => timeout(NEAR_HANDSHAKE_TIMEOUT, &mut connecting).await.ok(),
             None => timeout(HANDSHAKE_SPACING, &mut connecting).await.ok(),
         };
         let connected = match early {
             Some(connected) => connected,
+            // The kernel would repeat the handshakes of all waiting calls in waves, seconds apart.
+            None if is_prompt && self.turn.is_crowded() && self.note_busy() => return Ok(None),
             None => {
                 *turn = None;
                 connecting.await
@@ -100,6 +111,10 @@ impl Admission {
         match connected {
             Ok(local) => {
                 *self.busy_since.lock() = None;
+                let took = clock::awake_since_boot().since(began);
+                // A program is asked for each connection, and must not be asked twice.
+                let is_tcp = matches!(self.upstream.address, TargetAddress::Tcp { .. });
+                self.is_near.fetch_or(is_tcp && took <= NEAR_HANDSHAKE_MAX, Relaxed);
                 Ok(Some(local))
             }
             Err(_) if lacks_descriptors => Ok(None),
@@ -124,7 +139,6 @@ mod tests {
     use tokio::net::{TcpSocket, UnixSocket};
 
     use super::*;
-    use crate::exposure::address::TargetAddress;
 
     /// Connects many times at once to a server that accepts only once its queue is full.
     async fn burst(address: TargetAddress, accept: impl AsyncFn()) {

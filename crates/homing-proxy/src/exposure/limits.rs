@@ -23,6 +23,12 @@ pub(super) const CONNECTIONS_MAX: usize = 16_384;
 pub(super) const DESCRIPTORS_RESERVED_MIN: usize = 64;
 /// How long a handshake with another host holds up the next one.
 pub(super) const HANDSHAKE_SPACING: Duration = Duration::from_millis(1);
+/// A host that has completed a handshake this fast is near.
+pub(super) const NEAR_HANDSHAKE_MAX: Duration = Duration::from_millis(3);
+/// A near host that leaves a handshake unanswered for this long has dropped it.
+pub(super) const NEAR_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(25);
+/// How long one call repeats such handshakes for all. Then each finds out whether the host is dead.
+pub(super) const NEAR_STANDSTILL_MAX: Duration = Duration::from_secs(2);
 /// The first pause before another look at a full listen queue. It then doubles.
 pub(super) const BUSY_PAUSE_FIRST: Duration = Duration::from_millis(1);
 /// The longest such pause.
