@@ -5,8 +5,8 @@
 //! * If one side dialled twice, it closes the later link, since only it knows the order.
 //! * A confirmed link between the main doors replaces all other links to that instance.
 //!
-//! Both links stay while the winner is suspect or either is silent, because the winner may be dead.
-//! The choice is repeated once the probe is answered.
+//! Both links stay while the winner is suspect or silent, because it may be dead. Between the same
+//! endpoints, the loser must not be silent either. The choice is repeated once the probe is answered.
 
 use homing_base::{InstanceId, Mono, NodeId};
 
@@ -30,7 +30,11 @@ pub(crate) fn redundant(
                 continue;
             }
             let Some((winner, loser)) = order(a, b, me < peer, remote_main) else { continue };
-            let heard = winner.liveness.heard.min(loser.liveness.heard);
+            let mut heard = winner.liveness.heard;
+            // A main link that comes up later than the front link is probed at other times.
+            if winner.remote == loser.remote && winner.local_main == loser.local_main {
+                heard = heard.min(loser.liveness.heard);
+            }
             if !winner.liveness.is_suspected() && now.since(heard) < SILENCE_SUSPECT {
                 closed.push(loser.id);
             }
