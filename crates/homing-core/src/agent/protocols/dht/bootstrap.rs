@@ -20,6 +20,9 @@ use crate::limits::{
     DHT_NEWCOMERS_INTERVAL, DHT_NEWCOMERS_MAX, DHT_REJOIN_FIRST, DHT_REJOIN_MAX, DHT_ROLE_DELAY,
 };
 
+/// How often in one run a linked seed is asked again after a join that it did not answer.
+const SEED_RETRIES_MAX: u8 = 8;
+
 /// The bootstrap contacts and the retry schedule.
 #[derive(Debug)]
 pub(super) struct Bootstrap {
@@ -34,6 +37,7 @@ pub(super) struct Bootstrap {
     /// The next time to try the stored contacts while the table is empty.
     retry_at: Option<Mono>,
     retry_after: Duration,
+    seed_retries: u8,
     /// The earliest time for the next check of new servers.
     newcomers_at: Option<Mono>,
     /// When the current role became unsuitable.
@@ -51,6 +55,7 @@ impl Bootstrap {
             under_way: false,
             retry_at: None,
             retry_after: DHT_REJOIN_FIRST,
+            seed_retries: 0,
             newcomers_at: None,
             unsuitable_since: None,
             reached: false,
@@ -180,6 +185,23 @@ impl Context<'_, DhtState> {
         }
         for peer in self.connections.links.peers().collect::<Vec<_>>() {
             self.queue_delegated_record(peer);
+        }
+        self.retry_slow_seeds();
+    }
+
+    /// Queues the linked seeds that have not answered. Nothing else would meet them again, and this
+    /// agent would start a network of its own.
+    fn retry_slow_seeds(&mut self) {
+        for id in self.dialer.seed_peers().collect::<Vec<_>>() {
+            let link = self.connections.usable_link(id).filter(|link| link.dht == Some(true));
+            if let Some(place) = link.and_then(|link| link.place.clone())
+                && let Some(dht) = self.node_mut()
+                && dht.machine.table().entry(&id).is_none()
+                && dht.bootstrap.seed_retries < SEED_RETRIES_MAX
+            {
+                dht.bootstrap.seed_retries += 1;
+                dht.bootstrap.enqueue(Contact { id, place });
+            }
         }
     }
 }
