@@ -115,11 +115,16 @@ impl Context<'_, FleetState> {
         self.fleets.has_streams(peer) || self.dialer.goals.contains_key(&Goal::Peer(peer))
     }
 
-    /// Returns whether a linked peer speaks this protocol, or already knows the hidden main door.
+    /// Returns whether a linked peer speaks this protocol, has offered its own main door, or already
+    /// knows our hidden one.
     fn is_introduced(&self, peer: NodeId) -> bool {
         let mut links = self.connections.links.of(peer).filter(|link| !link.brief);
         let has_hello = self.fleets.machine.has_hello_from(peer);
-        links.any(|link| has_hello || (link.local_main && self.has_two_doors()))
+        links.any(|link| {
+            has_hello
+                || link.introduction.offered.is_some()
+                || (link.local_main && self.has_two_doors())
+        })
     }
 
     /// Admits a member that is linked or needed, and notes when a contact is no longer either.
@@ -129,7 +134,7 @@ impl Context<'_, FleetState> {
             let is_introduced = self.is_introduced(peer);
             if is_introduced && !self.fleets.has_room() {
                 self.own().review.waiting.insert(peer);
-            } else if is_introduced
+            } else if (is_introduced && self.check_claims(peer))
                 || (self.is_needed(peer) && self.fleets.contacts.len() < CONTACTS_MAX)
             {
                 self.add_contact(peer);

@@ -3,7 +3,9 @@
 //! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
 //! `replicas` lists the members that can stand for a tag, `silence` has those checked that do not
 //! answer, `successors` finds members for the time without a relay, and `wanted` says which to dial.
+//! `claims` checks a caller's name before it is admitted.
 
+mod claims;
 mod contacts;
 mod lookups;
 mod replicas;
@@ -50,6 +52,7 @@ pub(crate) struct FleetState {
     contacts: BTreeMap<NodeId, contacts::Contact>,
     /// The services that peers without a membership may have streams to, in case they join.
     pairwise_streams: BTreeMap<NodeId, BTreeSet<Service>>,
+    claims: claims::Claims,
     review: contacts::Review,
     /// The peers with open streams.
     in_use: BTreeSet<NodeId>,
@@ -80,6 +83,7 @@ impl FleetState {
             needs_tick: false,
             contacts: BTreeMap::new(),
             pairwise_streams: BTreeMap::new(),
+            claims: claims::Claims::default(),
             review: contacts::Review::default(),
             in_use: BTreeSet::new(),
             wanted: wanted::Wanted::default(),
@@ -171,7 +175,7 @@ impl Part for Context<'_, FleetState> {
                 self.add_contact(*peer);
                 self.expect_link(*peer);
             }
-            Change::CandidatesOffered(peer) => self.add_contact(*peer),
+            Change::CandidatesOffered(peer) => self.review_soon(*peer),
             Change::StreamPermitted { peer, service } => self.note_stream(*peer, service),
             Change::FindMember { request, reference, command, ends } => {
                 self.track_command(*request, reference, command, *ends)
@@ -407,7 +411,7 @@ impl Context<'_, FleetState> {
                 }
                 FleetsOutput::Doubt(peer) => self.doubt(peer),
                 FleetsOutput::EpochReturned(epoch) => self.emit(Change::EpochReturned(epoch)),
-                FleetsOutput::Found(request) => self.resume_command(request),
+                FleetsOutput::Found(request) => self.on_found(request),
                 FleetsOutput::Roster(request, roster) if successors::is_own_request(request) => {
                     self.on_successors(roster)
                 }

@@ -91,3 +91,14 @@ fn the_caller_alone_links_the_main_doors_after_its_first_call() {
         assert_eq!(fleet.logged(caller, is_loss), 0);
     }
 }
+
+#[test]
+fn a_caller_that_a_rule_names_waits_for_the_relays_word_on_that_name() {
+    let mut fleet = Fleet::before_first_call();
+    fleet.set_policy(&POLICY.replace("tag:worker", "worker-1"));
+    fleet.world.block(DB, 9);
+    assert!(fleet.connect(WORKER, "postgres", "5432").is_err());
+    assert_eq!(fleet.logged(DB, |output| matches!(output, Output::Admit { .. })), 0);
+    fleet.world.run_for(secs(8));
+    fleet.open_stream(WORKER);
+}
