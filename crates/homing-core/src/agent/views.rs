@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::{FleetId, Ledger, Membership};
+use homing_base::fleet::{FleetId, Ledger, Membership, TagRef};
 use homing_base::record::CardRef;
 use homing_base::{
     Generation, InstanceId, MessageId, Name, NodeId, Now, PublicKey, Record, Reference, Service,
@@ -10,7 +10,7 @@ use homing_base::{
 
 use super::access::{Access, Relation};
 use super::dialer::SeedTarget;
-use super::protocols::{availability, dht, gossip, mail};
+use super::protocols::{availability, dht, fleets, gossip, mail};
 use super::{Agent, authorization, naming, statements};
 use crate::audit::NoteKey;
 use crate::audit::history::LogEvidence;
@@ -23,6 +23,7 @@ use crate::io::{
 };
 use crate::limits::RECORDS_PUBLIC_MAX;
 use crate::links::Link;
+use crate::replicas::Changes;
 use crate::trust::access::{open_request, services_of};
 use crate::trust::{is_undelivered, request};
 use crate::view::{Counters, KeyView, LinkView, Namesake, PeerView, RequestView, TrustView, Usage};
@@ -194,6 +195,24 @@ impl Agent {
     #[must_use]
     pub fn expects_successor(&self, now: Now, reference: &PeerRef) -> bool {
         availability::expects_successor(&self.state, now, reference)
+    }
+
+    /// Returns how the answer to [`crate::Command::Replicas`] has changed since a version.
+    #[must_use]
+    pub fn replica_changes(
+        &self,
+        now: Now,
+        tag: &TagRef,
+        service: Option<&Service>,
+        since: Option<u64>,
+    ) -> Changes {
+        fleets::replica_changes(&self.state, now, tag, service, since)
+    }
+
+    /// Returns whether a relay still owes pages of its first list of the members with a tag.
+    #[must_use]
+    pub fn is_listing(&self, tag: &TagRef) -> bool {
+        fleets::is_listing(&self.state, tag)
     }
 
     /// Returns the aliases, by name.

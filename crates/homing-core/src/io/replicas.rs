@@ -28,7 +28,7 @@ pub struct Replica {
     pub health: ReplicaHealth,
     /// Whether its record lists the service. It may still offer one that is not listed.
     pub lists_service: bool,
-    /// The link between the main doors, if there is one.
+    /// The link that shows it to be ready for streams, if there is one.
     pub link: Option<LinkId>,
 }
 

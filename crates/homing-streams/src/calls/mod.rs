@@ -22,6 +22,7 @@ pub use rpc::Pending;
 pub use running::RunningCall;
 pub use source::CallSource;
 pub(crate) use source::DatedParty;
+pub(crate) use source::OutcomeSink;
 pub(crate) use source::Party;
 pub(crate) use tap::Tap;
 pub use trace::continue_trace;

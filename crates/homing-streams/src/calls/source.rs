@@ -21,7 +21,6 @@ use tracing::{Span, debug_span};
 
 use super::rates::Rates;
 use super::running::RunningCall;
-use crate::replicas::Lease;
 
 /// How long a stream's route is taken to be the same.
 const ROUTE_AGE_MAX: Duration = Duration::from_secs(1);
@@ -79,6 +78,11 @@ impl Party {
 /// A [`Party`], and the number of changes to permits before it was read.
 pub(crate) type DatedParty = (Party, u64);
 
+/// Hears how the requests on a stream to a replica went.
+pub(crate) trait OutcomeSink: Send + Sync {
+    fn report(&self, outcome: Outcome);
+}
+
 /// The origin of one stream's records.
 #[derive(Debug)]
 pub struct CallSource {
@@ -99,7 +103,7 @@ pub struct CallSource {
     connection: Option<WeakConnectionHandle>,
     route: Mutex<Option<(Mono, CallRoute)>>,
     /// Set if the whole stream is one call to a tag.
-    lease: OnceLock<Weak<Lease>>,
+    lease: OnceLock<Weak<dyn OutcomeSink>>,
 }
 
 impl CallSource {
@@ -131,13 +135,13 @@ impl CallSource {
     }
 
     /// Has the outcomes of the stream's requests count for or against its replica.
-    pub(crate) fn report_to(&self, lease: &Arc<Lease>) {
-        self.lease.get_or_init(|| Arc::downgrade(lease));
+    pub(crate) fn report_to(&self, lease: Weak<dyn OutcomeSink>) {
+        self.lease.get_or_init(|| lease);
     }
 
     pub(crate) fn report(&self, outcome: Outcome) {
         if let Some(lease) = self.lease.get().and_then(Weak::upgrade) {
-            lease.on_outcome(outcome);
+            lease.report(outcome);
         }
     }
 

@@ -39,7 +39,7 @@ impl Dialer {
         let first = self.lease_replica(tag, Some(service), call).await?;
         let (lease, stream) = self.open_any(first, service, call).await?;
         lease.on_answer();
-        stream.calls().report_to(&lease);
+        stream.calls().report_to(Arc::<Lease>::downgrade(&lease));
         self.follow(&stream, lease.set.clone(), Some(lease));
         Ok(stream)
     }

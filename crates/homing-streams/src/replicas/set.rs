@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::explain;
+use crate::calls::OutcomeSink;
 use crate::dialer::Dialer;
-use reading::Reading;
 
 /// Cached sets. At the limit, the one that has been unused for longest is dropped.
 const SETS_MAX: usize = 256;
@@ -57,6 +57,16 @@ struct State {
     used: Mono,
     /// The member that was last seen draining, which may leave the list when it stops.
     drained: Option<(NodeId, Mono)>,
+}
+
+/// The latest look at the core's members.
+struct Reading {
+    began: Mono,
+    /// When all members were last read, and not only those that had changed.
+    listed: Mono,
+    version: u64,
+    /// Tells of changes since.
+    changes: watch::Receiver<()>,
 }
 
 /// One request or stream, which counts as open at a member until this is dropped.
@@ -205,12 +215,6 @@ impl ReplicaSet {
     }
 }
 
-impl std::fmt::Debug for Lease {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Lease").field(&self.call).finish()
-    }
-}
-
 impl Lease {
     /// Waits until the call may be sent. Returns `false` if a member must be chosen again.
     #[boxed]
@@ -253,6 +257,12 @@ impl Lease {
     /// Reports a refusal for draining, which can overtake the member's notice.
     pub(super) fn on_draining(&self) {
         self.set.state.lock().drained = Some((self.peer, self.set.clock.mono()));
+    }
+}
+
+impl OutcomeSink for Lease {
+    fn report(&self, outcome: Outcome) {
+        self.on_outcome(outcome);
     }
 }
 

@@ -12,7 +12,7 @@ use homing_core::{Answer, Command};
 use homing_transport::Via;
 use tokio::sync::{Notify, watch};
 
-use super::{ReplicaSet, State};
+use super::{Reading, ReplicaSet, State};
 use crate::dialer::{CORE_AHEAD, Dialer};
 
 /// How long an unused set is kept up to date.
@@ -25,16 +25,6 @@ const AGE_PER_MEMBER: Duration = Duration::from_millis(30);
 const AGE_MAX: Duration = Duration::from_secs(10);
 /// The time allowed for reading the members after a change.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The latest look at the core's members.
-pub(super) struct Reading {
-    began: Mono,
-    /// When all members were last read, and not only those that had changed.
-    listed: Mono,
-    version: u64,
-    /// Tells of changes since.
-    changes: watch::Receiver<()>,
-}
 
 /// What a reading has found.
 enum Members {

@@ -9,7 +9,6 @@ use homing_base::{Mono, NodeId, Now, Service};
 
 use super::FleetState;
 use super::lookups::{awaits_seed, is_joining};
-use crate::agent::Agent;
 use crate::agent::context::{Context, Outcome};
 use crate::agent::state::State;
 use crate::fleets::Status;
@@ -122,38 +121,29 @@ impl Context<'_, FleetState> {
     }
 }
 
-impl Agent {
-    /// Returns how the answer to [`crate::Command::Replicas`] has changed since a version.
-    #[must_use]
-    pub fn replica_changes(
-        &self,
-        now: Now,
-        tag: &TagRef,
-        service: Option<&Service>,
-        since: Option<u64>,
-    ) -> Changes {
-        let machine = &self.state.fleets.machine;
-        let fleets = machine.ids(tag.fleet.as_ref());
-        let fleets: Vec<_> = fleets.map(|id| (id, machine.expects_seed(now, id))).collect();
-        let current = |peer: NodeId| {
-            let replica = fleets.iter().find_map(|(id, has_relay)| {
-                let member = machine.replica(now, *id, &tag.tag, peer)?;
-                describe(&self.state, now, member, service, *has_relay).ok()
-            });
-            (peer, replica)
-        };
-        let (version, changed) = machine.changed_replicas(since);
-        Changes { version, members: changed.map(|peers| peers.into_iter().map(current).collect()) }
-    }
-
-    /// Returns whether a relay still owes pages of its first list of the members with a tag.
-    #[must_use]
-    pub fn is_listing(&self, tag: &TagRef) -> bool {
-        is_listing(&self.state, tag)
-    }
+/// Returns how the answer to [`crate::Command::Replicas`] has changed since a version.
+pub(crate) fn replica_changes(
+    state: &State,
+    now: Now,
+    tag: &TagRef,
+    service: Option<&Service>,
+    since: Option<u64>,
+) -> Changes {
+    let machine = &state.fleets.machine;
+    let fleets = machine.ids(tag.fleet.as_ref());
+    let fleets: Vec<_> = fleets.map(|id| (id, machine.expects_seed(now, id))).collect();
+    let current = |peer: NodeId| {
+        let replica = fleets.iter().find_map(|(id, has_relay)| {
+            let member = machine.replica(now, *id, &tag.tag, peer)?;
+            describe(state, now, member, service, *has_relay).ok()
+        });
+        (peer, replica)
+    };
+    let (version, changed) = machine.changed_replicas(since);
+    Changes { version, members: changed.map(|peers| peers.into_iter().map(current).collect()) }
 }
 
-fn is_listing(state: &State, tag: &TagRef) -> bool {
+pub(crate) fn is_listing(state: &State, tag: &TagRef) -> bool {
     let machine = &state.fleets.machine;
     machine.ids(tag.fleet.as_ref()).any(|id| machine.is_listing(id, &tag.tag))
 }
