@@ -57,6 +57,10 @@ pub const STALL_MIN: Duration = Duration::from_millis(250);
 pub const LAG_MIN: Duration = Duration::from_millis(500);
 /// How long a lag or a late wakeup is expected to recur.
 pub const LAG_MEMORY: Duration = Duration::from_secs(10);
+/// The least time that a lagging peer has for a probe, because its queue may still be growing.
+pub const LAG_GRACE: Duration = Duration::from_secs(5);
+/// The most that a lag adds to the pause between probes, which are part of the peer's load.
+pub const LAG_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// The longest that overload excuses a missing answer. An agent may hang while its transport runs.
 pub const BUSY_MAX: Duration = Duration::from_secs(30);
 /// How long a sign of overload or of life counts for a command. A dead peer is silent for longer.

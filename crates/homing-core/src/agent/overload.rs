@@ -58,8 +58,17 @@ pub(super) fn is_delayed(state: &State, now: Mono, link: &Link, since: Mono) -> 
         || (link.relayed && is_congested(state, now, since))
 }
 
+/// Returns whether a peer has lagged so lately that its next answer may still be on its way.
+pub(super) fn is_lagging(state: &State, now: Mono, peer: NodeId) -> bool {
+    let lag = state.connections.lags.of(now, peer).filter(|lag| lag.took >= LAG_MIN);
+    lag.is_some_and(|lag| now.since(lag.at) < BUSY_MEMORY + lag.grace())
+}
+
 /// Returns whether a wait for a peer that began at `since` is worth continuing.
 pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
+    if is_lagging(state, now, peer) {
+        return true;
+    }
     let links = &state.connections.links;
     if links.is_connected(peer) {
         return links.of(peer).any(|link| {

@@ -18,8 +18,8 @@ use std::time::Duration;
 use homing_base::Mono;
 
 use crate::limits::{
-    BUSY_MAX, IN_USE_BRIEFLY, LAG_MEMORY, LAG_MIN, PROBES_PER_SECOND_MAX, SILENCE_GRACE,
-    SILENCE_GRACE_MAX, SILENCE_PROBE, SILENCE_QUIET, TRIAL, TRIAL_MAX,
+    BUSY_MAX, IN_USE_BRIEFLY, LAG_GRACE, LAG_MEMORY, LAG_MIN, LAG_PAUSE_MAX, PROBES_PER_SECOND_MAX,
+    SILENCE_GRACE, SILENCE_GRACE_MAX, SILENCE_PROBE, SILENCE_QUIET, TRIAL, TRIAL_MAX,
 };
 
 /// The extra time that the accepting side waits before probing. One probe proves liveness to both
@@ -41,8 +41,8 @@ pub(crate) struct Liveness {
     /// A public peer's slowest recent round trip, which halves with each faster one.
     slowest: Option<Duration>,
     fastest: Option<Duration>,
-    /// When the peer last lagged, and how long it had taken by then.
-    lagged: Option<(Mono, Duration)>,
+    /// The peer's latest lag, on this link or another.
+    pub lagged: Option<Lag>,
     /// Since when only the peer's transport has responded.
     stuck_since: Option<Mono>,
     /// When the latest probe that was answered had been sent.
@@ -51,6 +51,26 @@ pub(crate) struct Liveness {
     /// The latest probe's round-trip time. Probes after a network change are excluded, because
     /// retransmissions inflate them.
     pub rtt: Option<Duration>,
+}
+
+/// A late answer. The later of two lags is the greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Lag {
+    pub at: Mono,
+    pub took: Duration,
+}
+
+impl Lag {
+    /// Returns when it is forgotten. The next sign from a very slow peer takes longer too.
+    pub(crate) fn ends(self) -> Mono {
+        self.at.after(LAG_MEMORY + 2 * self.took.min(LAG_MEMORY))
+    }
+
+    /// Returns the time that the peer's next answer may take.
+    pub(crate) fn grace(self) -> Duration {
+        let least = if self.took < LAG_MIN { SILENCE_GRACE } else { LAG_GRACE };
+        (self.took * 3).clamp(least, SILENCE_GRACE_MAX)
+    }
 }
 
 /// The deadline for answering a probe after a local network change.
@@ -166,7 +186,7 @@ impl Liveness {
     pub(crate) fn on_answer(&mut self, now: Mono, took: Duration) {
         // Until the path has been measured, it may just be long.
         if took > self.fastest.unwrap_or(LAG_MIN) + LAG_MIN {
-            self.lagged = Some((now, took));
+            self.lagged = Some(Lag { at: now, took });
         }
     }
 
@@ -175,20 +195,19 @@ impl Liveness {
         let asked = self.unanswered_probe().unwrap_or(now);
         let stuck = now.since(*self.stuck_since.get_or_insert(asked));
         if stuck < BUSY_MAX && self.trial.is_none() {
-            self.lagged = Some((now, stuck.max(self.lag(now))));
+            self.lagged = Some(Lag { at: now, took: stuck.max(self.lag(now) / 2) });
             self.since = now;
             self.use_until(now.after(IN_USE_BRIEFLY));
         }
     }
 
     pub(crate) fn lagged_at(&self) -> Option<Mono> {
-        self.lagged.map(|(at, _)| at)
+        self.lagged.map(|lag| lag.at)
     }
 
     /// Returns how long the peer took when it last lagged, or zero if that is not recent.
     pub(crate) fn lag(&self, now: Mono) -> Duration {
-        let recent = self.lagged.filter(|(at, _)| now.since(*at) < LAG_MEMORY);
-        recent.map_or(Duration::ZERO, |(_, took)| took)
+        self.lagged.filter(|lag| now < lag.ends()).map_or(Duration::ZERO, |lag| lag.took)
     }
 
     /// Returns whether the peer has read what was sent until then, as a later probe has shown.
@@ -252,7 +271,7 @@ impl Liveness {
 
     fn probe_at(&self, links: usize) -> Mono {
         let (silence, delay) = if self.is_in_use() {
-            (probe_after(links), ACCEPTOR_DELAY)
+            (probe_after(links) + self.lag(self.since).min(LAG_PAUSE_MAX), ACCEPTOR_DELAY)
         } else {
             (SILENCE_QUIET, ACCEPTOR_DELAY_QUIET)
         };
@@ -267,7 +286,8 @@ impl Liveness {
         }
         // The acceptor's delay does not postpone its verdict.
         let start = if sent.since(due) <= ACCEPTOR_DELAY * 2 { due } else { sent };
-        let grace = self.slowest.unwrap_or_default().max(self.lag(sent)) * 3;
+        let lagging = self.lagged.filter(|lag| sent < lag.ends()).map(Lag::grace);
+        let grace = (self.slowest.unwrap_or_default() * 3).max(lagging.unwrap_or_default());
         Some(start.after(grace.clamp(SILENCE_GRACE, SILENCE_GRACE_MAX)))
     }
 

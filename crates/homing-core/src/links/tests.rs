@@ -304,3 +304,17 @@ fn a_slow_public_node_gets_more_time_until_it_is_fast_again() {
     let later = [30_000, 40_000, 50_000, 60_000].map(|sent| answer_after(sent, 10));
     assert_eq!(later, [6_000, 3_000, 1_500, 1_200]);
 }
+
+#[test]
+fn a_peer_that_lags_is_probed_later_and_has_longer_for_a_while() {
+    let mut liveness = Liveness::new(at(0));
+    liveness.use_until(at(100_000));
+    liveness.on_heard(at(1_100));
+    liveness.on_answer(at(1_100), Duration::from_millis(1_100));
+    assert_eq!(liveness.deadline(1), at(3_000));
+    liveness.on_probe(at(3_000), 7);
+    assert_eq!(liveness.deadline(1), at(8_000));
+    liveness.on_heard(at(20_000));
+    liveness.on_probe(at(20_800), 8);
+    assert_eq!(liveness.deadline(1), at(22_000));
+}

@@ -3,12 +3,13 @@
 //! `hello` authenticates a link, `messages` takes what arrives on it, `announcements` keeps the peer
 //! up to date, `usage` decides whether it is in use, `schedule` says when it needs attention, and
 //! `upkeep` probes it. `watches` follows the moves of peers. `candidates` introduces the main
-//! doors. This file has the state and closes links.
+//! doors, and `lags` knows who is slow. This file has the state and closes links.
 
 mod announcements;
 mod candidates;
 mod clock_skew;
 mod hello;
+mod lags;
 mod messages;
 mod schedule;
 mod upkeep;
@@ -41,6 +42,7 @@ pub(crate) struct Connections {
     pub clock_skews: ClockSkews,
     /// When this agent was last behind with its own work.
     pub stalled_at: Option<Mono>,
+    pub lags: lags::Lags,
     /// When a relay's node last lagged.
     pub relay_lagged_at: Option<Mono>,
     /// The peers that a change has named since the needs were last reviewed.
@@ -141,6 +143,7 @@ impl Part for Context<'_, Connections> {
             }
             Change::CloseLink(link, reason) => self.close(*link, *reason),
             Change::PromoteLink(link) => self.promote(*link),
+            Change::DialSucceeded { dial, peer } => self.time_dial(*dial, *peer),
             Change::GoalsReviewed => self.review_needs(),
             Change::PeerNeeded(peer)
             | Change::RequestSent(peer)

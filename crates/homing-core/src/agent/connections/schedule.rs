@@ -70,10 +70,11 @@ impl Context<'_, Connections> {
         let mut ids = std::mem::take(&mut self.own().links.touched);
         for id in &ids {
             self.use_if_busy(*id);
-            self.note_use_and_lag(*id);
+            self.count_use(*id);
+            self.share_lag(*id);
         }
         let Connections { links, schedule, .. } = self.own();
-        links.touched.clear();
+        ids.append(&mut links.touched);
         let count = schedule.in_use.len();
         let is_unpaced = probe_after(count) == probe_after(0);
         if count > schedule.pace || count < schedule.pace * 3 / 4 || is_unpaced {
@@ -88,15 +89,10 @@ impl Context<'_, Connections> {
         }
     }
 
-    fn note_use_and_lag(&mut self, id: LinkId) {
+    fn count_use(&mut self, id: LinkId) {
         let link = self.connections.links.link(id).filter(|link| !link.brief);
         let is_in_use = link.is_some_and(|link| link.liveness.is_in_use());
-        let is_relay =
-            |link: &&Link| link.proven.is_some_and(|p| p.public && self.dialer.is_seed(p.peer));
-        let lagged_at = link.filter(is_relay).and_then(|link| link.liveness.lagged_at());
-        let Connections { schedule, relay_lagged_at, .. } = self.own();
-        set_member(&mut schedule.in_use, id, is_in_use);
-        *relay_lagged_at = lagged_at.max(*relay_lagged_at);
+        set_member(&mut self.own().schedule.in_use, id, is_in_use);
     }
 
     fn deadline_of(&self, link: &Link) -> Option<Mono> {

@@ -19,6 +19,7 @@ impl Context<'_, Connections> {
         let now = self.now.mono;
         for id in self.own().schedule.due.take_due(now) {
             self.own().links.touched.insert(id);
+            self.allow_for_crowd(id);
             self.tick_link(id);
             self.repeat_trust(id);
         }

@@ -149,6 +149,12 @@ impl Dialer {
         if let Goal::Peer(peer) = self.dials.get(&dial)? { Some(*peer) } else { None }
     }
 
+    /// Returns when a goal's pending dial began.
+    pub(crate) fn start_of(&self, dial: DialId) -> Option<Mono> {
+        let mut dials = self.goals.get(self.dials.get(&dial)?)?.dials();
+        dials.find(|(other, _)| *other == dial).map(|(_, began)| began)
+    }
+
     pub(crate) fn is_for_dht(&self, dial: DialId) -> bool {
         matches!(self.dials.get(&dial), Some(Goal::Dht(_)))
     }
