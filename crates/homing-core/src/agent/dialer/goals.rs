@@ -14,7 +14,8 @@ use crate::agent::protocols::fleets;
 use crate::agent::routes::{self, Route};
 use crate::agent::{lookups, overload};
 use crate::limits::{
-    DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, TRUSTED_CONNECTED_MAX,
+    BUSY_MAX, DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, LAG_GRACE,
+    TRUSTED_CONNECTED_MAX,
 };
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial};
@@ -139,6 +140,10 @@ impl Context<'_, Dialer> {
         if !self.dialer.goals[&goal].is_due(now) {
             return;
         }
+        if self.can_wait(goal) {
+            let later = now.after(self.rng().jitter(LAG_GRACE));
+            return self.with_goal(goal, |redial| redial.put_off(later));
+        }
         match self.urgency(goal).filter(|_| !self.new_routes(goal).is_empty()) {
             Some(urgency) => {
                 self.own().queue.push(now, goal, urgency);
@@ -146,6 +151,15 @@ impl Context<'_, Dialer> {
             }
             None => self.attempt(goal),
         }
+    }
+
+    /// Returns whether a main link would only add to the load of a peer that already takes streams.
+    fn can_wait(&self, goal: Goal) -> bool {
+        let Goal::Main(peer) = goal else { return false };
+        let now = self.now.mono;
+        self.connections.link_for_streams(peer).is_some_and(|(link, _)| !link.local_main)
+            && overload::is_lagging(self, now, peer)
+            && now.since(self.dialer.goals[&goal].began) < BUSY_MAX
     }
 
     /// Returns `None` for a seed, which never queues because all other dials depend on it.
