@@ -135,6 +135,13 @@ impl Links {
         !self.ids_with(endpoint).is_empty()
     }
 
+    /// Returns whether a link to this endpoint ends at our main door.
+    pub(crate) fn reaches_from_main(&self, endpoint: InstanceId) -> bool {
+        let ids = self.ids_with(endpoint);
+        let table = self.table();
+        ids.iter().filter_map(|id| table.get(id)).any(|link| link.door == Door::Main)
+    }
+
     /// Returns whether the main door has a link.
     pub(crate) fn has_main(&self) -> bool {
         self.table().values().any(|link| link.door == Door::Main)

@@ -145,7 +145,10 @@ impl Opening<'_> {
             // A peer whose link lags too is overloaded. If it is dead, the core closes that link.
             let is_busy = self.is_linked() && self.prompt_acknowledgements() <= acknowledged;
             if packets_received(connection) == packets && !is_busy {
-                spans::close(connection, RESET_REFUSED, "replaced");
+                // Without a link this is an outage, which the open streams may survive.
+                if self.is_linked() || !self.has_time() {
+                    spans::close(connection, RESET_REFUSED, "replaced");
+                }
                 return Err(StreamError::Broken(self.no_answer()));
             }
             if !self.has_time() {

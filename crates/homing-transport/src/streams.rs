@@ -45,8 +45,8 @@ pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: Connect
 /// Closes a silent connection that has lost its link: at once if the peer has come back as a new
 /// instance, otherwise after [`limits::STREAM_OUTAGE_MAX`]. QUIC alone would wait 30 s.
 ///
-/// The `known` endpoints are older than the connection, so a link to one of them shows no restart.
-/// The instance's own front door is among them.
+/// A front link stands in for the main one, and shows no restart. Nor does a link to one of the `known`
+/// endpoints, which are older than the connection.
 async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: Vec<InstanceId>) {
     let mut packets = 0;
     // Silence is counted in checks, so time that this process spends suspended is excluded.
@@ -61,10 +61,13 @@ async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: V
             silence = Duration::ZERO;
             continue;
         }
-        silence += limits::STREAM_CHECK_PERIOD;
-        let is_successor = |other| !known.contains(&other) && shared.links.reaches(other);
-        let restarted = shared.admission.siblings(endpoint).into_iter().any(is_successor)
-            && !shared.streams.draining().contains(&endpoint);
+        let mut linked = shared.admission.siblings(endpoint);
+        let is_draining = shared.streams.draining().contains(&endpoint);
+        linked.retain(|other| !is_draining && shared.links.reaches(*other));
+        let restarted =
+            linked.iter().any(|it| !known.contains(it) && shared.links.reaches_from_main(*it));
+        silence =
+            if linked.is_empty() { silence + limits::STREAM_CHECK_PERIOD } else { Duration::ZERO };
         if restarted || silence >= limits::STREAM_OUTAGE_MAX {
             shared.streams.abort_openings(endpoint);
             // The next check takes it out of the pool.
