@@ -6,7 +6,8 @@
 //! admission, for which a connection may wait half a second, or longer while the core is behind.
 //!
 //! A handshake that is dropped costs both sides its work again, so a slow one keeps its place unless
-//! places are scarce.
+//! places are scarce. After the handshake, new peers take turns. If hundreds were served at once, each
+//! packet would be answered so late that it had been sent several times.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use homing_core::io::Door;
 use homing_system::clock;
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming, IncomingAddr, VarInt};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -126,7 +127,20 @@ async fn accept_link(
     let Some(Ok((send, recv))) = opened else {
         return spans::close(&connection, VarInt::from_u32(0), "no stream");
     };
-    shared.links.start(shared, NewLink { connection, send, recv, dial: None, door });
+    let turn = match &shared.greetings {
+        Some(turns) if !shared.admission.holds(remote_of(&connection)) => tokio::select! {
+            biased;
+            turn = turns.acquire() => turn.ok(),
+            _ = connection.closed() => return,
+        },
+        _ => None,
+    };
+    let (greeting, answered) = oneshot::channel();
+    let new = NewLink { connection, send, recv, dial: None, door, greeting: Some(greeting) };
+    shared.links.start(shared, new);
+    if turn.is_some() {
+        let _ = timeout(limits::GREETING_TIMEOUT, answered).await;
+    }
 }
 
 async fn host(shared: Arc<Shared>, connection: Connection, permit: OwnedSemaphorePermit) {

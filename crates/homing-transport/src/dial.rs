@@ -33,7 +33,9 @@ async fn link(shared: &Arc<Shared>, dial: DialId, target: &DialTarget) -> Result
     let (connection, door) = connect(shared, target).await?;
     let (send, recv) =
         connection.open_bi().await.map_err(|e| DialError::Unreachable(e.to_string()))?;
-    shared.links.start(shared, NewLink { connection, send, recv, dial: Some(dial), door });
+    shared
+        .links
+        .start(shared, NewLink { connection, send, recv, dial: Some(dial), door, greeting: None });
     Ok(())
 }
 

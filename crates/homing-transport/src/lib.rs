@@ -60,7 +60,7 @@ use homing_base::{InstanceId, NodeId, RelayRef};
 use homing_core::io::{DialId, DialTarget, EndpointFacts, LinkId, PortRequest};
 use homing_core::message::{ByeReason, Message};
 use homing_system::boxed;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use admission::Admission;
 use door_key::DoorKey;
@@ -135,6 +135,7 @@ impl Transport {
         let shared = Arc::new(Shared::new(shared::State {
             book,
             admission: Admission::default(),
+            greetings: (!config.public).then(|| Semaphore::new(limits::GREETINGS_MAX)),
             lanes: lanes::table::Lanes::default(),
             links: Links::default(),
             streams: Streams::default(),

@@ -16,8 +16,8 @@ use homing_core::message::{ByeReason, Message};
 use homing_system::task;
 use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, oneshot};
 use tracing::{Span, debug};
 
 use crate::activity::PendingAnswer;
@@ -66,6 +66,8 @@ pub(crate) struct NewLink {
     pub(crate) recv: RecvStream,
     pub(crate) dial: Option<DialId>,
     pub(crate) door: Door,
+    /// Dropped once the peer has answered our `Hello`.
+    pub(crate) greeting: Option<oneshot::Sender<()>>,
 }
 
 impl Links {
@@ -73,7 +75,7 @@ impl Links {
     pub(crate) fn start(&self, shared: &Arc<Shared>, new: NewLink) {
         let link = LinkId(self.next.fetch_add(1, Ordering::Relaxed));
         let (queue, jobs) = mpsc::channel(LINK_QUEUE_MESSAGES_MAX);
-        let NewLink { connection, send, recv, dial, door } = new;
+        let NewLink { connection, send, recv, dial, door, greeting } = new;
         let remote = remote_of(&connection);
         let answer = Arc::new(PendingAnswer::default());
         let entry = Link { connection: connection.clone(), door, queue, answer: answer.clone() };
@@ -86,7 +88,7 @@ impl Links {
         self.tasks.spawn(follow_path(shared.clone(), link, connection.path_events()));
         let up = LinkUp { link, dial, remote, door };
         let span = spans::link(link, &connection);
-        let reading = read(shared.clone(), up, connection, recv, answer, span.clone());
+        let reading = read(shared.clone(), up, connection, recv, answer, greeting, span.clone());
         self.tasks.spawn(task::in_span(span, reading.boxed()));
     }
 
@@ -219,6 +221,7 @@ async fn read(
     connection: Connection,
     mut recv: RecvStream,
     answer: Arc<PendingAnswer>,
+    mut greeting: Option<oneshot::Sender<()>>,
     span: Span,
 ) {
     let link = up.link;
@@ -243,6 +246,10 @@ async fn read(
         let input = match next {
             Ok(Some(bytes)) => match Message::decode(&bytes) {
                 Ok(message) => {
+                    // A peer sends these before it has heard from us.
+                    let is_unprompted =
+                        matches!(message, Message::Hello(_) | Message::Candidates(_));
+                    greeting.take_if(|_| !is_unprompted);
                     let count = bytes.len() as u64;
                     *shared.links.counted().received.entry(message.kind()).or_default() += count;
                     Input::Message { link, message: Box::new(message) }

@@ -6,7 +6,7 @@ use homing_core::io::EndpointFacts;
 use homing_system::opaque::Opaque;
 use iroh::unstable_net_report::NetReport;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use crate::admission::Admission;
 use crate::doors::Doors;
@@ -29,6 +29,8 @@ pub(crate) struct State {
     pub(crate) doors: Doors,
     pub(crate) book: Arc<RelayBook>,
     pub(crate) admission: Admission,
+    /// The turns for greeting new peers. A public node greets all at once.
+    pub(crate) greetings: Option<Semaphore>,
     pub(crate) lanes: Lanes,
     pub(crate) links: Links,
     pub(crate) streams: Streams,
