@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, NodeId, Service};
 use homing_control::agent::peer_ref;
@@ -94,11 +95,27 @@ impl Dialer {
         let patience = attempt.left(clock.mono()) + SILENCE_MIN;
         // A stream that the peer is holding must not be opened a second time.
         let mut opening = Box::pin(self.open(peer, &target, service, patience));
+        let mut is_first_period = true;
         loop {
-            if let Ok(opened) = timeout(attempt.period(clock.mono()), &mut opening).await {
-                return opened.map_err(Failed::from);
-            }
-            let failed = self.of_delay(callee, peer, first_id, began).await;
+            let period = sleep(attempt.period(clock.mono()));
+            // The link may have ended since. The core dials again, and asks the relay about the
+            // peer, only while a command waits.
+            let relink = async {
+                if is_first_period {
+                    return None;
+                }
+                Box::pin(self.ask_for_link(callee, service, attempt)).await.err()
+            };
+            let unlinked = tokio::select! {
+                biased;
+                opened = &mut opening => return opened.map_err(Failed::from),
+                ((), unlinked) = join(period, relink) => unlinked,
+            };
+            let failed = match unlinked.filter(|failed| failed.setback == Setback::Busy) {
+                Some(failed) => failed,
+                None => self.of_delay(callee, peer, first_id, began).await,
+            };
+            is_first_period = false;
             first_id = self.streams.next_id();
             self.pause_after(failed, attempt).await?;
         }
@@ -113,14 +130,23 @@ impl Dialer {
     ) -> Result<Answer, Failed> {
         debug!("waiting for a link to the peer");
         loop {
-            let timeout = attempt.period(self.agent.clock.mono()).saturating_sub(CORE_AHEAD);
-            let peer = peer_ref(callee.peer)?;
-            let command = Command::Connect { peer, service: service.clone(), timeout };
-            match self.ask_core(callee, command, attempt).await {
+            match self.ask_for_link(callee, service, attempt).await {
                 Ok(answer) => return Ok(answer),
                 Err(failed) => self.pause_after(failed, attempt).await?,
             }
         }
+    }
+
+    async fn ask_for_link(
+        &self,
+        callee: Callee<'_>,
+        service: &Service,
+        attempt: &Attempt,
+    ) -> Result<Answer, Failed> {
+        let timeout = attempt.period(self.agent.clock.mono()).saturating_sub(CORE_AHEAD);
+        let peer = peer_ref(callee.peer)?;
+        let command = Command::Connect { peer, service: service.clone(), timeout };
+        self.ask_core(callee, command, attempt).await
     }
 
     /// Returns when the attempt goes on, or returns the failure if it does not.
