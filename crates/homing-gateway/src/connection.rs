@@ -2,22 +2,20 @@
 
 use std::error::Error;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use homing_http::Stream;
 use hyper::body::{Body, Incoming};
-use hyper::client::conn::{http1, http2};
+use hyper::client::conn::http2;
 use hyper::header::{CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
 use hyper::{Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::expectation::Expectation;
 use crate::hop;
-use crate::limits::{FIELDS_MAX, HTTP2_PING, HTTP2_WINDOW_BYTES, RESPONSE_HEAD_BYTES_MAX};
+use crate::http1::Http1Sender;
+use crate::limits::{HTTP2_PING, HTTP2_WINDOW_BYTES, RESPONSE_HEAD_BYTES_MAX};
 use crate::mesh::Host;
 use crate::replay::Outgoing;
 
@@ -33,7 +31,7 @@ pub(crate) struct Connection {
 }
 
 enum Sender {
-    Http1(http1::SendRequest<Outgoing>),
+    Http1(Http1Sender),
     Http2(http2::SendRequest<Outgoing>),
 }
 
@@ -57,7 +55,6 @@ impl Connection {
     /// Starts HTTP on a stream. It stays open until this is dropped and its requests have ended.
     pub(crate) async fn over(stream: Box<dyn Stream>, http2: bool) -> Result<Self, Unanswered> {
         let unsent = |cause| Unanswered { cause, is_unprocessed: true };
-        let io = TokioIo::new(ReadFirst { stream, may_answer: !http2 });
         if http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder
@@ -65,19 +62,12 @@ impl Connection {
                 .keep_alive_interval(HTTP2_PING)
                 .initial_connection_window_size(HTTP2_WINDOW_BYTES)
                 .max_header_list_size(RESPONSE_HEAD_BYTES_MAX as u32);
+            let io = TokioIo::new(stream);
             let (sender, connection) = builder.handshake(io).await.map_err(unsent)?;
             tokio::spawn(connection);
             return Ok(Self::new(Sender::Http2(sender)));
         }
-        let mut builder = http1::Builder::new();
-        builder
-            .max_headers(FIELDS_MAX)
-            .max_header_size(RESPONSE_HEAD_BYTES_MAX)
-            // A proxy repairs these in a response (RFC 9112 §5.1, §5.2).
-            .allow_spaces_after_header_name_in_responses(true)
-            .allow_obsolete_multiline_headers_in_responses(true);
-        let (sender, connection) = builder.handshake(io).await.map_err(unsent)?;
-        tokio::spawn(connection.with_upgrades());
+        let sender = Http1Sender::over(stream).await.map_err(unsent)?;
         Ok(Self::new(Sender::Http1(sender)))
     }
 
@@ -92,23 +82,24 @@ impl Connection {
         mut request: Request<Outgoing>,
         form: Form,
     ) -> Result<Response<Incoming>, Unanswered> {
-        let sent = match &mut self.sender {
+        match &mut self.sender {
             Sender::Http1(sender) => {
                 let expectation = prepare_http1(&mut request, form);
-                let sent = sender.try_send_request(request).await;
+                let sent = sender.send(request).await;
                 let status = sent.as_ref().ok().map(Response::status);
                 if let Some((expectation, status)) = expectation.zip(status) {
                     expectation.on_response(status).await;
                 }
                 sent
             }
-            Sender::Http2(sender) => sender.try_send_request(request).await,
-        };
-        sent.map_err(|error| Unanswered {
-            is_unprocessed: error.message().is_some()
-                || find(error.error()).is_some_and(is_refusal),
-            cause: error.into_error(),
-        })
+            Sender::Http2(sender) => {
+                sender.try_send_request(request).await.map_err(|error| Unanswered {
+                    is_unprocessed: error.message().is_some()
+                        || find(error.error()).is_some_and(is_refusal),
+                    cause: error.into_error(),
+                })
+            }
+        }
     }
 
     /// Returns another handle, if the connection carries several requests at once.
@@ -129,7 +120,7 @@ impl Connection {
     /// Waits until it can take another request or has closed.
     pub(crate) async fn vacated(&mut self) {
         if let Sender::Http1(sender) = &mut self.sender {
-            sender.ready().await.ok();
+            sender.ready().await;
         }
     }
 
@@ -173,65 +164,4 @@ fn is_refusal(error: &h2::Error) -> bool {
 pub(crate) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
     let wrapped = || error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<E>();
     error.downcast_ref::<E>().or_else(wrapped).or_else(|| find(error.source()?))
-}
-
-/// A stream that reports failed writes only once it has been read to its end.
-///
-/// An HTTP/1 server may answer during an upload and close (RFC 9112 §9.5). hyper gives up at the
-/// first failed write, even if that answer is waiting.
-struct ReadFirst {
-    stream: Box<dyn Stream>,
-    may_answer: bool,
-}
-
-impl ReadFirst {
-    fn excuse<T>(&self, written: io::Result<T>, all: impl FnOnce() -> T) -> io::Result<T> {
-        if written.is_err() && self.may_answer { Ok(all()) } else { written }
-    }
-}
-
-impl AsyncRead for ReadFirst {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
-        self.may_answer &= buffer.filled().len() > before;
-        Poll::Ready(read)
-    }
-}
-
-impl AsyncWrite for ReadFirst {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes));
-        Poll::Ready(self.excuse(written, || bytes.len()))
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, slices));
-        Poll::Ready(self.excuse(written, || slices.iter().map(|slice| slice.len()).sum()))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = ready!(Pin::new(&mut self.stream).poll_flush(cx));
-        Poll::Ready(self.excuse(flushed, || ()))
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
 }

@@ -25,6 +25,7 @@ mod guard;
 mod headers;
 pub mod hop;
 mod http;
+mod http1;
 mod kept;
 pub mod limits;
 mod mesh;

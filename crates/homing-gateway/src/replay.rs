@@ -15,6 +15,8 @@ use crate::expectation::Hold;
 
 /// What a kept frame counts for besides its data, which bounds the number of tiny ones.
 const FRAME_OVERHEAD_BYTES: usize = 256;
+/// Data up to this size is kept as a copy, because it would hold on to a whole read buffer.
+const COPIED_BYTES_MAX: usize = 4 * 1_024;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -41,6 +43,7 @@ struct Source {
 }
 
 /// The body of one attempt, which fails once the next has begun.
+#[derive(Default)]
 pub(crate) struct Outgoing {
     source: Option<Arc<Mutex<Source>>>,
     attempt: usize,
@@ -137,7 +140,12 @@ impl Source {
             self.kept = Vec::new();
         } else {
             self.read_bytes += FRAME_OVERHEAD_BYTES + bytes;
-            self.kept.push(copy(&frame));
+            self.kept.push(match frame.data_ref() {
+                Some(data) if bytes <= COPIED_BYTES_MAX => {
+                    Frame::data(Bytes::copy_from_slice(data))
+                }
+                _ => copy(&frame),
+            });
         }
         Poll::Ready(Some(frame))
     }
