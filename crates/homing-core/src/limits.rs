@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 /// Links of a private node. A new contact has one at each door for a moment.
-pub const LINKS_MAX: usize = 2_048;
+pub const LINKS_MAX: usize = 6_144;
 /// Links of a public node. Its relay accepts as many members, at two connections each.
 pub const LINKS_PUBLIC_MAX: usize = 8_192;
 /// The share of a limit from which a node reports that it is near.

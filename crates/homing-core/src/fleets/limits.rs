@@ -104,7 +104,7 @@ pub const STARTUP: Duration = Duration::from_secs(3);
 /// How much longer they wait while their first exchange with one is under way.
 pub const STARTUP_SLOW: Duration = Duration::from_secs(60);
 /// Members that are admitted to the main door; one without a link makes room for a new one.
-pub const CONTACTS_MAX: usize = 900;
+pub const CONTACTS_MAX: usize = 3_000;
 /// How long a member stays admitted without a link or a stream.
 pub const CONTACT_IDLE: Duration = Duration::from_secs(600);
 /// The same for an ephemeral member that this agent has never called. It outlasts the time that the
@@ -140,4 +140,6 @@ const _: () = assert!(
 );
 const _: () = assert!(2 * REPORTS_PER_RECEIPT <= REPORTS_IN_FLIGHT_MAX);
 const _: () = assert!(HANDOVER.as_millis() < EPHEMERAL_GRACE.as_millis());
-const _: () = assert!(CONTACTS_MAX < crate::limits::LINKS_MAX);
+const _: () = assert!(2 * CONTACTS_MAX < crate::limits::LINKS_MAX);
+const _: () =
+    assert!(CONTACTS_MAX + crate::limits::RECORDS_CACHED_MAX < crate::limits::RECORDS_PRIVATE_MAX);

@@ -63,13 +63,27 @@ impl Context<'_, Connections> {
                 || self.directory.names.mentions(peer))
     }
 
+    /// Lists the peers to watch. If there are too many, those that only call this agent are left out
+    /// first, because they bring their new record with their next call.
+    fn choose_watches(&self) -> Vec<NodeId> {
+        let mut list = Vec::from_iter(self.connections.watches.peers.iter().copied());
+        if list.len() > WATCHES_MAX {
+            list.sort_by_cached_key(|peer| {
+                (!self.is_protected(*peer), self.fleets.is_mere_caller(*peer))
+            });
+            list.truncate(WATCHES_MAX);
+        }
+        list
+    }
+
     /// Sends the list to the public neighbours that lack it.
     pub(crate) fn send_watches(&mut self) {
         let now = self.now.mono;
         let is_active = self.is_active();
+        let is_due = self.connections.watches.deadline().is_some_and(|at| at <= now);
+        let list = is_due.then(|| self.choose_watches());
         let Connections { links, watches, .. } = self.own();
-        if watches.deadline().is_some_and(|at| at <= now) {
-            let list: Vec<NodeId> = watches.peers.iter().copied().take(WATCHES_MAX).collect();
+        if let Some(list) = list {
             let paced = list.len().saturating_sub(WATCHES_UNPACED_MAX) as u32;
             watches.paused_until = now.after(WATCH_PAUSE * paced);
             watches.has_changed = false;

@@ -74,6 +74,11 @@ impl FleetState {
         self.contacts.get(&peer).is_some_and(|contact| contact.is_called)
     }
 
+    /// Returns whether a peer is a contact that this agent has never called.
+    pub(crate) fn is_mere_caller(&self, peer: NodeId) -> bool {
+        self.is_contact(peer) && !self.is_called(peer)
+    }
+
     /// Returns whether a peer is an ephemeral member that this agent has never called.
     pub(crate) fn is_visitor(&self, peer: NodeId) -> bool {
         !self.is_called(peer) && self.machine.is_ephemeral(peer)

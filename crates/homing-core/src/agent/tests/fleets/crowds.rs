@@ -71,7 +71,7 @@ impl Fleet {
     fn gather(&mut self, count: u64, token: &Token) {
         for number in 0..count {
             let [to_relay, to_database] = self.visit(number, &format!("job-{number}"), token);
-            if number >= 800 {
+            if number >= 2_500 {
                 self.cut(to_database);
             }
             if number >= 8_000 {
@@ -139,7 +139,7 @@ fn thousands_of_peers_do_not_make_a_call_dearer() {
 fn thousands_of_callers_that_have_gone_do_not_push_out_one_that_stays() {
     let (mut fleet, token) = Fleet::for_jobs();
     fleet.open_stream(WORKER);
-    for number in 0..2_000 {
+    for number in 0..CONTACTS_MAX as u64 + 1_100 {
         for link in fleet.visit(number, &format!("job-{number}"), &token) {
             fleet.cut(link);
         }

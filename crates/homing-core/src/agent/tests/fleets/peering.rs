@@ -270,5 +270,5 @@ fn a_relay_counts_its_links_against_a_higher_limit_than_a_member() {
     let (fleet, ..) = Fleet::new(member);
     let links = |n| fleet.world.agent(n).usage().remove(0);
     assert_eq!((links(FIRST).used, links(FIRST).max), (3, 8_192));
-    assert_eq!((links(DB).used, links(DB).max), (1, 2_048));
+    assert_eq!((links(DB).used, links(DB).max), (1, 6_144));
 }
