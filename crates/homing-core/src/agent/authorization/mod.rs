@@ -19,7 +19,7 @@ use homing_base::{InstanceId, Mono, NodeId, Service};
 use super::access::{Evidence, built_in};
 use super::change::Change;
 use super::context::{Context, Part};
-use super::protocols::keys;
+use super::protocols::{fleets, keys};
 use super::state::{Setup, State};
 use super::touched::Touched;
 use crate::deadlines::Deadlines;
@@ -43,7 +43,7 @@ pub(crate) struct Authorization {
     pub services: ServiceRequirements,
     /// The trusted peers that have a requirement or a report.
     peers: BTreeMap<NodeId, Attester>,
-    /// The calls that wait until their peer's key has been checked.
+    /// The calls that wait until their peer's key or name has been checked.
     unchecked: BTreeMap<NodeId, Vec<Call>>,
     touched: Touched,
     /// When each of `peers` next needs a look, if nothing happens to it.
@@ -71,7 +71,7 @@ struct Attester {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Gate {
     Open,
-    /// A report, or the relays' word on the peer's key, is on its way.
+    /// A report, or the relays' word on the peer's key or name, is on its way.
     Wait,
     Closed(String),
 }
@@ -82,6 +82,13 @@ pub(crate) enum Call {
     Stream { request: RequestId, endpoint: InstanceId, service: Service },
     Echo { link: LinkId, token: u64 },
     Mail { link: LinkId, bytes: Vec<u8> },
+}
+
+impl Call {
+    /// A sender has only one batch in flight, so a later batch is a retransmission.
+    fn repeats(&self, earlier: &Self) -> bool {
+        matches!((self, earlier), (Self::Mail { .. }, Self::Mail { .. }))
+    }
 }
 
 impl Authorization {
@@ -128,7 +135,6 @@ impl Part for Context<'_, Authorization> {
         match change {
             Change::AccessChanged(None) => self.track_all_granted(),
             Change::AccessChanged(Some(peer))
-            | Change::ContactAdded(peer)
             | Change::StatementsChanged(peer)
             | Change::TrustChanged { peer, .. } => self.track_granted(*peer),
             // Evidence also ages by the wall clock.
@@ -138,9 +144,13 @@ impl Part for Context<'_, Authorization> {
             }
             Change::TrackService { peer, service } => self.track(*peer, service),
             Change::Challenge(peer) => self.challenge(*peer),
-            Change::KeyChecked(peer) => {
-                let calls = self.own().unchecked.remove(peer);
-                self.resume(*peer, calls.unwrap_or_default());
+            Change::ContactAdded(peer) => {
+                self.track_granted(*peer);
+                self.resume_unchecked(*peer);
+            }
+            // A ping or message whose link has closed is dropped when it is resumed.
+            Change::KeyChecked(peer) | Change::LinkDown { peer, .. } => {
+                self.resume_unchecked(*peer)
             }
             Change::HoldCall(peer, call) => self.hold(*peer, call.clone()),
             _ => {}
@@ -167,6 +177,9 @@ impl<P> Context<'_, P> {
     ) -> Gate {
         if keys::needs_check(self, peer) {
             self.emit(Change::CheckKey(peer));
+            return Gate::Wait;
+        }
+        if service.is_some() && fleets::has_unchecked_claim(self, peer) {
             return Gate::Wait;
         }
         if let Some(service) = service
@@ -273,10 +286,11 @@ impl Context<'_, Authorization> {
         }
     }
 
-    /// Keeps a call until the peer's key has been checked, or else until the next report arrives.
+    /// Keeps a call until the peer's key and name have been checked, or else until the next report.
     fn hold(&mut self, peer: NodeId, call: Call) {
-        if keys::needs_check(self, peer) {
+        if keys::needs_check(self, peer) || fleets::has_unchecked_claim(self, peer) {
             let waiting = self.own().unchecked.entry(peer).or_default();
+            waiting.retain(|earlier| !call.repeats(earlier));
             if waiting.len() < WAITING_MAX {
                 return waiting.push(call);
             }
@@ -284,15 +298,17 @@ impl Context<'_, Authorization> {
         }
         let deadline = self.now.mono.after(WAIT_MAX);
         let waiting = &mut self.own().attester(peer).waiting;
-        // A sender has only one batch in flight, so a later batch is a retransmission.
-        if matches!(call, Call::Mail { .. }) {
-            waiting.retain(|(_, earlier)| !matches!(earlier, Call::Mail { .. }));
-        }
+        waiting.retain(|(_, earlier)| !call.repeats(earlier));
         if waiting.len() < WAITING_MAX {
             waiting.push((deadline, call));
         } else {
             self.abandon(peer, &call);
         }
+    }
+
+    fn resume_unchecked(&mut self, peer: NodeId) {
+        let calls = self.own().unchecked.remove(&peer);
+        self.resume(peer, calls.unwrap_or_default());
     }
 
     fn resume_calls(&mut self, peer: NodeId) {

@@ -1,7 +1,8 @@
 //! Asks the relays who holds a caller's name before the caller is admitted.
 //!
 //! Any member can claim a name that a rule mentions, and this agent may know of no other claimant. The
-//! first stream follows the admission at once, so the answer has to come before it.
+//! first stream follows the admission at once, so the answer has to come before it. Pings and
+//! messages, which need no admission otherwise, wait for it too.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use homing_base::{Name, NodeId};
 
 use super::FleetState;
 use crate::agent::context::Context;
+use crate::agent::state::State;
 use crate::fleets::Need;
 use crate::io::RequestId;
 use crate::message::LookupKey;
@@ -19,6 +21,14 @@ pub(super) struct Claims {
     callers: BTreeMap<RequestId, NodeId>,
     /// How many each caller has open.
     open: BTreeMap<NodeId, usize>,
+}
+
+/// Returns whether a member's calls have to wait for its admission, because a rule mentions its name.
+pub(crate) fn has_unchecked_claim(state: &State, peer: NodeId) -> bool {
+    !state.settings.public
+        && !state.is_admitted(peer)
+        && state.fleets.machine.is_named_as_caller(peer)
+        && state.access(state.now, peer).is_member()
 }
 
 impl Context<'_, FleetState> {

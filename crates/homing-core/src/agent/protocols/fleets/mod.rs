@@ -32,6 +32,7 @@ use crate::io::{
     Answer, Batch, Event, Failure, FleetChange, FleetCommand, FleetEvent, LinkId, RequestId, Write,
 };
 use crate::message::Message;
+pub(crate) use claims::has_unchecked_claim;
 pub(crate) use replicas::{is_listing, replica_changes};
 pub(crate) use silence::is_vouched_for;
 pub(crate) use wanted::wants_member;

@@ -1,6 +1,9 @@
 //! Names and the roster.
 
 use super::*;
+use crate::fleets::wire::{FleetHello, FleetMessage};
+use crate::message::Message;
+use crate::messages::wire::{self, Mail};
 
 #[test]
 fn a_replacement_takes_over_a_name_and_the_commands_waiting_for_it() {
@@ -88,4 +91,40 @@ fn a_replaced_member_stays_protected_by_rules_for_its_name() {
     fleet.add(3, "postgres", &db);
     assert_eq!(fleet.view(DB).name_holder, Some(id(3)));
     assert!(fleet.authorizes(DB, WORKER, "80") && !fleet.authorizes(DB, WORKER, "22"));
+}
+
+#[test]
+fn a_first_ping_or_message_waits_for_the_relays_word_on_a_name() {
+    const IMPOSTOR: u8 = 3;
+    for caller in [WORKER, IMPOSTOR] {
+        let (mut fleet, db, _) = Fleet::new(member);
+        fleet.set_policy(&POLICY.replace(r#""from": "*""#, r#""from": "worker-1""#));
+        fleet.add(IMPOSTOR, "worker-1", &db);
+        // An honest daemon would not make a call that its own view denies.
+        let link = fleet.world.stranger(caller, instance(0, 0, 0));
+        let hello = fleet.world.heard(caller, link)[0].clone();
+        let link = fleet.world.stranger(DB, fleet.world.nodes[&caller].settings.instance);
+        let greeting =
+            FleetHello { fleets: vec![], memberships: vec![], reply: true, revision: None };
+        let parcel = Envelope {
+            id: homing_base::MessageId([1; 16]),
+            created: fleet.world.clock(caller).wall,
+            kind: MessageKind::Text,
+            topic: None,
+            body: b"hi".to_vec(),
+        };
+        let greeting = Message::Fleet(FleetMessage::FleetHello(greeting).encode());
+        let mail = Message::Mail(wire::encode(&Mail::Deliver(vec![parcel])));
+        for message in [hello, Message::Echo(1), mail, greeting] {
+            fleet.world.inject(DB, link, message);
+        }
+        fleet.world.run_for(millis(100));
+        let is_answered =
+            fleet.world.heard(DB, link).into_iter().find_map(|message| match message {
+                Message::EchoReply(reply) => Some(reply.refused.is_none()),
+                _ => None,
+            });
+        assert_eq!(is_answered, Some(caller == WORKER));
+        assert_eq!(fleet.world.agent(DB).inbox().count(), usize::from(caller == WORKER));
+    }
 }
