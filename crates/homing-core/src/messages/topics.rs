@@ -140,6 +140,16 @@ impl Messages {
         Ok(changed)
     }
 
+    /// Drops the non-persistent subscriptions of a peer that has gone. Its next link would bring them.
+    pub(crate) fn forget_listener(&mut self, peer: NodeId) {
+        let Some(list) = self.topics.subscribers.get_mut(&peer) else { return };
+        list.retain(|_, keep| *keep);
+        if list.is_empty() {
+            self.topics.subscribers.remove(&peer);
+            self.topics.on_down(peer);
+        }
+    }
+
     /// Returns this agent's subscriptions.
     #[must_use]
     pub fn subscriptions(&self) -> Vec<Subscription> {

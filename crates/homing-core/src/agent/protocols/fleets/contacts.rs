@@ -321,7 +321,7 @@ impl Context<'_, FleetState> {
         let expired = review.expiries.iter().take_while(|(at, _)| *at <= now);
         peers.extend(expired.map(|(_, peer)| *peer));
         if everyone || !peers.is_empty() {
-            self.own().wanted.has_current_publishers = false;
+            self.own().publishers.is_current = false;
         }
         for peer in peers.iter().copied() {
             if self.fleets.is_contact(peer) || self.statements.trust.pair(peer).is_some() {

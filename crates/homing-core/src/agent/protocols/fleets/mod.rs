@@ -3,11 +3,12 @@
 //! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
 //! `replicas` lists the members that can stand for a tag, `silence` has those checked that do not
 //! answer, `successors` finds members for the time without a relay, and `wanted` says which to dial.
-//! `claims` checks a caller's name before it is admitted.
+//! `claims` checks a caller's name before it is admitted, and `publishers` serves a subscriber.
 
 mod claims;
 mod contacts;
 mod lookups;
+mod publishers;
 mod replicas;
 mod silence;
 mod successors;
@@ -59,6 +60,7 @@ pub(crate) struct FleetState {
     /// The peers with open streams.
     in_use: BTreeSet<NodeId>,
     wanted: wanted::Wanted,
+    publishers: publishers::Publishers,
     commands: lookups::MemberCommands,
     replica_commands: BTreeMap<RequestId, replicas::ReplicaCommand>,
     silence: silence::Silence,
@@ -89,6 +91,7 @@ impl FleetState {
             review: contacts::Review::default(),
             in_use: BTreeSet::new(),
             wanted: wanted::Wanted::default(),
+            publishers: publishers::Publishers::default(),
             commands: lookups::MemberCommands::default(),
             replica_commands: BTreeMap::new(),
             silence: silence::Silence::default(),
@@ -156,13 +159,13 @@ impl Part for Context<'_, FleetState> {
             }
             Change::GoalChanged(peer) | Change::NeedChanged(peer) => self.follow_need(*peer),
             Change::StatementsChanged(peer) => {
-                self.own().wanted.has_current_publishers = false;
+                self.own().publishers.is_current = false;
                 self.review_soon(*peer);
                 self.own().machine.touch_replica(*peer);
             }
             Change::TrustChanged { peer, .. } => {
                 self.review_soon(*peer);
-                self.own().wanted.has_current_publishers = false;
+                self.own().publishers.is_current = false;
                 self.look_up_namesake(*peer);
                 self.look_up_grantee(*peer);
                 self.own().pairwise_streams.remove(peer);
@@ -186,6 +189,7 @@ impl Part for Context<'_, FleetState> {
             Change::AccessChanged(member) => self.follow_names(*member),
             _ => {}
         }
+        self.follow_publishers(change);
         if let Some(peer) = change.peer() {
             self.update_wait(peer);
         }

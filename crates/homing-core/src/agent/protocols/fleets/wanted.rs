@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::{NodeId, Service};
+use homing_base::NodeId;
 
 use super::FleetState;
 use super::lookups::awaits_seed;
-use crate::agent::access::built_in;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::state::State;
-use crate::fleets::limits::{MAIL_LINKS_MAX, MEMBERS_CACHED_MAX, RING_CANDIDATES_MAX, RING_LINKS};
+use crate::fleets::limits::{RING_CANDIDATES_MAX, RING_LINKS};
 use crate::links::redial::Goal;
 
 /// The members that are wanted without a stream or a message.
@@ -18,10 +17,6 @@ use crate::links::redial::Goal;
 pub(super) struct Wanted {
     /// The counters of this agent's applications, and its successors on the ring.
     standing: BTreeSet<NodeId>,
-    /// Those whose topics this agent may read, if it subscribes to any.
-    publishers: BTreeSet<NodeId>,
-    /// Whether `publishers` was chosen for a subscriber, and no access has changed since.
-    pub has_current_publishers: bool,
 }
 
 /// Returns whether to stay connected to a member.
@@ -32,7 +27,7 @@ pub(crate) fn wants_member(state: &State, peer: NodeId) -> bool {
     (fleets.has_streams(peer) && fleets.is_contact(peer) && !has_gone())
         || state.mail.wants_link(peer)
         || fleets.wanted.standing.contains(&peer)
-        || fleets.wanted.publishers.contains(&peer)
+        || fleets.publishers.is_chosen(peer)
 }
 
 impl Context<'_, FleetState> {
@@ -40,14 +35,7 @@ impl Context<'_, FleetState> {
         let standing = standing(self);
         let mut changed = &standing ^ &self.fleets.wanted.standing;
         self.own().wanted.standing = standing;
-        let subscribes = !self.mail.machine.subscriptions().is_empty();
-        if !subscribes || !self.fleets.wanted.has_current_publishers {
-            let publishers = if subscribes { publishers(self) } else { BTreeSet::new() };
-            let wanted = &mut self.own().wanted;
-            changed.extend(&publishers ^ &wanted.publishers);
-            wanted.publishers = publishers;
-            wanted.has_current_publishers = subscribes;
-        }
+        changed.extend(self.review_publishers());
         for peer in changed {
             self.emit(Change::NeedChanged(peer));
         }
@@ -70,19 +58,6 @@ fn standing(state: &State) -> BTreeSet<NodeId> {
         if !machine.expects_seed(state.now, id) && !awaits_seed(state) {
             wanted.extend(ring(state, machine.successors(state.now, id)));
         }
-    }
-    wanted
-}
-
-fn publishers(state: &State) -> BTreeSet<NodeId> {
-    let machine = &state.fleets.machine;
-    let topic = built_in(Service::TOPIC);
-    let may_subscribe =
-        |peer: &NodeId| state.access(state.now, *peer).outgoing(&topic).is_permitted();
-    let mut wanted = BTreeSet::new();
-    for id in machine.ids(None) {
-        let known = machine.successors(state.now, id).take(MEMBERS_CACHED_MAX);
-        wanted.extend(known.filter(may_subscribe).take(MAIL_LINKS_MAX));
     }
     wanted
 }

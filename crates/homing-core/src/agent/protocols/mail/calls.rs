@@ -58,6 +58,17 @@ impl Context<'_, MailState> {
         }
     }
 
+    /// Calls the subscribers that may have taken this ephemeral member for gone during its outage.
+    pub(super) fn call_listeners(&mut self) {
+        if !self.fleets.machine.is_ephemeral(self.me) {
+            return;
+        }
+        // An event for a kept subscription gets its own link.
+        for (peer, _) in self.mail.machine.subscribers().into_iter().filter(|(_, it)| !it.keep) {
+            self.call(peer);
+        }
+    }
+
     /// Notes that a peer has begun or ceased to be a recipient, a holder or called.
     pub(super) fn note_need(&mut self, peer: NodeId) {
         self.own().calls.is_wanted_stale = true;

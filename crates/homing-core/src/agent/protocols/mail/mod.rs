@@ -62,6 +62,8 @@ impl Part for Context<'_, MailState> {
                     self.pump();
                 }
             }
+            Change::LinkUp { peer, .. } if self.dialer.is_seed(*peer) => self.call_listeners(),
+            Change::ContactDropped(peer) => self.own().machine.forget_listener(*peer),
             Change::RecordAccepted { record, .. } => self.on_record(record.node_id()),
             Change::AvailabilityChanged(peer) if *peer == self.me => {
                 let draining = self.availability.is_draining();

@@ -84,6 +84,16 @@ impl Fleet {
         self.world.log.iter().filter(|(who, output)| *who == n && is_counted(output)).count()
     }
 
+    fn dials(&self, n: u8) -> usize {
+        self.count(n, |output| matches!(output, Output::Dial { .. }))
+    }
+
+    fn subscribe(&mut self, n: u8) {
+        let listen = MessageCommand::Listen(vec!["news".parse().unwrap()]);
+        self.world.command(n, Command::Messages(listen)).unwrap();
+        self.world.run_for(secs(15));
+    }
+
     fn begin_resolving(&mut self, n: u8, name: &str) -> u64 {
         self.world.begin(n, Command::Resolve { peer: name.parse().unwrap(), timeout: secs(20) })
     }
@@ -242,4 +252,32 @@ fn a_relay_vouches_for_a_member_until_it_fails_a_check() {
     fleet.world.run_for(millis(1_750));
     assert!(!is_vouched_for(&fleet));
     assert!(matches!(fleet.world.replies[&request], Err(Failure::Offline { .. })));
+}
+
+#[test]
+fn a_subscriber_stops_dialling_a_job_that_has_gone_until_it_is_back() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    fleet.add(JOB, "job", &token);
+    fleet.subscribe(DB);
+    assert_eq!(fleet.world.links(DB, JOB), 1);
+    fleet.world.dark.insert(JOB);
+    fleet.world.run_for(secs(120));
+    fleet.world.log.clear();
+    fleet.world.run_for(secs(60));
+    assert_eq!(fleet.dials(DB), 0);
+    fleet.world.dark.clear();
+    fleet.world.run_for(secs(120));
+    assert_eq!(fleet.world.links(DB, JOB), 1);
+}
+
+#[test]
+fn a_publisher_forgets_a_listener_that_has_gone() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    let listeners = |fleet: &Fleet| fleet.world.agent(DB).state.mail.machine.subscribers().len();
+    fleet.add(JOB, "job", &token);
+    fleet.subscribe(JOB);
+    assert_eq!(listeners(&fleet), 1);
+    fleet.world.kill(JOB);
+    fleet.world.run_for(secs(120));
+    assert_eq!(listeners(&fleet), 0);
 }
