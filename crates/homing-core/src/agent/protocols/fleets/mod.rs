@@ -170,6 +170,9 @@ impl Part for Context<'_, FleetState> {
                 self.look_up_grantee(*peer);
                 self.own().pairwise_streams.remove(peer);
             }
+            Change::NetworkChanged | Change::Resumed | Change::EndpointChanged { .. } => {
+                self.note_interruption()
+            }
             Change::GrantNarrowed(peer) => self.apply_policy(*peer),
             Change::ContactAdded(peer) => {
                 for fact in self.own().unaudited.remove(peer).unwrap_or_default() {

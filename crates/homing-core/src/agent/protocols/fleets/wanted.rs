@@ -12,18 +12,24 @@ use crate::agent::state::State;
 use crate::fleets::limits::{RING_CANDIDATES_MAX, RING_LINKS};
 use crate::links::redial::Goal;
 
-/// The members that are wanted without a stream or a message.
+/// The members that are wanted although this agent has no call or message for them.
 #[derive(Default)]
 pub(super) struct Wanted {
     /// The counters of this agent's applications, and its successors on the ring.
     standing: BTreeSet<NodeId>,
+    /// The callers whose streams were open when this host last moved, slept or changed its relays.
+    interrupted: BTreeSet<NodeId>,
 }
 
 /// Returns whether to stay connected to a member.
 pub(crate) fn wants_member(state: &State, peer: NodeId) -> bool {
     let fleets = &state.fleets;
-    // The streams of a killed job take a while to end. If it lives, it dials again itself.
-    let has_gone = || fleets.is_visitor(peer) && !state.connections.links.is_connected(peer);
+    // The streams of a killed caller take a while to end. If it lives, it dials again itself.
+    let has_gone = || {
+        fleets.is_mere_caller(peer)
+            && !state.connections.links.is_connected(peer)
+            && !fleets.wanted.interrupted.contains(&peer)
+    };
     (fleets.has_streams(peer) && fleets.is_contact(peer) && !has_gone())
         || state.mail.wants_link(peer)
         || fleets.wanted.standing.contains(&peer)
@@ -41,9 +47,19 @@ impl Context<'_, FleetState> {
         }
     }
 
+    /// Has the callers with streams redialled, because only this side knows when its outage ends.
+    pub(super) fn note_interruption(&mut self) {
+        for peer in self.fleets.in_use.clone() {
+            if !self.fleets.is_visitor(peer) && self.own().wanted.interrupted.insert(peer) {
+                self.emit(Change::NeedChanged(peer));
+            }
+        }
+    }
+
     /// Takes the peers that the shell has open streams with.
     pub(super) fn set_in_use(&mut self, peers: BTreeSet<NodeId>) {
         let changed = &peers ^ &self.fleets.in_use;
+        self.own().wanted.interrupted.retain(|peer| peers.contains(peer));
         self.own().in_use = peers;
         for peer in changed {
             self.emit(Change::NeedChanged(peer));

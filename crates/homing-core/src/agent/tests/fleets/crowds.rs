@@ -281,3 +281,17 @@ fn a_publisher_forgets_a_listener_that_has_gone() {
     fleet.world.run_for(secs(120));
     assert_eq!(listeners(&fleet), 0);
 }
+
+#[test]
+fn a_caller_is_redialled_only_after_an_outage_on_this_side() {
+    let (mut fleet, _) = Fleet::for_jobs();
+    fleet.open_stream(WORKER);
+    fleet.command(DB, FleetCommand::InUse(vec![id(WORKER)])).unwrap();
+    fleet.world.run_for(secs(3));
+    fleet.world.kill(WORKER);
+    fleet.world.log.clear();
+    fleet.world.run_for(secs(8));
+    assert_eq!(fleet.dials(DB), 0);
+    fleet.world.command(DB, Command::NetworkChanged).unwrap();
+    assert!(fleet.dials(DB) > 0);
+}
