@@ -394,3 +394,30 @@ fn another_identity_at_a_contacts_place_is_not_that_contact() {
     assert!(!found.nodes.contains(&id(4)), "{found:?}");
     assert!(world.agent(1).counters().dht_undelivered > 0, "it was dialled and refused");
 }
+
+#[test]
+fn a_linked_seed_that_missed_the_join_is_asked_again() {
+    let mut world = World::new();
+    chain(&mut world, &[1]);
+    client(&mut world, 2, 1);
+    // Both have sent `Hello`, and everything after it is lost.
+    world.run_for(millis(7));
+    let ends = world.log.iter().filter_map(|(n, output)| match output {
+        Output::Send { link, message: Message::Hello(_) } => Some((*n, *link)),
+        _ => None,
+    });
+    let ends: Vec<_> = ends.collect();
+    world.stuck.extend(ends.iter().map(|(_, link)| *link));
+    for _ in 0..12 {
+        world.run_for(millis(500));
+        for &(n, link) in &ends {
+            world.inject(n, link, Message::Pong(0));
+        }
+    }
+    let contacts = |world: &World| world.agent(2).dht_view(world.clock(2)).unwrap().contacts.len();
+    assert_eq!(contacts(&world), 0);
+    world.stuck.clear();
+    world.run_for(secs(10));
+    assert_eq!(contacts(&world), 1);
+    assert_eq!(world.agent(2).counters().links_proven, 1);
+}

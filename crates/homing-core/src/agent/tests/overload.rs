@@ -135,3 +135,24 @@ fn a_command_waits_for_a_relay_that_is_slow_to_link() {
     world.run_for(secs(1));
     assert!(matches!(world.replies[&request], Ok(Answer::Resolved(_))));
 }
+
+#[test]
+fn a_peer_that_lagged_has_longer_to_answer_on_its_next_link_too() {
+    for has_lagged in [false, true] {
+        let (mut world, link) = frozen_friend();
+        for _ in 0..6 {
+            world.run_for(millis(500));
+            if has_lagged {
+                world.input(1, Input::LinkAlive { link });
+            }
+        }
+        world.input(1, Input::LinkDown { link, reason: "lost".into() });
+        let record = world.view(1, 2).unwrap().record.unwrap();
+        let next = world.stranger(1, record.instance);
+        world.inject(1, next, super::instances::hello(&record));
+        world.run_for(secs(4));
+        assert_eq!(world.links(1, 2), usize::from(has_lagged));
+        world.run_for(secs(11));
+        assert_eq!(world.links(1, 2), 0);
+    }
+}
