@@ -45,9 +45,10 @@ impl Failure {
         Self { error, fate: Fate::Unread }
     }
 
+    /// This is not `peer_offline`, which tells a client that it is safe to send the request again.
     pub(crate) fn silent(target: &Target) -> Self {
         let peer = &target.peer;
-        let error = ApiError::new(Code::PeerOffline, format!("{peer} is not answering"))
+        let error = ApiError::new(Code::StreamBroken, format!("{peer} is not answering"))
             .why("the request was sent but not acknowledged, so it may or may not have arrived")
             .hint(format!("{HOMING} wait online {peer} --timeout 10m"));
         Self { error, fate: Fate::Cut }

@@ -37,6 +37,10 @@ fn posts_on_kept_streams_survive_a_restart_and_notice_a_death() {
     doomed.kill();
     std::thread::sleep(Duration::from_millis(100));
     let error = client.post("/@two.research/web/work", "late").unwrap_err();
+    // On a slow machine, the death is known before the request is sent.
+    let was_sent = error.contains("may or may not have arrived");
+    assert!(error.contains(if was_sent { "stream_broken" } else { "peer_offline" }), "{error}");
+    let error = client.post("/@two.research/web/work", "later").unwrap_err();
     assert!(error.contains("peer_offline"), "{error}");
 }
 
