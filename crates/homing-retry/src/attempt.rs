@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use homing_base::Mono;
 
+use crate::first_bytes::FirstBytes;
 use crate::limits::{
     ACCEPT_MIN, LATENESS_MAX, OVERLOAD_SILENCE_MAX, PAUSE_FIRST, PAUSE_MAX, SILENCE_MAX, USEFUL_MIN,
 };
@@ -46,6 +47,7 @@ pub struct Attempt {
     has_broken: bool,
     /// Whether another member could take the call.
     has_rivals: bool,
+    pub(crate) first_bytes: Option<FirstBytes>,
 }
 
 impl Attempt {
@@ -58,7 +60,14 @@ impl Attempt {
             pause: PAUSE_FIRST,
             has_broken: false,
             has_rivals,
+            first_bytes: None,
         }
+    }
+
+    /// Returns the bytes that may follow the header of this attempt's stream.
+    #[must_use]
+    pub fn first_bytes(&self) -> Option<&FirstBytes> {
+        self.first_bytes.as_ref()
     }
 
     /// Returns how long to wait for an answer before reporting a setback.
@@ -80,6 +89,10 @@ impl Attempt {
 
     /// Returns the pause after which the attempt goes on, or `None` if it has failed.
     pub fn on_setback(&mut self, now: Mono, setback: Setback) -> Option<Duration> {
+        // A call in trouble needs its repeats more than it needs one round trip less.
+        if let Some(first) = &self.first_bytes {
+            first.withhold();
+        }
         match setback {
             Setback::Full if self.has_rivals => return None,
             Setback::Busy | Setback::Full => self.last_progress = now,

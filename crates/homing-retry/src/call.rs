@@ -6,6 +6,7 @@ use homing_base::{Mono, NodeId};
 
 use crate::attempt::{Attempt, Setback};
 use crate::call_limit::CallLimit;
+use crate::first_bytes::FirstBytes;
 use crate::limits::{
     DIALS_MAX, HEAD_START, HEARD_HEAD_START, PAUSE_FIRST, PAUSE_MAX, RACERS_MAX, REPEATS_MAX,
     SENDS_MAX, SUCCESSOR_WAIT_MAX, USEFUL_MIN,
@@ -91,6 +92,7 @@ struct Search {
     awaits_successor_since: Option<Mono>,
     pause: Duration,
     round: Round,
+    first_bytes: Option<FirstBytes>,
 }
 
 /// A pass in which each member is dialled at most once.
@@ -151,11 +153,31 @@ impl Call {
         self.excluded.iter().chain(&self.search.round.dialled).copied().collect()
     }
 
+    /// Returns a buffer for what the caller writes while its next stream is being opened.
+    pub fn send_early(&mut self) -> FirstBytes {
+        let first = FirstBytes::default();
+        if self.losses > 0 {
+            first.withhold();
+        }
+        self.search.first_bytes.insert(first).clone()
+    }
+
+    /// Returns whether a program may have got bytes from a stream that did not open.
+    #[must_use]
+    pub fn may_have_arrived(&self) -> bool {
+        self.search.first_bytes.as_ref().is_some_and(FirstBytes::may_have_arrived)
+    }
+
     /// Begins a wait within the call's deadline.
     pub fn attempt(&mut self, now: Mono) -> Attempt {
         self.search.began.get_or_insert(now);
         let has_rivals = self.recipient == Recipient::AnyMember;
-        Attempt::new(now, self.limit.timeout, self.ends(now), has_rivals)
+        let mut attempt = Attempt::new(now, self.limit.timeout, self.ends(now), has_rivals);
+        // Another member can stand in for a silent one only if that has got nothing.
+        if self.recipient == Recipient::Peer {
+            attempt.first_bytes.clone_from(&self.search.first_bytes);
+        }
+        attempt
     }
 
     /// Begins the wait for one member of a tag.

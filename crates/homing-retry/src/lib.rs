@@ -17,6 +17,7 @@
 mod attempt;
 mod call;
 pub mod call_limit;
+mod first_bytes;
 mod limits;
 #[cfg(test)]
 mod tests;
@@ -24,3 +25,5 @@ mod tests;
 pub use attempt::{Attempt, Setback};
 pub use call::{Call, Fate, Loss, Recipient, Verdict};
 pub use call_limit::CallLimit;
+pub use first_bytes::FirstBytes;
+pub use limits::FIRST_BYTES_MAX;

@@ -33,3 +33,5 @@ pub(crate) const SENDS_MAX: usize = 8;
 /// How often an idempotent request is repeated after a member may have seen it, in case it is the
 /// request that kills them.
 pub(crate) const REPEATS_MAX: usize = 2;
+/// The bytes that may follow a stream's header before the answer: about a first congestion window.
+pub const FIRST_BYTES_MAX: usize = 16 * 1_024;

@@ -11,7 +11,7 @@ use homing_control::agent::peer_ref;
 use homing_control::problem;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
-use homing_retry::{Attempt, Call, CallLimit, Setback};
+use homing_retry::{Attempt, Call, CallLimit, FirstBytes, Setback};
 use homing_system::boxed;
 use homing_transport::StreamError;
 use tokio::time::{sleep, timeout};
@@ -71,6 +71,9 @@ impl Dialer {
                 Ok(Err(error)) => Box::pin(self.of_stream(callee, service, error, &attempt)).await,
                 Err(failed) => return Err(failed),
             };
+            if attempt.first_bytes().is_some_and(FirstBytes::may_have_arrived) {
+                return Err(failed);
+            }
             self.pause_after(failed, &mut attempt).await?;
         }
     }
@@ -90,11 +93,12 @@ impl Dialer {
             let message = format!("unexpected answer: {answer:?}");
             return Err(ApiError::new(Code::Internal, message).into());
         };
+        let first = attempt.first_bytes().cloned();
         attempt.on_linked(clock.mono());
         // The attempt ends first, since it knows more about the cause than the transport.
         let patience = attempt.left(clock.mono()) + SILENCE_MIN;
         // A stream that the peer is holding must not be opened a second time.
-        let mut opening = Box::pin(self.open(peer, &target, service, patience));
+        let mut opening = Box::pin(self.open(peer, &target, service, first, patience));
         let mut is_first_period = true;
         loop {
             let period = sleep(attempt.period(clock.mono()));

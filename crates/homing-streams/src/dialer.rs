@@ -12,8 +12,8 @@ use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use homing_home::config::keys::nearest;
 use homing_home::health::Health;
-use homing_retry::{Attempt, Call, CallLimit, Setback};
-use homing_system::{boxed, task};
+use homing_retry::{Attempt, Call, CallLimit, FirstBytes, Setback};
+use homing_system::{boxed, clock, task};
 use homing_transport::{StreamError, StreamHeader, Transport};
 use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -191,6 +191,9 @@ impl Dialer {
                 Ok(stream) => return Ok(stream),
                 Err(failed) => failed,
             };
+            if call.may_have_arrived() {
+                return Err(if setback == Setback::Final { error } else { in_doubt(&error) });
+            }
             call.on_failure(setback);
             let instance = self.agent.view(peer).await.and_then(|view| Some(view.record?.instance));
             let is_new = *first_instance.get_or_insert(instance) != instance && instance.is_some();
@@ -218,11 +221,12 @@ impl Dialer {
         peer: NodeId,
         target: &DialTarget,
         service: &Service,
+        first: Option<FirstBytes>,
         patience: Duration,
     ) -> Result<Result<Stream, StreamError>, ApiError> {
         let header = StreamHeader { service: service.clone() };
         let (opened, party) = tokio::join!(
-            self.transport.open_stream_within(target, header, patience),
+            self.transport.open_stream_within(target, header, first.as_ref(), patience),
             self.streams.party(peer, service, Direction::Out)
         );
         let party = party?;
@@ -230,6 +234,10 @@ impl Dialer {
             self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             let stream = self.streams.register(party, service, opened, Direction::Out);
             stream.span().in_scope(|| debug!("stream opened"));
+            if let Some((bytes, at)) = first.as_ref().and_then(FirstBytes::sent) {
+                stream.span().in_scope(|| debug!(sent = bytes.len(), "bytes went with the header"));
+                stream.on_sent_early(&bytes, clock::since_boot().since(at));
+            }
             stream
         }))
     }
@@ -322,4 +330,12 @@ impl Dialer {
             None => error,
         })
     }
+}
+
+/// Rewords the failure of a stream whose first bytes have gone. `peer_offline` would promise that
+/// nothing was sent.
+fn in_doubt(cause: &ApiError) -> ApiError {
+    ApiError::new(Code::StreamBroken, cause.message.clone())
+        .why("the first bytes were sent but not answered, so they may or may not have arrived")
+        .hint("try again, if the request can safely run twice")
 }

@@ -15,6 +15,7 @@ use homing_core::Command;
 use homing_core::io::Event;
 use homing_home::health::Health;
 use homing_system::boxed;
+use homing_transport::Transport;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -52,6 +53,7 @@ pub struct Drain {
     pub grace: Duration,
     agent: AgentHandle,
     streams: Arc<Streams>,
+    transport: Transport,
     health: Arc<Health>,
     events: Arc<Events>,
     causes: Mutex<Causes>,
@@ -68,6 +70,7 @@ impl Drain {
             grace,
             agent: dialer.agent.clone(),
             streams: dialer.streams.clone(),
+            transport: dialer.transport.clone(),
             health: dialer.health.clone(),
             events,
             causes: Mutex::default(),
@@ -108,12 +111,15 @@ impl Drain {
         self.update(|causes| causes.superseded = superseded);
     }
 
-    /// Waits until nothing is running, the drain is cancelled or `grace` has passed.
+    /// Waits until nothing is running or on its way, the drain is cancelled or `grace` has passed.
     #[boxed]
     pub async fn wait(&self, grace: Duration) {
         let finished = async {
             while self.streams.is_draining() && !self.streams.load(self.outgoing_end()).is_empty() {
                 sleep(CHECK_PERIOD).await;
+            }
+            if self.streams.is_draining() {
+                self.transport.keep_promises().await;
             }
         };
         let _ = timeout(grace, finished).await;

@@ -81,9 +81,11 @@ async fn handle_incoming(
     if !shared.doors.single() && !may_enter(&shared, door, &incoming).await {
         return incoming.refuse();
     }
+    let mut promise = None;
     let accepted = if door == Door::Front || quic::is_for_link(&incoming) {
         incoming.accept()
     } else {
+        promise = Some(shared.streams.promises.on_handshake());
         incoming.accept_with(shared.doors.stream_server.clone())
     };
     let handshake = match accepted {
@@ -95,6 +97,7 @@ async fn handle_incoming(
         Some(Err(error)) => return debug!(?door, %error, "an incoming handshake failed"),
         None => return debug!(?door, "an incoming handshake timed out"),
     };
+    drop(promise);
     match connection.alpn() {
         ALPN_MESH => accept_link(&shared, connection, door, &permit).await,
         ALPN_STREAM => host(shared, connection, permit).await,

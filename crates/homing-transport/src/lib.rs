@@ -20,6 +20,7 @@ mod dial;
 mod discovery;
 mod door_key;
 mod doors;
+mod early;
 mod error;
 mod facts;
 mod fleet_passes;
@@ -59,6 +60,7 @@ use std::time::Duration;
 use homing_base::{InstanceId, NodeId, RelayRef};
 use homing_core::io::{DialId, DialTarget, EndpointFacts, LinkId, PortRequest};
 use homing_core::message::{ByeReason, Message};
+use homing_retry::FirstBytes;
 use homing_system::boxed;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
@@ -283,20 +285,29 @@ impl Transport {
         target: &DialTarget,
         header: StreamHeader,
     ) -> Result<OpenedStream, StreamError> {
-        opening::open(&self.shared, target, &header, Duration::ZERO).await
+        opening::open(&self.shared, target, &header, None, Duration::ZERO).await
     }
 
     /// Works like [`Transport::open_stream`], but goes on waiting for a busy peer until `patience`
-    /// has passed. That is checked every 5 s.
+    /// has passed. That is checked every 5 s. The `first` bytes follow the header if they may.
     #[doc(hidden)]
     #[boxed]
     pub async fn open_stream_within(
         &self,
         target: &DialTarget,
         header: StreamHeader,
+        first: Option<&FirstBytes>,
         patience: Duration,
     ) -> Result<OpenedStream, StreamError> {
-        opening::open(&self.shared, target, &header, patience).await
+        opening::open(&self.shared, target, &header, first, patience).await
+    }
+
+    /// Waits until no peer may send a stream's first bytes without asking. A stop before that can
+    /// leave it in doubt whether they have arrived.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn keep_promises(&self) {
+        self.shared.streams.promises.expired().await;
     }
 
     /// Bytes of control messages since the start, by kind.

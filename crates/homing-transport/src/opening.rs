@@ -1,22 +1,30 @@
 //! Opens application streams, with one pooled connection for each peer endpoint.
 //!
 //! A stream waits for the connection, for room on it and for the host's answer. Each wait is reviewed
-//! every 5 s, and goes on while the peer is only busy and the caller has patience.
+//! every 5 s, and goes on while the peer is only busy and the caller has patience. The caller's first
+//! bytes are sent during the last wait, if [`crate::early`] allows that.
 
+use std::convert::Infallible;
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialTarget, Door};
 use homing_core::message::Refusal;
+use homing_retry::FirstBytes;
 use homing_system::clock;
-use iroh::endpoint::Connection;
+use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::time::timeout;
 use tracing::debug;
 
+use crate::accept::CLOSE_NOT_ADMITTED;
 use crate::activity::{self, acknowledgements, packets_received};
+use crate::early::{self, EarlyWindow};
 use crate::pool::{Slot, alive};
+use crate::reset::ResetCause;
 use crate::shared::Shared;
 use crate::stream::{
     OpenedStream, RESET_REFUSED, StreamError, StreamHeader, read_frame, read_reply, write_frame,
@@ -29,12 +37,13 @@ pub(crate) async fn open(
     shared: &Arc<Shared>,
     target: &DialTarget,
     header: &StreamHeader,
+    first: Option<&FirstBytes>,
     patience: Duration,
 ) -> Result<OpenedStream, StreamError> {
     let DialTarget::Endpoint { endpoint, .. } = target else { return Err(StreamError::NoAddress) };
     let lease = shared.streams.lease(*endpoint);
     let began = clock::since_boot();
-    let opening = Opening { shared, target, endpoint: *endpoint, header, began, patience };
+    let opening = Opening { shared, target, endpoint: *endpoint, header, first, began, patience };
     tokio::select! {
         biased;
         // Fail early, so that the caller has time to try the peer's new instance.
@@ -51,6 +60,7 @@ struct Opening<'a> {
     target: &'a DialTarget,
     endpoint: InstanceId,
     header: &'a StreamHeader,
+    first: Option<&'a FirstBytes>,
     began: Mono,
     patience: Duration,
 }
@@ -58,11 +68,12 @@ struct Opening<'a> {
 impl Opening<'_> {
     async fn run(&self, slot: &Slot) -> Result<OpenedStream, StreamError> {
         let (connection, pooled) = self.connection(slot).await?;
-        match self.send_header(&connection).await {
-            Err(StreamError::Broken(reason)) if pooled && !alive(&connection) => {
+        let may_repeat = || !self.first.is_some_and(FirstBytes::may_have_arrived);
+        match self.send_header(slot, &connection).await {
+            Err(StreamError::Broken(reason)) if pooled && !alive(&connection) && may_repeat() => {
                 debug!(error = reason, "a pooled connection was replaced");
                 let (fresh, _) = self.connection(slot).await?;
-                self.send_header(&fresh).await
+                self.send_header(slot, &fresh).await
             }
             answer => answer,
         }
@@ -78,6 +89,8 @@ impl Opening<'_> {
         // Most streams never dial, and should not carry the state of a handshake.
         let connection = Box::pin(self.dial()).await?;
         streams::register(self.shared, &connection);
+        *slot.early.lock() =
+            EarlyWindow::after_handshake(clock::since_boot(), early::rtt(&connection));
         *held = Some(connection.clone());
         Ok((connection, false))
     }
@@ -98,22 +111,22 @@ impl Opening<'_> {
         }
     }
 
-    async fn send_header(&self, connection: &Connection) -> Result<OpenedStream, StreamError> {
+    async fn send_header(
+        &self,
+        slot: &Slot,
+        connection: &Connection,
+    ) -> Result<OpenedStream, StreamError> {
         debug!("waiting for room on the connection");
         // At the peer's stream limit, this waits for other streams to end.
         let room = pin!(connection.open_bi());
         let opened = self.wait(connection, limits::STREAM_PLACE_TIMEOUT, room).await?;
         let opened = opened.ok_or(StreamError::Refused(Refusal::RateLimited))?;
-        let (mut send, mut recv) = opened.map_err(|e| StreamError::Broken(e.to_string()))?;
+        let (send, recv) = opened.map_err(|e| StreamError::Broken(e.to_string()))?;
         debug!(
             stream = spans::stream_id(connection, send.id().into()),
             "waiting for the host to accept"
         );
-        let asked = pin!(async {
-            write_frame(&mut send, &homing_base::cbor::encode(self.header)).await?;
-            let protocol = read_reply(&read_frame(&mut recv).await?)?;
-            Ok(OpenedStream { send, recv, protocol, connection: connection.clone() })
-        });
+        let asked = pin!(self.ask(slot, connection, send, recv));
         match self.wait(connection, limits::STREAM_REPLY_TIMEOUT, asked).await? {
             Some(Err(StreamError::Broken(reason))) => {
                 let reason = connection.close_reason().map_or(reason, |r| r.to_string());
@@ -122,6 +135,38 @@ impl Opening<'_> {
             Some(answer) => answer,
             None => Err(StreamError::Broken(self.no_answer())),
         }
+    }
+
+    /// Writes the header and the first bytes, and reads the answer.
+    async fn ask(
+        &self,
+        slot: &Slot,
+        connection: &Connection,
+        mut send: SendStream,
+        mut recv: RecvStream,
+    ) -> Result<OpenedStream, StreamError> {
+        write_frame(&mut send, &homing_base::cbor::encode(self.header)).await?;
+        let asked = clock::since_boot();
+        let may_send = slot.early.lock().on_header(asked, || early::rtt(connection));
+        let mut sender = EarlySender { send: &mut send, first: self.first.filter(|_| may_send) };
+        let frame = tokio::select! {
+            biased;
+            frame = read_frame(&mut recv) => frame,
+            never = sender.run() => match never {},
+        };
+        let (protocol, promise) = match frame.and_then(|frame| read_reply(&frame)) {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                if is_refusal(&error, connection) {
+                    slot.early.lock().on_answer(asked, Duration::ZERO);
+                    sender.on_refusal();
+                }
+                return Err(error);
+            }
+        };
+        slot.early.lock().on_answer(asked, promise);
+        sender.on_acceptance();
+        Ok(OpenedStream { send, recv, protocol, connection: connection.clone() })
     }
 
     /// Waits for `step`, or returns `None` when the caller's patience ends. A slow peer's other streams
@@ -178,5 +223,63 @@ impl Opening<'_> {
 
     fn no_answer(&self) -> String {
         format!("no answer within {} s", clock::since_boot().since(self.began).as_secs())
+    }
+}
+
+/// Sends the first bytes of a stream that has no answer yet.
+struct EarlySender<'a> {
+    send: &'a mut SendStream,
+    first: Option<&'a FirstBytes>,
+}
+
+impl EarlySender<'_> {
+    /// Sends the bytes as they come. If the host stops them, its answer says why.
+    async fn run(&mut self) -> Infallible {
+        poll_fn(|cx| {
+            let Some(first) = self.first else { return Poll::Pending };
+            let is_complete = first.send(clock::since_boot(), cx.waker(), |bytes| {
+                match SendStream::poll_write(Pin::new(&mut *self.send), cx, bytes) {
+                    Poll::Ready(Ok(count)) => count,
+                    Poll::Ready(Err(_)) | Poll::Pending => 0,
+                }
+            });
+            if is_complete {
+                self.send.finish().ok();
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    fn on_acceptance(mut self) {
+        self.first = None;
+    }
+
+    fn on_refusal(self) {
+        if let Some(first) = self.first {
+            first.on_refusal();
+        }
+    }
+}
+
+impl Drop for EarlySender<'_> {
+    /// Resets a stream that is given up, or its first bytes would look like the whole input.
+    fn drop(&mut self) {
+        if self.first.is_some_and(FirstBytes::may_have_arrived) {
+            self.send.reset(ResetCause::Aborted.code()).ok();
+        }
+    }
+}
+
+/// Returns whether the host has said that the stream reached no program.
+fn is_refusal(error: &StreamError, connection: &Connection) -> bool {
+    use ResetCause::{Busy, StartFailed, TargetDown};
+    match error {
+        StreamError::Refused(_) | StreamError::Draining => true,
+        StreamError::Reset(cause) => matches!(cause, Busy | StartFailed | TargetDown),
+        _ => matches!(
+            connection.close_reason(),
+            Some(ConnectionError::ApplicationClosed(close)) if close.error_code == CLOSE_NOT_ADMITTED
+        ),
     }
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::doors::remote_of;
+use crate::early::{EarlyWindow, Promises};
 use crate::spans;
 use crate::stream::CLOSE_SEVERED;
 
@@ -18,6 +19,7 @@ pub(crate) struct Streams {
     endpoints: Mutex<BTreeMap<InstanceId, Entry>>,
     /// Superseded endpoints whose streams may still finish.
     draining: Mutex<BTreeSet<InstanceId>>,
+    pub(crate) promises: Promises,
 }
 
 /// An endpoint that has a connection, or to which a stream is being opened.
@@ -35,6 +37,7 @@ pub(crate) struct Slot {
     pub(crate) outgoing: tokio::sync::Mutex<Option<Connection>>,
     /// Fires when the endpoint is severed or has stopped.
     pub(crate) gone: Notify,
+    pub(crate) early: Mutex<EarlyWindow>,
 }
 
 /// Keeps a slot in the pool.

@@ -3,11 +3,14 @@
 //! ```text
 //! opener                                     host
 //!   length u32 BE ‖ {1 service tstr}  ─────►      first on every bidirectional stream
-//!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?, 3 draining?}
+//!   first bytes, perhaps              ─────►      not read before the stream is accepted
+//!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?, 3 draining?, 4 promise?}
 //!   bytes                             ◄────►      bytes
 //! ```
 //! Both are deterministic CBOR maps of at most [`HEADER_BYTES_MAX`] bytes, and unknown keys are
 //! skipped. A refused stream never reaches the application.
+
+use std::time::Duration;
 
 use homing_api::streams::Protocol;
 use homing_base::cbor::{self, CborError};
@@ -19,6 +22,7 @@ use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStre
 use minicbor::{Decode, Encode};
 use tracing::Span;
 
+use crate::early::{self, Promises};
 use crate::reset::ResetCause;
 
 /// The maximum size of a header or reply, excluding the length prefix.
@@ -59,25 +63,29 @@ struct FullReply {
     protocol: Option<u32>,
     #[n(3)]
     draining: Option<bool>,
+    #[n(4)]
+    promise_ms: Option<u32>,
 }
 
 impl FullReply {
     /// Older callers read this as a reason to try again shortly.
-    const DRAINING: Self =
-        Self { refused: Some(Refusal::RateLimited), protocol: None, draining: Some(true) };
+    const DRAINING: Self = Self { draining: Some(true), ..Self::refusal(Refusal::RateLimited) };
 
-    fn refusal(why: Refusal) -> Self {
-        Self { refused: Some(why), protocol: None, draining: None }
+    const fn refusal(why: Refusal) -> Self {
+        Self { refused: Some(why), protocol: None, draining: None, promise_ms: None }
     }
 }
 
-/// Reads a host's answer, and returns the protocol of a stream that it has accepted.
-pub(crate) fn read_reply(bytes: &[u8]) -> Result<Protocol, StreamError> {
+/// Reads a host's answer, and returns the protocol and the promise if it has accepted the stream.
+pub(crate) fn read_reply(bytes: &[u8]) -> Result<(Protocol, Duration), StreamError> {
     let reply = cbor::decode(bytes, HEADER_BYTES_MAX);
     match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
         FullReply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
         FullReply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
-        FullReply { refused, protocol, .. } => Ok(StreamReply { refused, protocol }.speaks()),
+        FullReply { refused, protocol, promise_ms, .. } => {
+            let promise = Duration::from_millis(promise_ms.unwrap_or(0).into());
+            Ok((StreamReply { refused, protocol }.speaks(), promise))
+        }
     }
 }
 
@@ -174,6 +182,8 @@ pub struct IncomingStream {
     pub header: StreamHeader,
     halves: Option<(SendStream, RecvStream)>,
     connection: Connection,
+    promises: Promises,
+    promise_ms: Option<u32>,
     span: Span,
 }
 
@@ -183,9 +193,11 @@ impl IncomingStream {
         header: StreamHeader,
         connection: Connection,
         (send, recv): (SendStream, RecvStream),
+        promises: Promises,
         span: Span,
     ) -> Self {
-        Self { endpoint, header, halves: Some((send, recv)), connection, span }
+        let halves = Some((send, recv));
+        Self { endpoint, header, halves, connection, promises, promise_ms: None, span }
     }
 
     /// Returns the stream's span in the log.
@@ -201,13 +213,23 @@ impl IncomingStream {
         async move { drop(stopped.await) }
     }
 
+    /// Lets the peer's next streams bring their first bytes, once this one is accepted.
+    #[doc(hidden)]
+    pub fn promise_answers(&mut self) {
+        let promise = self.promises.make(early::rtt(&self.connection));
+        self.promise_ms = Some(promise.as_millis() as u32);
+    }
+
     /// Accepts the stream and announces the service's protocol.
     ///
     /// # Errors
     /// [`StreamError::Broken`] if the peer has disconnected.
     pub async fn accept(mut self, protocol: Protocol) -> Result<OpenedStream, StreamError> {
         let (mut send, recv) = self.halves.take().expect("taken only here and on drop");
-        write_frame(&mut send, &cbor::encode(&StreamReply::yes(protocol))).await?;
+        let StreamReply { refused, protocol: number } = StreamReply::yes(protocol);
+        let reply =
+            FullReply { refused, protocol: number, draining: None, promise_ms: self.promise_ms };
+        write_frame(&mut send, &cbor::encode(&reply)).await?;
         Ok(OpenedStream { send, recv, protocol, connection: self.connection.clone() })
     }
 
@@ -290,6 +312,9 @@ mod tests {
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x03]).unwrap().speaks(), Protocol::Datagrams);
         // A protocol from a later version.
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x07]).unwrap().speaks(), Protocol::Bytes);
+        let promising = [0xa1, 0x04, 0x18, 100];
+        assert_eq!(read_reply(&promising), Ok((Protocol::Bytes, Duration::from_millis(100))));
+        assert_eq!(StreamReply::decode(&promising).unwrap(), StreamReply::default());
         let no = FullReply::refusal(Refusal::ScopeDenied);
         assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);
         assert_eq!(

@@ -105,7 +105,9 @@ async fn read_header(
         let peer = || shared.admission.peer_of(endpoint);
         let span = spans::stream(&connection, &send, peer, &header.service);
         span.in_scope(|| debug!("waiting for the access decision"));
-        let stream = IncomingStream::new(endpoint, header, connection, (send, recv), span);
+        let promises = shared.streams.promises.clone();
+        let stream =
+            IncomingStream::new(endpoint, header, connection, (send, recv), promises, span);
         let left = match shared.stream_taker.get() {
             Some(take) => take(stream),
             None => Some(stream),

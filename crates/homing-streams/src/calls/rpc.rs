@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use homing_api::Code;
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
@@ -48,6 +49,14 @@ impl Origin {
     /// Returns the path of the HTTP request.
     pub(super) fn path(&self) -> Option<&str> {
         self.request.as_ref().map_or(&self.path, |request| &request.path).as_deref()
+    }
+
+    /// Notes that the request and its calls began this much earlier than their records.
+    pub(super) fn backdate(&mut self, by: Duration) {
+        let mut pending = self.pending.0.lock();
+        for call in pending.iter_mut().map(|(_, call)| call).chain(&mut self.request) {
+            call.backdate(by);
+        }
     }
 
     /// Notes the rule that admitted the latest message, for its call record.

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome};
@@ -68,6 +69,19 @@ impl Tap {
                 }
             }
             Self::Lines(exchange) => exchange.on_received(bytes),
+            Self::Waiting(_) | Self::Off => {}
+        }
+    }
+
+    /// Notes that the open requests were sent this much earlier than they were seen.
+    pub(crate) fn backdate(&mut self, by: Duration) {
+        match self {
+            Self::Http(http) => {
+                for exchange in &mut http.open {
+                    exchange.origin.backdate(by);
+                }
+            }
+            Self::Lines(exchange) => exchange.origin.backdate(by),
             Self::Waiting(_) | Self::Off => {}
         }
     }

@@ -113,9 +113,13 @@ impl Streams {
         }
     }
 
-    async fn accept(&self, incoming: IncomingStream, peer: NodeId, (protocol, slot): Place) {
+    async fn accept(&self, mut incoming: IncomingStream, peer: NodeId, (protocol, slot): Place) {
         let service = incoming.header.service.clone();
         let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
+        // A promise delays a stop, which the built-in services are not worth.
+        if !self.is_draining() && !service.is_reserved() {
+            incoming.promise_answers();
+        }
         let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
         let opened = match opened {
             Ok(Ok(opened)) => opened,

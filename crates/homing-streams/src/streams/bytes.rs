@@ -88,6 +88,14 @@ impl Stream {
         Ok(())
     }
 
+    /// Accounts for the bytes that followed the header `ago`.
+    pub(crate) fn on_sent_early(&self, bytes: &[u8], ago: Duration) {
+        self.switch.on_sent_early(bytes.len());
+        self.open.entry.on_sent(bytes.len());
+        self.open.entry.watch_sent(bytes);
+        self.open.entry.backdate(ago);
+    }
+
     /// Closes the sending half and waits up to `limit` until the peer has received everything.
     #[doc(hidden)]
     pub async fn finish(&mut self, limit: Duration) -> io::Result<()> {

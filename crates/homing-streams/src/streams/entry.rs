@@ -89,6 +89,14 @@ impl Entry {
         self.tap.lock().on_received(bytes);
     }
 
+    /// Notes that the stream and its requests began this much earlier than their records.
+    pub(super) fn backdate(&self, by: Duration) {
+        self.tap.lock().backdate(by);
+        if let Some(call) = &mut *self.record.lock() {
+            call.backdate(by);
+        }
+    }
+
     /// Writes the records of the stream and of the requests that were open on it.
     pub(super) fn record_end(&self) {
         let is_dismissed = self.is_dismissed.load(Ordering::Acquire);

@@ -182,6 +182,11 @@ impl Switch {
         Poll::Ready(Ok(count))
     }
 
+    /// Counts the bytes that followed the stream's header, since a lane begins at an offset.
+    pub fn on_sent_early(&self, bytes: usize) {
+        self.state.lock().quic_sent += bytes as u64;
+    }
+
     /// Ends the writing, and waits until the peer has read what went by a lane.
     pub fn poll_finish(&self, cx: &mut Context<'_>) -> Poll<Result<(), WriteError>> {
         let state = &mut *self.state.lock();
