@@ -11,7 +11,7 @@ use std::time::Duration;
 use homing_api::ApiError;
 use homing_system::boxed;
 use rustix::net::{AddressFamily, SocketType, getsockname, sockopt};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, Ready};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::streams::{LocalKind, Stream};
@@ -68,6 +68,35 @@ impl Local {
     /// Writes all of `bytes`, waiting while the socket is full.
     pub async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.halves().1.write_all(bytes).await
+    }
+
+    /// Waits for input that has not been inspected, or for its end.
+    pub(crate) async fn readable(&self) -> io::Result<Ready> {
+        match self {
+            Local::Tcp(stream) => stream.ready(Interest::READABLE).await,
+            Local::Unix(stream) | Local::Pair { socket: stream, .. } => {
+                stream.ready(Interest::READABLE).await
+            }
+        }
+    }
+
+    /// Calls `inspect`, which returns whether it has seen all of the input. If so, the socket is
+    /// not readable until more arrives.
+    pub(crate) fn inspect_input(
+        &self,
+        inspect: impl FnOnce() -> io::Result<bool>,
+    ) -> io::Result<()> {
+        let read = || if inspect()? { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) };
+        let inspected = match self {
+            Local::Tcp(stream) => stream.try_io(Interest::READABLE, read),
+            Local::Unix(stream) | Local::Pair { socket: stream, .. } => {
+                stream.try_io(Interest::READABLE, read)
+            }
+        };
+        match inspected {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            other => other,
+        }
     }
 
     /// Borrows both halves. An owned write half would send FIN when dropped.

@@ -5,15 +5,20 @@
 //!                 ├ slow:   the command gets a copy of the socket, which outlives this daemon
 //!                 └ failed: the command gets the socket, and decides whether to try again
 //! ```
+//! The command gets no socket whose first bytes have gone with the stream's header, unless the host
+//! has refused them.
+//!
 //! Not here: sessions, datagrams and the time without a daemon, which the command handles.
 
 mod listener;
+mod preview;
 mod wire;
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_api::streams::Protocol;
@@ -22,18 +27,20 @@ use homing_base::{NodeId, Service};
 use homing_control::agent::tag_ref;
 use homing_control::problem;
 use homing_http::server::Acceptor;
+use homing_retry::Call;
 use homing_system::{boxed, task};
 use homing_transport::reset::ResetCause;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Sleep, sleep, timeout};
 
 use crate::call_limit::CallLimit;
 use crate::dialer::Dialer;
 use crate::local::Local;
-use crate::streams::Stream;
+use crate::streams::{Stream, gone};
+use preview::Preview;
 
 pub use listener::SharedListener;
 pub use wire::{Report, Reports, State};
@@ -80,6 +87,7 @@ impl Forward {
             is_tag: matches!(tag_ref(&self.peer), Ok(Some(_))),
             forward: self,
             reports_all: options.reports_all,
+            takes_bytes: AtomicBool::new(false),
             to_command: Mutex::new(to_command),
             serving,
         });
@@ -100,6 +108,8 @@ struct Shared {
     forward: Forward,
     is_tag: bool,
     reports_all: bool,
+    /// Whether the latest stream was for plain bytes. Sessions and datagrams must not get any.
+    takes_bytes: AtomicBool,
     to_command: Mutex<OwnedWriteHalf>,
     /// Closes when the command has gone.
     serving: watch::Receiver<()>,
@@ -125,22 +135,24 @@ impl Shared {
         self.serving.clone().changed().await.ok();
     }
 
-    async fn open(&self) -> Result<Stream, ApiError> {
-        let Forward { dialer, peer, service, limit, .. } = &self.forward;
+    async fn open(&self, call: &mut Call) -> Result<Stream, ApiError> {
+        let Forward { dialer, peer, service, .. } = &self.forward;
         let stream = tokio::select! {
             biased;
-            opened = dialer.connect_for_user(peer, service, *limit) => opened?,
+            opened = dialer.connect_for_call(peer, service, call) => opened?,
             () = dialer.agent.ended() => return Err(problem::stopping()),
             () = self.command_gone() => return Err(ResetCause::Exited.error()),
         };
-        expect_bytes(stream.protocol()).inspect_err(|_| stream.cut())?;
+        let expected = expect_bytes(stream.protocol());
+        self.takes_bytes.store(expected.is_ok(), Ordering::Relaxed);
+        expected.inspect_err(|_| stream.cut())?;
         stream.allow_lanes();
         Ok(stream)
     }
 
-    async fn carry(&self, stream: Stream, local: Local) -> Result<(), ApiError> {
+    async fn carry(&self, stream: Stream, local: Local, unsent: Vec<u8>) -> Result<(), ApiError> {
         let id = stream.id();
-        let mut carrying = task::in_span(stream.span(), stream.carry_over(local, Vec::new()));
+        let mut carrying = task::in_span(stream.span(), stream.carry_over(local, unsent));
         tokio::select! {
             ended = &mut carrying => ended,
             () = self.command_gone() => {
@@ -167,26 +179,19 @@ impl Connection {
             self.tell(State::Accepted, None).await;
         }
         let mut delay = pin!(sleep(REPORT_DELAY));
-        let mut opening = pin!(shared.open());
-        let opened = tokio::select! {
-            biased;
-            opened = &mut opening => opened,
-            () = &mut delay => tokio::join!(opening, self.tell(State::Waiting, Some(local.as_fd()))).0,
-        };
-        let stream = match opened {
-            Ok(stream) => stream,
-            Err(error) => {
-                self.report.error = Some(error);
-                return self.tell(State::Returned, Some(local.as_fd())).await;
-            }
-        };
+        let Some((stream, preview)) = self.open(&local, delay.as_mut()).await else { return };
         let id = stream.id();
         self.peer = Some(stream.peer());
         // This precedes the first read, or the command could send the rest on another stream.
         if self.is_reported {
             self.tell(State::Open, None).await;
         }
-        let mut carrying = pin!(shared.carry(stream, local));
+        let unsent = preview.finish(&local).unwrap_or_else(|error| {
+            let why = gone().why(error.to_string());
+            shared.forward.dialer.streams.cut(id, ResetCause::Exited, why);
+            Vec::new()
+        });
+        let mut carrying = pin!(shared.carry(stream, local, unsent));
         let ended = tokio::select! {
             biased;
             ended = &mut carrying => ended,
@@ -200,6 +205,38 @@ impl Connection {
             self.report.error = ended.err();
             self.tell(State::Ended, None).await;
         }
+    }
+
+    /// Opens the stream, or tells the command why there is none.
+    async fn open(&mut self, local: &Local, delay: Pin<&mut Sleep>) -> Option<(Stream, Preview)> {
+        let shared = self.shared.clone();
+        let mut call = Call::new(shared.forward.limit);
+        let first = call.send_early();
+        let mut preview = Preview::new(first.clone());
+        let is_early = !shared.is_tag && shared.takes_bytes.load(Ordering::Relaxed);
+        let mut opening = pin!(shared.open(&mut call));
+        let opened = tokio::select! {
+            biased;
+            never = preview.follow(local), if is_early => match never {},
+            opened = &mut opening => opened,
+            () = delay => {
+                // Whatever the command may send after a crash of this daemon must not go early too.
+                first.withhold();
+                let socket = preview.is_intact().then(|| local.as_fd());
+                tokio::join!(opening, self.tell(State::Waiting, socket)).0
+            }
+        };
+        match opened {
+            Ok(stream) => return Some((stream, preview)),
+            Err(error) => self.report.error = Some(error),
+        }
+        if preview.is_intact() {
+            self.tell(State::Returned, Some(local.as_fd())).await;
+        } else {
+            self.report.sent_bytes = first.sent().map_or(0, |(bytes, _)| bytes.len() as u64);
+            self.tell(State::Ended, None).await;
+        }
+        None
     }
 
     async fn tell(&mut self, state: State, socket: Option<BorrowedFd<'_>>) {

@@ -33,7 +33,7 @@ pub enum State {
     /// It is new.
     #[default]
     Accepted,
-    /// It has no stream yet. Its socket is attached, in case the daemon stops.
+    /// It has no stream yet. Its socket is attached in case the daemon stops, unless bytes have gone.
     Waiting,
     /// It got no stream. Its socket is attached, and nothing has been read from it.
     Returned,

@@ -138,7 +138,7 @@ impl Stream {
 }
 
 /// Builds the error for a local end that closed before the stream ended.
-pub(super) fn gone() -> ApiError {
+pub(crate) fn gone() -> ApiError {
     ApiError::new(Code::StreamBroken, "the local program closed the stream early")
 }
 

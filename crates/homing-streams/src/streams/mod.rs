@@ -60,6 +60,7 @@ use turns::Turns;
 pub use activity::Activity;
 pub use activity::RunningRequest;
 pub use carry::LocalKind;
+pub(crate) use carry::gone;
 pub use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
@@ -346,7 +347,7 @@ impl Streams {
     /// Resets a stream for its local client. Returns whether it was open.
     pub fn abort(&self, id: u64, cause: ResetCause) -> bool {
         let Some(entry) = self.tables().open.get(&id).cloned() else { return false };
-        entry.abort(cause, carry::gone());
+        entry.abort(cause, gone());
         true
     }
 

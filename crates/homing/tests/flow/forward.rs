@@ -308,8 +308,9 @@ fn the_daemon_accepts_for_a_forward_and_a_waiting_connection_outlives_it() {
     works_without_the_command(&a);
     b.kill();
     let mut waiting = connect();
-    waiting.write_all(b"early and ").unwrap();
+    // Bytes written any sooner could go with the header, and be lost with the host.
     until("the command has a copy", || shared_sockets(&a, &command) == 2);
+    waiting.write_all(b"early and ").unwrap();
     a.kill();
     b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
     a.start(&["--hostname", "agent-a", "--listen", "127.0.0.1:0", "--relay", &url]);

@@ -1,0 +1,77 @@
+//! Copies a client's first bytes for the stream that is being opened, but leaves them in the socket.
+//!
+//! If no stream opens, the command can thus take over a socket from which nothing has been read.
+
+use std::convert::Infallible;
+use std::io;
+
+use homing_retry::{FIRST_BYTES_MAX, FirstBytes};
+use rustix::buffer::spare_capacity;
+use rustix::net::{RecvFlags, recv, sockopt};
+
+use crate::local::Local;
+
+/// The part of a socket's input that has been copied.
+pub(super) struct Preview {
+    first: FirstBytes,
+    copied: usize,
+    /// A socket reports a reset only once, and a clean end after that.
+    error: Option<io::Error>,
+}
+
+impl Preview {
+    pub(super) fn new(first: FirstBytes) -> Self {
+        Self { first, copied: 0, error: None }
+    }
+
+    /// Copies the input as it arrives, until this is cancelled.
+    pub(super) async fn follow(&mut self, local: &Local) -> Infallible {
+        self.error = self.copy_all(local).await.err();
+        std::future::pending().await
+    }
+
+    /// Returns whether the socket may be given to another stream.
+    pub(super) fn is_intact(&self) -> bool {
+        self.error.is_none() && !self.first.may_have_arrived()
+    }
+
+    /// Takes the copied bytes out of the socket, and returns those that have not been sent.
+    pub(super) fn finish(self, local: &Local) -> io::Result<Vec<u8>> {
+        self.error.map_or(Ok(()), Err)?;
+        let mut discarded = vec![0; self.copied];
+        while !discarded.is_empty() {
+            let (count, _) = recv(local, &mut discarded[..], RecvFlags::empty())?;
+            if count == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            discarded.truncate(discarded.len() - count);
+        }
+        Ok(self.first.take_unsent())
+    }
+
+    async fn copy_all(&mut self, local: &Local) -> io::Result<()> {
+        // The runtime learns only in its next turn that a new socket is readable.
+        self.copy(local)?;
+        while self.copied < FIRST_BYTES_MAX {
+            let is_closed = local.readable().await?.is_read_closed();
+            local.inspect_input(|| self.copy(local))?;
+            if is_closed && self.copied < FIRST_BYTES_MAX {
+                sockopt::socket_error(local)??;
+                self.first.end();
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies what is new, and returns whether that was all of the input so far.
+    fn copy(&mut self, local: &Local) -> io::Result<bool> {
+        let mut input = Vec::with_capacity(FIRST_BYTES_MAX);
+        match recv(local, spare_capacity(&mut input), RecvFlags::PEEK) {
+            Ok(_) | Err(rustix::io::Errno::AGAIN) => {}
+            Err(error) => return Err(error.into()),
+        }
+        self.copied += self.first.push(input.get(self.copied..).unwrap_or_default());
+        Ok(self.copied < FIRST_BYTES_MAX)
+    }
+}
