@@ -230,9 +230,10 @@ impl Dialer {
             self.streams.party(peer, service, Direction::Out)
         );
         let party = party?;
-        Ok(opened.map(|opened| {
+        Ok(opened.map(|(opened, acceptance)| {
             self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            let stream = self.streams.register(party, service, opened, Direction::Out);
+            let mut stream = self.streams.register(party, service, opened, Direction::Out);
+            stream.is_shareable = acceptance.is_shareable;
             stream.span().in_scope(|| debug!("stream opened"));
             if let Some((bytes, at)) = first.as_ref().and_then(FirstBytes::sent) {
                 stream.span().in_scope(|| debug!(sent = bytes.len(), "bytes went with the header"));

@@ -285,7 +285,7 @@ impl Transport {
         target: &DialTarget,
         header: StreamHeader,
     ) -> Result<OpenedStream, StreamError> {
-        opening::open(&self.shared, target, &header, None, Duration::ZERO).await
+        Ok(self.open_stream_within(target, header, None, Duration::ZERO).await?.0)
     }
 
     /// Works like [`Transport::open_stream`], but goes on waiting for a busy peer until `patience`
@@ -298,7 +298,7 @@ impl Transport {
         header: StreamHeader,
         first: Option<&FirstBytes>,
         patience: Duration,
-    ) -> Result<OpenedStream, StreamError> {
+    ) -> Result<(OpenedStream, stream::Acceptance), StreamError> {
         opening::open(&self.shared, target, &header, first, patience).await
     }
 

@@ -27,7 +27,8 @@ use crate::pool::{Slot, alive};
 use crate::reset::ResetCause;
 use crate::shared::Shared;
 use crate::stream::{
-    OpenedStream, RESET_REFUSED, StreamError, StreamHeader, read_frame, read_reply, write_frame,
+    Acceptance, OpenedStream, RESET_REFUSED, StreamError, StreamHeader, read_frame, read_reply,
+    write_frame,
 };
 use crate::types::ALPN_STREAM;
 use crate::{dial, limits, path, spans, streams};
@@ -39,7 +40,7 @@ pub(crate) async fn open(
     header: &StreamHeader,
     first: Option<&FirstBytes>,
     patience: Duration,
-) -> Result<OpenedStream, StreamError> {
+) -> Result<(OpenedStream, Acceptance), StreamError> {
     let DialTarget::Endpoint { endpoint, .. } = target else { return Err(StreamError::NoAddress) };
     let lease = shared.streams.lease(*endpoint);
     let began = clock::since_boot();
@@ -66,7 +67,7 @@ struct Opening<'a> {
 }
 
 impl Opening<'_> {
-    async fn run(&self, slot: &Slot) -> Result<OpenedStream, StreamError> {
+    async fn run(&self, slot: &Slot) -> Result<(OpenedStream, Acceptance), StreamError> {
         let (connection, pooled) = self.connection(slot).await?;
         let may_repeat = || !self.first.is_some_and(FirstBytes::may_have_arrived);
         match self.send_header(slot, &connection).await {
@@ -115,7 +116,7 @@ impl Opening<'_> {
         &self,
         slot: &Slot,
         connection: &Connection,
-    ) -> Result<OpenedStream, StreamError> {
+    ) -> Result<(OpenedStream, Acceptance), StreamError> {
         debug!("waiting for room on the connection");
         // At the peer's stream limit, this waits for other streams to end.
         let room = pin!(connection.open_bi());
@@ -144,7 +145,7 @@ impl Opening<'_> {
         connection: &Connection,
         mut send: SendStream,
         mut recv: RecvStream,
-    ) -> Result<OpenedStream, StreamError> {
+    ) -> Result<(OpenedStream, Acceptance), StreamError> {
         write_frame(&mut send, &homing_base::cbor::encode(self.header)).await?;
         let asked = clock::since_boot();
         let may_send = slot.early.lock().on_header(asked, || early::rtt(connection));
@@ -154,8 +155,8 @@ impl Opening<'_> {
             frame = read_frame(&mut recv) => frame,
             never = sender.run() => match never {},
         };
-        let (protocol, promise) = match frame.and_then(|frame| read_reply(&frame)) {
-            Ok(accepted) => accepted,
+        let acceptance = match frame.and_then(|frame| read_reply(&frame)) {
+            Ok(acceptance) => acceptance,
             Err(error) => {
                 if is_refusal(&error, connection) {
                     slot.early.lock().on_answer(asked, Duration::ZERO);
@@ -164,9 +165,10 @@ impl Opening<'_> {
                 return Err(error);
             }
         };
-        slot.early.lock().on_answer(asked, promise);
+        slot.early.lock().on_answer(asked, acceptance.promise);
         sender.on_acceptance();
-        Ok(OpenedStream { send, recv, protocol, connection: connection.clone() })
+        let protocol = acceptance.protocol;
+        Ok((OpenedStream { send, recv, protocol, connection: connection.clone() }, acceptance))
     }
 
     /// Waits for `step`, or returns `None` when the caller's patience ends. A slow peer's other streams

@@ -4,7 +4,7 @@
 //! opener                                     host
 //!   length u32 BE ‖ {1 service tstr}  ─────►      first on every bidirectional stream
 //!   first bytes, perhaps              ─────►      not read before the stream is accepted
-//!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?, 3 draining?, 4 promise?}
+//!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?, …}
 //!   bytes                             ◄────►      bytes
 //! ```
 //! Both are deterministic CBOR maps of at most [`HEADER_BYTES_MAX`] bytes, and unknown keys are
@@ -54,7 +54,7 @@ pub struct StreamReply {
 }
 
 /// The whole of an answer, of which [`StreamReply`] is what every version reads.
-#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[cbor(map)]
 struct FullReply {
     #[n(1)]
@@ -65,6 +65,8 @@ struct FullReply {
     draining: Option<bool>,
     #[n(4)]
     promise_ms: Option<u32>,
+    #[n(5)]
+    shareable: Option<bool>,
 }
 
 impl FullReply {
@@ -72,20 +74,37 @@ impl FullReply {
     const DRAINING: Self = Self { draining: Some(true), ..Self::refusal(Refusal::RateLimited) };
 
     const fn refusal(why: Refusal) -> Self {
-        Self { refused: Some(why), protocol: None, draining: None, promise_ms: None }
+        Self {
+            refused: Some(why),
+            protocol: None,
+            draining: None,
+            promise_ms: None,
+            shareable: None,
+        }
     }
 }
 
-/// Reads a host's answer, and returns the protocol and the promise if it has accepted the stream.
-pub(crate) fn read_reply(bytes: &[u8]) -> Result<(Protocol, Duration), StreamError> {
+/// What a host says when it accepts a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Acceptance {
+    pub(crate) protocol: Protocol,
+    /// For how long it will answer further headers.
+    pub(crate) promise: Duration,
+    /// Whether several HTTP requests may use the stream at once.
+    pub is_shareable: bool,
+}
+
+/// Reads a host's answer.
+pub(crate) fn read_reply(bytes: &[u8]) -> Result<Acceptance, StreamError> {
     let reply = cbor::decode(bytes, HEADER_BYTES_MAX);
     match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
         FullReply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
         FullReply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
-        FullReply { refused, protocol, promise_ms, .. } => {
-            let promise = Duration::from_millis(promise_ms.unwrap_or(0).into());
-            Ok((StreamReply { refused, protocol }.speaks(), promise))
-        }
+        FullReply { refused, protocol, promise_ms, shareable, .. } => Ok(Acceptance {
+            protocol: StreamReply { refused, protocol }.speaks(),
+            promise: Duration::from_millis(promise_ms.unwrap_or(0).into()),
+            is_shareable: shareable == Some(true),
+        }),
     }
 }
 
@@ -183,7 +202,8 @@ pub struct IncomingStream {
     halves: Option<(SendStream, RecvStream)>,
     connection: Connection,
     promises: Promises,
-    promise_ms: Option<u32>,
+    /// The answer, if the stream is accepted.
+    reply: FullReply,
     span: Span,
 }
 
@@ -197,7 +217,7 @@ impl IncomingStream {
         span: Span,
     ) -> Self {
         let halves = Some((send, recv));
-        Self { endpoint, header, halves, connection, promises, promise_ms: None, span }
+        Self { endpoint, header, halves, connection, promises, reply: FullReply::default(), span }
     }
 
     /// Returns the stream's span in the log.
@@ -217,7 +237,13 @@ impl IncomingStream {
     #[doc(hidden)]
     pub fn promise_answers(&mut self) {
         let promise = self.promises.make(early::rtt(&self.connection));
-        self.promise_ms = Some(promise.as_millis() as u32);
+        self.reply.promise_ms = Some(promise.as_millis() as u32);
+    }
+
+    /// Lets the peer share the stream among HTTP requests, once it is accepted.
+    #[doc(hidden)]
+    pub fn offer_sharing(&mut self) {
+        self.reply.shareable = Some(true);
     }
 
     /// Accepts the stream and announces the service's protocol.
@@ -226,9 +252,7 @@ impl IncomingStream {
     /// [`StreamError::Broken`] if the peer has disconnected.
     pub async fn accept(mut self, protocol: Protocol) -> Result<OpenedStream, StreamError> {
         let (mut send, recv) = self.halves.take().expect("taken only here and on drop");
-        let StreamReply { refused, protocol: number } = StreamReply::yes(protocol);
-        let reply =
-            FullReply { refused, protocol: number, draining: None, promise_ms: self.promise_ms };
+        let reply = FullReply { protocol: StreamReply::yes(protocol).protocol, ..self.reply };
         write_frame(&mut send, &cbor::encode(&reply)).await?;
         Ok(OpenedStream { send, recv, protocol, connection: self.connection.clone() })
     }
@@ -313,7 +337,8 @@ mod tests {
         // A protocol from a later version.
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x07]).unwrap().speaks(), Protocol::Bytes);
         let promising = [0xa1, 0x04, 0x18, 100];
-        assert_eq!(read_reply(&promising), Ok((Protocol::Bytes, Duration::from_millis(100))));
+        assert_eq!(read_reply(&promising).unwrap().promise, Duration::from_millis(100));
+        assert!(read_reply(&[0xa1, 0x05, 0xf5]).unwrap().is_shareable);
         assert_eq!(StreamReply::decode(&promising).unwrap(), StreamReply::default());
         let no = FullReply::refusal(Refusal::ScopeDenied);
         assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);

@@ -129,7 +129,7 @@ async fn a_patient_caller_waits_for_a_host_that_is_only_slow() {
         a.transport.open_stream(&target, header("ssh")).await.unwrap_err();
         held.accept(Protocol::Http).await.unwrap()
     });
-    assert_eq!(opened.unwrap().protocol, Protocol::Http);
+    assert_eq!(opened.unwrap().0.protocol, Protocol::Http);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

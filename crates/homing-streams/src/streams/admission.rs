@@ -120,6 +120,9 @@ impl Streams {
         if !self.is_draining() && !service.is_reserved() {
             incoming.promise_answers();
         }
+        if self.tables().listeners.get(&service).is_some_and(|queues| queues.offers_sharing) {
+            incoming.offer_sharing();
+        }
         let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
         let opened = match opened {
             Ok(Ok(opened)) => opened,

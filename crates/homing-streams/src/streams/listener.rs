@@ -46,6 +46,7 @@ pub(super) type Place = (Protocol, mpsc::OwnedPermit<Stream>);
 #[derive(Debug)]
 pub(super) struct Queues {
     pub(super) protocol: Protocol,
+    pub(super) offers_sharing: bool,
     group: Option<Group>,
     /// The queue whose turn it is comes first.
     senders: VecDeque<mpsc::Sender<Stream>>,
@@ -110,6 +111,14 @@ impl Listener {
     #[doc(hidden)]
     pub async fn accept_unjudged(&mut self) -> Option<Stream> {
         self.incoming.recv().await
+    }
+
+    /// Tells later callers of the service that they may share a stream among HTTP requests.
+    #[doc(hidden)]
+    pub fn offer_sharing(&self) {
+        if let Some(queues) = self.streams.tables().listeners.get_mut(&self.service) {
+            queues.offers_sharing = true;
+        }
     }
 
     /// Returns the service name.
@@ -205,7 +214,7 @@ impl Streams {
             queues.admit(&service, protocol, group.as_ref())?;
         }
         let (sender, incoming) = mpsc::channel(BACKLOG_MAX);
-        let first = Queues { protocol, group, senders: VecDeque::new() };
+        let first = Queues { protocol, offers_sharing: false, group, senders: VecDeque::new() };
         tables.listeners.entry(service.clone()).or_insert(first).senders.push_back(sender);
         drop(tables);
         Ok(Listener { service, incoming, streams: self.clone() })

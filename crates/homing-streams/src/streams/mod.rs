@@ -78,6 +78,7 @@ pub struct Stream {
     open: OpenStream,
     connection: Connection,
     switch: Arc<Switch>,
+    pub(crate) is_shareable: bool,
 }
 
 impl Stream {
@@ -109,6 +110,12 @@ impl Stream {
     #[must_use]
     pub fn protocol(&self) -> Protocol {
         self.open.entry.protocol
+    }
+
+    /// Returns whether the host lets several HTTP requests use this outgoing stream at once.
+    #[doc(hidden)]
+    pub fn is_shareable(&self) -> bool {
+        self.is_shareable
     }
 
     /// Returns the stream's span in the log, for the task that serves it.
@@ -316,7 +323,7 @@ impl Streams {
         }
         drop(tables);
         let open = OpenStream { entry, streams: self.me.clone() };
-        Stream { send, recv, open, connection, switch }
+        Stream { send, recv, open, connection, switch, is_shareable: false }
     }
 
     /// Resets all streams with a peer that is no longer trusted.
