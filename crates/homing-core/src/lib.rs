@@ -46,6 +46,6 @@ pub(crate) mod trust;
 pub mod view;
 mod work;
 
-pub use agent::{Agent, access};
+pub use agent::{Agent, access, writes};
 pub use io::{Answer, Batch, Command, Event, Failure, Input, Output, Write};
 pub use message::Message;

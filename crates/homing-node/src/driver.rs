@@ -24,9 +24,10 @@ use homing_core::io::{
     AttestationRequest, Event, FleetChange, FleetCommand, FleetEvent, LinkId, LogEvent, LogRequest,
     MessageCommand, PortEvent, RequestId, StorageFault,
 };
+use homing_core::writes::{Held, Wait, WriteQueue, reply_wait};
 use homing_core::{Agent, Answer, Command, Failure, Input, Message, Output, Write};
 use homing_home::health::Health;
-use homing_home::store::{Held, Store, StoreError, Wait, WriteQueue, remedy, reply_wait};
+use homing_home::store::{Store, StoreError, remedy};
 use homing_monitoring::Monitoring;
 use homing_proof::attestation::Verifier;
 use homing_proof::audit::AuditLog;
@@ -42,7 +43,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::{debug, error, info, warn};
 
 use crate::node::Shared;
-use disk::{Disk, Round};
+use disk::{Disk, Round, WaitingTask};
 use watches::Watches;
 
 /// A caller that is waiting for the result of a command.
@@ -212,7 +213,9 @@ impl Driver {
     fn on_request(&mut self, request: Request) {
         let (command, sender) = match request {
             Request::Command(command, sender) => (command, sender),
-            Request::Saved(subject, reader) => return self.writes.notify(&subject, reader),
+            Request::Saved(subject, reader) => {
+                return self.writes.notify(&subject, Box::new(WaitingTask(reader)));
+            }
             Request::Query(query) => {
                 self.watches.review(self.clock.now(), &self.agent);
                 return query(&self.agent);
@@ -448,9 +451,7 @@ impl Driver {
         for held in released {
             match held {
                 Held::Output(output) => self.perform(*output),
-                Held::Reader(reader) => {
-                    let _ = reader.send(());
-                }
+                Held::Reader(reader) => reader.wake(),
             }
         }
     }

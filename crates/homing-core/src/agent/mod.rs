@@ -9,7 +9,7 @@
 //! A part reads the others through its `Context`, and affects them only by queueing a `Change`.
 //! `state` lists the parts, `inputs` routes to them, and `views` has the read-only queries.
 //! [`access`], `naming`, `overload`, `routes` and `seeds` keep no state; they answer questions
-//! about several parts.
+//! about several parts. [`writes`] is for the shell, and says which outputs wait for the disk.
 
 pub mod access;
 mod audit_log;
@@ -34,6 +34,7 @@ mod statements;
 mod tests;
 mod touched;
 mod views;
+pub mod writes;
 
 use std::time::Duration;
 

@@ -4,12 +4,10 @@
 //! driver ── Persist(batch) ──► writer thread ── BEGIN IMMEDIATE … COMMIT (synchronous=FULL) ──► driver
 //! ```
 //! In WAL mode a crash leaves either the whole batch or none of it. The driver goes on meanwhile:
-//! `queue` holds what it writes next and the outputs that wait, which `dependencies` selects.
+//! [`homing_core::writes`] holds what it writes next and the outputs that wait.
 
 mod backup;
 mod check;
-mod deferred;
-mod dependencies;
 mod error;
 mod fleets;
 mod load;
@@ -17,9 +15,7 @@ mod losses;
 mod messages;
 mod peek;
 mod port;
-mod queue;
 mod references;
-mod rows;
 mod schema;
 mod sql;
 #[cfg(test)]
@@ -39,7 +35,6 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use check::checkpoint;
 pub use check::{verify, verify_pages, verify_registry};
-pub use dependencies::{Subject, Wait, reply_wait};
 pub use error::StoreError;
 pub use error::remedy;
 pub use error::unsaved;
@@ -47,7 +42,6 @@ pub use load::Contents;
 pub use load::STARTUP_ROWS_MAX;
 pub use losses::{log_is_damaged, losses};
 pub use peek::{peek, peek_record};
-pub use queue::{Commit, Held, WriteQueue};
 pub use schema::SCHEMA_VERSION;
 pub use write::StoreCounts;
 

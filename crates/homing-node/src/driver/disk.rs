@@ -9,11 +9,27 @@ use futures_util::future::BoxFuture;
 use homing_base::Wall;
 use homing_core::audit::Fact;
 use homing_core::io::LogEvent;
-use homing_home::store::{Commit, Store, StoreError};
+use homing_core::writes::{Commit, Reader};
+use homing_home::store::{Store, StoreError};
 use homing_proof::audit::AuditLog;
+use tokio::sync::oneshot;
 
 /// Blocking work on a file other than the store, which may have a result for the core.
 type Job = Box<dyn FnOnce() -> Option<LogEvent> + Send>;
+
+/// A task that waits until what it has read is saved.
+#[derive(Debug)]
+pub(super) struct WaitingTask(pub oneshot::Sender<()>);
+
+impl Reader for WaitingTask {
+    fn wake(self: Box<Self>) {
+        let _ = self.0.send(());
+    }
+
+    fn has_left(&self) -> bool {
+        self.0.is_closed()
+    }
+}
 
 /// What a round has done.
 pub(super) struct Round {

@@ -9,7 +9,7 @@ use homing_audit::Reader;
 use homing_base::{NodeId, Wall, with_causes};
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::{ConsistencyProof, Fact, ProofBundle, SignedEntry, UnverifiedEntry};
-use homing_home::store::Subject;
+use homing_core::writes::Subject;
 use homing_proof::anchoring::add_anchors;
 use homing_proof::audit::error::{broken, read_error};
 use serde::Serialize;

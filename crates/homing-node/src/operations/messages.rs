@@ -20,8 +20,8 @@ use homing_core::io::{
 };
 use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
 use homing_core::messages::wire::file_offer;
+use homing_core::writes::Subject;
 use homing_core::{Agent, Answer, Command};
-use homing_home::store::Subject;
 use homing_transfer::message_state::{Follower, InboxFilter};
 use homing_transfer::tag_messages::choose_recipient;
 

@@ -17,8 +17,8 @@ use homing_control::reference_watch::state_of;
 use homing_core::dht::Mode;
 use homing_core::dht::mode::SETTING_NAME;
 use homing_core::io::{ReferenceCommand, ReferenceKey, ReferenceView};
+use homing_core::writes::Subject;
 use homing_core::{Answer, Command};
-use homing_home::store::Subject;
 
 use super::millis;
 use super::peers::{layer_name, within};

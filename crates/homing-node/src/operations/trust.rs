@@ -17,8 +17,8 @@ use homing_control::events::summary_of;
 use homing_control::problem::keys::is_unconfirmed;
 use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::{PeerView, RequestView};
+use homing_core::writes::Subject;
 use homing_core::{Agent, Answer, Command};
-use homing_home::store::Subject;
 
 use super::standing::standing;
 use super::{state_of, trust_facts};

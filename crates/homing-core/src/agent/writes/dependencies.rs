@@ -7,13 +7,12 @@
 use std::collections::BTreeMap;
 
 use homing_base::{MessageId, NodeId};
-use homing_core::fleets::wire::{Exchange, FleetMessage};
-use homing_core::io::{
-    FleetCommand, LinkId, MessageCommand, MessageEvent, MessageWrite, ReferenceWrite,
-};
-use homing_core::messages::wire::{self as mail, Mail};
-use homing_core::references::wire::{self as notes, ReferenceMessage};
-use homing_core::{Agent, Answer, Command, Event, Message, Output, Write};
+
+use crate::fleets::wire::{Exchange, FleetMessage};
+use crate::io::{FleetCommand, LinkId, MessageCommand, MessageEvent, MessageWrite, ReferenceWrite};
+use crate::messages::wire::{self as mail, Mail};
+use crate::references::wire::{self as notes, ReferenceMessage};
+use crate::{Agent, Answer, Command, Event, Message, Output, Write};
 
 /// What ends the wait for a write, besides its commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,24 +7,31 @@
 //! ```
 //! The core never stops for the disk, so its memory is ahead. What it writes while a commit runs is
 //! merged into the next one. An *outage* is a time in which commits stall or fail; it only changes
-//! which kinds of [`Wait`] still hold. Nothing here does I/O.
+//! which kinds of [`Wait`] still hold. The daemon's driver and the simulator each own one.
+
+mod deferred;
+mod dependencies;
+mod rows;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use homing_base::{Mono, Wall};
-use homing_core::audit::Fact;
-use homing_core::io::{RequestId, StorageFault};
-use homing_core::messages::wire::{self as mail, Mail};
-use homing_core::{Answer, Batch, Message, Output, Write};
-use tokio::sync::oneshot;
 
-use super::deferred::DeferredWrite;
-use super::dependencies::{Need, Subject, Unsaved, Wait};
-use super::rows::{is_cache, row};
+use crate::audit::Fact;
+use crate::io::{RequestId, StorageFault};
+use crate::messages::wire::{self as mail, Mail};
+use crate::{Answer, Batch, Message, Output, Write};
+use deferred::DeferredWrite;
+use dependencies::{Need, Unsaved};
+use rows::{is_cache, row};
+
+pub use dependencies::{Subject, Wait, reply_wait};
 
 /// While writes fail, cache updates are dropped beyond this many rows. The core bounds all others.
-pub(super) const WRITES_MAX: usize = 8_192;
+const WRITES_MAX: usize = 8_192;
 /// The same for a disk that is only slow, and so will take them.
 const WRITES_SLOW_MAX: usize = 8 * WRITES_MAX;
 /// Beyond this many held outputs, a message is dropped in an outage as if its link had broken, and
@@ -54,7 +61,16 @@ pub enum Held {
     /// An output of the core.
     Output(Box<Output>),
     /// A task that has read what is not saved yet.
-    Reader(oneshot::Sender<()>),
+    Reader(Box<dyn Reader>),
+}
+
+/// A task that waits for a commit.
+pub trait Reader: std::fmt::Debug + Send + Sync {
+    /// Lets it go on.
+    fn wake(self: Box<Self>);
+
+    /// Returns whether it has stopped waiting.
+    fn has_left(&self) -> bool;
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,7 +137,7 @@ impl WriteQueue {
     }
 
     /// Returns `output` if it may be performed now, and otherwise holds it. For a reply, `wait`
-    /// comes from [`super::reply_wait`].
+    /// comes from [`reply_wait`].
     pub fn filter(&mut self, output: Output, wait: Option<Wait>) -> Option<Output> {
         if self.saved == self.latest {
             return Some(output);
@@ -154,12 +170,12 @@ impl WriteQueue {
     }
 
     /// Tells `reader` when the changes to `subject` so far are saved, or cannot be.
-    pub fn notify(&mut self, subject: &Subject, reader: oneshot::Sender<()>) {
+    pub fn notify(&mut self, subject: &Subject, reader: Box<dyn Reader>) {
         let need = self.unsaved.need(subject, Wait::UntilFault);
         if need.position(self.least_wait()) <= self.saved {
-            let _ = reader.send(());
+            reader.wake();
         } else {
-            self.held.retain(|(_, held)| !matches!(held, Held::Reader(it) if it.is_closed()));
+            self.held.retain(|(_, held)| !matches!(held, Held::Reader(it) if it.has_left()));
             self.held.push((need, Held::Reader(reader)));
         }
     }

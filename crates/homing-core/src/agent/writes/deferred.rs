@@ -8,7 +8,8 @@
 use std::time::Duration;
 
 use homing_base::Mono;
-use homing_core::{Batch, Write};
+
+use crate::{Batch, Write};
 
 /// The initial delay between deferred writes.
 const WAIT_FIRST: Duration = Duration::from_millis(100);

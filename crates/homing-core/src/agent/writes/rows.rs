@@ -1,8 +1,8 @@
 //! Which row a write changes, and whether it may be lost.
 
-use homing_core::Write;
-use homing_core::audit::witness::WitnessWrite;
-use homing_core::io::{MessageWrite, ReferenceWrite};
+use crate::Write;
+use crate::audit::witness::WitnessWrite;
+use crate::io::{MessageWrite, ReferenceWrite};
 
 /// Names the row that a write replaces or deletes; `None` if it appends a row.
 pub(super) fn row(write: &Write) -> Option<String> {

@@ -1,0 +1,146 @@
+use homing_base::statement::SignedStatement;
+use homing_base::{
+    AgentRecord, IdentityKey, InstanceId, NodeId, Now, Record, Seq, Statement, StatementKind,
+};
+
+use super::*;
+use crate::io::LinkId;
+use crate::message::{ByeReason, TrustSync};
+
+const NOW: Now = Now { mono: Mono(0), wall: Wall(1_795_230_000_000) };
+
+fn key(seed: u8) -> IdentityKey {
+    IdentityKey::from_seed([seed; 32])
+}
+
+fn record(seed: u8, sequence: u64) -> Record {
+    let key = key(seed);
+    let record = AgentRecord::new(key.public(), InstanceId([9; 32]), Seq(sequence), NOW.wall);
+    record.sign(&key).unwrap()
+}
+
+fn statement(from: u8, to: NodeId, sequence: u64) -> SignedStatement {
+    let from = key(from);
+    Statement {
+        kind: StatementKind::Grant,
+        from: from.public(),
+        to,
+        sequence: Seq(sequence),
+        issued: NOW.wall,
+        expires: None,
+        services: None,
+        reason: None,
+        name: None,
+    }
+    .sign(&from)
+    .unwrap()
+}
+
+#[derive(Debug)]
+struct PatientReader;
+
+impl Reader for PatientReader {
+    fn wake(self: Box<Self>) {}
+
+    fn has_left(&self) -> bool {
+        false
+    }
+}
+
+fn send(link: u64, message: Message) -> Output {
+    Output::Send { link: LinkId(link), message }
+}
+
+fn trust(statement: &SignedStatement) -> Output {
+    send(1, Message::Trust(TrustSync { mine: Some(statement.bytes().to_vec()), yours: None }))
+}
+
+fn kinds(released: Vec<Held>) -> Vec<&'static str> {
+    let kind = |held| match held {
+        Held::Output(output) => match *output {
+            Output::Send { message, .. } => message.kind(),
+            _ => "other",
+        },
+        Held::Reader(_) => "reader",
+    };
+    released.into_iter().map(kind).collect()
+}
+
+/// Tries a commit on a full disk, and returns its batch.
+fn fail(queue: &mut WriteQueue) -> Batch {
+    let Commit { batch, facts } = queue.begin(NOW.mono);
+    queue.on_failed(NOW.mono, StorageFault::Full, facts);
+    batch
+}
+
+#[test]
+fn an_outage_holds_back_only_messages_that_depend_on_unsaved_writes() {
+    let saved = statement(1, key(2).node_id(), 1);
+    let unsaved = statement(1, key(3).node_id(), 1);
+    let mut queue = WriteQueue::default();
+    queue.add(NOW.mono, vec![Write::Statement(unsaved.clone())]);
+    fail(&mut queue);
+    assert!(queue.filter(send(1, Message::Pong(1)), None).is_some());
+    assert!(queue.filter(trust(&saved), None).is_some());
+    for _ in 0..2 {
+        assert!(queue.filter(trust(&unsaved), None).is_none());
+    }
+    queue.begin(NOW.mono);
+    assert_eq!(kinds(queue.on_saved()), ["trust"]);
+}
+
+#[test]
+fn an_outage_bounds_its_backlog_without_dropping_or_reordering_promises() {
+    let mut queue = WriteQueue::default();
+    let peer = key(2).node_id();
+    let latest = [Write::ForgetRecord(peer), Write::Record(record(2, 2))];
+    queue.add(NOW.mono, vec![Write::Record(record(2, 1))]);
+    queue.add(NOW.mono, latest.to_vec());
+    assert_eq!(fail(&mut queue), latest);
+    for n in 0..2 * WRITES_MAX as u64 {
+        let mut id = [0; 32];
+        id[..8].copy_from_slice(&n.to_be_bytes());
+        queue.add(NOW.mono, vec![Write::ForgetGossip(NodeId(id))]);
+    }
+    let promise = Write::Statement(statement(1, peer, 1));
+    queue.add(NOW.mono, vec![promise.clone()]);
+    assert_eq!(fail(&mut queue)[WRITES_MAX..], [promise]);
+}
+
+#[test]
+fn what_is_written_during_a_commit_waits_for_the_next_and_keeps_its_link_in_order() {
+    let mut queue = WriteQueue::default();
+    let peer = key(2).node_id();
+    queue.add(NOW.mono, vec![Write::Record(record(2, 1))]);
+    queue.begin(NOW.mono);
+    assert!(queue.filter(send(1, Message::Records(Vec::new())), None).is_some());
+
+    let revocation = statement(1, peer, 1);
+    queue.add(NOW.mono, vec![Write::Statement(revocation.clone())]);
+    queue.add(NOW.mono, vec![Write::Record(record(2, 2))]);
+    let bye = Message::Bye(ByeReason::Idle);
+    for held in [trust(&revocation), send(1, Message::Echo(1)), send(1, bye)] {
+        assert!(queue.filter(held, None).is_none());
+    }
+    for free in [Output::Sever { peer }, send(1, Message::Pong(1)), send(2, Message::Echo(1))] {
+        assert!(queue.filter(free, None).is_some());
+    }
+    queue.notify(&Subject::Statements, Box::new(PatientReader));
+    assert!(queue.on_saved().is_empty());
+    assert_eq!(queue.begin(NOW.mono).batch.len(), 2);
+    assert_eq!(kinds(queue.on_saved()), ["trust", "echo", "bye", "reader"]);
+    assert_eq!(queue.deadline(), None);
+}
+
+#[test]
+fn a_stalled_commit_releases_the_own_record_and_calls_but_no_promise() {
+    let mut queue = WriteQueue::default();
+    let grant = statement(1, key(2).node_id(), 1);
+    queue.add(NOW.mono, vec![Write::OwnRecord(record(1, 2)), Write::Statement(grant.clone())]);
+    queue.begin(NOW.mono);
+    for held in [send(1, Message::Records(Vec::new())), trust(&grant), send(1, Message::Echo(1))] {
+        assert!(queue.filter(held, None).is_none());
+    }
+    assert_eq!(kinds(queue.on_stalled()), ["records", "echo"]);
+    assert_eq!(kinds(queue.on_saved()), ["trust"]);
+}
