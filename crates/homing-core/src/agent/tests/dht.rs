@@ -416,6 +416,7 @@ fn a_linked_seed_that_missed_the_join_is_asked_again() {
     }
     let contacts = |world: &World| world.agent(2).dht_view(world.clock(2)).unwrap().contacts.len();
     assert_eq!(contacts(&world), 0);
+    assert!(dht_messages(&world) < 8, "{} requests", dht_messages(&world));
     world.stuck.clear();
     world.run_for(secs(10));
     assert_eq!(contacts(&world), 1);

@@ -37,6 +37,8 @@ pub(super) struct Bootstrap {
     /// The next time to try the stored contacts while the table is empty.
     retry_at: Option<Mono>,
     retry_after: Duration,
+    /// The linked seeds that did not answer the last join, and are asked again after a pause.
+    slow_seeds: Vec<Contact<Reach>>,
     seed_retries: u8,
     /// The earliest time for the next check of new servers.
     newcomers_at: Option<Mono>,
@@ -55,6 +57,7 @@ impl Bootstrap {
             under_way: false,
             retry_at: None,
             retry_after: DHT_REJOIN_FIRST,
+            slow_seeds: Vec::new(),
             seed_retries: 0,
             newcomers_at: None,
             unsuitable_since: None,
@@ -130,6 +133,7 @@ impl Context<'_, DhtState> {
         let mut seeds = std::mem::take(&mut dht.bootstrap.newcomers);
         if is_alone && dht.bootstrap.retry_at.is_none_or(|at| at <= now.mono) {
             dht.dial_queue.forget_unreachable();
+            seeds.append(&mut dht.bootstrap.slow_seeds);
             seeds.extend(dht.bootstrap.stored.iter().cloned());
         }
         if seeds.is_empty() {
@@ -149,6 +153,9 @@ impl Context<'_, DhtState> {
         let Some(dht) = self.node_mut() else { return };
         let (bootstrap, table) = (&mut dht.bootstrap, dht.machine.table());
         bootstrap.retry_at = None;
+        for seed in std::mem::take(&mut bootstrap.slow_seeds) {
+            bootstrap.enqueue(seed);
+        }
         bootstrap.newcomers.retain(|c| table.entry(&c.id).is_none());
         let due = bootstrap.newcomers_at.is_none_or(|at| at <= now.mono);
         if bootstrap.newcomers.is_empty() || !due {
@@ -168,6 +175,7 @@ impl Context<'_, DhtState> {
         debug!(?outcome, ?report, contacts, "joined the DHT");
         let bootstrap = &mut dht.bootstrap;
         bootstrap.under_way = false;
+        bootstrap.slow_seeds.clear();
         bootstrap.newcomers_at = Some(now.mono.after(DHT_NEWCOMERS_INTERVAL));
         if contacts == 0 {
             bootstrap.retry_at =
@@ -200,7 +208,7 @@ impl Context<'_, DhtState> {
                 && dht.bootstrap.seed_retries < SEED_RETRIES_MAX
             {
                 dht.bootstrap.seed_retries += 1;
-                dht.bootstrap.enqueue(Contact { id, place });
+                dht.bootstrap.slow_seeds.push(Contact { id, place });
             }
         }
     }
