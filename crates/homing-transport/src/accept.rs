@@ -6,8 +6,7 @@
 //! admission, for which a connection may wait half a second, or longer while the core is behind.
 //!
 //! A handshake that is dropped costs both sides its work again, so a slow one keeps its place unless
-//! places are scarce. After the handshake, new peers take turns. If hundreds were served at once, each
-//! packet would be answered so late that it had been sent several times.
+//! places are scarce. After the handshake, new peers take turns.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -130,10 +129,11 @@ async fn accept_link(
     let Some(Ok((send, recv))) = opened else {
         return spans::close(&connection, VarInt::from_u32(0), "no stream");
     };
+    let remote = remote_of(&connection);
     let turn = match &shared.greetings {
-        Some(turns) if !shared.admission.holds(remote_of(&connection)) => tokio::select! {
+        Some(greetings) if !shared.admission.holds(remote) => tokio::select! {
             biased;
-            turn = turns.acquire() => turn.ok(),
+            turn = greetings.turn() => Some(turn),
             _ = connection.closed() => return,
         },
         _ => None,
@@ -141,8 +141,8 @@ async fn accept_link(
     let (greeting, answered) = oneshot::channel();
     let new = NewLink { connection, send, recv, dial: None, door, greeting: Some(greeting) };
     shared.links.start(shared, new);
-    if turn.is_some() {
-        let _ = timeout(limits::GREETING_TIMEOUT, answered).await;
+    if let Some(turn) = turn {
+        turn.hold(answered, || !shared.admission.holds(remote) && !is_core_behind(shared)).await;
     }
 }
 
@@ -176,15 +176,18 @@ async fn while_there_is_room<F: Future>(
 /// Waits for the core to admit an endpoint. The message that names it may still be in the queue.
 async fn is_admitted(shared: &Shared, endpoint: InstanceId) -> bool {
     let began = clock::since_boot();
-    let is_behind = || limits::EVENTS_MAX - shared.events.capacity() >= limits::EVENTS_BEHIND;
     loop {
-        let was_behind = is_behind();
+        let was_behind = is_core_behind(shared);
         if shared.admission.wait_for(endpoint, limits::ADMIT_GRACE).await {
             return true;
         }
-        let may_be_queued = was_behind || is_behind();
+        let may_be_queued = was_behind || is_core_behind(shared);
         if !may_be_queued || clock::since_boot().since(began) >= limits::HANDSHAKE_STEP_MAX {
             return false;
         }
     }
+}
+
+fn is_core_behind(shared: &Shared) -> bool {
+    limits::EVENTS_MAX - shared.events.capacity() >= limits::EVENTS_BEHIND
 }

@@ -24,6 +24,7 @@ mod early;
 mod error;
 mod facts;
 mod fleet_passes;
+mod greetings;
 pub mod health;
 mod https;
 mod keep_alive;
@@ -62,7 +63,7 @@ use homing_core::io::{DialId, DialTarget, EndpointFacts, LinkId, PortRequest};
 use homing_core::message::{ByeReason, Message};
 use homing_retry::FirstBytes;
 use homing_system::boxed;
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 use admission::Admission;
 use door_key::DoorKey;
@@ -137,7 +138,7 @@ impl Transport {
         let shared = Arc::new(Shared::new(shared::State {
             book,
             admission: Admission::default(),
-            greetings: (!config.public).then(|| Semaphore::new(limits::GREETINGS_MAX)),
+            greetings: (!config.public).then(greetings::Greetings::new),
             lanes: lanes::table::Lanes::default(),
             links: Links::default(),
             streams: Streams::default(),

@@ -15,10 +15,6 @@ pub const HANDSHAKES_UNCHECKED_MAX: usize = 32;
 /// The timeout for a stream's header. While places are scarce, it is also that for a handshake, and
 /// again for the connection's first stream.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The new peers that a private node greets at once. Further ones wait, with their handshake done.
-pub(crate) const GREETINGS_MAX: usize = 8;
-/// How long a peer that does not answer the greeting keeps others waiting.
-pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
 /// The free places below which slow handshakes are dropped.
 pub(crate) const HANDSHAKES_FREE_MIN: usize = HANDSHAKES_MAX / 4;
 /// The longest that any step of an incoming connection takes. It is QUIC's idle timeout.

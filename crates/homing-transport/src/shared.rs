@@ -6,10 +6,11 @@ use homing_core::io::EndpointFacts;
 use homing_system::opaque::Opaque;
 use iroh::unstable_net_report::NetReport;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 use crate::admission::Admission;
 use crate::doors::Doors;
+use crate::greetings::Greetings;
 use crate::lanes::table::Lanes;
 use crate::links::Links;
 use crate::pool::Streams;
@@ -30,7 +31,7 @@ pub(crate) struct State {
     pub(crate) book: Arc<RelayBook>,
     pub(crate) admission: Admission,
     /// The turns for greeting new peers. A public node greets all at once.
-    pub(crate) greetings: Option<Semaphore>,
+    pub(crate) greetings: Option<Greetings>,
     pub(crate) lanes: Lanes,
     pub(crate) links: Links,
     pub(crate) streams: Streams,
