@@ -8,6 +8,8 @@
 //! every input. Only a damaged database ends the loop.
 
 mod disk;
+#[cfg(test)]
+mod tests;
 mod watches;
 
 use std::collections::BTreeMap;
