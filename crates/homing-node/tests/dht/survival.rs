@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use homing_testing::WAIT_LIMIT;
+use homing_testing::{WAIT_LIMIT, until_async};
 
 use crate::dht::swarm::{Member, Settings, Swarm, slowest};
 
@@ -18,6 +18,8 @@ async fn a_restarted_agent_finds_its_network_with_all_bootstrap_nodes_gone() {
     let mut swarm = Swarm::start(12, 2, &[]).await;
     swarm.joined(8).await;
     let mut returning = swarm.members.pop().unwrap();
+    // Contacts are saved with a delay, so at first the store has only the bootstrap nodes.
+    until_async("other contacts are saved", || async { returning.saved_contacts() > 2 }).await;
     returning.kill();
     swarm.kill(|i| i < 2);
     // It has no configured peers, and its original bootstrap nodes are gone.

@@ -57,6 +57,11 @@ impl Member {
         *self = Self::start(&self.home, &[], &[]).await;
     }
 
+    pub(crate) fn saved_contacts(&self) -> u32 {
+        let store = rusqlite::Connection::open(self.node().home().database()).unwrap();
+        store.query_row("SELECT count(*) FROM dht_contacts", [], |row| row.get(0)).unwrap()
+    }
+
     pub(crate) async fn stats(&self) -> DhtStats {
         self.node().dht_stats().await.unwrap()
     }
