@@ -23,7 +23,6 @@ mod commands;
 mod core_dumps;
 mod help;
 mod json;
-mod memory;
 mod options;
 #[cfg(target_os = "linux")]
 mod orphans;

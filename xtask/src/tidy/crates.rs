@@ -10,6 +10,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("http", &[]),
     ("congestion", &[]),
+    ("memory", &[]),
     ("core", &["base"]),
     ("api", &["base"]),
     ("retry", &["base"]),
@@ -35,7 +36,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("relay", &["fleet"]),
     ("monitoring", &["fleet"]),
     ("node", &["console", "discovery", "monitoring", "proof", "proxy", "relay", "transfer"]),
-    ("homing", &["node", "sim"]),
+    ("homing", &["memory", "node", "sim"]),
 ];
 
 /// The crates that a daemon's shell consists of.

@@ -1,5 +1,8 @@
 //! The allocator, and how a daemon returns free memory to the system.
 //!
+//! This crate is internal: its public items may change in any release. It is separate because the
+//! program's own crate is not optimised, and every allocation passes through here.
+//!
 //! glibc's allocator keeps what a burst of streams has used, and musl's makes all threads share one
 //! lock. mimalloc returns free memory, but only while a thread allocates or when that thread asks
 //! it to. So a daemon's threads ask regularly, until they have been idle for a while.
@@ -33,7 +36,10 @@ thread_local! {
 }
 
 /// Builds a multi-threaded runtime whose workers release free memory.
-pub(crate) fn releasing_runtime() -> std::io::Result<Runtime> {
+///
+/// # Errors
+/// If the system refuses a resource that the runtime needs.
+pub fn releasing_runtime() -> std::io::Result<Runtime> {
     let runtime = Builder::new_multi_thread().enable_all().on_thread_park(release).build()?;
     let metrics = runtime.metrics();
     let workers = metrics.num_workers();
