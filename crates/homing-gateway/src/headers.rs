@@ -36,6 +36,9 @@ pub(crate) fn of_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
 
 /// Hides web console cookies from peers. Browsers send cookies to every port of a host.
 fn remove_console_cookies(headers: &mut HeaderMap) {
+    if !headers.contains_key(COOKIE) {
+        return;
+    }
     let values: Vec<HeaderValue> = headers.get_all(COOKIE).iter().cloned().collect();
     headers.remove(COOKIE);
     for value in values {
@@ -71,9 +74,8 @@ pub(crate) fn confine_to_host(headers: &mut HeaderMap) {
 fn confine_cookies(headers: &mut HeaderMap, prefix: Option<&str>) {
     let cookies = headers.get_all(SET_COOKIE).iter();
     let cookies: Vec<_> = cookies.filter_map(|value| cookie(value, prefix)).collect();
-    headers.remove(SET_COOKIE);
-    // Java still obeys this obsolete form (RFC 2965).
-    headers.remove("set-cookie2");
+    // Java still obeys the obsolete second form (RFC 2965).
+    hop::drop_named(headers, |name| matches!(name.as_str(), "set-cookie" | "set-cookie2"));
     for cookie in cookies {
         headers.append(SET_COOKIE, cookie);
     }

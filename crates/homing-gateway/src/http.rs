@@ -8,7 +8,6 @@
 //! Bodies and trailers are streamed both ways. hyper cannot send 1xx responses other than 100 and
 //! 101, so those are dropped.
 
-use std::convert::Infallible;
 use std::pin::pin;
 
 use data_encoding::BASE64;
@@ -26,37 +25,37 @@ use crate::forwarded::Forwarded;
 use crate::problem::{self, Body};
 use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
-use crate::{guard, headers, hop, tunnel};
+use crate::{guard, headers, hop, tunnel, unshared};
 
 /// The proxy user name that enables [`crate::Settings::mesh_only`] for one client, as in
 /// `http://mesh-only@127.0.0.1:7420`.
 pub const MESH_ONLY_USER: &str = "mesh-only";
 
 /// Handles one request, turning errors into responses.
-pub(crate) async fn answer(
-    gateway: Gateway,
-    request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
+///
+/// Every open request holds this future. The request is boxed because each `async fn` on its way
+/// would keep room for it.
+pub(crate) async fn answer(gateway: &Gateway, request: Box<Request<Incoming>>) -> Response<Body> {
     let version = request.version();
     let answered = match guard::well_formed(request.headers()) {
-        Ok(()) if request.method() == Method::CONNECT => connect(&gateway, request).await,
-        Ok(()) => match request.uri().authority().cloned() {
+        Ok(()) if request.method() == Method::CONNECT => Box::pin(connect(gateway, request)).await,
+        Ok(()) => match request.uri().authority().map(unshared::authority) {
             Some(authority) if !gateway.names.contain(authority.as_str()) => {
-                proxy(&gateway, request, &authority).await
+                proxy(gateway, request, &authority).await
             }
-            own => route(&gateway, request, own.as_ref()).await,
+            own => route(gateway, request, own.as_ref()).await,
         },
         Err(error) => Err(error),
     };
     let mut response = answered.unwrap_or_else(|error| problem::response(&error));
     *response.version_mut() = version;
-    Ok(response)
+    response
 }
 
 /// Opens a `CONNECT` tunnel.
 async fn connect(
     gateway: &Gateway,
-    mut request: Request<Incoming>,
+    mut request: Box<Request<Incoming>>,
 ) -> Result<Response<Body>, ApiError> {
     let authority = request.uri().authority().ok_or_else(no_port)?;
     let port = authority.port_u16().ok_or_else(no_port)?;
@@ -66,7 +65,7 @@ async fn connect(
         guard::proxied(request.headers(), authority.host(), port)?;
     }
     let far = tunnel::open(gateway, &destination, mesh_only(gateway, request.headers())).await?;
-    let upgrade = hyper::upgrade::on(&mut request);
+    let upgrade = hyper::upgrade::on(&mut *request);
     let permit = gateway.permit.clone();
     tokio::spawn(async move {
         let _permit = permit;
@@ -80,7 +79,7 @@ async fn connect(
 /// Proxies an absolute URL to a peer or another host.
 async fn proxy(
     gateway: &Gateway,
-    mut request: Request<Incoming>,
+    mut request: Box<Request<Incoming>>,
     authority: &Authority,
 ) -> Result<Response<Body>, ApiError> {
     // aiohttp sends a WebSocket handshake with `ws` instead of using CONNECT.
@@ -93,11 +92,11 @@ async fn proxy(
         Destination::resolve(authority.host(), port, |name| gateway.mesh.is_fleet(name))?;
     let mesh_only = mesh_only(gateway, request.headers());
     let host = without_user(authority);
-    let path = request.uri().path_and_query().cloned();
+    let path = request.uri().path_and_query().map(unshared::path);
     match destination {
         Destination::Mesh(target) => {
             guard::proxied_to_peer(request.headers(), authority.host(), port)?;
-            let mut response = forward(gateway, request, &target, path, &host).await?;
+            let mut response = forward(gateway, request, &target, path, Some(&host)).await?;
             headers::confine_to_host(response.headers_mut());
             Ok(response)
         }
@@ -107,10 +106,10 @@ async fn proxy(
             let version = request.version();
             *request.uri_mut() = url(&host, path)?;
             let upgrade = headers::of_request(request.headers_mut());
-            let near = upgrade.map(|_| hyper::upgrade::on(&mut request));
+            let near = upgrade.map(|_| hyper::upgrade::on(&mut *request));
             request.headers_mut().insert(HOST, header(&host)?);
             *request.version_mut() = Version::HTTP_11;
-            let response = Box::pin(external.send(gateway, request)).await?;
+            let response = Box::pin(external.send(gateway, *request)).await?;
             relay_response(gateway, response.map(Forwarded::new), version, near)
         }
     }
@@ -119,38 +118,40 @@ async fn proxy(
 /// Handles a `/@PEER/SERVICE/…` path.
 async fn route(
     gateway: &Gateway,
-    request: Request<Incoming>,
+    request: Box<Request<Incoming>>,
     authority: Option<&Authority>,
 ) -> Result<Response<Body>, ApiError> {
     guard::own(&gateway.names, authority, request.headers())?;
-    let asked = request.uri().path_and_query().cloned();
-    let route = Route::of(asked.as_ref().map_or("", PathAndQuery::as_str))?;
+    let asked = request.uri().path_and_query().map_or("", PathAndQuery::as_str).to_owned();
+    let route = Route::of(&asked)?;
     let rest = if route.rest.starts_with('/') { route.rest } else { &format!("/{}", route.rest) };
     let path = rest.parse().map_err(|_| ApiError::new(Code::Usage, "the path is malformed"))?;
-    let host = route.target.authority();
-    let mut response = forward(gateway, request, &route.target, Some(path), &host).await?;
+    let mut response = forward(gateway, request, &route.target, Some(path), None).await?;
     headers::localise(response.headers_mut(), route.prefix, &route.target);
     Ok(response)
 }
 
-/// Forwards a request, including protocol upgrades, to a peer's service.
+/// Forwards a request, including protocol upgrades, to a peer's service. `host` is the client's own
+/// name for it.
 async fn forward(
     gateway: &Gateway,
-    mut request: Request<Incoming>,
+    mut request: Box<Request<Incoming>>,
     target: &Target,
     path: Option<PathAndQuery>,
-    host: &str,
+    host: Option<&str>,
 ) -> Result<Response<Body>, ApiError> {
     let version = request.version();
     let wanted = headers::of_request(request.headers_mut());
-    let near = wanted.map(|_| hyper::upgrade::on(&mut request));
-    *request.uri_mut() = url(&target.authority(), path)?;
+    let near = wanted.map(|_| hyper::upgrade::on(&mut *request));
+    unshared::values(request.headers_mut());
+    let authority = target.authority();
+    *request.uri_mut() = url(&authority, path)?;
     if version != Version::HTTP_2 {
-        request.headers_mut().insert(HOST, header(host)?);
+        request.headers_mut().insert(HOST, header(host.unwrap_or(&authority))?);
         *request.version_mut() = Version::HTTP_11;
     }
     let span = debug_span!("gateway", peer = %target.peer, service = %target.service);
-    let response = pin!(gateway.upstream.to_peer(target, request)).instrument(span).await?;
+    let response = pin!(gateway.upstream.to_peer(target, *request)).instrument(span).await?;
     relay_response(gateway, response, version, near)
 }
 

@@ -40,6 +40,7 @@ mod serve;
 mod socks;
 mod target;
 mod tunnel;
+mod unshared;
 mod upstream;
 
 pub use homing_retry::Call;

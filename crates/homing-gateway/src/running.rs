@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -19,11 +20,12 @@ pub(crate) struct CountedBody<B> {
 
 /// Answers a request. A subscription to events need not ever end, so only its head is counted.
 pub(crate) async fn answer(
-    gateway: Gateway,
-    request: Request<Incoming>,
+    gateway: Arc<Gateway>,
+    request: Box<Request<Incoming>>,
 ) -> Result<Response<CountedBody<crate::problem::Body>>, Infallible> {
-    let (running, is_get) = (gateway.mesh.begin_request(), request.method() == Method::GET);
-    let response = http::answer(gateway, request).await?;
+    let running = gateway.mesh.begin_request();
+    let is_get = request.method() == Method::GET;
+    let response = http::answer(&gateway, request).await;
     let kind = response.headers().get(CONTENT_TYPE);
     let is_feed = is_get && kind.is_some_and(|k| k.as_bytes().starts_with(b"text/event-stream"));
     Ok(response.map(|body| CountedBody { body, _running: running.filter(|_| !is_feed) }))

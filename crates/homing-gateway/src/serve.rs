@@ -100,7 +100,7 @@ pub async fn serve(
             () = &mut shutdown => return Ok(()),
         };
         let gateway = Gateway { permit: Some(Arc::new(permit)), ..gateway.clone() };
-        open.spawn(connection(gateway, owners.clone(), stream, from));
+        open.spawn(connection(Arc::new(gateway), owners.clone(), stream, from));
     }
 }
 
@@ -111,7 +111,12 @@ fn connections_max() -> usize {
 }
 
 /// Serves one connection. The rarer protocols are boxed, so that HTTP/1 does not hold their state.
-async fn connection(gateway: Gateway, owners: Arc<Owners>, stream: TcpStream, from: SocketAddr) {
+async fn connection(
+    gateway: Arc<Gateway>,
+    owners: Arc<Owners>,
+    stream: TcpStream,
+    from: SocketAddr,
+) {
     let Ok(here) = stream.local_addr() else { return };
     if let Err(error) = owners.check(from, here).await {
         return reject(stream, &error).await;
@@ -149,11 +154,11 @@ async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
 }
 
 /// Serves HTTP/1. Client disconnects are routine and are not logged.
-async fn http1(gateway: Gateway, stream: TcpStream) {
+async fn http1(gateway: Arc<Gateway>, stream: TcpStream) {
     let last = LastRequest::default();
     let service = service_fn(|request: Request<Incoming>| {
         last.set(&request);
-        running::answer(gateway.clone(), request)
+        running::answer(gateway.clone(), Box::new(request))
     });
     let mut served =
         downstream::http1(HEAD_MAX).serve_connection(TokioIo::new(stream), service).with_upgrades();
@@ -166,8 +171,8 @@ async fn http1(gateway: Gateway, stream: TcpStream) {
     }
 }
 
-async fn http2(gateway: Gateway, stream: TcpStream) {
-    let service = service_fn(move |request| running::answer(gateway.clone(), request));
+async fn http2(gateway: Arc<Gateway>, stream: TcpStream) {
+    let service = service_fn(move |request| running::answer(gateway.clone(), Box::new(request)));
     let _ = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_header_list_size(HEAD_BYTES_MAX as u32)

@@ -237,6 +237,9 @@ impl<'a> Route<'a> {
 /// Decodes the percent-encoded characters that can occur in a peer.
 fn plain(segment: &str) -> String {
     let mut text = segment.to_owned();
+    if !text.contains('%') {
+        return text;
+    }
     for (encoded, sign) in [
         ("%40", "@"),
         ("%3A", ":"),

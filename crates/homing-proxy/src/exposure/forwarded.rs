@@ -14,13 +14,16 @@ use super::roots::FilteredBody;
 /// A request body without identity fields in its trailers.
 pub(super) struct ForwardedBody {
     body: FilteredBody,
-    form: Option<(FieldScanner, Arc<AtomicBool>)>,
+    form: Option<(Box<FieldScanner>, Arc<AtomicBool>)>,
 }
 
 impl ForwardedBody {
     /// Wraps a body. With a `form`, it sets that flag and fails before a forbidden value of the
     /// `_method` field has been passed on.
-    pub(super) fn new(body: FilteredBody, form: Option<(FieldScanner, Arc<AtomicBool>)>) -> Self {
+    pub(super) fn new(
+        body: FilteredBody,
+        form: Option<(Box<FieldScanner>, Arc<AtomicBool>)>,
+    ) -> Self {
         Self { body, form }
     }
 }

@@ -175,7 +175,7 @@ pub(super) fn admit<B>(
 }
 
 /// Prepares the check of a body that could override its request's method with a forbidden one.
-pub(super) fn form_check<B>(request: &Request<B>, permit: &Permit) -> Option<FormCheck> {
+pub(super) fn form_check<B>(request: &Request<B>, permit: &Permit) -> Option<Box<FormCheck>> {
     if permit.is_open()
         || request.method() != Method::POST
         || !overrides::is_form(request.headers())
@@ -184,7 +184,7 @@ pub(super) fn form_check<B>(request: &Request<B>, permit: &Permit) -> Option<For
     }
     let (clause, methods) = forbidden_methods(permit, "POST", request.uri().path())?;
     let scanner = FieldScanner::of_form(request.headers(), methods);
-    Some(FormCheck { scanner, refusal: Refusal::because(clause, OVERRIDDEN) })
+    Some(Box::new(FormCheck { scanner, refusal: Refusal::because(clause, OVERRIDDEN) }))
 }
 
 /// Returns the clause of a changed permit that forbids a running request, whatever tool it calls.

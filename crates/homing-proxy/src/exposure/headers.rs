@@ -43,7 +43,7 @@ const TRUSTED: [&str; 15] = [
 
 /// The verified identity of the caller, as header values.
 #[derive(Clone, Debug)]
-pub(super) struct Identity(Vec<(&'static str, HeaderValue)>);
+pub(super) struct Identity(Vec<(HeaderName, HeaderValue)>);
 
 impl Identity {
     /// Describes a caller, with its membership of a shared `fleet` if it has one.
@@ -62,13 +62,14 @@ impl Identity {
             .filter_map(|(name, (_, text))| Some((name, text.parse::<HeaderValue>().ok()?)));
         fields.extend(membership);
         fields.extend(peer.name.as_ref().map(|name| ("homing-peer-name", value(name.as_str()))));
-        Self(fields)
+        let named = |(name, value)| (HeaderName::from_static(name), value);
+        Self(fields.into_iter().map(named).collect())
     }
 
     /// Sets the identity headers, replacing any that the peer sent.
     pub(super) fn put(&self, headers: &mut HeaderMap) {
         for (name, value) in &self.0 {
-            headers.insert(*name, value.clone());
+            headers.insert(name, value.clone());
         }
     }
 }

@@ -210,7 +210,7 @@ async fn answer(
 async fn forward(
     request: Request<RequestBody>,
     context: &Arc<StreamContext>,
-    form: Option<FormCheck>,
+    form: Option<Box<FormCheck>>,
 ) -> Response<Body> {
     let request = match roots::of_request(request, &context.host.entry) {
         Ok(request) => request,

@@ -160,7 +160,7 @@ impl Proxy {
         &self,
         mut request: Request<FilteredBody>,
         context: &Arc<StreamContext>,
-        form: Option<FormCheck>,
+        form: Option<Box<FormCheck>>,
     ) -> Answer {
         let Some(_place) = self.requests.take(context.peer).await else {
             let why = "too many pending requests from this peer";
@@ -190,7 +190,7 @@ impl Proxy {
             framing::for_http1(&mut request, is_waiting);
         }
         let is_overridden = form.is_some().then(Arc::<AtomicBool>::default);
-        let (scanner, form) = form.map(|form| (form.scanner, form.refusal)).unzip();
+        let (scanner, form) = form.map(|form| (Box::new(form.scanner), form.refusal)).unzip();
         let request =
             request.map(|body| ForwardedBody::new(body, scanner.zip(is_overridden.clone())));
         let server = ServerFor { server: &self.server, peer: context.peer };
