@@ -36,7 +36,7 @@ impl Agent {
             Input::Message { link, message } => return self.on_message(link, *message),
             Input::Garbage { link } => return self.part::<Connections>().on_garbage(link),
 
-            Input::LinkInDoubt { link } => self.part::<Connections>().on_doubt(link),
+            Input::LinkInDoubt { link } => self.part::<Connections>().on_transport_doubt(link),
             Input::LinkUp(up) => {
                 self.part::<Dialer>().own().answered.extend(up.dial);
                 self.part::<Connections>().on_link_up(up);

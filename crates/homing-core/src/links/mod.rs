@@ -69,6 +69,8 @@ pub(crate) struct Link {
     pub budgets: BTreeMap<&'static str, Bucket>,
     /// Whether the transport reports a relayed path.
     pub relayed: bool,
+    /// When the transport last had a reason to believe that the link is broken.
+    pub doubted_at: Option<Mono>,
     /// When the link came up, or last changed between a relayed and a direct path.
     pub path_since: Mono,
 }
@@ -138,6 +140,7 @@ impl Link {
             software: None,
             budgets: BTreeMap::new(),
             relayed: false,
+            doubted_at: None,
             path_since: now,
         }
     }

@@ -86,6 +86,8 @@ impl Connection {
         while let Some(client) = next {
             let began = clock::since_boot();
             self.set(State::Up);
+            // The relay may have restarted, and its node with it.
+            self.doubt_links();
             self.ping();
             let (stream, sink) = client.split();
             self.uplink.set_open(true);
@@ -201,7 +203,7 @@ impl Connection {
                     Ok(client) => return Some(client),
                     Err(failure) => failure,
                 },
-                never = self.go_down_if_slow(if again { PROBE_TIMEOUT } else { UPLINK_SLOW }) => match never {},
+                never = self.go_down_if_slow(again) => match never {},
                 // The attempt may be waiting on a network that is gone.
                 Ok(()) = changes.changed() => continue,
             };
@@ -227,7 +229,9 @@ impl Connection {
     }
 
     /// Lets another relay take over while an attempt goes on.
-    async fn go_down_if_slow(&self, after: Duration) -> Infallible {
+    async fn go_down_if_slow(&self, again: bool) -> Infallible {
+        let may_be_busy = self.uplink.state() == State::Doubted && !self.has_other_relay();
+        let after = if again && !may_be_busy { PROBE_TIMEOUT } else { UPLINK_SLOW };
         sleep(after + self.uplink.rtt().unwrap_or_default().min(PROBE_TIMEOUT) * 5).await;
         if self.uplink.state().error().is_none() {
             self.set(State::Down(diagnosis::silence(&self.relays.book, &self.uplink.relay)));
@@ -334,6 +338,10 @@ impl Connection {
         }
     }
 
+    fn doubt_links(&self) {
+        self.relays.doubt(self.switch.through(&self.uplink));
+    }
+
     fn release(&self) -> bool {
         self.switch.release(&self.uplink)
     }
@@ -345,8 +353,10 @@ impl Connection {
         }
         let (relay, door) = (self.uplink.relay.authority(), self.switch.key.door);
         debug!(relay, ?door, ?state, "uplink changed");
-        if before == State::Up {
-            self.relays.doubt(self.switch.through(&self.uplink));
+        // A late answer from the only relay is no reason to replace the links through it.
+        let is_lost = before.is_connected() && !state.is_connected();
+        if is_lost || (state == State::Doubted && self.has_other_relay()) {
+            self.doubt_links();
         }
         if self.uplink.is_kept() {
             if before == State::Up {

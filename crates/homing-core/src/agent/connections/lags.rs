@@ -21,7 +21,7 @@ const LAG_PER_CALLER: Duration = Duration::from_millis(5);
 /// A dial and its `Hello` take two round trips, which is less than this on any usual path.
 const DIAL_SLOW: Duration = LAG_MIN.saturating_mul(3);
 
-/// The latest lag of each admitted peer.
+/// The latest lag of each admitted peer, or at a relay of each member.
 #[derive(Default)]
 pub(crate) struct Lags {
     latest: BTreeMap<NodeId, Lag>,
@@ -75,7 +75,10 @@ impl Context<'_, Connections> {
             let at = &mut self.own().relay_lagged_at;
             *at = Some(lag.at).max(*at);
         }
-        if own > known && self.is_admitted(peer) {
+        // A relay admits no member, yet their lags show when its own queue is long.
+        let is_carried =
+            || self.settings.public && self.fleets.machine.claims_of(peer).next().is_some();
+        if own > known && (self.is_admitted(peer) || is_carried()) {
             self.note_lag(peer, lag);
         }
         for id in self.connections.links.ids_of(peer) {

@@ -4,6 +4,7 @@
 //! Anything else can only postpone its deadline, which is then noticed when the old one comes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use homing_base::Mono;
 
@@ -11,7 +12,7 @@ use super::Connections;
 use crate::agent::context::Context;
 use crate::deadlines::Deadlines;
 use crate::io::LinkId;
-use crate::limits::{BUSY_MAX, HELLO_TIMEOUT, LINK_IDLE, LOOKUP_TIMEOUT, SILENCE_GRACE};
+use crate::limits::{BUSY_MAX, HELLO_TIMEOUT, LAG_GRACE, LINK_IDLE, LOOKUP_TIMEOUT, SILENCE_GRACE};
 use crate::links::liveness::probe_after;
 use crate::links::{Link, set_member};
 
@@ -46,25 +47,45 @@ impl Connections {
         let delayed_at = self.stalled_at.max(self.relay_lagged_at.filter(|_| link.relayed));
         delayed_at.map_or(sent, |at| at.after(SILENCE_GRACE).min(sent.after(BUSY_MAX)))
     }
+}
 
+impl Context<'_, Connections> {
     /// Returns when an unauthenticated link is closed.
     pub(super) fn hello_deadline(&self, link: &Link) -> Mono {
         // A stranger must not hold its place longer just by acknowledging packets.
         let is_busy = link.dial.is_some() && link.liveness.lagged_at().is_some();
-        let timeout = if is_busy { BUSY_MAX } else { HELLO_TIMEOUT };
-        link.up_at.after(timeout).max(self.excused_until(link, link.up_at))
+        let is_relay = link.dial.is_some_and(|dial| self.dialer.is_for_relay(dial));
+        let is_queued = is_relay && link.relayed && link.doubted_at.is_none();
+        let timeout = if is_busy || is_queued { BUSY_MAX } else { HELLO_TIMEOUT };
+        link.up_at.after(timeout).max(self.connections.excused_until(link, link.up_at))
     }
 
     /// Returns when an ordinary link is next probed or judged.
     pub(super) fn silence_deadline(&self, link: &Link) -> Mono {
-        let deadline = link.liveness.deadline(self.schedule.pace);
+        let deadline = link.liveness.deadline(self.connections.schedule.pace);
         // After a network change, a second link is cheaper than waiting.
         let probe = link.liveness.unanswered_probe().filter(|_| !link.liveness.is_on_trial());
-        probe.map_or(deadline, |sent| deadline.max(self.excused_until(link, sent)))
+        let Some(sent) = probe else { return deadline };
+        deadline
+            .max(self.connections.excused_until(link, sent))
+            .max(sent.after(self.patience(link)))
     }
-}
 
-impl Context<'_, Connections> {
+    /// Returns how long a probe may take on a link whose replacement would only add to a load.
+    fn patience(&self, link: &Link) -> Duration {
+        let is_doubted = link.doubted_at >= Some(link.liveness.heard);
+        let Some(peer) = link.peer().filter(|_| !is_doubted) else { return Duration::ZERO };
+        if link.relayed && self.dialer.is_connected_relay(peer) {
+            // A relay and its node are one process, so the node runs while the connection holds.
+            BUSY_MAX
+        } else if self.fleets.is_mere_caller(peer) {
+            // It may be calling hundreds. Nothing here waits for it, and it checks the link itself.
+            LAG_GRACE
+        } else {
+            Duration::ZERO
+        }
+    }
+
     /// Brings the deadlines of the touched links up to date.
     pub(crate) fn schedule_links(&mut self) {
         let mut ids = std::mem::take(&mut self.own().links.touched);
@@ -97,10 +118,10 @@ impl Context<'_, Connections> {
 
     fn deadline_of(&self, link: &Link) -> Option<Mono> {
         match link.proven {
-            None => Some(self.connections.hello_deadline(link)),
+            None => Some(self.hello_deadline(link)),
             Some(_) if link.brief => self.trust_repeat_at(link),
             Some(_) => {
-                let silence = self.connections.silence_deadline(link);
+                let silence = self.silence_deadline(link);
                 let idle = link.idle_since.map(|at| at.after(LINK_IDLE));
                 [self.trust_repeat_at(link), Some(silence), idle].into_iter().flatten().min()
             }

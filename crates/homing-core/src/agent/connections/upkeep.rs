@@ -29,7 +29,7 @@ impl Context<'_, Connections> {
         let now = self.now.mono;
         let Some(link) = self.connections.links.link(id) else { return };
         let Some(peer) = link.peer() else {
-            if self.connections.hello_deadline(link) <= now {
+            if self.hello_deadline(link) <= now {
                 self.close(id, ByeReason::Protocol);
             }
             return;
@@ -38,7 +38,7 @@ impl Context<'_, Connections> {
             return;
         }
         let is_unneeded = link.idle_since.is_some_and(|at| now.since(at) >= LINK_IDLE);
-        let is_excused = now < self.connections.silence_deadline(link);
+        let is_excused = now < self.silence_deadline(link);
         match link.liveness.verdict(now, self.connections.schedule.pace) {
             Verdict::Dead if !is_excused => {
                 self.counters().links_dead += 1;

@@ -53,8 +53,17 @@ impl Context<'_, Connections> {
         }
     }
 
+    /// Notes that the link's endpoint has left its relay, or that the relay was lost.
+    pub(crate) fn on_transport_doubt(&mut self, id: LinkId) {
+        let now = self.now.mono;
+        if let Some(link) = self.link_mut(id) {
+            link.doubted_at = Some(now);
+        }
+        self.on_doubt(id);
+    }
+
     /// Finds out within seconds whether a link still works.
-    pub(crate) fn on_doubt(&mut self, id: LinkId) {
+    pub(super) fn on_doubt(&mut self, id: LinkId) {
         let until = self.now.mono.after(IN_USE_BRIEFLY);
         if let Some(link) = self.link_mut(id) {
             link.liveness.use_until(until);

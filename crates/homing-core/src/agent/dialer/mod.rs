@@ -130,6 +130,12 @@ impl Dialer {
         self.seed_peers().any(|seed| seed == peer)
     }
 
+    /// Returns whether a peer is the node of a relay to which this agent is connected.
+    pub(crate) fn is_connected_relay(&self, peer: NodeId) -> bool {
+        let mut seeds = self.connected.iter().filter_map(|relay| self.seed_at(relay));
+        seeds.any(|seed| seed.peer == Some(peer))
+    }
+
     /// Returns the URLs of a peer that is a seed only because fleets list it beside this node's relay.
     pub(crate) fn listed_as(&self, peer: NodeId) -> Option<Vec<RelayRef>> {
         let listed = |seed: &Seed| match (&seed.target, seed.purpose) {

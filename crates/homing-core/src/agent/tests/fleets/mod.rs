@@ -16,6 +16,7 @@ mod peering;
 mod permits;
 mod relays;
 mod replicas;
+mod slow_relay;
 mod years;
 
 use homing_base::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};

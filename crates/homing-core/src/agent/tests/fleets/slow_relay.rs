@@ -1,0 +1,34 @@
+//! A relay whose node is slow while its connection holds.
+
+use super::*;
+
+const RELAY: u8 = 9;
+
+/// Stops the relay's node from answering, and returns the worker's link to it.
+fn with_silent_relay() -> (Fleet, LinkId) {
+    let (mut fleet, ..) = Fleet::new(member);
+    let link = fleet.world.view(WORKER, RELAY).unwrap().links[0].link;
+    fleet.world.input(WORKER, Input::Ports(PortEvent::Relayed { link, relayed: true }));
+    fleet.world.dark.insert(RELAY);
+    (fleet, link)
+}
+
+#[track_caller]
+fn assert_calls_wait(fleet: &mut Fleet, seconds: u64) {
+    for second in 0..seconds {
+        let outcome = fleet.connect(WORKER, "postgres.research", "5432");
+        assert!(matches!(outcome, Err(Failure::Busy { .. })), "after {second} s: {outcome:?}");
+    }
+}
+
+#[test]
+fn the_link_to_a_slow_relay_lasts_until_its_connection_is_lost() {
+    let (mut fleet, link) = with_silent_relay();
+    // It must not close the link from its side.
+    fleet.world.nodes.remove(&RELAY);
+    assert_calls_wait(&mut fleet, 10);
+    assert_eq!(fleet.world.was_closed(WORKER, link), None);
+    fleet.world.input(WORKER, Input::LinkInDoubt { link });
+    fleet.world.run_for(millis(10));
+    assert!(fleet.world.was_closed(WORKER, link).is_some());
+}
