@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use homing_base::fleet::{Body, FleetError, FleetId, Ledger, Membership, Notice, NoticeId};
-use homing_base::{Name, NodeId, Now, RelayRef};
+use homing_base::{Mono, Name, NodeId, Now, RelayRef};
 use minicbor::bytes::ByteVec;
 
 use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, HANDOVER, SYNC_BYTES_MAX};
@@ -92,6 +92,16 @@ impl Fleets {
         let fleet = self.fleet_mut(id);
         if std::mem::replace(&mut fleet.had_seed, has_seed) && !has_seed {
             fleet.handover_ends = now.mono.after(HANDOVER);
+        }
+    }
+
+    /// Goes on waiting in the fleets that have lost their last seed, because one is on its way.
+    pub(crate) fn extend_handovers(&mut self, now: Now) {
+        for fleet in self.fleets.values_mut() {
+            let has_lost_seed = !fleet.had_seed && fleet.handover_ends > Mono::default();
+            if has_lost_seed && fleet.handover_ends <= now.mono {
+                fleet.handover_ends = now.mono.after(HANDOVER);
+            }
         }
     }
 

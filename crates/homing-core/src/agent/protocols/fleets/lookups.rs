@@ -17,6 +17,8 @@ use crate::deadlines::Deadlines;
 use crate::fleets::Need;
 use crate::fleets::limits::{REPEATS_MAX, STARTUP_SLOW};
 use crate::io::{Command, Failure, PeerRef, RequestId};
+use crate::limits::BUSY_MAX;
+use crate::links::Link;
 use crate::message::LookupKey;
 
 /// The commands whose peer may be a member.
@@ -137,6 +139,23 @@ impl Context<'_, FleetState> {
             // No command waits for the answer. The IDs of commands count up and never get this high.
             let request = RequestId(self.rng().token() | (1 << 63));
             self.own().machine.find(now, request, None, key, Need::Answer);
+        }
+    }
+
+    /// Lets lookups outlast the link to a relay that still runs, however slowly it is restored.
+    pub(super) fn await_returning_relay(&mut self) {
+        let now = self.now;
+        let machine = &self.fleets.machine;
+        let is_syncing = |relay| {
+            let is_new = |link: &Link| now.mono.since(link.up_at) < BUSY_MAX;
+            self.dialer.is_connected_relay(relay)
+                && self.connections.links.of(relay).any(is_new)
+                && !machine.ids(None).any(|id| machine.is_in_sync(relay, id))
+        };
+        if machine.ids(None).any(|id| !machine.expects_seed(now, id))
+            && (overload::awaits_seed(self) || self.dialer.seed_peers().any(is_syncing))
+        {
+            self.own().machine.extend_handovers(now);
         }
     }
 

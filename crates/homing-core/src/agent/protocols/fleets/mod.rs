@@ -202,6 +202,7 @@ impl Part for Context<'_, FleetState> {
         let now = self.now;
         self.own().needs_tick = false;
         self.update_peers();
+        self.await_returning_relay();
         self.review_silence();
         self.own().machine.handle_wakeup(now);
         // A membership of this agent can begin or end by the clock alone.

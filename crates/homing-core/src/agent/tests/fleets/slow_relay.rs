@@ -32,3 +32,13 @@ fn the_link_to_a_slow_relay_lasts_until_its_connection_is_lost() {
     fleet.world.run_for(millis(10));
     assert!(fleet.world.was_closed(WORKER, link).is_some());
 }
+
+#[test]
+fn a_member_is_not_unknown_while_the_link_to_the_relay_is_being_restored() {
+    let (mut fleet, link) = with_silent_relay();
+    fleet.world.input(WORKER, Input::LinkDown { link, reason: "lost".into() });
+    assert_calls_wait(&mut fleet, 7);
+    fleet.world.dark.clear();
+    fleet.world.run_for(secs(20));
+    fleet.open_stream(WORKER);
+}
