@@ -89,6 +89,11 @@ pub const STATEMENTS_BURST: u64 = 8;
 
 /// Attempts that hold a slot; further ones queue.
 pub const DIALS_MAX: usize = 64;
+/// Attempts for calls that may always run at once.
+pub const DIAL_WINDOW_MIN: usize = 16;
+/// How much slower than the fastest they may get before fewer run. QUIC repeats a handshake's packets
+/// after 300 ms.
+pub const DIAL_DELAY_MAX: Duration = Duration::from_millis(150);
 /// Occupied slots from which an attempt queues if no call needs it.
 pub const DIALS_BACKGROUND_MAX: usize = 48;
 /// The time in which a running peer answers a dial. The dial then goes on without its slot.

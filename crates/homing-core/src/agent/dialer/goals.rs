@@ -130,6 +130,9 @@ impl Context<'_, Dialer> {
             self.announce(goal);
         }
         let reached = is_reached(self, goal);
+        if reached {
+            self.own().queue.on_reached(now, goal);
+        }
         self.with_goal(goal, |redial| {
             if reached {
                 redial.on_reached();
@@ -184,9 +187,11 @@ impl Context<'_, Dialer> {
             // More dials would only make the running ones slower.
             if overload::is_congested(self, now, Mono::default()) {
                 self.own().queue.slots.set(goal, ends);
+            } else {
+                self.own().queue.on_unanswered(goal);
             }
         }
-        while let Some((goal, since)) = self.own().queue.pop() {
+        while let Some((goal, since)) = self.own().queue.pop(now) {
             if since < now {
                 self.with_goal(goal, |redial| redial.began = now);
             }

@@ -1,13 +1,15 @@
 //! Limits the attempts that run at once. The others wait their turn.
 //!
 //! An attempt holds a slot until it ends or has had its chance, so dead peers do not block the queue.
+//! Attempts for calls also need room in a window, which grows for as long as that does not slow them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use homing_base::Mono;
 
 use crate::deadlines::Deadlines;
-use crate::limits::{DIALS_BACKGROUND_MAX, DIALS_MAX};
+use crate::limits::{DIAL_DELAY_MAX, DIAL_WINDOW_MIN, DIALS_BACKGROUND_MAX, DIALS_MAX};
 use crate::links::redial::Goal;
 
 /// What an attempt is for, most urgent first.
@@ -34,6 +36,37 @@ pub(super) struct Queue {
     next_number: u64,
     /// When each running attempt gives up its slot.
     pub slots: Deadlines<Goal>,
+    window: Window,
+}
+
+/// The attempts for calls in the current burst.
+#[derive(Default)]
+struct Window {
+    running: BTreeMap<Goal, Mono>,
+    /// The places beyond [`DIAL_WINDOW_MIN`].
+    extra: usize,
+    fastest: Option<Duration>,
+}
+
+impl Window {
+    fn is_full(&self) -> bool {
+        self.running.len() >= DIAL_WINDOW_MIN + self.extra
+    }
+
+    fn grow(&mut self) {
+        self.extra = (self.extra + 1).min(DIALS_MAX - DIAL_WINDOW_MIN);
+    }
+
+    /// A long path makes all attempts slow alike. If they get slower, they wait for each other.
+    fn on_reached(&mut self, took: Duration) {
+        let fastest = self.fastest.map_or(took, |fastest| fastest.min(took));
+        self.fastest = Some(fastest);
+        if took > fastest + DIAL_DELAY_MAX {
+            self.extra = self.extra.saturating_sub(1);
+        } else {
+            self.grow();
+        }
+    }
 }
 
 impl Queue {
@@ -58,18 +91,74 @@ impl Queue {
     }
 
     /// Takes the next goal if there is a slot for it, and says since when it has waited.
-    pub(super) fn pop(&mut self) -> Option<(Goal, Mono)> {
+    pub(super) fn pop(&mut self, now: Mono) -> Option<(Goal, Mono)> {
+        self.window.running.retain(|goal, _| self.slots.get(goal).is_some());
+        if self.window.running.is_empty() && self.waiting.is_empty() {
+            self.window = Window::default();
+        }
         let (&place, &goal) = self.waiting.first_key_value()?;
         let is_background = place.urgency == Urgency::Background;
         let limit = if is_background { DIALS_BACKGROUND_MAX } else { DIALS_MAX };
         if self.slots.keys().len() >= limit {
             return None;
         }
+        if place.urgency == Urgency::Call {
+            if self.window.is_full() {
+                return None;
+            }
+            self.window.running.insert(goal, now);
+        }
         self.remove(goal);
         Some((goal, place.since))
     }
 
+    pub(super) fn on_reached(&mut self, now: Mono, goal: Goal) {
+        if let Some(began) = self.window.running.remove(&goal) {
+            self.window.on_reached(now.since(began));
+        }
+    }
+
+    /// Notes an attempt that has had its chance. A dead peer causes no work.
+    pub(super) fn on_unanswered(&mut self, goal: Goal) {
+        if self.window.running.remove(&goal).is_some() {
+            self.window.grow();
+        }
+    }
+
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.slots.next().filter(|_| !self.waiting.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Dials 500 peers, and returns the most that were dialled at once.
+    fn widest(path: Duration, work: Duration) -> usize {
+        let mut queue = Queue::default();
+        let mut now = Mono::default();
+        let mut busy_until = now;
+        let mut widest = 0;
+        (0..500).for_each(|id| queue.push(now, Goal::Seed(id), Urgency::Call));
+        loop {
+            while let Some((goal, _)) = queue.pop(now) {
+                busy_until = busy_until.max(now).after(work);
+                queue.slots.set(goal, Some(busy_until.after(path)));
+            }
+            widest = widest.max(queue.slots.keys().len());
+            let Some(next) = queue.slots.next() else { break };
+            now = next;
+            queue.slots.take_due(now).into_iter().for_each(|goal| queue.on_reached(now, goal));
+        }
+        assert!(queue.waiting.is_empty());
+        widest
+    }
+
+    #[test]
+    fn dials_fill_a_long_path_but_not_a_slow_processor() {
+        let millis = Duration::from_millis;
+        assert_eq!(widest(millis(600), millis(1)), DIALS_MAX);
+        assert!(widest(millis(1), millis(20)) < 2 * DIAL_WINDOW_MIN);
     }
 }
