@@ -18,6 +18,7 @@ use crate::http1::Http1Sender;
 use crate::limits::{HTTP2_PING, HTTP2_WINDOW_BYTES, RESPONSE_HEAD_BYTES_MAX};
 use crate::mesh::Host;
 use crate::replay::Outgoing;
+use crate::shared::{Channel, SharedStream};
 
 /// The sending end of a connection.
 pub(crate) struct Connection {
@@ -102,6 +103,14 @@ impl Connection {
         }
     }
 
+    /// Turns an idle HTTP/1 connection into a shared stream, if its host has offered that. The
+    /// connection is then closed.
+    pub(crate) fn upgrade(&self) -> Option<Channel> {
+        let host = self.host.as_ref().filter(|host| host.offers_sharing())?;
+        let Sender::Http1(sender) = &self.sender else { return None };
+        Some(SharedStream::upgrade(sender.take_stream()?, host.clone(), self.idle))
+    }
+
     /// Returns another handle, if the connection carries several requests at once.
     pub(crate) fn share(&self) -> Option<Self> {
         let Sender::Http2(sender) = &self.sender else { return None };
@@ -155,7 +164,7 @@ fn prepare_http1(request: &mut Request<Outgoing>, form: Form) -> Option<Expectat
 }
 
 /// Returns whether an HTTP/2 server has promised not to process a request (RFC 9113 §8.7).
-fn is_refusal(error: &h2::Error) -> bool {
+pub(crate) fn is_refusal(error: &h2::Error) -> bool {
     let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
     error.is_remote() && error.reason() == Some(reason)
 }

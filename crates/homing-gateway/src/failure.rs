@@ -1,13 +1,15 @@
 //! Finds out how far a request to a peer has come, when the peer's program has not answered it.
 
+use std::error::Error;
+
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::with_causes;
 use homing_retry::Fate;
-use hyper::body::Incoming;
 use hyper::{Method, Response, StatusCode};
 
 use crate::connection::{Unanswered, find};
 use crate::hop::{RULE, UNPROCESSED};
+use crate::received::Received;
 use crate::target::Target;
 
 /// A request that got no response.
@@ -45,17 +47,25 @@ impl Failure {
         Self { error, fate: Fate::Unread }
     }
 
-    /// This is not `peer_offline`, which tells a client that it is safe to send the request again.
-    pub(crate) fn silent(target: &Target) -> Self {
+    /// Only a safe request gets `peer_offline`, which tells a client that it may be sent again.
+    pub(crate) fn silent(target: &Target, is_safe: bool) -> Self {
+        let code = if is_safe { Code::PeerOffline } else { Code::StreamBroken };
         let peer = &target.peer;
-        let error = ApiError::new(Code::StreamBroken, format!("{peer} is not answering"))
+        let error = ApiError::new(code, format!("{peer} is not answering"))
             .why("the request was sent but not acknowledged, so it may or may not have arrived")
             .hint(format!("{HOMING} wait online {peer} --timeout 10m"));
         Self { error, fate: Fate::Cut }
     }
 
     pub(crate) fn of_http(target: &Target, unanswered: &Unanswered) -> Self {
-        let cause = &unanswered.cause;
+        Self::of_cause(target, &unanswered.cause, unanswered.is_unprocessed)
+    }
+
+    pub(crate) fn of_cause(
+        target: &Target,
+        cause: &(dyn Error + 'static),
+        is_unprocessed: bool,
+    ) -> Self {
         let error = find::<ApiError>(cause).cloned().unwrap_or_else(|| {
             ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
                 .why(with_causes(cause))
@@ -63,7 +73,7 @@ impl Failure {
                     "the peer stopped during the request, or does not support this version of HTTP",
                 )
         });
-        let fate = match (error.code, unanswered.is_unprocessed) {
+        let fate = match (error.code, is_unprocessed) {
             (Code::StreamBroken, true) => Fate::Unread,
             (Code::StreamBroken, false) => Fate::Broken,
             // The peer's daemon resets a stream in these ways before its program is reached.
@@ -76,7 +86,7 @@ impl Failure {
 }
 
 /// Returns the fate of a request that the peer's daemon has answered in place of its program.
-pub(crate) fn fate_of(response: &Response<Incoming>, method: &Method) -> Option<Fate> {
+pub(crate) fn fate_of(response: &Response<Received>, method: &Method) -> Option<Fate> {
     let is_unprocessed = response.headers().contains_key(UNPROCESSED);
     if response.headers().contains_key(RULE) {
         // A rule can also refuse the rest of a batch whose other calls have run.

@@ -4,16 +4,17 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 
 use crate::affinity::Watcher;
 use crate::downstream::DeferredError;
 use crate::outcome::Judge;
+use crate::received::{BodyError, Received};
 
 /// A peer's or host's response body.
 pub(crate) struct Forwarded {
-    body: Incoming,
-    error: DeferredError<hyper::Error>,
+    body: Received,
+    error: DeferredError<BodyError>,
     /// Counts the request as open at the member that serves it, and reports its outcome.
     pub(crate) judge: Option<Judge>,
     /// Reads each piece before the client can act on it.
@@ -21,19 +22,19 @@ pub(crate) struct Forwarded {
 }
 
 impl Forwarded {
-    pub(crate) fn new(body: Incoming) -> Self {
+    pub(crate) fn new(body: Received) -> Self {
         Self { body, error: DeferredError::default(), judge: None, watcher: None }
     }
 }
 
 impl Body for Forwarded {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let Self { body, error, watcher, judge } = self.get_mut();
         let polled = error.poll(body, cx);
         if let Some(judge) = judge {

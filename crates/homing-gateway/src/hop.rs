@@ -24,7 +24,7 @@ pub const FAREWELL_GIVEN: &str = "homing-farewell=given";
 
 /// The parameters of a kept connection, which every proxy removes.
 pub const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+pub(crate) const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
 
 /// Prepares request headers for the next hop, removes those matching `dropped`, and returns the
@@ -131,7 +131,7 @@ fn join_lengths(headers: &mut HeaderMap) {
     }
 }
 
-fn switch(headers: &mut HeaderMap, to: HeaderValue) {
+pub(crate) fn switch(headers: &mut HeaderMap, to: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, to);
 }

@@ -23,6 +23,7 @@ use tracing::{Instrument, debug_span};
 use crate::external::ExternalHost;
 use crate::forwarded::Forwarded;
 use crate::problem::{self, Body};
+use crate::received::Received;
 use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
 use crate::{guard, headers, hop, tunnel, unshared};
@@ -110,7 +111,12 @@ async fn proxy(
             request.headers_mut().insert(HOST, header(&host)?);
             *request.version_mut() = Version::HTTP_11;
             let response = Box::pin(external.send(gateway, *request)).await?;
-            relay_response(gateway, response.map(Forwarded::new), version, near)
+            relay_response(
+                gateway,
+                response.map(Received::Plain).map(Forwarded::new),
+                version,
+                near,
+            )
         }
     }
 }

@@ -11,7 +11,7 @@
 //! Only the daemon's user and root may connect (checked on Linux), and requests from web pages are
 //! refused. See `docs/reference/gateway.md`. Trust, names and transport are hidden behind [`Mesh`].
 //!
-//! Exposed services share the duties of a proxy: [`hop`], [`client`] and [`downstream`].
+//! Exposed services share the duties of a proxy: [`hop`], [`client`], [`downstream`] and [`shared`].
 
 mod affinity;
 pub mod client;
@@ -33,10 +33,12 @@ pub mod outcome;
 mod owner;
 mod pool;
 mod problem;
+pub mod received;
 mod replay;
 mod running;
 mod seldom;
 mod serve;
+pub mod shared;
 mod socks;
 mod target;
 mod tunnel;
@@ -45,7 +47,7 @@ mod upstream;
 
 pub use homing_retry::Call;
 pub use http::MESH_ONLY_USER;
-pub use mesh::{Holder, Host, Mesh, MeshStream, Replica};
+pub use mesh::{Holder, Host, Mesh, MeshStream, Replica, RequestRecord};
 pub use owner::{is_backlog_full, is_listening};
 pub use seldom::seldom;
 pub use serve::{Settings, listen, serve};

@@ -6,6 +6,8 @@ use async_trait::async_trait;
 use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, Name, NodeId};
 use homing_retry::Call;
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
@@ -49,7 +51,7 @@ pub struct Holder {
     pub endpoint: InstanceId,
 }
 
-/// The other end of some kept streams.
+/// The other end of a kept stream.
 #[async_trait]
 pub trait Host: Send + Sync + 'static {
     /// Returns the agent.
@@ -66,6 +68,27 @@ pub trait Host: Send + Sync + 'static {
 
     /// Waits to see whether the host has died without acknowledging the request just sent.
     async fn is_gone(&self) -> bool;
+
+    /// Returns whether the stream may become a [shared](crate::shared) one.
+    fn offers_sharing(&self) -> bool;
+
+    /// Notes that it does so, after which each request is reported with [`Host::record`].
+    fn on_shared(&self);
+
+    /// Begins the record of a request on the shared stream.
+    fn record(&self, request: &Parts) -> Option<Arc<dyn RequestRecord>>;
+}
+
+/// A request's entry in the call log, which is written when this is dropped.
+pub trait RequestRecord: Send + Sync + 'static {
+    /// Notes a piece of the request's body.
+    fn on_sent(&self, bytes: &[u8]);
+
+    /// Notes the response's head.
+    fn on_response(&self, status: StatusCode, headers: &HeaderMap);
+
+    /// Notes a piece of the response's body.
+    fn on_received(&self, bytes: &[u8]);
 }
 
 /// The member that serves one request to a tag. The request counts as open until this is dropped.

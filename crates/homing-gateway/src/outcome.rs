@@ -10,6 +10,7 @@ use hyper::{HeaderMap, Method, StatusCode};
 use tokio::time::Instant;
 
 use crate::mesh::Replica;
+use crate::received::BodyError;
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 /// A client that leaves a body after this much silence has given up. Earlier, it has read enough.
@@ -73,7 +74,7 @@ impl Judge {
     }
 
     /// Notes the result of reading the body.
-    pub(crate) fn on_poll(&mut self, polled: &Poll<Option<hyper::Result<Frame<Bytes>>>>) {
+    pub(crate) fn on_poll(&mut self, polled: &Poll<Option<Result<Frame<Bytes>, BodyError>>>) {
         match polled {
             Poll::Pending => {
                 self.silent_since.get_or_insert_with(Instant::now);

@@ -83,6 +83,11 @@ impl Replay {
         self.0.is_none()
     }
 
+    /// Returns the length of the whole body, if that is known.
+    pub(crate) fn length(&self) -> Option<u64> {
+        self.0.as_ref().map_or(Some(0), |source| source.lock().length)
+    }
+
     /// Returns whether the client has broken off its body.
     pub(crate) fn has_failed(&self) -> bool {
         self.0.as_ref().is_some_and(|source| source.lock().has_failed)

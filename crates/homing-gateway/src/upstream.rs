@@ -3,6 +3,7 @@
 //! Not here: which kept stream will do ([`crate::kept`]), and how far a lost request has come
 //! ([`crate::failure`]).
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use homing_api::{ApiError, Code};
@@ -18,11 +19,13 @@ use crate::connection::{Connection, Form};
 use crate::failure::{Failure, fate_of};
 use crate::forwarded::Forwarded;
 use crate::hop::{FAREWELL_GIVEN, FAREWELL_WANTED, KEEP_ALIVE};
-use crate::kept::{KeptStreams, Key};
+use crate::kept::{Carrier, KeptStreams, Key, Needs};
 use crate::limits::{BACK_TO_BACK, REPLAY_BYTES_MAX};
-use crate::mesh::{Mesh, Replica};
+use crate::mesh::{Host, Mesh, Replica};
 use crate::outcome::{AwaitedHead, Judge};
-use crate::replay::{self, Replay};
+use crate::received::Received;
+use crate::replay::{self, Outgoing, Replay};
+use crate::shared::{self, Channel, Lost};
 use crate::target::{Peer, Target};
 
 /// The response headers that name the member which served a request to a tag.
@@ -52,7 +55,7 @@ struct Exchange<'a> {
 }
 
 /// What the client is told: a response with the member that gave it, or an error.
-type Answer = Result<(Response<Incoming>, Option<Box<dyn Replica>>), ApiError>;
+type Answer = Result<(Response<Received>, Option<Box<dyn Replica>>), ApiError>;
 
 impl Upstream {
     pub(crate) fn new(mesh: Arc<dyn Mesh>) -> Self {
@@ -93,17 +96,20 @@ impl Upstream {
     async fn attempt(
         &self,
         exchange: &mut Exchange<'_>,
-    ) -> Result<(Response<Incoming>, Option<Fate>), Failure> {
+    ) -> Result<(Response<Received>, Option<Fate>), Failure> {
         let target = exchange.target;
-        let (key, mut connection) = Box::pin(self.connection(exchange)).await?;
+        let (key, carrier) = Box::pin(self.connection(exchange)).await?;
         debug!(was_kept = exchange.was_kept, "waiting for the host's response");
-        let response = exchange.send(&mut connection).await?;
+        let (response, own) = match carrier {
+            Carrier::Shared(channel) => (exchange.send_shared(channel).await?, None),
+            Carrier::Own(mut own) => (Box::pin(exchange.send(&mut own)).await?, Some(own)),
+        };
         let fate = fate_of(&response, &exchange.head.method);
         if fate == Some(Fate::Unread) {
             return Err(Failure::unread(target));
         }
         // A daemon that has not read a body may be about to close the stream.
-        if fate.is_none() || exchange.body.is_empty() {
+        if let Some(connection) = own.filter(|_| fate.is_none() || exchange.body.is_empty()) {
             self.kept.put(key, connection);
         }
         if let Some(replica) = &exchange.replica {
@@ -116,7 +122,7 @@ impl Upstream {
     }
 
     /// Chooses the member if the target is a tag, and takes a kept stream or opens one.
-    async fn connection(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {
+    async fn connection(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Carrier), Failure> {
         let target = exchange.target;
         exchange.was_kept = false;
         if exchange.is_to_tag() {
@@ -125,22 +131,27 @@ impl Upstream {
             exchange.replica = Some(chosen.map_err(Failure::no_stream)?);
         }
         let key = exchange.key();
-        let is_safe = exchange.is_safe();
+        let needs = exchange.needs();
         let mut turn = None;
         if exchange.call.may_reuse() {
-            let mut kept = self.kept.take(&key, is_safe).await;
+            let mut kept = self.kept.take(&key, needs).await;
             if kept.is_none() && key.http2 {
                 turn = self.kept.turn(&key).await;
-                kept = self.kept.take(&key, is_safe).await;
+                kept = self.kept.take(&key, needs).await;
             }
-            if let Some(connection) = kept {
+            if let Some(carrier) = kept {
                 exchange.was_kept = true;
-                return Ok((key, connection));
+                return Ok((key, carrier));
             }
         }
-        let opened = Box::pin(self.open(exchange)).await;
+        let is_first = !self.kept.has_offer(&key);
+        let (key, connection) = Box::pin(self.open(exchange)).await?;
         drop(turn);
-        opened
+        if is_first || !needs.is_shareable {
+            return Ok((key, Carrier::Own(connection)));
+        }
+        let carrier = self.kept.share_new(&key, connection);
+        Ok((key, carrier))
     }
 
     async fn open(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {
@@ -177,6 +188,13 @@ impl<'a> Exchange<'a> {
         self.head.method.is_safe() && self.body.is_empty()
     }
 
+    fn needs(&self) -> Needs {
+        // A repeat takes a stream of its own, which cannot be going away already.
+        let is_shareable =
+            self.call.may_reuse() && shared::is_shareable(&self.head, self.body.length());
+        Needs { is_safe: self.is_safe(), is_shareable }
+    }
+
     fn key(&self) -> Key {
         let member = self.replica.as_ref().map(|replica| replica.member());
         Key { target: self.target.clone(), member, http2: self.head.version == Version::HTTP_2 }
@@ -195,51 +213,76 @@ impl<'a> Exchange<'a> {
     }
 
     /// Writes the request, and waits for the head of its response.
-    async fn send(&mut self, connection: &mut Connection) -> Result<Response<Incoming>, Failure> {
-        let Some(body) = self.body.restart() else {
-            let error = ApiError::new(Code::Usage, "the request body is incomplete");
-            return Err(Failure::no_stream(error));
-        };
-        let mut request = Request::from_parts(self.head.clone(), body);
+    async fn send(&mut self, connection: &mut Connection) -> Result<Response<Received>, Failure> {
+        let mut request = Request::from_parts(self.head.clone(), self.outgoing()?);
         if !self.was_kept && !connection.announces_close {
             request.headers_mut().insert(KEEP_ALIVE, HeaderValue::from_static(FAREWELL_WANTED));
         }
         let host = connection.host.clone();
-        if let Some(host) = &host {
+        // A safe request can afford to wait for the stream to break, since it is then repeated.
+        let is_watched = !self.is_safe() && connection.idle > BACK_TO_BACK;
+        let response = {
+            let sent = pin!(connection.send(request, Form::Origin));
+            let sent = self.await_head(host.as_deref(), is_watched, sent).await?;
+            sent.map_err(|cause| Failure::of_http(self.target, &cause))?
+        };
+        if !self.was_kept {
+            let promise = response.headers().get(KEEP_ALIVE);
+            connection.announces_close |= promise.is_some_and(|value| value == FAREWELL_GIVEN);
+        }
+        Ok(response.map(Received::Plain))
+    }
+
+    async fn send_shared(&self, channel: Channel) -> Result<Response<Received>, Failure> {
+        let host = channel.stream().host.clone();
+        // The rest of a burst learns of a dead host as soon as it would on new streams.
+        let may_wait = self.is_safe() && channel.is_alone;
+        let is_watched = !may_wait && channel.idle > BACK_TO_BACK;
+        let sent = pin!(channel.send(&self.head, self.outgoing()?));
+        let sent = self.await_head(Some(&*host), is_watched, sent).await?;
+        sent.map_err(|Lost { cause, is_unprocessed }| {
+            Failure::of_cause(self.target, &*cause, is_unprocessed)
+        })
+    }
+
+    fn outgoing(&self) -> Result<Outgoing, Failure> {
+        self.body.restart().ok_or_else(|| {
+            Failure::no_stream(ApiError::new(Code::Usage, "the request body is incomplete"))
+        })
+    }
+
+    /// Runs `sent`. If the host `is_watched`, this fails once that is known to have died.
+    async fn await_head<T, E>(
+        &self,
+        host: Option<&dyn Host>,
+        is_watched: bool,
+        sent: impl Future<Output = Result<T, E>>,
+    ) -> Result<Result<T, E>, Failure> {
+        if let Some(host) = host {
             host.on_request();
         }
-        // A safe request can afford to wait for the stream to break, since it is then repeated.
-        let watched = host.as_ref().filter(|_| !self.is_safe() && connection.idle > BACK_TO_BACK);
         let is_gone = async {
-            let Some(host) = watched else { return false };
+            let Some(host) = host.filter(|_| is_watched) else { return false };
             host.is_gone().await
         };
         let awaited = AwaitedHead(self.replica.as_deref());
         let sent = tokio::select! {
             biased;
-            sent = connection.send(request, Form::Origin) => sent,
-            true = is_gone => {
-                awaited.end();
-                return Err(Failure::silent(self.target));
-            }
+            sent = sent => Ok(sent),
+            true = is_gone => Err(Failure::silent(self.target, self.is_safe())),
         };
         awaited.end();
-        let response = sent.map_err(|cause| Failure::of_http(self.target, &cause))?;
-        if let Some(host) = &host {
+        if let (Some(host), Ok(Ok(_))) = (host, &sent) {
             host.on_response();
         }
-        if !self.was_kept {
-            let promise = response.headers().get(KEEP_ALIVE);
-            connection.announces_close |= promise.is_some_and(|value| value == FAREWELL_GIVEN);
-        }
-        Ok(response)
+        sent
     }
 
     /// Ends an attempt that the program has not answered. Returns `None` if another one follows.
     async fn on_loss(
         &mut self,
         fate: Fate,
-        result: Result<Response<Incoming>, ApiError>,
+        result: Result<Response<Received>, ApiError>,
     ) -> Option<Answer> {
         let was_kept = self.was_kept;
         debug!(?fate, error = ?result.as_ref().err(), was_kept, "an attempt failed");
@@ -274,7 +317,7 @@ impl<'a> Exchange<'a> {
 
 /// Names the member in its response, and ties to it what the response begins.
 fn served(
-    mut response: Response<Incoming>,
+    mut response: Response<Received>,
     method: &Method,
     replica: Box<dyn Replica>,
     conversation: Conversation,

@@ -15,7 +15,9 @@ use homing_api::calls::CallKind;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, Name, NodeId, Service};
 use homing_core::replicas::Outcome;
-use homing_gateway::{Call, Holder, Host, Mesh, MeshStream, Peer, Replica, Settings, Target};
+use homing_gateway::{
+    Call, Holder, Host, Mesh, MeshStream, Peer, Replica, Settings, Target, seldom,
+};
 use homing_home::config::GatewayConfig;
 use homing_streams::dialer::Dialer;
 use homing_streams::replicas::Lease;
@@ -205,7 +207,11 @@ struct TrustedStream {
 impl TrustedStream {
     fn boxed(mesh: &NodeMesh, stream: Stream) -> Box<dyn MeshStream> {
         stream.allow_lanes();
-        Box::new(Self { mesh: mesh.clone(), severed: Some(Box::pin(stream.severed())), stream })
+        Box::new(Self {
+            mesh: mesh.clone(),
+            severed: Some(Box::pin(seldom(stream.severed()))),
+            stream,
+        })
     }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {

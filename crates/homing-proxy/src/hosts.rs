@@ -9,11 +9,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use homing_api::Code;
 use homing_base::{Mono, Service};
-use homing_gateway::{Holder, Host};
+use homing_gateway::{Holder, Host, RequestRecord};
 use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
-use homing_streams::streams::Stream;
+use homing_streams::streams::{SharedCall, SharedCalls, Stream};
 use homing_transport::acknowledgements;
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, StatusCode};
 use iroh::endpoint::Connection;
 use parking_lot::Mutex;
 
@@ -37,8 +39,24 @@ struct WatchedHost {
     failed_probe: tokio::sync::Mutex<Option<Mono>>,
 }
 
+/// The other end of one stream.
+struct StreamHost {
+    watched: Arc<WatchedHost>,
+    /// Present if the stream may be shared.
+    calls: Option<SharedCalls>,
+}
+
+struct Record(SharedCall);
+
 impl Hosts {
     pub(crate) fn of(&self, dialer: &Dialer, stream: &Stream) -> Arc<dyn Host> {
+        Arc::new(StreamHost {
+            watched: self.watched(dialer, stream),
+            calls: SharedCalls::of(stream),
+        })
+    }
+
+    fn watched(&self, dialer: &Dialer, stream: &Stream) -> Arc<WatchedHost> {
         let connection = stream.connection();
         let mut hosts = self.0.lock();
         let known = hosts.entry(connection.stable_id()).or_default();
@@ -75,13 +93,6 @@ impl WatchedHost {
         let opened = self.dialer.try_connect(self.holder.node, &card, CallLimit::PATIENT).await;
         opened.is_err_and(|error| matches!(error.code, Code::PeerOffline | Code::NoRoute))
     }
-}
-
-#[async_trait]
-impl Host for WatchedHost {
-    fn holder(&self) -> Holder {
-        self.holder
-    }
 
     fn on_request(&self) {
         let count = acknowledgements(&self.connection);
@@ -89,10 +100,6 @@ impl Host for WatchedHost {
         if awaited.is_none_or(|(before, _)| before != count) {
             *awaited = Some((count, self.now()));
         }
-    }
-
-    fn on_response(&self) {
-        *self.awaited.lock() = None;
     }
 
     fn is_overdue(&self) -> bool {
@@ -114,10 +121,61 @@ impl Host for WatchedHost {
             })
         };
         let mut failed = self.failed_probe.lock().await;
-        if *failed < Some(sent) && is_owed() && self.fails_probe().await {
+        if *failed < Some(sent) && is_owed() && Box::pin(self.fails_probe()).await {
             *failed = Some(self.now());
         }
         *failed >= Some(sent) && is_owed()
+    }
+}
+
+#[async_trait]
+impl Host for StreamHost {
+    fn holder(&self) -> Holder {
+        self.watched.holder
+    }
+
+    fn on_request(&self) {
+        self.watched.on_request();
+    }
+
+    fn on_response(&self) {
+        *self.watched.awaited.lock() = None;
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.watched.is_overdue()
+    }
+
+    async fn is_gone(&self) -> bool {
+        self.watched.is_gone().await
+    }
+
+    fn offers_sharing(&self) -> bool {
+        self.calls.is_some()
+    }
+
+    fn on_shared(&self) {
+        if let Some(calls) = &self.calls {
+            calls.take_over();
+        }
+    }
+
+    fn record(&self, request: &Parts) -> Option<Arc<dyn RequestRecord>> {
+        Some(Arc::new(Record(self.calls.as_ref()?.begin(request)?)))
+    }
+}
+
+impl RequestRecord for Record {
+    fn on_sent(&self, bytes: &[u8]) {
+        self.0.on_sent(bytes);
+    }
+
+    fn on_response(&self, status: StatusCode, headers: &HeaderMap) {
+        self.0.on_response(status, headers);
+    }
+
+    fn on_received(&self, bytes: &[u8]) {
+        self.0.on_received(bytes);
     }
 }
 

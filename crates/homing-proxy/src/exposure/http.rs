@@ -10,6 +10,9 @@ use homing_api::{ApiError, Code};
 use homing_gateway::downstream::{self, Close, DeferredError, LastRequest};
 use homing_gateway::hop::UNPROCESSED;
 use homing_gateway::limits::HEAD_BYTES_MAX;
+use homing_gateway::received::Received;
+use homing_gateway::seldom;
+use homing_gateway::shared::{is_upgrade, switching};
 use homing_streams::streams::Activity;
 use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
@@ -18,6 +21,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tracing::{Instrument, Span, debug};
 
 use super::context::{Content, StreamContext};
@@ -27,10 +31,10 @@ use super::failures::{Failures, Tally};
 use super::guard::{self, FormCheck, Refusal};
 use super::limits::{HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
 use super::problem::problem;
-use super::record::{Record, RecordedBody};
+use super::record::{OptionalBody, Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tools::{RequestBody, ResponseBody};
-use super::{farewell, headers, origin, roots, sessions, tools};
+use super::{farewell, headers, origin, roots, sessions, shared, tools};
 
 /// The body of a response from a web server, a directory, the bridge or this node.
 pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
@@ -38,8 +42,8 @@ pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
 /// Serves one connection until it closes, trust ends or the service is removed.
 pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {
     debug!(protocol = ?first, "waiting for a request");
-    let ended = context.ended();
-    let stopped = io.stream.send.stopped();
+    let ended = seldom(context.ended());
+    let stopped = seldom(io.stream.send.stopped());
     let activity = io.stream.activity();
     activity.set_http(true);
     let connection = connection(TokioIo::new(io), first, context, activity);
@@ -88,12 +92,24 @@ async fn connection(
         }
     };
     let last = LastRequest::default();
-    let answer = service_fn(|request: Request<Incoming>| {
+    let upgrade = Mutex::new(None);
+    let answer = service_fn(|mut request: Request<Incoming>| {
         let context = context.clone();
         let activity = activity.clone();
         let tally = failures.begin();
         last.set(&request);
-        async move { Ok::<_, Infallible>(answer_counted(request, &context, &activity, tally).await) }
+        let is_upgrade = is_upgrade(&request);
+        if is_upgrade {
+            *upgrade.lock() = Some(hyper::upgrade::on(&mut request));
+        }
+        async move {
+            if is_upgrade {
+                return Ok(switching(OptionalBody(None)));
+            }
+            let request = request.map(Received::Plain);
+            let response = answer_counted(request, &context, &activity, tally).await;
+            Ok::<_, Infallible>(response.map(|body| OptionalBody(Some(body))))
+        }
     });
     if first == DetectedProtocol::Http2 {
         let mut server = http2::Builder::new(TokioExecutor::new());
@@ -115,7 +131,13 @@ async fn connection(
     let was_closed = AtomicBool::new(false);
     let closing = closing.map(|()| was_closed.store(true, Ordering::Relaxed));
     let ended = serve_or_drain!(Pin::new(&mut served), closing);
-    let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner()) else { return ended };
+    let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner()) else {
+        let upgrade = upgrade.lock().take();
+        if let Some(upgrade) = upgrade {
+            Box::pin(shared::serve(upgrade, &context, &activity)).await;
+        }
+        return ended;
+    };
     if activity.owes_farewell() {
         farewell::close(&mut io.stream, &ended, was_closed.load(Ordering::Relaxed)).await.ok();
     }
@@ -131,8 +153,8 @@ async fn connection(
 
 /// Answers a request, which counts as running until its response is complete, and is then recorded.
 /// While the agent drains or the target fails, the response tells the client to connect again.
-async fn answer_counted(
-    mut request: Request<Incoming>,
+pub(super) async fn answer_counted(
+    mut request: Request<Received>,
     context: &Arc<StreamContext>,
     activity: &Arc<Activity>,
     mut tally: Tally,
@@ -175,13 +197,13 @@ async fn answer_counted(
         error: DeferredError::default(),
         record,
         tally,
-        _running: running,
+        running,
     })
 }
 
 /// Applies the caller's rules to a request, and passes it on if they allow it.
 async fn answer(
-    request: Request<Incoming>,
+    request: Request<Received>,
     context: &Arc<StreamContext>,
     record: &mut Record,
 ) -> Response<ResponseBody<Body>> {

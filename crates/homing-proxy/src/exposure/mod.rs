@@ -48,6 +48,7 @@ mod replay;
 mod roots;
 mod serve;
 mod sessions;
+mod shared;
 mod startup;
 mod stdin;
 #[cfg(test)]

@@ -124,7 +124,7 @@ pub(super) struct RecordedBody {
     pub(super) error: DeferredError<BoxError>,
     pub(super) record: Record,
     pub(super) tally: Tally,
-    pub(super) _running: RunningRequest,
+    pub(super) running: RunningRequest,
 }
 
 impl Body for RecordedBody {
@@ -135,13 +135,14 @@ impl Body for RecordedBody {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let Self { body, error, record, tally, .. } = self.get_mut();
+        let Self { body, error, record, tally, running } = self.get_mut();
         let frame = ready!(error.poll(body, cx));
         let is_last = match &frame {
             Some(Ok(frame)) => {
                 if let Err(error) = record.check_permit() {
                     return Poll::Ready(Some(Err(error)));
                 }
+                running.on_frame();
                 record.sent += frame.data_ref().map_or(0, |data| data.len() as u64);
                 if let Some(trailers) = frame.trailers_ref() {
                     tally.on_trailers(trailers);
@@ -167,5 +168,28 @@ impl Body for RecordedBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+/// A [`RecordedBody`], or none for the upgrade to a shared stream, which is not a call.
+pub(super) struct OptionalBody(pub(super) Option<RecordedBody>);
+
+impl Body for OptionalBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        self.get_mut().0.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.as_ref().map_or(SizeHint::with_exact(0), Body::size_hint)
     }
 }

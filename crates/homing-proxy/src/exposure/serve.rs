@@ -73,7 +73,13 @@ impl RunningService {
             }
         };
         let upstream = upstream_of(&content).cloned();
+        // A command may speak HTTP itself, and the workers of a group take turns by the stream.
+        let may_share =
+            entry.mode != Mode::Tcp && !matches!(content, Content::Command(_)) && group.is_none();
         let listener = streams.listen(entry.name.clone(), entry.protocol(), group)?;
+        if may_share {
+            listener.offer_sharing();
+        }
         let open = Arc::new(Mutex::default());
         let (stop, stopped) = watch::channel(Phase::Serving);
         let host = Host {

@@ -24,7 +24,7 @@ pub use source::CallSource;
 pub(crate) use source::DatedParty;
 pub(crate) use source::OutcomeSink;
 pub(crate) use source::Party;
-pub(crate) use tap::Tap;
+pub(crate) use tap::{Exchange, Tap};
 pub use trace::continue_trace;
 
 /// The response header in which a serving agent names the rule that refused a request.

@@ -114,8 +114,9 @@ impl Tap {
     /// Records the requests that are still open. `error` is the reason why the stream broke.
     pub(crate) fn on_end(&mut self, error: Option<Code>) {
         if let (Self::Http(http), Some(code)) = (&mut *self, error) {
-            let requests = http.open.iter_mut().filter_map(|open| open.origin.request.as_mut());
-            requests.filter(|call| call.status.is_none()).for_each(|call| call.fail(code));
+            for exchange in &mut http.open {
+                exchange.on_break(code);
+            }
         }
         *self = Self::Off;
     }
@@ -156,7 +157,12 @@ impl Exchange {
         Self { origin, method: None, is_rest: false, sent, received, outcome: None }
     }
 
-    fn of_request(source: &Arc<CallSource>, method: &str, target: &str, head: &Head<'_>) -> Self {
+    pub(crate) fn of_request(
+        source: &Arc<CallSource>,
+        method: &str,
+        target: &str,
+        head: &Head<'_>,
+    ) -> Self {
         let (mut call, traceparent) = (source.begin(CallKind::Http), head.header("traceparent"));
         call.set_request(method, target);
         call.trace(traceparent);
@@ -179,7 +185,7 @@ impl Exchange {
         exchange
     }
 
-    fn on_sent(&mut self, bytes: &[u8]) {
+    pub(crate) fn on_sent(&mut self, bytes: &[u8]) {
         let Self { origin, method, is_rest, sent, .. } = self;
         if let Some(call) = &mut origin.request {
             call.sent_bytes += bytes.len() as u64;
@@ -195,7 +201,7 @@ impl Exchange {
         });
     }
 
-    fn on_response(&mut self, status: StatusCode, head: &Head<'_>) {
+    pub(crate) fn on_response(&mut self, status: StatusCode, head: &Head<'_>) {
         let refusal = head.header(RULE_HEADER).map(|rule| {
             let is_rate =
                 status == StatusCode::TOO_MANY_REQUESTS || head.header("retry-after").is_some();
@@ -218,7 +224,14 @@ impl Exchange {
         }
     }
 
-    fn on_received(&mut self, bytes: &[u8]) {
+    /// Gives a request without a response the reason why its stream broke.
+    pub(crate) fn on_break(&mut self, code: Code) {
+        if let Some(call) = self.origin.request.as_mut().filter(|call| call.status.is_none()) {
+            call.fail(code);
+        }
+    }
+
+    pub(crate) fn on_received(&mut self, bytes: &[u8]) {
         if let Some(call) = &mut self.origin.request {
             call.received_bytes += bytes.len() as u64;
         }

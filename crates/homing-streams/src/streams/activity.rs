@@ -53,6 +53,8 @@ pub struct Activity {
     requests: AtomicUsize,
     /// Responses that stay open for events and need not ever end.
     feeds: AtomicUsize,
+    /// When a feed last moved. The other bytes of its stream may belong to other requests.
+    fed_at: AtomicU64,
 }
 
 impl Activity {
@@ -122,10 +124,11 @@ impl Activity {
                 self.caller_spoke_last.load(Relaxed) || self.caller_is_done.load(Relaxed);
             return running(usize::from(is_moving || (takes_turns && is_waiting)));
         }
-        match (self.requests.load(Relaxed), self.feeds.load(Relaxed)) {
-            (0, 0) => Load { running: 0, closing: 1 },
-            (0, _) => running(usize::from(is_moving)),
-            (requests, _) => running(requests),
+        let has_feeds = self.feeds.load(Relaxed) > 0;
+        let is_fed = clock::since_boot().since(Mono(self.fed_at.load(Relaxed))) < QUIET;
+        match self.requests.load(Relaxed) + usize::from(has_feeds && is_moving && is_fed) {
+            0 => Load { running: 0, closing: usize::from(is_moving || !has_feeds) },
+            requests => running(requests),
         }
     }
 }
@@ -141,7 +144,16 @@ impl RunningRequest {
     /// Notes that the response is a subscription to events.
     pub fn into_feed(self) -> Self {
         self.activity.feeds.fetch_add(1, Relaxed);
-        Self { activity: self.activity.clone(), is_feed: true }
+        let feed = Self { activity: self.activity.clone(), is_feed: true };
+        feed.on_frame();
+        feed
+    }
+
+    /// Notes that a piece of the response is being sent.
+    pub fn on_frame(&self) {
+        if self.is_feed {
+            self.activity.fed_at.store(clock::since_boot().0, Relaxed);
+        }
     }
 }
 
@@ -185,6 +197,9 @@ mod tests {
         let feed = request.into_feed();
         fall_silent(&activity);
         assert!(activity.load(true).is_empty());
+        activity.fed_at.store(0, Relaxed);
+        drop(activity.request());
+        assert_eq!(activity.load(true), Load { running: 0, closing: 1 });
         drop(feed);
         assert_eq!(activity.load(true), Load { running: 0, closing: 1 });
     }

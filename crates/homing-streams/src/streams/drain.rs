@@ -55,6 +55,12 @@ impl Streams {
         *self.draining.borrow()
     }
 
+    /// Resolves when the agent drains.
+    pub async fn until_draining(&self) {
+        let mut draining = self.draining.subscribe();
+        draining.wait_for(|is_draining| *is_draining).await.expect("this table holds the sender");
+    }
+
     /// Returns the peer's endpoint, if the stream is open.
     pub fn endpoint_of(&self, id: u64) -> Option<InstanceId> {
         self.tables().open.get(&id).map(|entry| entry.endpoint)

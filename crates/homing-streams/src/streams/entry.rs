@@ -97,6 +97,10 @@ impl Entry {
         }
     }
 
+    pub(super) fn stop_watching(&self) {
+        self.tap.lock().on_end(None);
+    }
+
     /// Writes the records of the stream and of the requests that were open on it.
     pub(super) fn record_end(&self) {
         let is_dismissed = self.is_dismissed.load(Ordering::Acquire);

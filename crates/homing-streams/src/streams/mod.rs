@@ -23,6 +23,7 @@ mod peers;
 mod permits;
 mod raw;
 mod records;
+mod shared;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -64,6 +65,7 @@ pub(crate) use carry::gone;
 pub use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
+pub use shared::{SharedCall, SharedCalls};
 
 /// The accept queue per listener, sized for a burst of 1,000 streams. Further ones wait for room.
 pub const BACKLOG_MAX: usize = 1_024;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
-use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
+use homing_gateway::received::{BodyError, Received};
+use hyper::body::{Body, Bytes, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Sees each piece of a body as it passes.
@@ -21,7 +22,7 @@ pub(crate) struct RequestBody {
 }
 
 enum Source {
-    Streamed(Incoming),
+    Streamed(Received),
     /// It has been read and judged. Empty once it has been passed on.
     Held {
         bytes: Bytes,
@@ -31,7 +32,7 @@ enum Source {
 
 impl RequestBody {
     /// Wraps a body, and adds to `received` the bytes that are read from the peer.
-    pub(crate) fn new(body: Incoming, received: Arc<AtomicU64>) -> Self {
+    pub(crate) fn new(body: Received, received: Arc<AtomicU64>) -> Self {
         Self { ahead: None, source: Source::Streamed(body), received, watcher: None }
     }
 
@@ -58,12 +59,12 @@ impl RequestBody {
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = self.get_mut();
         if let Some((bytes, _)) = this.ahead.take() {
             return Poll::Ready(Some(Ok(Frame::data(bytes))));

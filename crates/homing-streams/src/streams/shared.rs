@@ -1,0 +1,76 @@
+//! Records the requests on a stream that the gateway shares, whose bytes the tap cannot follow.
+
+use std::sync::{Arc, Weak};
+
+use httparse::Header;
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, StatusCode};
+use parking_lot::Mutex;
+
+use super::Stream;
+use super::entry::Entry;
+use crate::calls::Exchange;
+use crate::http1::Head;
+
+/// Begins the records of one outgoing stream's requests.
+pub struct SharedCalls(Weak<Entry>);
+
+/// The record of one request, which is written when this is dropped.
+pub struct SharedCall {
+    entry: Arc<Entry>,
+    exchange: Mutex<Exchange>,
+}
+
+impl SharedCalls {
+    /// Returns `None` unless the stream's host has offered to share it.
+    pub fn of(stream: &Stream) -> Option<Self> {
+        stream.is_shareable().then(|| Self(Arc::downgrade(&stream.open.entry)))
+    }
+
+    /// Notes that from now on, requests are reported with [`Self::begin`].
+    pub fn take_over(&self) {
+        if let Some(entry) = self.0.upgrade() {
+            entry.stop_watching();
+        }
+    }
+
+    /// Begins the record of a request, unless the stream has ended.
+    pub fn begin(&self, request: &Parts) -> Option<SharedCall> {
+        let entry = self.0.upgrade()?;
+        let head = Head { request: None, status: None, headers: &fields(&request.headers) };
+        let method = request.method.as_str();
+        let exchange = Exchange::of_request(&entry.calls, method, request.uri.path(), &head);
+        Some(SharedCall { entry, exchange: Mutex::new(exchange) })
+    }
+}
+
+impl SharedCall {
+    /// Notes a piece of the request's body.
+    pub fn on_sent(&self, bytes: &[u8]) {
+        self.exchange.lock().on_sent(bytes);
+    }
+
+    /// Notes the response's head.
+    pub fn on_response(&self, status: StatusCode, headers: &HeaderMap) {
+        let head = Head { request: None, status: None, headers: &fields(headers) };
+        self.exchange.lock().on_response(status, &head);
+    }
+
+    /// Notes a piece of the response's body.
+    pub fn on_received(&self, bytes: &[u8]) {
+        self.exchange.lock().on_received(bytes);
+    }
+}
+
+impl Drop for SharedCall {
+    fn drop(&mut self) {
+        if let (_, Some(error)) = self.entry.state() {
+            self.exchange.get_mut().on_break(error.code);
+        }
+    }
+}
+
+fn fields(headers: &HeaderMap) -> Vec<Header<'_>> {
+    let fields = headers.iter();
+    fields.map(|(name, value)| Header { name: name.as_str(), value: value.as_bytes() }).collect()
+}
