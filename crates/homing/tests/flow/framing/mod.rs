@@ -3,6 +3,7 @@
 mod cases;
 mod http1;
 mod http2;
+mod shared;
 pub(super) mod wire;
 
 use super::forward::{forward, pair};
@@ -56,7 +57,7 @@ impl Route {
 struct World {
     routes: [Route; 4],
     _forward: Running,
-    _homes: [Home; 3],
+    homes: [Home; 3],
 }
 
 impl World {
@@ -66,7 +67,7 @@ impl World {
         let (_forward, port) = forward(&caller, &["0", "agent-b:web"]);
         let info = caller.json(&["info"]);
         let routes = Route::all(server, &port, info["gateway"]["listen"].as_str().unwrap());
-        Self { routes, _forward, _homes: [caller, host, relay] }
+        Self { routes, _forward, homes: [caller, host, relay] }
     }
 
     fn forward(&self) -> &Route {
