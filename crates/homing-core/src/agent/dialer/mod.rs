@@ -240,9 +240,13 @@ impl Part for Context<'_, Dialer> {
             // Whatever failed while we were cut off is worth another try now.
             Change::NetworkChanged | Change::EndpointChanged { came_online: true, .. } => {
                 self.redial_returned_relays();
+                let has_moved = matches!(change, Change::NetworkChanged);
                 for goal in self.dialer.goals.keys().copied().collect::<Vec<_>>() {
                     self.with_goal(goal, |redial| {
-                        redial.allow_redial();
+                        // Every start comes online during the first dial of its relay.
+                        if has_moved || redial.attempted || !matches!(goal, Goal::Seed(_)) {
+                            redial.allow_redial();
+                        }
                         redial.skip_backoff(now);
                     });
                 }

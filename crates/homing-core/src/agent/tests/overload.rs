@@ -156,3 +156,16 @@ fn a_peer_that_lagged_has_longer_to_answer_on_its_next_link_too() {
         assert_eq!(world.links(1, 2), 0);
     }
 }
+
+#[test]
+fn coming_online_does_not_double_the_first_dial_of_a_relay() {
+    let mut world = World::fleet(&[]);
+    world.start(1, member(1, 1));
+    let facts = world.agent(1).state.instance.facts.clone().unwrap();
+    for online in [false, true] {
+        world.input(1, Input::Endpoint(Box::new(EndpointFacts { online, ..facts.clone() })));
+    }
+    world.run_for(secs(1));
+    assert_eq!(world.links(1, 9), 1);
+    assert_eq!(world.agent(1).counters().dials, 1);
+}
