@@ -177,6 +177,7 @@ impl Fleets {
 
     pub(super) fn on_hello(&mut self, now: Now, from: NodeId, hello: FleetHello) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
+        let has_changed_link = peer.hello_received && hello.reply;
         peer.hello_received = true;
         let is_first = !std::mem::replace(&mut peer.hello_answered, true);
         peer.follows = hello.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
@@ -186,6 +187,11 @@ impl Fleets {
         let allowance = if peer.info.seed { CARRIED_MAX } else { FLEETS_MAX };
         for summary in hello.fleets.iter().take(allowance) {
             self.carry(summary.fleet, &summary.name);
+        }
+        if has_changed_link {
+            // It may have sent answers on the old link after this side had left it.
+            self.unwatch(from);
+            self.reopen_queries(from);
         }
         self.update_hub(from);
         self.update_peerings(now, from);

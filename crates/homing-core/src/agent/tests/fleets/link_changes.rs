@@ -1,12 +1,13 @@
-//! Hellos that are lost when a duplicate link is closed.
+//! Hellos and answers that are lost when a duplicate link is closed.
 
 use std::collections::VecDeque;
 
 use homing_base::Now;
 
 use super::*;
-use crate::fleets::wire::FleetMessage;
-use crate::fleets::{Fleets, FleetsOutput, PeerInfo};
+use crate::fleets::wire::{Exchange, FleetMessage};
+use crate::fleets::{Fleets, FleetsOutput, Need, PeerInfo};
+use crate::message::LookupKey;
 
 const RELAY: usize = 0;
 const MEMBER: usize = 1;
@@ -85,4 +86,22 @@ fn a_moved_member_recovers_whenever_its_first_link_closes() {
             assert_eq!(validity, Some(Ok(())), "after {delivered} messages, in order {order:?}");
         }
     }
+}
+
+#[test]
+fn a_lookup_is_repeated_at_once_if_the_relay_answered_on_the_old_link() {
+    let mut fleet = Fleet::empty(member);
+    let token = fleet.invite("worker", |_| {});
+    let mut pair = Pair::after_move(fleet.world.clock(ADMIN), &token);
+    pair.settle();
+    pair.connected[RELAY] = false;
+    pair.sides[MEMBER].find(pair.now, RequestId(1), None, &LookupKey::NodeId(id(DB)), Need::Answer);
+    pair.send_from(MEMBER);
+    pair.settle();
+    pair.connect(RELAY);
+    pair.settle();
+    pair.sides[MEMBER].handle_wakeup(pair.now);
+    pair.send_from(MEMBER);
+    let mut sent = pair.in_flight.iter();
+    assert!(sent.any(|(_, message)| matches!(message, FleetMessage::About(_, Exchange::Find(..)))));
 }
