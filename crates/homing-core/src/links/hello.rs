@@ -5,7 +5,9 @@
 //! them.
 
 use homing_base::sign1::{self, Domain, Envelope};
-use homing_base::{IdentityKey, InstanceId, Now, Record, RecordError, UnverifiedRecord, cbor};
+use homing_base::{
+    IdentityKey, InstanceId, NodeId, Now, Record, RecordError, UnverifiedRecord, cbor,
+};
 
 use crate::limits::SOFTWARE_CHARS_MAX;
 use crate::message::{ByeReason, EndpointProof, Hello, MESH_VERSION};
@@ -63,12 +65,22 @@ impl HelloError {
 }
 
 /// Performs the stateless checks on a `Hello`. The caller checks that the record is the newest.
-pub(crate) fn verify(now: Now, hello: &Hello, remote: InstanceId) -> Result<Record, HelloError> {
+/// `valid` returns an identity's known record, whose signature needs no second check.
+pub(crate) fn verify<'a>(
+    now: Now,
+    hello: &Hello,
+    remote: InstanceId,
+    valid: impl FnOnce(NodeId) -> Option<&'a Record>,
+) -> Result<Record, HelloError> {
     // Later versions remain compatible; version zero does not exist.
     if hello.version < MESH_VERSION {
         return Err(HelloError::Version(hello.version));
     }
-    let record = UnverifiedRecord::parse(&hello.record)?.verify(now)?;
+    let unverified = UnverifiedRecord::parse(&hello.record)?;
+    let record = match valid(unverified.claimed_node_id()) {
+        Some(known) if known.bytes() == hello.record => known.clone(),
+        _ => unverified.verify(now)?,
+    };
     let proof = hello.proof.as_deref();
     if record.is_retirement() || !binds(&record, remote, proof) {
         return Err(HelloError::Endpoint);

@@ -138,7 +138,9 @@ impl Context<'_, Connections> {
         }
         let port_prediction = candidates.port_prediction == Some(true);
         let Candidates { endpoint, proof, direct, relays, network, .. } = candidates;
-        if !hello::binds(record, endpoint, proof.as_deref()) {
+        // The `Hello` has proven the link's own endpoint.
+        let is_proven = self.connections.caller_on(id) == Some((peer, endpoint));
+        if !is_proven && !hello::binds(record, endpoint, proof.as_deref()) {
             return self.close_for_violation(id, "candidates lack a valid endpoint proof");
         }
         self.note_endpoint(endpoint, peer);

@@ -84,8 +84,10 @@ impl Context<'_, Connections> {
             self.on_records(id, &[hello.record.clone().into()]);
             return self.emit(Change::HelloRepeated { link: id, peer, stopped_serving });
         }
-        let (dial, record) = match hello::verify(now, hello, link.remote) {
-            Ok(record) => (link.dial, Box::new(record)),
+        let Link { dial, remote, .. } = *link;
+        let verified = hello::verify(now, hello, remote, |it| self.directory.known.valid(now, it));
+        let record = match verified {
+            Ok(record) => Box::new(record),
             Err(error) => return self.refuse_hello(id, hello, &error),
         };
         let (peer, instance) = (record.node_id(), record.instance);
