@@ -2,6 +2,7 @@
 //!
 //! iroh asks every 20 to 26 s, each time with a new QUIC connection. Only links need the answer, so a
 //! main door without links *rests*: it keeps its last external addresses and asks every five minutes.
+//! A new link ends the rest only if it has no direct path.
 //! A node with one door publishes its addresses and never rests.
 
 use std::net::SocketAddr;

@@ -24,9 +24,9 @@ use crate::activity::PendingAnswer;
 use crate::doors::remote_of;
 use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use crate::shared::Shared;
-use crate::spans;
 use crate::tasks::Tasks;
 use crate::types::TransportEvent;
+use crate::{path, spans};
 
 /// All open links.
 #[derive(Default)]
@@ -81,11 +81,8 @@ impl Links {
         let entry = Link { connection: connection.clone(), door, queue, answer: answer.clone() };
         self.table().insert(link, entry);
         self.by_endpoint.lock().insert((remote, link));
-        if door == Door::Main {
-            shared.main_used.notify_one();
-        }
         self.tasks.spawn(write(connection.clone(), send, jobs));
-        self.tasks.spawn(follow_path(shared.clone(), link, connection.path_events()));
+        self.tasks.spawn(follow_path(shared.clone(), link, door, connection.path_events()));
         let up = LinkUp { link, dial, remote, door };
         let span = spans::link(link, &connection);
         let reading = read(shared.clone(), up, connection, recv, answer, greeting, span.clone());
@@ -358,9 +355,17 @@ async fn finish(connection: &Connection, mut send: SendStream, reason: ByeReason
 async fn follow_path(
     shared: Arc<Shared>,
     link: LinkId,
+    door: Door,
     mut events: impl futures_util::Stream<Item = PathEvent> + Unpin,
 ) {
-    while events.next().await.is_some() {
+    while let Some(is_direct) = shared.links.connection(link).as_ref().map(path::has_direct) {
+        // Hole punching needs a fresh external address.
+        if door == Door::Main && !is_direct {
+            shared.main_used.notify_one();
+        }
+        if events.next().await.is_none() {
+            return;
+        }
         // If the queue is full, only the notification is lost; `path` stays accurate.
         shared.events.try_send(TransportEvent::PathChanged { link }).ok();
     }

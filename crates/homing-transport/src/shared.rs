@@ -37,7 +37,7 @@ pub(crate) struct State {
     pub(crate) streams: Streams,
     pub(crate) ports: Ports,
     pub(crate) relays: Arc<Relays>,
-    /// Wakes address discovery when the main door gets a link.
+    /// Wakes address discovery when a link of the main door has no direct path.
     pub(crate) main_used: Notify,
     /// The latest result of address discovery.
     pub(crate) report: Mutex<Option<NetReport>>,
