@@ -97,6 +97,11 @@ pub enum Input {
         /// The link, whose peer is busy but not dead.
         link: LinkId,
     },
+    /// The streams that share a link's connection have become enough to hold up its messages.
+    LinkCrowded {
+        /// The link, which should be replaced.
+        link: LinkId,
+    },
     /// An [`Output::Dial`] failed.
     DialFailed {
         /// The failed attempt.

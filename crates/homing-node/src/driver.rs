@@ -345,6 +345,9 @@ impl Driver {
                 }
                 self.writes.add(self.clock.mono(), batch);
             }
+            Output::Dial { dial, target } if self.agent.is_for_streams(dial) => {
+                self.transport.dial_for_streams(dial, target)
+            }
             Output::Dial { dial, target } => self.transport.dial(dial, target),
             Output::Send { link, message } => self.transport.send(link, &message),
             Output::Close { link, reason } => self.transport.close_link(link, reason),

@@ -24,7 +24,7 @@ use crate::doors::remote_of;
 use crate::links::NewLink;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
-use crate::types::{ALPN_MESH, ALPN_STREAM};
+use crate::types::{ALPN_MESH, ALPN_SHARED, ALPN_STREAM};
 use crate::{limits, quic, spans, streams};
 
 /// Closes a `homing/stream/1` connection of an endpoint that was not admitted.
@@ -99,6 +99,11 @@ async fn handle_incoming(
     drop(promise);
     match connection.alpn() {
         ALPN_MESH => accept_link(&shared, connection, door, &permit).await,
+        ALPN_SHARED => {
+            accept_link(&shared, connection.clone(), door, &permit).await;
+            drop(permit);
+            host_beside_link(shared, connection).await;
+        }
         ALPN_STREAM => host(shared, connection, permit).await,
         _ => spans::close(&connection, VarInt::from_u32(0), "unknown protocol"),
     }
@@ -149,7 +154,17 @@ async fn accept_link(
 async fn host(shared: Arc<Shared>, connection: Connection, permit: OwnedSemaphorePermit) {
     if is_admitted(&shared, remote_of(&connection)).await {
         drop(permit);
-        streams::serve(shared, connection).await;
+        streams::serve(shared, connection, None).await;
+    } else {
+        spans::close(&connection, CLOSE_NOT_ADMITTED, "not admitted");
+    }
+}
+
+/// Requires admission only for the first application stream, because the link may be what earns it.
+async fn host_beside_link(shared: Arc<Shared>, connection: Connection) {
+    let Ok(first) = connection.accept_bi().await else { return };
+    if is_admitted(&shared, remote_of(&connection)).await {
+        streams::serve(shared, connection, Some(first)).await;
     } else {
         spans::close(&connection, CLOSE_NOT_ADMITTED, "not admitted");
     }

@@ -15,12 +15,18 @@ use iroh::{EndpointAddr, EndpointId, TransportAddr};
 use crate::links::NewLink;
 use crate::relays::loopback;
 use crate::shared::Shared;
-use crate::types::{ALPN_MESH, ALPN_STREAM, TransportEvent};
+use crate::types::{ALPN_MESH, ALPN_SHARED, TransportEvent};
 use crate::{https, limits, whois};
 
 /// Performs one dial and reports the result.
-pub(crate) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
-    let attempt = tokio::time::timeout(limits::DIAL_TIMEOUT, link(&shared, dial, &target)).await;
+pub(crate) async fn run(
+    shared: Arc<Shared>,
+    dial: DialId,
+    target: DialTarget,
+    alpn: &'static [u8],
+) {
+    let attempt =
+        tokio::time::timeout(limits::DIAL_TIMEOUT, link(&shared, dial, &target, alpn)).await;
     let error = match attempt {
         Ok(Ok(())) => return,
         Ok(Err(error)) => error,
@@ -29,8 +35,13 @@ pub(crate) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
     shared.emit(TransportEvent::Input(Input::DialFailed { dial, error })).await;
 }
 
-async fn link(shared: &Arc<Shared>, dial: DialId, target: &DialTarget) -> Result<(), DialError> {
-    let (connection, door) = connect(shared, target).await?;
+async fn link(
+    shared: &Arc<Shared>,
+    dial: DialId,
+    target: &DialTarget,
+    alpn: &[u8],
+) -> Result<(), DialError> {
+    let (connection, door) = connect(shared, target, alpn).await?;
     let (send, recv) =
         connection.open_bi().await.map_err(|e| DialError::Unreachable(e.to_string()))?;
     shared
@@ -39,10 +50,14 @@ async fn link(shared: &Arc<Shared>, dial: DialId, target: &DialTarget) -> Result
     Ok(())
 }
 
-async fn connect(shared: &Shared, target: &DialTarget) -> Result<(Connection, Door), DialError> {
+async fn connect(
+    shared: &Shared,
+    target: &DialTarget,
+    alpn: &[u8],
+) -> Result<(Connection, Door), DialError> {
     match target {
         DialTarget::Endpoint { endpoint, from, relays, direct } => {
-            reach(shared, *endpoint, *from, relays, direct, ALPN_MESH).await
+            reach(shared, *endpoint, *from, relays, direct, alpn).await
         }
         DialTarget::Sockets { direct } => {
             let (endpoint, addr) = whois::ask(direct).await?;
@@ -77,7 +92,11 @@ pub(crate) async fn reach(
         return Err(DialError::NoAddress);
     }
     let mut options = ConnectOptions::new();
-    if alpn == ALPN_STREAM {
+    if alpn == ALPN_SHARED {
+        // An older version takes only the link.
+        options = options.with_additional_alpns(vec![ALPN_MESH.to_vec()]);
+    }
+    if alpn != ALPN_MESH {
         options = options.with_transport_config(shared.doors.stream_client.clone());
     }
     let started = ours.connect_with_opts(EndpointAddr::from_parts(id, addrs), alpn, options).await;

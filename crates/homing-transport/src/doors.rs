@@ -21,7 +21,7 @@ use crate::door_key::DoorKey;
 use crate::error::TransportError;
 use crate::relay_book::{BookResolver, RelayBook};
 use crate::relays::loopback::{self, Loopback};
-use crate::types::{ALPN_MESH, ALPN_STREAM, TransportConfig};
+use crate::types::{ALPN_MESH, ALPN_SHARED, ALPN_STREAM, TransportConfig};
 use crate::{limits, quic};
 
 /// The front door's only address, the discard port. Without any, iroh would try to punch a hole ten
@@ -142,7 +142,8 @@ pub(crate) fn instance_of(endpoint: EndpointId) -> InstanceId {
 }
 
 fn main_protocols() -> Vec<Vec<u8>> {
-    vec![ALPN_MESH.to_vec(), ALPN_STREAM.to_vec()]
+    // In order of preference.
+    vec![ALPN_SHARED.to_vec(), ALPN_MESH.to_vec(), ALPN_STREAM.to_vec()]
 }
 
 async fn bind_main(config: &TransportConfig, base: Builder) -> Result<Endpoint, TransportError> {

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::activity;
 use crate::limits::{
     KEEP_ALIVE_BATCH, KEEP_ALIVE_BATCH_PAUSE, KEEP_ALIVE_PUBLIC, LINK_WINDOW_BYTES,
 };
 use crate::shared::Shared;
+use crate::{activity, sharing};
 
 /// Runs until the transport stops.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -20,7 +20,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     loop {
         rounds.tick().await;
         for batch in shared.links.connections().chunks(KEEP_ALIVE_BATCH) {
-            for connection in batch {
+            // The ping would shrink the window that application streams need.
+            for connection in batch.iter().filter(|it| !sharing::is_shared(it)) {
                 activity::ping(connection, LINK_WINDOW_BYTES);
             }
             sleep(KEEP_ALIVE_BATCH_PAUSE).await;

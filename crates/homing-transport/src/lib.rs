@@ -6,6 +6,7 @@
 //! shell       ◄── TransportEvent::{Stream, RelayDown, RelayUp, PathChanged, NetworkChanged}
 //! ```
 //! `homing/mesh/1` carries control messages and `homing/stream/1` application streams ([`stream`]).
+//! Members begin with one connection for both (`sharing`).
 //! Untrusted peers reach a relay-only endpoint and trusted ones the endpoint with UDP (`doors`).
 //! Relays are verified in [`relay_book`] and connected in `relays`. Identities are handled by the
 //! core, and the relay server is in `homing-relay`.
@@ -47,6 +48,7 @@ pub mod relay_pass;
 mod relays;
 pub mod reset;
 mod shared;
+mod sharing;
 pub mod spans;
 pub mod stream;
 mod streams;
@@ -59,7 +61,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_base::{InstanceId, NodeId, RelayRef};
-use homing_core::io::{DialId, DialTarget, EndpointFacts, LinkId, PortRequest};
+use homing_core::io::{DialId, DialTarget, Door, EndpointFacts, LinkId, PortRequest};
 use homing_core::message::{ByeReason, Message};
 use homing_retry::FirstBytes;
 use homing_system::boxed;
@@ -185,7 +187,16 @@ impl Transport {
 
     /// Starts an attempt to connect. Ends in `Input::LinkUp` or `Input::DialFailed` within 10 s.
     pub fn dial(&self, dial: DialId, target: DialTarget) {
-        self.tasks.spawn(dial::run(self.shared.clone(), dial, target));
+        self.tasks.spawn(dial::run(self.shared.clone(), dial, target, ALPN_MESH));
+    }
+
+    /// Works like [`Transport::dial`], and lets streams to that main door use the link's connection.
+    #[doc(hidden)]
+    pub fn dial_for_streams(&self, dial: DialId, target: DialTarget) {
+        let is_first = matches!(&target, DialTarget::Endpoint { endpoint, from: Door::Main, .. }
+            if self.shared.streams.connections_with(*endpoint).is_empty());
+        let alpn = if is_first { types::ALPN_SHARED } else { ALPN_MESH };
+        self.tasks.spawn(dial::run(self.shared.clone(), dial, target, alpn));
     }
 
     /// Queues a message, or drops it if the link is closed. Exceeding
@@ -197,9 +208,9 @@ impl Transport {
     /// Closes a link after flushing it for up to a second. If a superseded instance still responds,
     /// its streams may finish.
     pub fn close_link(&self, link: LinkId, reason: ByeReason) {
-        let connection = self.shared.links.connection(link);
+        let handle = self.shared.links.handle(link);
         self.shared.links.close(link, reason);
-        if let (ByeReason::Superseded, Some(old)) = (reason, connection) {
+        if let (ByeReason::Superseded, Some(old)) = (reason, handle) {
             streams::drain_superseded(&self.shared, &self.tasks, old);
         }
     }

@@ -69,6 +69,9 @@ pub const LINK_WINDOW_BYTES: u32 = 2 << 20;
 /// The unread bytes that all application streams of one connection may buffer. About 50 stalled
 /// streams fill it, after which the peer's other streams wait too.
 pub const STREAMS_WINDOW_BYTES: u32 = 64 << 20;
+/// The application streams that a link shares its connection with. Their windows of 1.25 MB each
+/// leave it room in QUIC's send buffer of 10 MB.
+pub(crate) const STREAMS_BESIDE_LINK_MAX: u64 = 7;
 /// How long streams survive the loss of their peer's link, which takes 2 s to detect. This
 /// covers a 10 s outage and the reconnect after it.
 pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(11);

@@ -1,4 +1,4 @@
-//! Mesh links: one QUIC connection and bidirectional stream each, framed as `length u32 BE ‖ CBOR`.
+//! Mesh links: the first stream of a QUIC connection each, framed as `length u32 BE ‖ CBOR`.
 //!
 //! A reader task reports the link, its messages and its end, in that order. A writer task drains a
 //! bounded queue and flushes it before closing. An oversized frame closes the link.
@@ -14,7 +14,7 @@ use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_core::io::{DialId, Door, Input, LinkId, LinkUp};
 use homing_core::message::{ByeReason, Message};
 use homing_system::task;
-use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
+use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
@@ -24,6 +24,7 @@ use crate::activity::PendingAnswer;
 use crate::doors::remote_of;
 use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use crate::shared::Shared;
+use crate::sharing::LinkHandle;
 use crate::tasks::Tasks;
 use crate::types::TransportEvent;
 use crate::{path, spans};
@@ -48,7 +49,9 @@ pub struct MessageBytes {
 }
 
 struct Link {
-    connection: Connection,
+    handle: LinkHandle,
+    /// Whether the core has been told that streams crowd it.
+    is_crowded: bool,
     door: Door,
     queue: mpsc::Sender<Job>,
     answer: Arc<PendingAnswer>,
@@ -78,14 +81,18 @@ impl Links {
         let NewLink { connection, send, recv, dial, door, greeting } = new;
         let remote = remote_of(&connection);
         let answer = Arc::new(PendingAnswer::default());
-        let entry = Link { connection: connection.clone(), door, queue, answer: answer.clone() };
+        let handle = LinkHandle::new(connection.clone());
+        // Its messages go before the bytes of application streams.
+        send.set_priority(1).ok();
+        let entry =
+            Link { handle: handle.clone(), is_crowded: false, door, queue, answer: answer.clone() };
         self.table().insert(link, entry);
         self.by_endpoint.lock().insert((remote, link));
-        self.tasks.spawn(write(connection.clone(), send, jobs));
+        self.tasks.spawn(write(handle.clone(), send, jobs));
         self.tasks.spawn(follow_path(shared.clone(), link, door, connection.path_events()));
         let up = LinkUp { link, dial, remote, door };
         let span = spans::link(link, &connection);
-        let reading = read(shared.clone(), up, connection, recv, answer, greeting, span.clone());
+        let reading = read(shared.clone(), up, handle, recv, answer, greeting, span.clone());
         self.tasks.spawn(task::in_span(span, reading.boxed()));
     }
 
@@ -103,7 +110,7 @@ impl Links {
         if matches!(message, Message::Hello(_) | Message::Ping(_))
             && let Some(link) = self.table().get(&link)
         {
-            link.answer.on_question(&link.connection);
+            link.answer.on_question(&link.handle.connection);
         }
         self.queue(link, Job::Send(frame));
     }
@@ -119,12 +126,12 @@ impl Links {
 
     /// Closes a link after flushing its queue; see [`crate::Transport::close_link`].
     pub(crate) fn close(&self, link: LinkId, reason: ByeReason) {
-        let Some(connection) = self.connection(link) else { return };
+        let Some(handle) = self.handle(link) else { return };
         self.queue(link, Job::Close(reason));
         // Otherwise a peer that stops reading would block the close forever.
         self.tasks.spawn(async move {
-            if tokio::time::timeout(CLOSE_TIMEOUT, connection.closed()).await.is_err() {
-                close_now(&connection, reason);
+            if tokio::time::timeout(CLOSE_TIMEOUT, handle.ended()).await.is_err() {
+                handle.end(reason);
             }
         });
     }
@@ -148,18 +155,18 @@ impl Links {
 
     /// Ends every link with an endpoint at once.
     pub(crate) fn cut(&self, endpoint: InstanceId) {
-        for connection in self.connections_with(endpoint) {
-            close_now(&connection, ByeReason::Idle);
+        for handle in self.ids_with(endpoint).into_iter().filter_map(|link| self.handle(link)) {
+            handle.end(ByeReason::Idle);
         }
     }
 
     /// Closes all links and waits up to 1.5 s for them to end.
     pub(crate) async fn close_all(&self, reason: ByeReason) {
-        let all: Vec<_> = self.table().iter().map(|(l, s)| (*l, s.connection.clone())).collect();
+        let all: Vec<_> = self.table().iter().map(|(l, s)| (*l, s.handle.clone())).collect();
         for (link, _) in &all {
             self.close(*link, reason);
         }
-        let gone = futures_util::future::join_all(all.iter().map(|(_, c)| c.closed()));
+        let gone = futures_util::future::join_all(all.iter().map(|(_, handle)| handle.ended()));
         if tokio::time::timeout(CLOSE_TIMEOUT * 3 / 2, gone).await.is_err() {
             debug!("some links did not close in time");
         }
@@ -171,12 +178,26 @@ impl Links {
         self.by_endpoint.lock().clear();
     }
 
+    /// Returns the link on a connection, the first time that streams crowd it.
+    pub(crate) fn mark_crowded(&self, connection: &Connection) -> Option<LinkId> {
+        let ids = self.ids_with(remote_of(connection));
+        let mut table = self.table();
+        ids.into_iter().find(|id| {
+            let link = table.get_mut(id).filter(|link| link.handle.is_on(connection));
+            link.is_some_and(|link| !std::mem::replace(&mut link.is_crowded, true))
+        })
+    }
+
+    pub(crate) fn handle(&self, link: LinkId) -> Option<LinkHandle> {
+        self.table().get(&link).map(|l| l.handle.clone())
+    }
+
     pub(crate) fn connection(&self, link: LinkId) -> Option<Connection> {
-        self.table().get(&link).map(|l| l.connection.clone())
+        self.table().get(&link).map(|l| l.handle.connection.clone())
     }
 
     pub(crate) fn connections(&self) -> Vec<Connection> {
-        self.table().values().map(|l| l.connection.clone()).collect()
+        self.table().values().map(|l| l.handle.connection.clone()).collect()
     }
 
     /// Returns the links with an endpoint.
@@ -197,7 +218,7 @@ impl Links {
                 Job::Send(_) => ByeReason::Overload,
                 Job::Close(reason) => reason,
             };
-            close_now(&link.connection, reason);
+            link.handle.end(reason);
         }
     }
 
@@ -206,25 +227,20 @@ impl Links {
     }
 }
 
-/// Closes a connection, sending the reason as an error code and as text.
-pub(crate) fn close_now(connection: &Connection, reason: ByeReason) {
-    let code = homing_base::cbor::encode(&reason).first().copied().unwrap_or_default();
-    spans::close(connection, VarInt::from_u32(u32::from(code)), &format!("{reason:?}"));
-}
-
 async fn read(
     shared: Arc<Shared>,
     up: LinkUp,
-    connection: Connection,
+    handle: LinkHandle,
     mut recv: RecvStream,
     answer: Arc<PendingAnswer>,
     mut greeting: Option<oneshot::Sender<()>>,
     span: Span,
 ) {
     let link = up.link;
+    let connection = &handle.connection;
     let record_peer = || {
         if !span.is_disabled()
-            && let Some(peer) = shared.admission.peer_of(remote_of(&connection))
+            && let Some(peer) = shared.admission.peer_of(up.remote)
         {
             span.record("peer", peer.fmt_short());
         }
@@ -236,8 +252,9 @@ async fn read(
     while listening {
         let next = tokio::select! {
             biased;
+            () = handle.ended_here() => Err(FrameError::Broken("closed".into())),
             next = frame(&mut recv) => next,
-            never = report_slow_answers(&shared, link, &connection, &answer) => match never {},
+            never = report_slow_answers(&shared, link, connection, &answer) => match never {},
         };
         answer.clear();
         let input = match next {
@@ -259,7 +276,7 @@ async fn read(
             Ok(None) => break,
             Err(FrameError::TooLong) => {
                 shared.emit(TransportEvent::Input(Input::Garbage { link })).await;
-                close_now(&connection, ByeReason::Protocol);
+                handle.end(ByeReason::Protocol);
                 end = "the peer sent an oversized message".into();
                 break;
             }
@@ -273,9 +290,11 @@ async fn read(
     record_peer();
     debug!(reason = end, "link down");
     shared.links.table().remove(&link);
-    shared.links.by_endpoint.lock().remove(&(remote_of(&connection), link));
-    close_now(&connection, ByeReason::Idle);
+    shared.links.by_endpoint.lock().remove(&(up.remote, link));
+    handle.end(ByeReason::Idle);
+    drop(recv);
     shared.emit(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;
+    handle.release(&shared).await;
 }
 
 /// Tells the core whenever the peer is late with an answer, although it is there.
@@ -314,19 +333,32 @@ async fn frame(recv: &mut RecvStream) -> Result<Option<Vec<u8>>, FrameError> {
     Ok(Some(bytes))
 }
 
-async fn write(connection: Connection, mut send: SendStream, mut jobs: mpsc::Receiver<Job>) {
-    while let Some(job) = jobs.recv().await {
-        match job {
-            Job::Send(mut bytes) => {
-                let close = gather(&mut bytes, &mut jobs);
-                if send.write_all(&bytes).await.is_err() {
-                    return;
-                }
-                if let Some(reason) = close {
-                    return finish(&connection, send, reason).await;
-                }
-            }
-            Job::Close(reason) => return finish(&connection, send, reason).await,
+async fn write(handle: LinkHandle, mut send: SendStream, jobs: mpsc::Receiver<Job>) {
+    let flushed = async {
+        let reason = write_jobs(&mut send, jobs).await?;
+        if send.finish().is_ok() {
+            let arrived = send.stopped().await;
+            tracing::trace!(arrived = arrived.is_ok(), "link closing");
+        }
+        Some(reason)
+    };
+    tokio::select! {
+        Some(reason) = flushed => handle.end(reason),
+        () = handle.ended() => {}
+    }
+}
+
+/// Writes frames until the stream breaks, or until a close whose reason it returns.
+async fn write_jobs(send: &mut SendStream, mut jobs: mpsc::Receiver<Job>) -> Option<ByeReason> {
+    loop {
+        let mut bytes = match jobs.recv().await? {
+            Job::Send(bytes) => bytes,
+            Job::Close(reason) => return Some(reason),
+        };
+        let close = gather(&mut bytes, &mut jobs);
+        send.write_all(&bytes).await.ok()?;
+        if close.is_some() {
+            return close;
         }
     }
 }
@@ -341,15 +373,6 @@ fn gather(bytes: &mut Vec<u8>, jobs: &mut mpsc::Receiver<Job>) -> Option<ByeReas
         }
     }
     None
-}
-
-/// Flushes the stream, then closes the connection.
-async fn finish(connection: &Connection, mut send: SendStream, reason: ByeReason) {
-    if send.finish().is_ok() {
-        let arrived = send.stopped().await;
-        tracing::trace!(arrived = arrived.is_ok(), "link closing");
-    }
-    close_now(connection, reason);
 }
 
 async fn follow_path(

@@ -31,7 +31,7 @@ use crate::stream::{
     write_frame,
 };
 use crate::types::ALPN_STREAM;
-use crate::{dial, limits, path, spans, streams};
+use crate::{dial, limits, path, sharing, spans, streams};
 
 /// Opens a stream; see [`crate::Transport::open_stream_within`].
 pub(crate) async fn open(
@@ -87,6 +87,10 @@ impl Opening<'_> {
         if let Some(connection) = held.as_ref().filter(|c| alive(c)) {
             return Ok((connection.clone(), true));
         }
+        if let Some(connection) = sharing::join_link(self.shared, self.endpoint) {
+            *held = Some(connection.clone());
+            return Ok((connection, true));
+        }
         // Most streams never dial, and should not carry the state of a handshake.
         let connection = Box::pin(self.dial()).await?;
         streams::register(self.shared, &connection);
@@ -123,6 +127,7 @@ impl Opening<'_> {
         let opened = self.wait(connection, limits::STREAM_PLACE_TIMEOUT, room).await?;
         let opened = opened.ok_or(StreamError::Refused(Refusal::RateLimited))?;
         let (send, recv) = opened.map_err(|e| StreamError::Broken(e.to_string()))?;
+        sharing::on_stream(self.shared, connection, &send, &self.header.service);
         debug!(
             stream = spans::stream_id(connection, send.id().into()),
             "waiting for the host to accept"

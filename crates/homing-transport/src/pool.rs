@@ -13,7 +13,7 @@ use crate::early::{EarlyWindow, Promises};
 use crate::spans;
 use crate::stream::CLOSE_SEVERED;
 
-/// All connections on `homing/stream/1`.
+/// All connections that carry application streams.
 #[derive(Default)]
 pub(crate) struct Streams {
     endpoints: Mutex<BTreeMap<InstanceId, Entry>>,

@@ -17,7 +17,7 @@ pub(crate) fn for_links(congestion: Congestion) -> QuicTransportConfig {
     common(congestion).max_concurrent_bidi_streams(1_u32.into()).mtu_discovery_config(None).build()
 }
 
-/// Returns the settings for `homing/stream/1`.
+/// Returns the settings for a connection with application streams.
 pub(crate) fn for_streams(congestion: Congestion) -> QuicTransportConfig {
     let mut search = MtuDiscoveryConfig::default();
     search.minimum_change(MTU_STEP_BYTES);
@@ -31,7 +31,8 @@ pub(crate) fn for_streams(congestion: Congestion) -> QuicTransportConfig {
 /// not fit into that packet, but a link works with either settings.
 pub(crate) fn is_for_link(incoming: &Incoming) -> bool {
     let offered = incoming.decrypt().and_then(|packet| packet.alpns());
-    offered.into_iter().flatten().map_while(Result::ok).any(|alpn| alpn == ALPN_MESH)
+    let preferred = offered.into_iter().flatten().next().and_then(Result::ok);
+    preferred.is_some_and(|alpn| alpn == ALPN_MESH)
 }
 
 fn common(congestion: Congestion) -> QuicTransportConfigBuilder {

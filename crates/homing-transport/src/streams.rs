@@ -12,31 +12,32 @@ use tracing::debug;
 use crate::activity::packets_received;
 use crate::doors::remote_of;
 use crate::shared::Shared;
+use crate::sharing::{self, LinkHandle};
 use crate::stream::{CLOSE_SEVERED, IncomingStream, RESET_REFUSED, StreamHeader, read_frame};
 use crate::tasks::Tasks;
 use crate::types::TransportEvent;
 use crate::{lanes, limits, path, spans};
 
 /// Resets the streams of a superseded instance unless it acknowledges the close of its link.
-pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: Connection) {
+pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHandle) {
     // A front link also speaks for a main door that has streams, but no link yet.
-    let mut endpoints = shared.admission.siblings(remote_of(&old));
+    let mut endpoints = shared.admission.siblings(remote_of(&old.connection));
     endpoints.retain(|other| {
         !shared.links.reaches(*other)
             && !shared.streams.connections_with(*other).is_empty()
             && !shared.streams.draining().contains(other)
     });
-    endpoints.push(remote_of(&old));
+    endpoints.push(remote_of(&old.connection));
     // The entries are removed when the endpoints are expelled.
-    if shared.admission.holds(remote_of(&old)) {
+    if shared.admission.holds(remote_of(&old.connection)) {
         shared.streams.draining().extend(&endpoints);
     }
-    let rtt = path::view(&old, shared).map(|view| view.rtt).unwrap_or_default();
+    let rtt = path::view(&old.connection, shared).map(|view| view.rtt).unwrap_or_default();
     let grace = limits::SUPERSEDED_GRACE.max(4 * rtt);
     let shared = shared.clone();
     tasks.spawn(async move {
         // The link closes as soon as the peer acknowledges.
-        if timeout(grace, old.closed()).await.is_err() {
+        if timeout(grace, old.ended()).await.is_err() {
             shared.streams.sever(&endpoints);
         }
     });
@@ -77,7 +78,11 @@ async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: V
 }
 
 /// Accepts streams on an admitted peer's connection until it closes.
-pub(crate) async fn serve(shared: Arc<Shared>, connection: Connection) {
+pub(crate) async fn serve(
+    shared: Arc<Shared>,
+    connection: Connection,
+    first: Option<(SendStream, RecvStream)>,
+) {
     if register(&shared, &connection) > limits::STREAM_CONNECTIONS_MAX {
         // Otherwise a peer could multiply the per-connection limits.
         return spans::close(&connection, RESET_REFUSED, "too many connections");
@@ -85,11 +90,18 @@ pub(crate) async fn serve(shared: Arc<Shared>, connection: Connection) {
     let endpoint = remote_of(&connection);
     if !shared.admission.holds(endpoint) {
         // The endpoint was expelled before the connection was registered.
-        spans::close(&connection, CLOSE_SEVERED, "trust ended");
+        return spans::close(&connection, CLOSE_SEVERED, "trust ended");
+    }
+    let take = |halves| {
+        let shared = shared.clone();
+        let connection = connection.clone();
+        task::spawn(async move { read_header(&shared, endpoint, connection, halves).await });
+    };
+    if let Some(halves) = first {
+        take(halves);
     }
     while let Ok(halves) = connection.accept_bi().await {
-        let (shared, connection) = (shared.clone(), connection.clone());
-        task::spawn(async move { read_header(&shared, endpoint, connection, halves).await });
+        take(halves);
     }
 }
 
@@ -102,6 +114,7 @@ async fn read_header(
     let header = timeout(limits::HANDSHAKE_TIMEOUT, read_frame(&mut recv)).await;
     let bytes = header.ok().and_then(Result::ok).unwrap_or_default();
     if let Ok(header) = StreamHeader::decode(&bytes) {
+        sharing::on_stream(shared, &connection, &send, &header.service);
         let peer = || shared.admission.peer_of(endpoint);
         let span = spans::stream(&connection, &send, peer, &header.service);
         span.in_scope(|| debug!("waiting for the access decision"));

@@ -16,6 +16,9 @@ pub const ALPN_MESH: &[u8] = b"homing/mesh/1";
 /// ALPN of application streams.
 pub const ALPN_STREAM: &[u8] = b"homing/stream/1";
 
+/// ALPN of a connection whose first stream is a link, and whose others are application streams.
+pub(crate) const ALPN_SHARED: &[u8] = b"homing/mesh+stream/1";
+
 /// Transport settings. Endpoint keys are generated at every start.
 #[derive(Clone, Default)]
 pub struct TransportConfig {

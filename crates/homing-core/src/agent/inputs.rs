@@ -37,6 +37,7 @@ impl Agent {
             Input::Garbage { link } => return self.part::<Connections>().on_garbage(link),
 
             Input::LinkInDoubt { link } => self.part::<Connections>().on_transport_doubt(link),
+            Input::LinkCrowded { link } => self.part::<Connections>().on_crowded(link),
             Input::LinkUp(up) => {
                 self.part::<Dialer>().own().answered.extend(up.dial);
                 self.part::<Connections>().on_link_up(up);

@@ -40,7 +40,7 @@ use std::time::Duration;
 
 use homing_base::{IdentityKey, Mono, NodeId, Now};
 
-use crate::io::{Input, Output, ServiceRequirements, Settings, Stored};
+use crate::io::{DialId, Input, Output, ServiceRequirements, Settings, Stored};
 use crate::limits::{CHANGES_MAX, CLOCK_JUMP_MAX, LAG_MEMORY, LATE_MAX, STALL_MIN};
 use crate::rng::SeededRng;
 use authorization::Authorization;
@@ -121,6 +121,15 @@ impl Agent {
     pub fn is_busy(&self, now: Now, peer: NodeId, since: Mono) -> bool {
         overload::is_busy(&self.state, now.mono, peer, since)
             || overload::is_unasked(&self.state, now.mono, peer, since)
+    }
+
+    /// Returns whether streams may use the connection that a dial makes. Severing them then ends the
+    /// link too, so this excludes peers to whom it would have to carry a revocation.
+    #[must_use]
+    pub fn is_for_streams(&self, dial: DialId) -> bool {
+        self.state.dialer.peer_of(dial).is_some_and(|peer| {
+            self.state.fleets.is_contact(peer) && self.state.statements.trust.pair(peer).is_none()
+        })
     }
 
     fn part<P>(&mut self) -> Context<'_, P> {

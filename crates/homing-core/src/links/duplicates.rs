@@ -1,6 +1,7 @@
 //! Picks which duplicate link to close, so that both sides agree without negotiating.
 //!
 //! * Between the same endpoints, the older link stays because it may have streams.
+//! * A link that streams crowd gives way to a confirmed one.
 //! * After simultaneous dials, the link dialled by the lower node ID stays.
 //! * If one side dialled twice, it closes the later link, since only it knows the order.
 //! * A confirmed link between the main doors replaces all other links to that instance.
@@ -32,7 +33,10 @@ pub(crate) fn redundant(
             let Some((winner, loser)) = order(a, b, me < peer, remote_main) else { continue };
             let mut heard = winner.liveness.heard;
             // A main link that comes up later than the front link is probed at other times.
-            if winner.remote == loser.remote && winner.local_main == loser.local_main {
+            if winner.remote == loser.remote
+                && winner.local_main == loser.local_main
+                && !loser.is_crowded
+            {
                 heard = heard.min(loser.liveness.heard);
             }
             if !winner.liveness.is_suspected() && now.since(heard) < SILENCE_SUSPECT {
@@ -68,6 +72,10 @@ fn order<'l>(
             (false, true) => Some((b, a)),
             _ => None,
         };
+    }
+    if a.is_crowded != b.is_crowded {
+        let (free, crowded) = if a.is_crowded { (b, a) } else { (a, b) };
+        return free.is_confirmed().then_some((free, crowded));
     }
     let (older, newer) = if a.up_at <= b.up_at { (a, b) } else { (b, a) };
     if newer.up_at.since(older.up_at) >= CROSSING {

@@ -67,6 +67,8 @@ pub(crate) struct Link {
     pub software: Option<String>,
     /// The protocols' rate budgets by message kind, created on first use.
     pub budgets: BTreeMap<&'static str, Bucket>,
+    /// Whether streams on its connection can hold up its messages.
+    pub is_crowded: bool,
     /// Whether the transport reports a relayed path.
     pub relayed: bool,
     /// When the transport last had a reason to believe that the link is broken.
@@ -139,6 +141,7 @@ impl Link {
             place: None,
             software: None,
             budgets: BTreeMap::new(),
+            is_crowded: false,
             relayed: false,
             doubted_at: None,
             path_since: now,

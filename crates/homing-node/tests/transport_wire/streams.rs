@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use homing_api::streams::Protocol;
 use homing_base::InstanceId;
-use homing_core::io::Door;
-use homing_core::message::Refusal;
+use homing_core::io::{DialId, Door, Input, LinkId};
+use homing_core::message::{ByeReason, Message, Refusal};
 use homing_node::transport::{
     ALPN_STREAM, IncomingStream, OpenedStream, StreamError, StreamHeader, TransportEvent,
 };
@@ -216,4 +216,51 @@ async fn an_endpoint_has_few_connections() {
     send.write_all(&u32::try_from(asked.len()).unwrap().to_be_bytes()).await.unwrap();
     send.write_all(&asked).await.unwrap();
     assert_eq!(incoming(&mut b).await.header, header("mcp"));
+}
+
+/// Dials a link that streams may share, and returns its ID at the dialler.
+async fn shared_link(a: &mut Peer, b: &mut Peer) -> LinkId {
+    a.transport.dial_for_streams(DialId(1), b.target(Door::Main, &[]));
+    let link = a.link_up().await.link;
+    a.transport.send(link, &Message::Ping(1));
+    assert_eq!(b.message().await, Message::Ping(1));
+    link
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streams_share_a_links_connection_crowd_it_and_outlive_it() {
+    let mut a = Peer::private(&[]).await;
+    let mut b = Peer::private(&[]).await;
+    let link = shared_link(&mut a, &mut b).await;
+    b.admit(a.transport.main());
+    let target = b.target(Door::Main, &[]);
+    let mut streams = Vec::new();
+    for number in 1..=8 {
+        let (opened, accepted) =
+            tokio::join!(a.transport.open_stream(&target, header("mcp")), async {
+                incoming(&mut b).await.accept(Protocol::Bytes).await.unwrap()
+            });
+        assert_eq!(accepted.send.id().index(), number, "the link is stream 0");
+        streams.push((opened.unwrap(), accepted));
+    }
+    a.input("a crowded link", |it| matches!(it, Input::LinkCrowded { .. }).then_some(())).await;
+    a.transport.close_link(link, ByeReason::Duplicate);
+    for peer in [&mut a, &mut b] {
+        peer.input("the link's end", |it| matches!(it, Input::LinkDown { .. }).then_some(())).await;
+    }
+    let (opened, accepted) = &mut streams[0];
+    accepted.send.write_all(b"x").await.unwrap();
+    opened.recv.read_exact(&mut [0]).await.unwrap();
+    b.transport.expel(a.transport.main());
+    opened.recv.read_to_end(64).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_gives_a_stranger_no_stream() {
+    let mut a = Peer::private(&[]).await;
+    let mut b = Peer::private(&[]).await;
+    shared_link(&mut a, &mut b).await;
+    let target = b.target(Door::Main, &[]);
+    let error = a.transport.open_stream(&target, header("mcp")).await.unwrap_err();
+    assert!(matches!(&error, StreamError::Broken(e) if e.contains("not admitted")), "{error:?}");
 }

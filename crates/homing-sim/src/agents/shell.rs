@@ -318,9 +318,10 @@ impl Mesh {
             Input::LinkUp(up) => (1, up.link.0),
             Input::LinkDown { link, .. } => (2, link.0),
             Input::Message { link, .. } => (3, link.0),
-            Input::Garbage { link } | Input::LinkInDoubt { link } | Input::LinkAlive { link } => {
-                (4, link.0)
-            }
+            Input::Garbage { link }
+            | Input::LinkInDoubt { link }
+            | Input::LinkAlive { link }
+            | Input::LinkCrowded { link } => (4, link.0),
             Input::DialFailed { dial, .. } => (5, dial.0),
             Input::Endpoint(_) => (6, 0),
             Input::Command { request, .. } => (7, request.0),

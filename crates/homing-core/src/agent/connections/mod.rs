@@ -81,11 +81,16 @@ impl Connections {
         }
     }
 
+    pub(crate) fn main_links(&self, peer: NodeId) -> impl Iterator<Item = &Link> {
+        let endpoint = self.doors.get(&peer).map(|door| door.endpoint);
+        self.links.of(peer).filter(move |link| link.local_main && Some(link.remote) == endpoint)
+    }
+
     /// Returns the link between the main doors, or the most recently active one if there are two.
     pub(crate) fn main_link(&self, peer: NodeId) -> Option<&Link> {
-        let endpoint = self.doors.get(&peer)?.endpoint;
-        let links = self.links.of(peer).filter(|l| l.local_main && l.remote == endpoint);
-        links.max_by_key(|l| (!l.liveness.is_suspected(), l.is_confirmed(), l.liveness.heard))
+        self.main_links(peer).max_by_key(|l| {
+            (!l.liveness.is_suspected(), l.is_confirmed(), !l.is_crowded, l.liveness.heard)
+        })
     }
 
     /// Returns the link that shows the peer to be ready for streams, and the door that takes them.

@@ -124,6 +124,15 @@ impl Context<'_, Connections> {
         self.probe(links);
     }
 
+    /// Has a link replaced by one that shares its connection with no streams.
+    pub(crate) fn on_crowded(&mut self, id: LinkId) {
+        let Some(link) = self.link_mut(id) else { return };
+        link.is_crowded = true;
+        if let Some(peer) = link.peer() {
+            self.emit(Change::PeerChanged(peer));
+        }
+    }
+
     /// Notes whether the transport carries a link through a relay.
     pub(crate) fn on_path(&mut self, id: LinkId, relayed: bool) {
         let now = self.now.mono;

@@ -152,7 +152,7 @@ impl Dialer {
 
     /// Returns the peer for which a dial is to make an ordinary link.
     pub(crate) fn peer_of(&self, dial: DialId) -> Option<NodeId> {
-        if let Goal::Peer(peer) = self.dials.get(&dial)? { Some(*peer) } else { None }
+        self.dials.get(&dial)?.peer()
     }
 
     /// Returns when a goal's pending dial began.
@@ -444,7 +444,11 @@ pub(super) fn is_reached(state: &State, goal: Goal) -> bool {
     let connections = &state.connections;
     match goal {
         Goal::Peer(peer) => connections.links.carries(peer),
-        Goal::Main(peer) => connections.main_link(peer).is_some_and(|l| !l.liveness.is_suspected()),
+        Goal::Main(peer) => connections.main_links(peer).any(|link| {
+            // A crowded link is replaced by the side that dialled it.
+            let is_ours_to_replace = link.is_crowded && link.dial.is_some();
+            !link.liveness.is_suspected() && !is_ours_to_replace
+        }),
         Goal::Dht(_) => true,
         Goal::Seed(id) => (state.dialer.seed(id).and_then(|seed| seed.peer))
             .is_some_and(|peer| peer == state.me || connections.links.carries(peer)),
