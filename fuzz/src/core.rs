@@ -5,6 +5,7 @@ use homing_core::availability::AvailabilityMessage;
 use homing_core::dht::wire;
 use homing_core::fleets::wire::FleetMessage;
 use homing_core::gossip;
+use homing_core::introductions::{IntroductionMessage, Welcome};
 use homing_core::key_checks::KeyMessage;
 use homing_core::message::EndpointProof;
 use homing_core::messages::wire as mail;
@@ -47,12 +48,19 @@ pub fn key_message(data: &[u8]) {
     }
 }
 
-/// Checks that mesh messages and endpoint proofs survive a round trip.
+/// Checks that mesh messages, introductions and endpoint proofs survive a round trip.
 pub fn message_decode(data: &[u8]) {
     if let Ok(message) = Message::decode(data) {
         let bytes = message.encode();
         assert!(bytes.len() <= data.len(), "only unknown keys may be left out");
         assert_eq!(Message::decode(&bytes).as_ref(), Ok(&message));
+    }
+    if let Ok(message) = IntroductionMessage::decode(data) {
+        assert_eq!(IntroductionMessage::decode(&message.encode()), Ok(message));
+    }
+    if let Ok(welcome) = homing_base::cbor::decode::<Welcome>(data, data.len()) {
+        let bytes = homing_base::cbor::encode(&welcome);
+        assert_eq!(homing_base::cbor::decode(&bytes, bytes.len()), Ok(welcome));
     }
     if let Ok(proof) = homing_base::cbor::decode::<EndpointProof>(data, 256) {
         let bytes = homing_base::cbor::encode(&proof);

@@ -27,6 +27,7 @@ pub mod dht;
 pub mod fleets;
 pub mod gossip;
 mod ids;
+pub mod introductions;
 pub mod io;
 pub mod ip;
 pub mod key_checks;

@@ -112,11 +112,16 @@ pub const PEERING_REDIAL_MAX: Duration = Duration::from_millis(1_500);
 pub const RELAY_BRIEFING: Duration = Duration::from_secs(30);
 /// How long a stalled dial can delay the next attempt.
 pub const DIAL_STALE: Duration = Duration::from_secs(3);
+/// The size of a message of an introduction, which holds a record or a member's addresses.
+pub const INTRODUCTION_BYTES_MAX: usize = 8_192;
+/// How long a caller waits for a silent host's welcome before it dials the front door.
+pub const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// The callers that a host expects at once. The others queue, where they cost it nothing.
+pub const WELCOMES_MAX: usize = 32;
+/// How long a caller that does not dial keeps the next one waiting.
+pub const WELCOME_TURN: Duration = Duration::from_secs(1);
 /// Time the other side is given to open the main-door link first.
 pub const MAIN_DIAL_DELAY: Duration = Duration::from_millis(1_500);
-/// How long a first call has to itself before the main doors are linked. If the relay fails meanwhile,
-/// that link is up before the front link counts as dead.
-pub const MAIN_DIAL_AFTER_CALL: Duration = Duration::from_secs(1);
 /// Time that a member which has dialled the front door is given to dial the main door too.
 pub const MAIN_DIAL_BY_CALLER: Duration = Duration::from_secs(10);
 /// Peers that are kept connected because trust is mutual.

@@ -7,7 +7,7 @@
 //!   Trust {mine, yours}        ◄──────────►            both sides, on every new link and change
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
 //!   Records · Ask/Answer · Watch · Ping/Pong · Echo/EchoReply · Dht · Gossip · Mail
-//!   Reference · Audit · Port · Fleet · Availability · Keeper · Keys · Bye
+//!   Reference · Audit · Port · Fleet · Availability · Keeper · Keys · Introduction · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
 //! and a message with an unknown index is ignored. See `spec/04-mesh.md`.
@@ -134,8 +134,7 @@ pub struct Hello {
     /// Whether the sender reads key certificates and [`Message::Keys`].
     #[n(10)]
     pub certificates: Option<bool>,
-    /// Whether the sender keeps candidates that arrive early, and takes a member's streams before the
-    /// main doors are linked.
+    /// Whether the sender keeps candidates that arrive early, and reads [`Message::Introduction`].
     #[n(11)]
     pub early: Option<bool>,
 }

@@ -335,15 +335,6 @@ impl Transport {
         path::view(&connection, &self.shared)
     }
 
-    /// Returns the path of a peer's newest stream connection, if its endpoint has no link.
-    fn unlinked_path(&self, peer: NodeId) -> Option<PathView> {
-        let shared = &self.shared;
-        let mut endpoints = self.endpoints_of(peer);
-        endpoints
-            .retain(|it| !shared.links.reaches(*it) && !shared.streams.draining().contains(it));
-        path::view(shared.streams.connections_with(*endpoints.last()?).last()?, shared)
-    }
-
     /// Returns this node's reachability.
     #[must_use]
     pub fn facts(&self) -> EndpointFacts {

@@ -40,15 +40,11 @@ pub fn best(peer: &PeerView, transport: &Transport) -> BestPath {
         (!matches!(view.via, Via::Relay(_)), link.door == Door::Main, link.last_heard)
     };
     match candidates.max_by_key(|(link, view)| rank(link, view)) {
-        Some((link, view)) => {
-            // A member's first streams have their path before the main doors are linked.
-            let early = (link.door == Door::Front).then(|| transport.unlinked_path(peer.node_id));
-            let (path, rtt) = match early.flatten() {
-                Some(early) => (of_view(&early), early.rtt),
-                None => (of_view(&view), link.rtt.unwrap_or(view.rtt)),
-            };
-            BestPath { path, rtt: Some(rtt), link: Some(*link) }
-        }
+        Some((link, view)) => BestPath {
+            path: of_view(&view),
+            rtt: Some(link.rtt.unwrap_or(view.rtt)),
+            link: Some(*link),
+        },
         None => {
             let kind = if peer.links.is_empty() { PathKind::Offline } else { PathKind::Connecting };
             BestPath { path: Path::new(kind, None), rtt: None, link: None }

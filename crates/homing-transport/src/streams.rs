@@ -20,17 +20,10 @@ use crate::{lanes, limits, path, spans};
 
 /// Resets the streams of a superseded instance unless it acknowledges the close of its link.
 pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHandle) {
-    // A front link also speaks for a main door that has streams, but no link yet.
-    let mut endpoints = shared.admission.siblings(remote_of(&old.connection));
-    endpoints.retain(|other| {
-        !shared.links.reaches(*other)
-            && !shared.streams.connections_with(*other).is_empty()
-            && !shared.streams.draining().contains(other)
-    });
-    endpoints.push(remote_of(&old.connection));
-    // The entries are removed when the endpoints are expelled.
-    if shared.admission.holds(remote_of(&old.connection)) {
-        shared.streams.draining().extend(&endpoints);
+    let endpoint = remote_of(&old.connection);
+    // The entry is removed when the endpoint is expelled.
+    if shared.admission.holds(endpoint) {
+        shared.streams.draining().insert(endpoint);
     }
     let rtt = path::view(&old.connection, shared).map(|view| view.rtt).unwrap_or_default();
     let grace = limits::SUPERSEDED_GRACE.max(4 * rtt);
@@ -38,7 +31,7 @@ pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHan
     tasks.spawn(async move {
         // The link closes as soon as the peer acknowledges.
         if timeout(grace, old.ended()).await.is_err() {
-            shared.streams.sever(&endpoints);
+            shared.streams.sever(&[endpoint]);
         }
     });
 }
@@ -46,7 +39,7 @@ pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHan
 /// Closes a silent connection that has lost its link: at once if the peer has come back as a new
 /// instance, otherwise after [`limits::STREAM_OUTAGE_MAX`]. QUIC alone would wait 30 s.
 ///
-/// A front link stands in for the main one, and shows no restart. Nor does a link to one of the `known`
+/// A front link shows that the peer runs, but not a restart. Nor does a link to one of the `known`
 /// endpoints, which are older than the connection.
 async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: Vec<InstanceId>) {
     let mut packets = 0;
@@ -143,10 +136,6 @@ async fn read_header(
 /// Tracks a connection and returns how many its endpoint has.
 pub(crate) fn register(shared: &Arc<Shared>, connection: &Connection) -> usize {
     connection.set_receive_window(limits::STREAMS_WINDOW_BYTES.into());
-    // A direct path may need a fresh external address, and there may be no main link yet.
-    if !connection.paths().iter().any(|path| path.is_ip()) {
-        shared.main_used.notify_one();
-    }
     let count = shared.streams.insert(connection);
     let endpoint = remote_of(connection);
     let known = shared.admission.siblings(endpoint);

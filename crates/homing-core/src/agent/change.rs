@@ -1,7 +1,7 @@
 //! The only way in which one part of the agent affects another.
 
 use homing_base::fleet::{FleetId, Membership};
-use homing_base::{Generation, Mono, Name, NodeId, Record, RelayRef, Service, Wall};
+use homing_base::{Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Service, Wall};
 
 use super::authorization::Call;
 use super::context::Outcome;
@@ -10,7 +10,7 @@ use crate::dht::{self, DhtCommand, Item, Reach, Report};
 use crate::io::{Command, DialId, DialTarget, LinkId, PeerRef, RequestId, TrustState};
 use crate::links::PeerIdentity;
 use crate::links::redial::Goal;
-use crate::message::{ByeReason, LookupKey, Message};
+use crate::message::{ByeReason, Candidates, LookupKey, Message};
 use crate::records::own::PendingRecord;
 use crate::resolve::RunningLookup;
 
@@ -80,12 +80,22 @@ pub(crate) enum Change {
     DoubtPeer(NodeId),
     /// Send our candidates again, because the peer may have ignored them so far.
     ResendCandidates(NodeId),
-    /// A contact has sent its memberships and the state of its ledgers.
-    ContactGreeted(NodeId),
     /// A peer that is not admitted has sent its candidates.
     CandidatesOffered(NodeId),
     /// Give a message to its protocol again, because what it was waiting for has happened.
     Redeliver { link: LinkId, peer: NodeId, message: Box<Message> },
+
+    // Introductions.
+    /// Ask for a member's welcome, as this dial. `IntroductionEnded` follows.
+    RequestIntroduction { dial: DialId, peer: NodeId },
+    /// A request for a welcome was answered or given up.
+    IntroductionEnded(DialId),
+    /// A host has signed where its main door is.
+    HostIntroduced { peer: NodeId, candidates: Box<Candidates> },
+    /// It is a caller's turn to be admitted, and its record has been stored.
+    IntroductionRequested(NodeId),
+    /// A caller has proven the key of its main door.
+    CallerIntroduced { peer: NodeId, endpoint: InstanceId },
 
     // Working keys.
     /// A working key's `Hello` was valid. `HelloVerified` follows unless that key has been replaced.

@@ -8,7 +8,7 @@ use homing_base::{NodeId, Record};
 use super::dialer::{Seed, SeedTarget};
 use super::state::State;
 use crate::io::{DialTarget, Door, PeerHint};
-use crate::limits::{MAIN_DIAL_AFTER_CALL, MAIN_DIAL_BY_CALLER, MAIN_DIAL_DELAY};
+use crate::limits::{MAIN_DIAL_BY_CALLER, MAIN_DIAL_DELAY};
 use crate::links::redial::Goal;
 
 /// A dial target and its description for error messages.
@@ -66,9 +66,6 @@ pub(super) fn main_dial_delay(state: &State, peer: NodeId) -> Duration {
     let early = state.connections.links.of(peer).filter(|link| link.introduction.may_be_early);
     let link = early.max_by_key(|link| link.dial).filter(|_| state.fleets.is_contact(peer));
     match link {
-        Some(link) if link.introduction.stands_in && state.requests.connects_to(peer) => {
-            MAIN_DIAL_AFTER_CALL
-        }
         Some(link) if link.dial.is_some() => Duration::ZERO,
         Some(_) if !state.requests.needs_link(peer) => MAIN_DIAL_BY_CALLER,
         _ if state.me > peer => MAIN_DIAL_DELAY,

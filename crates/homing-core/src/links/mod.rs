@@ -92,14 +92,10 @@ pub(crate) struct PeerIdentity {
 /// How far a link has got in introducing the two main doors.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Introduction {
-    /// Whether the peer's `Hello` allows early candidates and streams.
+    /// Whether the peer's `Hello` allows early candidates and introductions.
     pub may_be_early: bool,
     /// The candidates that arrived before the peer was admitted.
     pub offered: Option<Box<Candidates>>,
-    /// Whether candidates that arrived on this link have been accepted.
-    pub is_accepted: bool,
-    /// Whether streams may rely on this link until the main doors have their own.
-    pub stands_in: bool,
 }
 
 /// The state last sent over a link, kept to avoid repeats.

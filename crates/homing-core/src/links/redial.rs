@@ -40,7 +40,7 @@ pub(crate) struct Redial {
     /// Failed attempts in a row.
     attempt: u32,
     due: Option<Mono>,
-    /// Pending dials. The target is `None` if it may be dialled again in parallel.
+    /// Pending dials. The target is `None` for an introduction, or if it may be dialled again.
     in_flight: BTreeMap<DialId, (Mono, Option<DialTarget>)>,
     /// Descriptions of the targets tried since the last success, for error messages.
     pub tried: BTreeSet<String>,
@@ -89,11 +89,11 @@ impl Redial {
     pub(crate) fn on_attempt(
         &mut self,
         now: Mono,
-        dials: Vec<(DialId, DialTarget)>,
+        dials: Vec<(DialId, Option<DialTarget>)>,
         wait: Duration,
     ) {
         let nothing_new = dials.is_empty() && !self.has_fresh_dials(now);
-        self.in_flight.extend(dials.into_iter().map(|(id, target)| (id, (now, Some(target)))));
+        self.in_flight.extend(dials.into_iter().map(|(id, target)| (id, (now, target))));
         if nothing_new {
             self.attempt = self.attempt.saturating_add(1);
             self.attempted = true;
@@ -122,7 +122,7 @@ impl Redial {
         self.attempted = true;
     }
 
-    /// Handles a dial that produced an authenticated link.
+    /// Handles a dial that produced an authenticated link, or was followed by another.
     pub(crate) fn on_connected(&mut self, dial: DialId) {
         self.in_flight.remove(&dial);
     }

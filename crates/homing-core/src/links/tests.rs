@@ -192,7 +192,11 @@ fn an_attempt_has_failed_when_all_its_dials_have() {
     let mut redial = Redial::due_at(at(0));
     let target = |n: u8| DialTarget::Sockets { direct: vec![([10, 0, 0, n], 1).into()] };
     let wait = Duration::from_millis(200);
-    redial.on_attempt(at(0), vec![(DialId(1), target(1)), (DialId(2), target(2))], wait);
+    redial.on_attempt(
+        at(0),
+        vec![(DialId(1), Some(target(1))), (DialId(2), Some(target(2)))],
+        wait,
+    );
     assert!(redial.is_in_flight(&target(1)) && !redial.is_in_flight(&target(3)));
     redial.on_failed(at(10), DialId(1), wait);
     assert!(!redial.is_due(at(1_000)));

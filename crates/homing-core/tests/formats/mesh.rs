@@ -7,6 +7,7 @@ use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSA
 use homing_base::sign1::{self, Domain};
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
 use homing_core::Message;
+use homing_core::introductions::{IntroductionMessage, Request, Step, Welcome};
 use homing_core::key_checks::KeyMessage;
 use homing_core::message::{
     ByeReason, Candidates, EchoReply, EndpointProof, Hello, LookupKey, LookupRequest,
@@ -84,6 +85,23 @@ fn messages() -> Vec<(&'static str, Message)> {
         certificates: None,
         early: None,
     };
+    let request = Request {
+        fleet: homing_base::fleet::FleetId(IdentityKey::from_seed([2; 32]).public()),
+        digest: homing_base::fleet::NoticeId::of(&[]),
+        endpoint: InstanceId([0x22; 32]),
+        proof: Some(proof()),
+        known: Seq(7),
+        record: None,
+    };
+    let welcome = Welcome {
+        caller: InstanceId([0x55; 32]),
+        instance: InstanceId([0x11; 32]),
+        hello: Hello { record: Vec::new(), proof: Some(proof()), ..bare.clone() },
+        candidates: Candidates { proof: None, ..candidates.clone() },
+    };
+    let member = NodeId([0x33; 32]);
+    let to = |step| Message::Introduction(IntroductionMessage::To(member, step).encode());
+    let from = |step| Message::Introduction(IntroductionMessage::From(member, step).encode());
     let refused = Some(Refusal::ScopeDenied);
     let down = vec!["web".parse().expect("a service")];
     let availability = homing_core::io::Availability { draining: true, down };
@@ -146,6 +164,10 @@ fn messages() -> Vec<(&'static str, Message)> {
         ),
         ("port: no", port(PortMessage::No(7))),
         ("port: through", port(PortMessage::Through(ForwarderReady { attempt: 7, entry: place }))),
+        ("introduction: request", to(Step::Request(request))),
+        ("introduction: queued", from(Step::Queued)),
+        ("introduction: welcome", from(welcome.sign(&key()))),
+        ("introduction: declined", from(Step::Declined)),
     ]
 }
 

@@ -1,8 +1,7 @@
 //! Exchanges the keys and addresses of the main doors with admitted peers.
 //!
 //! A member sends its candidates right after its `Hello`, whose record holds its membership. The other
-//! side can then admit it and answer, so that one round trip introduces both doors. Streams need no more
-//! than that: the front link *stands in* until the main doors are linked.
+//! side can then admit it and answer, so that one round trip introduces both doors.
 
 use homing_base::limits::{CERTIFIED_EXTRA_BYTES, DIRECT_ADDRESSES_MAX, RELAYS_MAX};
 use homing_base::{NodeId, RelayRef};
@@ -10,10 +9,36 @@ use homing_base::{NodeId, RelayRef};
 use super::{Connections, MainDoor};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::state::State;
 use crate::io::{LinkId, Write};
 use crate::links::Link;
 use crate::links::hello::{self, PROOF_BYTES_MAX};
 use crate::message::{Candidates, Message};
+
+/// Describes this agent's main door, if it is ready for peers.
+pub(crate) fn own_candidates(state: &State) -> Option<Candidates> {
+    let is_ready = state.is_active() && state.instance.own.record().is_some();
+    let facts = state.instance.facts.as_ref().filter(|_| is_ready)?;
+    Some(Candidates {
+        endpoint: state.settings.main,
+        proof: state.instance.main_proof.clone(),
+        direct: facts.direct.iter().take(DIRECT_ADDRESSES_MAX).copied().collect(),
+        relays: facts.relays.iter().take(RELAYS_MAX).cloned().collect(),
+        network: facts.network,
+        port_prediction: state.settings.port_prediction.then_some(true),
+    })
+}
+
+impl Candidates {
+    pub(crate) fn is_within_limits(&self) -> bool {
+        // The proof of a working key includes its certificate.
+        let proof_max = PROOF_BYTES_MAX + CERTIFIED_EXTRA_BYTES;
+        self.direct.len() <= DIRECT_ADDRESSES_MAX
+            && self.relays.len() <= RELAYS_MAX
+            && self.relays.iter().all(RelayRef::is_well_formed)
+            && self.proof.as_ref().is_none_or(|proof| proof.len() <= proof_max)
+    }
+}
 
 impl Context<'_, Connections> {
     /// Sends our main door's addresses to a peer that is admitted to it.
@@ -45,16 +70,7 @@ impl Context<'_, Connections> {
     }
 
     fn send_candidates_on(&mut self, id: LinkId) {
-        let is_ready = self.is_active() && self.instance.own.record().is_some();
-        let Some(facts) = self.instance.facts.as_ref().filter(|_| is_ready) else { return };
-        let candidates = Candidates {
-            endpoint: self.settings.main,
-            proof: self.instance.main_proof.clone(),
-            direct: facts.direct.iter().take(DIRECT_ADDRESSES_MAX).copied().collect(),
-            relays: facts.relays.iter().take(RELAYS_MAX).cloned().collect(),
-            network: facts.network,
-            port_prediction: self.settings.port_prediction.then_some(true),
-        };
+        let Some(candidates) = own_candidates(self) else { return };
         let Some(Link { last_sent, .. }) = self.link_mut(id) else { return };
         if last_sent.candidates.as_ref() != Some(&candidates) {
             last_sent.candidates = Some(candidates.clone());
@@ -72,36 +88,8 @@ impl Context<'_, Connections> {
         self.send_candidates(peer);
     }
 
-    pub(super) fn on_contact_greeted(&mut self, peer: NodeId) {
-        self.resend_candidates(peer);
-        self.review_stand_ins(peer);
-    }
-
-    /// Lets a contact's streams begin once the main doors are introduced. If the ledgers differ, the
-    /// streams wait for the main link, so that a newer policy or a removal arrives before them.
-    fn review_stand_ins(&mut self, peer: NodeId) {
-        let fleets = &self.fleets.machine;
-        if !self.fleets.is_contact(peer) || !fleets.ids(None).any(|id| fleets.is_in_sync(peer, id))
-        {
-            return;
-        }
-        for id in self.connections.links.ids_of(peer) {
-            let Some(Link { introduction, brief: false, .. }) = self.link_mut(id) else { continue };
-            if introduction.may_be_early && introduction.is_accepted && !introduction.stands_in {
-                introduction.stands_in = true;
-                self.emit(Change::PeerChanged(peer));
-            }
-        }
-    }
-
     pub(crate) fn on_candidates(&mut self, id: LinkId, peer: NodeId, candidates: Candidates) {
-        // The proof of a working key includes its certificate.
-        let proof_max = PROOF_BYTES_MAX + CERTIFIED_EXTRA_BYTES;
-        let is_bounded = candidates.direct.len() <= DIRECT_ADDRESSES_MAX
-            && candidates.relays.len() <= RELAYS_MAX
-            && candidates.relays.iter().all(RelayRef::is_well_formed)
-            && candidates.proof.as_ref().is_none_or(|proof| proof.len() <= proof_max);
-        match (self.is_admitted(peer), is_bounded) {
+        match (self.is_admitted(peer), candidates.is_within_limits()) {
             (true, true) => self.accept_candidates(id, peer, candidates),
             (true, false) => self.close_for_violation(id, "invalid or too many candidates"),
             (false, true) => self.keep_candidates(id, peer, candidates),
@@ -136,13 +124,18 @@ impl Context<'_, Connections> {
         if proven.is_none_or(|proven| proven.instance != record.instance) {
             return;
         }
-        let port_prediction = candidates.port_prediction == Some(true);
-        let Candidates { endpoint, proof, direct, relays, network, .. } = candidates;
         // The `Hello` has proven the link's own endpoint.
-        let is_proven = self.connections.caller_on(id) == Some((peer, endpoint));
-        if !is_proven && !hello::binds(record, endpoint, proof.as_deref()) {
+        let is_proven = self.connections.caller_on(id) == Some((peer, candidates.endpoint));
+        if !is_proven && !hello::binds(record, candidates.endpoint, candidates.proof.as_deref()) {
             return self.close_for_violation(id, "candidates lack a valid endpoint proof");
         }
+        self.set_door(peer, candidates);
+    }
+
+    /// Takes the proven candidates of an admitted peer.
+    pub(super) fn set_door(&mut self, peer: NodeId, candidates: Candidates) {
+        let port_prediction = candidates.port_prediction == Some(true);
+        let Candidates { endpoint, direct, relays, network, .. } = candidates;
         self.note_endpoint(endpoint, peer);
         if !direct.is_empty() && self.connections.last_addresses.get(&peer) != Some(&direct) {
             if !self.fleets.is_visitor(peer) {
@@ -155,10 +148,6 @@ impl Context<'_, Connections> {
         let since = old.map_or(self.now.mono, |old| old.since);
         let door = MainDoor { endpoint, direct, relays, network, port_prediction, since };
         self.own().doors.insert(peer, door);
-        if let Some(link) = self.link_mut(id) {
-            link.introduction.is_accepted = true;
-        }
-        self.review_stand_ins(peer);
         self.emit(Change::PeerChanged(peer));
     }
 }

@@ -7,7 +7,8 @@ use super::Connections;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::dialer;
-use crate::agent::protocols::{dht, gossip};
+use crate::agent::protocols::{dht, gossip, introductions};
+use crate::agent::state::State;
 use crate::io::{Door, Event, LinkId, LinkUp, Reach};
 use crate::limits::{LINKS_PER_PEER_MAX, LINKS_STRANGERS_MAX, LINKS_UNPROVEN_MAX};
 use crate::links::hello::{self, HelloError};
@@ -15,12 +16,30 @@ use crate::links::{Link, PeerIdentity};
 use crate::message::{ByeReason, Hello, MESH_VERSION, Message};
 use crate::records::cache::Freshness;
 
+/// Returns the `Hello` for an ordinary link of the main door, once this agent has a record.
+pub(crate) fn own_hello(state: &State) -> Option<Hello> {
+    Some(Hello {
+        version: MESH_VERSION,
+        record: state.instance.own.record()?.bytes().to_vec(),
+        proof: state.instance.main_proof.clone(),
+        public: state.settings.public.then_some(true),
+        software: Some(state.settings.software.clone()),
+        dht: dht::announced_role(state),
+        brief: None,
+        leaf: Some(gossip::is_leaf(state)),
+        availability: Some(true),
+        certificates: Some(true),
+        early: Some(true),
+    })
+}
+
 impl Context<'_, Connections> {
     pub(crate) fn on_link_up(&mut self, up: LinkUp) {
         let links = &self.connections.links;
         let crowded = links.len() >= self.links_max()
             || (up.dial.is_none() && links.unproven_inbound() >= LINKS_UNPROVEN_MAX);
         let link = Link::new(self.now.mono, up, !self.has_two_doors() || up.door == Door::Main);
+        let welcome = introductions::hello_for(self, &link);
         self.own().links.insert(link);
         match self.instance.own.superseded().cloned() {
             _ if self.instance.stopped => self.close(up.link, ByeReason::Stopping),
@@ -28,6 +47,10 @@ impl Context<'_, Connections> {
             None => {
                 self.send_hello(up.link);
                 self.send_candidates_early(up.link);
+                // The host has admitted us already, so streams need not wait for its `Hello`.
+                if let Some(hello) = welcome {
+                    self.take_hello(up.link, &hello, true);
+                }
             }
             // A superseded run waits for its successor's `Hello`, and redirects everyone else.
             // QUIC shows the successor the link's stream only once something is sent on it.
@@ -50,19 +73,9 @@ impl Context<'_, Connections> {
         };
         let is_for_dht = link.dial.is_some_and(|dial| self.dialer.is_for_dht(dial));
         let brief = link.brief || (is_for_dht && link.proven.is_none());
-        let hello = Hello {
-            version: MESH_VERSION,
-            record: record.bytes().to_vec(),
-            proof: self.instance.main_proof.clone().filter(|_| link.local_main),
-            public: self.settings.public.then_some(true),
-            software: Some(self.settings.software.clone()),
-            dht: dht::announced_role(self),
-            brief: (brief && link.dial.is_some()).then_some(true),
-            leaf: Some(gossip::is_leaf(self)),
-            availability: Some(true),
-            certificates: Some(true),
-            early: Some(true),
-        };
+        let Some(mut hello) = own_hello(self) else { return };
+        hello.proof.take_if(|_| !link.local_main);
+        hello.brief = (brief && link.dial.is_some()).then_some(true);
         let (sequence, peer) = (record.sequence, link.peer());
         if let Some(link) = self.link_mut(id) {
             (link.brief, link.last_sent.record) = (brief, Some(sequence));
@@ -74,6 +87,10 @@ impl Context<'_, Connections> {
     }
 
     pub(crate) fn on_hello(&mut self, id: LinkId, hello: &Hello) {
+        self.take_hello(id, hello, false);
+    }
+
+    fn take_hello(&mut self, id: LinkId, hello: &Hello, confirmed: bool) {
         let now = self.now;
         let Some(link) = self.link_mut(id) else { return };
         if let Some(peer) = link.peer() {
@@ -132,7 +149,7 @@ impl Context<'_, Connections> {
             link.software = hello.software.as_deref().map(hello::software);
         }
         let public = hello.public == Some(true);
-        let identity = PeerIdentity { peer, instance, public, at: now.mono, confirmed: false };
+        let identity = PeerIdentity { peer, instance, public, at: now.mono, confirmed };
         self.emit(match record.generation() {
             Generation::ROOT => Change::HelloVerified { link: id, identity },
             generation => Change::WorkingKeyGreeted { link: id, identity, generation },

@@ -29,7 +29,9 @@ use crate::limits::{LINK_STABLE, REPLACED_KEY_DRAIN};
 use crate::links::admission::Admission;
 use crate::links::{Link, Links, duplicates};
 use crate::message::{ByeReason, Message, Network};
+pub(crate) use candidates::own_candidates;
 use clock_skew::ClockSkews;
+pub(crate) use hello::own_hello;
 
 /// The links, and what they have taught this agent about where its peers are.
 #[derive(Default)]
@@ -95,9 +97,7 @@ impl Connections {
 
     /// Returns the link that shows the peer to be ready for streams, and the door that takes them.
     pub(crate) fn link_for_streams(&self, peer: NodeId) -> Option<(&Link, &MainDoor)> {
-        let main = self.main_link(peer).filter(|link| link.is_confirmed());
-        let link = main.or_else(|| self.links.of(peer).find(|link| link.introduction.stands_in));
-        link.zip(self.doors.get(&peer))
+        self.main_link(peer).filter(|link| link.is_confirmed()).zip(self.doors.get(&peer))
     }
 
     pub(crate) fn best_link(&self, peer: NodeId) -> Option<&Link> {
@@ -172,7 +172,10 @@ impl Part for Context<'_, Connections> {
             Change::StatementsChanged(peer) if self.is_pairwise(*peer) => self.admit(*peer),
             Change::StatementsChanged(peer) => self.send_trust(*peer),
             Change::ResendCandidates(peer) => self.resend_candidates(*peer),
-            Change::ContactGreeted(peer) => self.on_contact_greeted(*peer),
+            Change::HostIntroduced { peer, candidates } => {
+                self.set_door(*peer, *candidates.clone())
+            }
+            Change::CallerIntroduced { peer, endpoint } => self.note_endpoint(*endpoint, *peer),
             Change::PeerMoved(record) => self.on_moved(record),
             Change::KeyReplaced { record, was_stolen } => self.on_key_replaced(record, *was_stolen),
             Change::RecordAccepted { record, from } => self.on_record(record, *from),
@@ -327,11 +330,9 @@ impl Context<'_, Connections> {
     /// Closes the links to a peer's previous instance.
     fn on_moved(&mut self, new: &Record) {
         let (now, peer) = (self.now.mono, new.node_id());
-        let serving = self.connections.link_for_streams(peer).map(|(_, door)| door.endpoint);
         let Connections { links, admission, doors, .. } = self.own();
         doors.remove(&peer);
-        let is_linked = |endpoint| links.reaches(endpoint) || serving == Some(endpoint);
-        admission.drain(now, peer, new.instance, is_linked);
+        admission.drain(now, peer, new.instance, |endpoint| links.reaches(endpoint));
         let stale = links.of(peer).filter(|l| l.proven.is_some_and(|p| p.instance != new.instance));
         for id in stale.map(|link| link.id).collect::<Vec<_>>() {
             self.send_record(id, new.bytes());

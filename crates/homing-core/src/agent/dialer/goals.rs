@@ -10,12 +10,12 @@ use super::queue::Urgency;
 use super::{Dialer, is_reached};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
-use crate::agent::protocols::fleets;
+use crate::agent::protocols::{fleets, introductions};
 use crate::agent::routes::{self, Route};
 use crate::agent::{lookups, overload};
+use crate::io::DialId;
 use crate::limits::{
-    BUSY_MAX, DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, LAG_GRACE,
-    TRUSTED_CONNECTED_MAX,
+    DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, TRUSTED_CONNECTED_MAX,
 };
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial};
@@ -143,26 +143,14 @@ impl Context<'_, Dialer> {
         if !self.dialer.goals[&goal].is_due(now) {
             return;
         }
-        if self.can_wait(goal) {
-            let later = now.after(self.rng().jitter(LAG_GRACE));
-            return self.with_goal(goal, |redial| redial.put_off(later));
-        }
-        match self.urgency(goal).filter(|_| !self.new_routes(goal).is_empty()) {
+        let has_work = self.host_to_ask(goal).is_some() || !self.new_routes(goal).is_empty();
+        match self.urgency(goal).filter(|_| has_work) {
             Some(urgency) => {
                 self.own().queue.push(now, goal, urgency);
                 self.own().due.set(goal, None);
             }
             None => self.attempt(goal),
         }
-    }
-
-    /// Returns whether a main link would only add to the load of a peer that already takes streams.
-    fn can_wait(&self, goal: Goal) -> bool {
-        let Goal::Main(peer) = goal else { return false };
-        let now = self.now.mono;
-        self.connections.link_for_streams(peer).is_some_and(|(link, _)| !link.local_main)
-            && overload::is_lagging(self, now, peer)
-            && now.since(self.dialer.goals[&goal].began) < BUSY_MAX
     }
 
     /// Returns `None` for a seed, which never queues because all other dials depend on it.
@@ -200,11 +188,36 @@ impl Context<'_, Dialer> {
         }
     }
 
+    /// Returns the member whose introduction the next attempt asks for.
+    fn host_to_ask(&self, goal: Goal) -> Option<NodeId> {
+        let Goal::Peer(peer) = goal else { return None };
+        introductions::may_request(self, peer).then_some(peer)
+    }
+
+    fn relies_on_introduction(&self, peer: NodeId) -> bool {
+        self.introductions.is_under_way(peer) || introductions::may_request(self, peer)
+    }
+
+    /// Dials a host that has welcomed us in the same slot. Any other route waits for the next tick.
+    pub(super) fn on_introduction_ended(&mut self, dial: DialId) {
+        let Some(goal) = self.own().end_dial(dial) else { return };
+        let now = self.now.mono;
+        let is_welcomed = goal.peer().is_some_and(|peer| self.introductions.is_under_way(peer));
+        if is_welcomed && self.dialer.goals.contains_key(&goal) {
+            self.attempt(goal);
+        } else {
+            self.with_goal(goal, |redial| redial.put_off(now));
+        }
+        self.with_goal(goal, |redial| redial.on_connected(dial));
+    }
+
     /// Lists a goal's routes, except those that are being dialled.
     fn new_routes(&self, goal: Goal) -> Vec<Route> {
         let mut routes = match goal {
-            Goal::Peer(peer) => routes::to_peer(self, peer),
-            Goal::Main(peer) => routes::to_main_door(self, peer).into_iter().collect(),
+            Goal::Peer(peer) if !self.relies_on_introduction(peer) => routes::to_peer(self, peer),
+            Goal::Peer(peer) | Goal::Main(peer) => {
+                routes::to_main_door(self, peer).into_iter().collect()
+            }
             Goal::Seed(id) => {
                 self.dialer.seed(id).map(|seed| routes::to_seed(self, seed)).unwrap_or_default()
             }
@@ -218,8 +231,17 @@ impl Context<'_, Dialer> {
         let now = self.now.mono;
         let (targets, mut tried): (Vec<_>, Vec<_>) = self.new_routes(goal).into_iter().unzip();
         let has_route = !targets.is_empty() || !self.dialer.goals[&goal].is_idle();
-        let dials = targets.into_iter().map(|to| (self.dial(goal, to.clone()), to)).collect();
+        let mut dials: Vec<_> =
+            targets.into_iter().map(|to| (self.dial(goal, to.clone()), Some(to))).collect();
+        if let Some(peer) = self.host_to_ask(goal) {
+            let dial = self.own().begin_dial(goal);
+            self.emit(Change::RequestIntroduction { dial, peer });
+            dials.push((dial, None));
+            tried.push("an introduction by its relay".to_owned());
+        }
+        // An introduction brings a newer record by itself.
         if let Goal::Peer(peer) = goal
+            && (dials.is_empty() || !self.relies_on_introduction(peer))
             && lookups::is_possible(self, &LookupKey::NodeId(peer))
             && (!has_route || self.may_look_for_move())
         {

@@ -185,6 +185,14 @@ impl Dialer {
         redial.dials().any(|(dial, _)| self.answered.contains(&dial))
     }
 
+    fn begin_dial(&mut self, goal: Goal) -> DialId {
+        self.next_dial += 1;
+        let dial = DialId(self.next_dial);
+        self.dials.insert(dial, goal);
+        self.dht_dials += usize::from(matches!(goal, Goal::Dht(_)));
+        dial
+    }
+
     fn end_dial(&mut self, dial: DialId) -> Option<Goal> {
         self.answered.remove(&dial);
         let goal = self.dials.remove(&dial)?;
@@ -217,6 +225,7 @@ impl Part for Context<'_, Dialer> {
             }
             Change::DialSucceeded { dial, peer } => self.on_dial_succeeded(*dial, *peer),
             Change::DialFailed(dial) => self.on_dial_failed(*dial),
+            Change::IntroductionEnded(dial) => self.on_introduction_ended(*dial),
             Change::DialledSelf(dial) => {
                 if let Some(&Goal::Seed(id)) = self.dialer.dials.get(dial) {
                     let me = self.me;
@@ -382,10 +391,7 @@ impl Context<'_, Dialer> {
     }
 
     fn dial(&mut self, goal: Goal, target: DialTarget) -> DialId {
-        self.own().next_dial += 1;
-        let dial = DialId(self.dialer.next_dial);
-        self.own().dials.insert(dial, goal);
-        self.own().dht_dials += usize::from(matches!(goal, Goal::Dht(_)));
+        let dial = self.own().begin_dial(goal);
         self.counters().dials += 1;
         debug!(attempt = dial.0, ?target, "dial");
         self.output(Output::Dial { dial, target });

@@ -8,6 +8,7 @@ pub(crate) mod availability;
 pub(crate) mod dht;
 pub(crate) mod fleets;
 pub(crate) mod gossip;
+pub(crate) mod introductions;
 pub(crate) mod keeper;
 pub(crate) mod keys;
 pub(crate) mod mail;
@@ -35,6 +36,8 @@ macro_rules! with_protocols {
             // Fleets come next, because the other protocols depend on who is a member.
             /// An encoded [`crate::fleets::wire`] message.
             Fleet = 19, "fleet", fleets::FleetState;
+            /// An encoded [`crate::introductions::IntroductionMessage`].
+            Introduction = 23, "introduction", introductions::IntroductionState;
             /// An encoded [`crate::dht::wire`] message.
             Dht = 13, "dht", dht::DhtState;
             /// An encoded [`crate::gossip::wire`] message.

@@ -61,13 +61,6 @@ impl Requests {
         self.pending.needing(peer, Need::Link).next().is_some() || self.held.get(&peer).is_some()
     }
 
-    /// Returns whether a command waits to open a stream to the peer.
-    pub(crate) fn connects_to(&self, peer: NodeId) -> bool {
-        let mut waiting =
-            self.pending.needing(peer, Need::Link).filter_map(|id| self.pending.get(id));
-        waiting.any(|pending| matches!(pending.stage, Stage::Path { .. }))
-    }
-
     /// Returns whether a user is waiting for this lookup.
     pub(crate) fn awaits(&self, key: &LookupKey) -> bool {
         !self.pending.awaiting(key).is_empty()

@@ -136,7 +136,7 @@ impl Context<'_, FleetState> {
     pub(super) fn follow_need(&mut self, peer: NodeId) {
         self.own().review.waiting.remove(&peer);
         if !self.fleets.is_contact(peer) {
-            let is_introduced = self.is_introduced(peer);
+            let is_introduced = self.is_introduced(peer) || self.introductions.has_turn(peer);
             if is_introduced && !self.fleets.has_room() {
                 self.own().review.waiting.insert(peer);
             } else if (is_introduced && self.check_claims(peer))

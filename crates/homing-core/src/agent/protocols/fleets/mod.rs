@@ -157,7 +157,9 @@ impl Part for Context<'_, FleetState> {
                 self.own().unsettled.insert(*peer);
                 self.review_if_replaced(*peer);
             }
-            Change::GoalChanged(peer) | Change::NeedChanged(peer) => self.follow_need(*peer),
+            Change::GoalChanged(peer)
+            | Change::NeedChanged(peer)
+            | Change::IntroductionRequested(peer) => self.follow_need(*peer),
             Change::StatementsChanged(peer) => {
                 self.own().publishers.is_current = false;
                 self.review_soon(*peer);
@@ -280,7 +282,7 @@ impl Protocol for Context<'_, FleetState> {
         }
         self.pump();
         if is_hello && self.fleets.is_contact(peer) {
-            self.emit(Change::ContactGreeted(peer));
+            self.emit(Change::ResendCandidates(peer));
         }
     }
 }

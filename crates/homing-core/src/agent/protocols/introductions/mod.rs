@@ -1,0 +1,129 @@
+//! Introduces the main doors of two members over the links that both have with a relay's node.
+//!
+//! ```text
+//! caller ──Request──► relay's node ──► host   admits the caller's main door
+//!        ◄────────────────────Welcome──
+//!        ═════════ one connection ═══════►    the link and the first streams
+//! ```
+//! `caller` and `host` are the two sides, and this file has the relay's. Whatever is unusual ends in
+//! `Declined`, and the caller then dials the front door.
+
+mod caller;
+mod host;
+
+use homing_base::{Mono, NodeId};
+
+use super::{Budget, Protocol};
+use crate::agent::change::Change;
+use crate::agent::context::{Context, Part};
+use crate::agent::state::{Setup, State};
+use crate::introductions::{IntroductionMessage, Step};
+use crate::io::LinkId;
+use crate::limits::INTRODUCTION_BYTES_MAX;
+use crate::message::Message;
+pub(crate) use caller::{hello_for, may_request};
+
+/// The introductions that are under way.
+#[derive(Default)]
+pub(crate) struct IntroductionState {
+    outgoing: caller::Outgoing,
+    incoming: host::Incoming,
+}
+
+impl IntroductionState {
+    pub(crate) fn new(_: &mut Setup<'_>) -> Self {
+        Self::default()
+    }
+}
+
+/// Returns a working link to a peer whose version reads these messages.
+fn link_to(state: &State, peer: NodeId) -> Option<LinkId> {
+    let link = state.connections.usable_link(peer)?;
+    (link.introduction.may_be_early && !link.liveness.is_suspected()).then_some(link.id)
+}
+
+impl Part for Context<'_, IntroductionState> {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            Change::RequestIntroduction { dial, peer } => self.request(*dial, *peer),
+            // A new instance knows nothing of the request, so the dialer starts again.
+            Change::PeerMoved(record) | Change::KeyReplaced { record, .. } => {
+                self.set_stage(record.node_id(), None)
+            }
+            Change::GoalChanged(peer) => self.follow_goal(*peer),
+            Change::LinkDown { link, peer, .. } if self.dialer.is_seed(*peer) => {
+                self.on_relay_lost(*link)
+            }
+            Change::LinkUp { peer, .. } => {
+                self.set_stage(*peer, None);
+                self.end_turn(*peer);
+            }
+            Change::IntroductionRequested(peer)
+            | Change::ContactAdded(peer)
+            | Change::KeyChecked(peer) => self.answer_if_ready(*peer),
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self) {
+        self.review_requests();
+        self.review_turns();
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        let IntroductionState { outgoing, incoming } = &self.introductions;
+        outgoing.deadlines.next().into_iter().chain(incoming.turns.next()).min()
+    }
+}
+
+impl Protocol for Context<'_, IntroductionState> {
+    const BUDGET: Option<Budget> =
+        Some(Budget { per_second: 256, burst: 2_048, shed: |c| c.messages_shed += 1 });
+    const HIGH_VOLUME: bool = true;
+
+    fn on_message(&mut self, link: LinkId, sender: NodeId, bytes: &[u8]) {
+        match IntroductionMessage::decode(bytes) {
+            Ok(IntroductionMessage::To(peer, step)) => self.pass_on(link, sender, peer, step),
+            Ok(IntroductionMessage::From(peer, Step::Request(request))) => {
+                self.on_request(sender, peer, request)
+            }
+            Ok(IntroductionMessage::From(peer, step)) => self.on_answer(link, peer, &step),
+            Err(_) => self.emit(Change::GarbageReceived(link)),
+        }
+    }
+}
+
+impl Context<'_, IntroductionState> {
+    /// Passes a step from one member to another, or declines a request that it cannot deliver.
+    fn pass_on(&mut self, link: LinkId, from: NodeId, to: NodeId, mut step: Step) {
+        let is_allowed = self.settings.public && self.are_fellows(from, to);
+        let onward = link_to(self, to).filter(|_| is_allowed);
+        let is_request = matches!(step, Step::Request(_));
+        if is_allowed && let Step::Request(request) = &mut step {
+            let known = &self.directory.known;
+            request.record = known.record(from).map(|record| record.bytes().to_vec());
+            // The caller checks the welcome against the host's record.
+            if let Some(newer) = known.record(to).filter(|it| it.sequence != request.known) {
+                let records = vec![newer.bytes().to_vec().into()];
+                self.send(link, Message::Records(records));
+            }
+        }
+        let bytes = IntroductionMessage::From(from, step).encode();
+        // The receiver would blame this node for a message that has grown too long.
+        if let Some(onward) = onward.filter(|_| bytes.len() <= INTRODUCTION_BYTES_MAX) {
+            self.send(onward, Message::Introduction(bytes));
+        } else if is_request {
+            let declined = IntroductionMessage::From(to, Step::Declined);
+            self.send(link, Message::Introduction(declined.encode()));
+        }
+    }
+
+    fn are_fellows(&self, a: NodeId, b: NodeId) -> bool {
+        let machine = &self.fleets.machine;
+        machine.claims_of(a).any(|claim| {
+            let ledger = machine.ledger(claim.fleet());
+            machine.claims_of(b).any(|other| other.fleet() == claim.fleet())
+                && ledger.is_some_and(|ledger| ledger.check(self.now.wall, claim).is_ok())
+        })
+    }
+}
