@@ -89,6 +89,7 @@ impl WatchedHost {
 
     /// Makes a new call, which tells a busy host from a dead one as every call does.
     async fn fails_probe(&self) -> bool {
+        self.dialer.transport.forget_promise(self.holder.endpoint);
         let card = Service::CARD.parse().expect("a valid service name");
         let opened = self.dialer.try_connect(self.holder.node, &card, CallLimit::PATIENT).await;
         opened.is_err_and(|error| matches!(error.code, Code::PeerOffline | Code::NoRoute))
@@ -106,9 +107,13 @@ impl WatchedHost {
         let Some((count, sent)) = *self.awaited.lock() else { return false };
         let waited = self.now().since(sent);
         // The first test spares most requests the connection's lock.
-        waited > ACK_DELAY_MAX
+        let is_overdue = waited > ACK_DELAY_MAX
             && acknowledgements(&self.connection) == count
-            && waited >= self.ack_time_max()
+            && waited >= self.ack_time_max();
+        if is_overdue {
+            self.dialer.transport.forget_promise(self.holder.endpoint);
+        }
+        is_overdue
     }
 
     async fn is_gone(&self) -> bool {

@@ -25,7 +25,7 @@ use crate::links::NewLink;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 use crate::types::{ALPN_MESH, ALPN_SHARED, ALPN_STREAM};
-use crate::{limits, quic, spans, streams};
+use crate::{early, limits, quic, spans, streams};
 
 /// Closes a `homing/stream/1` connection of an endpoint that was not admitted.
 pub(crate) const CLOSE_NOT_ADMITTED: VarInt = VarInt::from_u32(0x101);
@@ -96,7 +96,9 @@ async fn handle_incoming(
         Some(Err(error)) => return debug!(?door, %error, "an incoming handshake failed"),
         None => return debug!(?door, "an incoming handshake timed out"),
     };
-    drop(promise);
+    if let Some(promise) = promise {
+        promise.complete(early::rtt(&connection));
+    }
     match connection.alpn() {
         ALPN_MESH => accept_link(&shared, connection, door, &permit).await,
         ALPN_SHARED => {

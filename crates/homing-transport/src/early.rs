@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::limits::RTT_LAGGING;
 
-/// The shortest promise, which a handshake implies.
+/// The shortest promise.
 const PROMISE_MIN: Duration = Duration::from_millis(100);
 /// The round trips that a promise adds to that. Where early bytes save little, little is risked.
 const PROMISE_ROUND_TRIPS: u32 = 20;
@@ -38,8 +38,8 @@ pub(crate) struct EarlyWindow {
 
 impl EarlyWindow {
     /// Opens the window of a new connection, unless its handshake has shown an overload.
-    pub(crate) fn after_handshake(now: Mono, rtt: Duration) -> Self {
-        let until = if rtt < RTT_LAGGING { now.after(PROMISE_MIN) } else { now };
+    pub(crate) fn after_handshake(ended: Mono, rtt: Duration) -> Self {
+        let until = if rtt < RTT_LAGGING { ended.after(implied_promise(rtt)) } else { ended };
         Self { until, unanswered_since: None }
     }
 
@@ -109,11 +109,21 @@ impl Promises {
     }
 }
 
+impl Handshake {
+    pub(crate) fn complete(self, rtt: Duration) {
+        self.0.extend(implied_promise(rtt.min(RTT_LAGGING)));
+    }
+}
+
 impl Drop for Handshake {
     fn drop(&mut self) {
-        self.0.extend(PROMISE_MIN);
         self.0.0.lock().handshakes -= 1;
     }
+}
+
+/// Returns the promise of a handshake, which leaves time for the greetings of a link.
+fn implied_promise(rtt: Duration) -> Duration {
+    PROMISE_MIN + 3 * rtt
 }
 
 /// Returns the round trip of the path in use.
@@ -138,12 +148,12 @@ mod tests {
         let mut window = EarlyWindow::after_handshake(at(0), RTT);
         assert!(window.on_header(at(1), || RTT));
         window.on_answer(at(1), Duration::ZERO);
-        assert!(!window.on_header(at(200), || RTT), "an older host promises nothing");
-        window.on_answer(at(200), Duration::MAX);
+        assert!(!window.on_header(at(300), || RTT), "an older host promises nothing");
+        window.on_answer(at(300), Duration::MAX);
         assert!(window.on_header(at(1_000), || RTT) && window.on_header(at(1_250), || RTT));
         assert!(!window.on_header(at(1_251), || RTT), "overdue");
         window.on_answer(at(1_000), Duration::ZERO);
-        assert!(window.on_header(at(2_199), || RTT) && !window.on_header(at(2_200), || RTT));
+        assert!(window.on_header(at(2_299), || RTT) && !window.on_header(at(2_300), || RTT));
         assert!(!EarlyWindow::after_handshake(at(0), RTT_LAGGING).on_header(at(0), || RTT));
     }
 
@@ -154,8 +164,8 @@ mod tests {
         assert!(!promises.is_binding(began));
         let handshake = promises.on_handshake();
         assert!(promises.is_binding(began));
-        drop(handshake);
-        assert!(promises.is_binding(began.after(PROMISE_MIN)));
+        handshake.complete(RTT);
+        assert!(promises.is_binding(began.after(implied_promise(RTT))));
         let promise = promises.make(RTT);
         assert!(promises.is_binding(began.after(promise + RTT)));
         assert!(!promises.is_binding(clock::since_boot().after(STAY_MAX)));

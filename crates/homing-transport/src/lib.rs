@@ -314,6 +314,12 @@ impl Transport {
         opening::open(&self.shared, target, &header, first, patience).await
     }
 
+    /// Sends no more bytes early to a host that owes an acknowledgement, until it promises again.
+    #[doc(hidden)]
+    pub fn forget_promise(&self, endpoint: InstanceId) {
+        *self.shared.streams.lease(endpoint).slot.early.lock() = early::EarlyWindow::default();
+    }
+
     /// Waits until no peer may send a stream's first bytes without asking. A stop before that can
     /// leave it in doubt whether they have arrived.
     #[doc(hidden)]

@@ -87,17 +87,19 @@ impl Opening<'_> {
         if let Some(connection) = held.as_ref().filter(|c| alive(c)) {
             return Ok((connection.clone(), true));
         }
-        if let Some(connection) = sharing::join_link(self.shared, self.endpoint) {
-            *held = Some(connection.clone());
-            return Ok((connection, true));
-        }
-        // Most streams never dial, and should not carry the state of a handshake.
-        let connection = Box::pin(self.dial()).await?;
-        streams::register(self.shared, &connection);
-        *slot.early.lock() =
-            EarlyWindow::after_handshake(clock::since_boot(), early::rtt(&connection));
+        let link = sharing::join_link(self.shared, self.endpoint);
+        let was_there = link.is_some();
+        let (connection, connected_at) = if let Some(link) = link {
+            (link.connection, link.connected_at)
+        } else {
+            // Most streams never dial, and should not carry the state of a handshake.
+            let connection = Box::pin(self.dial()).await?;
+            streams::register(self.shared, &connection);
+            (connection, clock::since_boot())
+        };
+        *slot.early.lock() = EarlyWindow::after_handshake(connected_at, early::rtt(&connection));
         *held = Some(connection.clone());
-        Ok((connection, false))
+        Ok((connection, was_there))
     }
 
     async fn dial(&self) -> Result<Connection, StreamError> {

@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use homing_base::{InstanceId, Service};
+use homing_base::{InstanceId, Mono, Service};
 use homing_core::io::Input;
 use homing_core::message::ByeReason;
-use homing_system::task;
+use homing_system::{clock, task};
 use iroh::endpoint::{Connection, SendStream, VarInt};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -25,12 +25,13 @@ use crate::{spans, streams};
 #[derive(Clone)]
 pub(crate) struct LinkHandle {
     pub(crate) connection: Connection,
+    pub(crate) connected_at: Mono,
     has_ended: watch::Sender<bool>,
 }
 
 impl LinkHandle {
     pub(crate) fn new(connection: Connection) -> Self {
-        Self { connection, has_ended: watch::Sender::new(false) }
+        Self { connection, connected_at: clock::since_boot(), has_ended: watch::Sender::new(false) }
     }
 
     /// Ends the link without flushing it.
@@ -101,10 +102,12 @@ pub(crate) fn on_stream(
     }
 }
 
-/// Returns the connection of a link that this side may open streams on, and adds it to the pool.
-pub(crate) fn join_link(shared: &Arc<Shared>, endpoint: InstanceId) -> Option<Connection> {
-    let mut linked = shared.links.connections_with(endpoint).into_iter();
-    let connection = linked.rfind(|it| is_shared(it) && it.side().is_client() && alive(it))?;
-    streams::register(shared, &connection);
-    Some(connection)
+/// Returns a link whose connection this side may open streams on, and adds that to the pool.
+pub(crate) fn join_link(shared: &Arc<Shared>, endpoint: InstanceId) -> Option<LinkHandle> {
+    let is_usable = |it: &Connection| is_shared(it) && it.side().is_client() && alive(it);
+    let ids = shared.links.ids_with(endpoint).into_iter();
+    let link =
+        ids.filter_map(|id| shared.links.handle(id)).rfind(|it| is_usable(&it.connection))?;
+    streams::register(shared, &link.connection);
+    Some(link)
 }
