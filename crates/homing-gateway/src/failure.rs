@@ -34,6 +34,12 @@ impl Failure {
         Self { error, fate: if is_absent { Fate::Absent } else { Fate::Unopened } }
     }
 
+    /// A request that has gone with the header of a stream that the host has not answered.
+    pub(crate) fn in_doubt(error: ApiError) -> Self {
+        let fate = if error.code == Code::StreamBroken { Fate::Broken } else { Fate::Cut };
+        Self { error, fate }
+    }
+
     pub(crate) fn target_down(target: &Target) -> Self {
         let message = format!("the program behind {} is down", target.path());
         let error = ApiError::new(Code::TargetDown, message)

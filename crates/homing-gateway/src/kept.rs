@@ -132,18 +132,16 @@ impl KeptStreams {
         self.pool.turn(key).await
     }
 
-    /// Notes a new stream, which others may share at once if it has HTTP/2.
-    pub(crate) fn on_opened(&self, key: &Key, connection: &Connection) {
+    /// Notes a new stream's host.
+    pub(crate) fn on_opened(&self, key: &Key, host: Option<&Arc<dyn Host>>) {
         let peer = key.peer();
-        let actual = connection.host.as_ref().map(|host| host.holder());
+        let actual = host.map(|host| host.holder());
         let mut holders = self.holders.lock();
         if holders.get(&peer).is_some_and(|(known, _)| *known != actual) {
             holders.remove(&peer);
         }
         drop(holders);
-        if let Some(shared) = connection.share() {
-            self.put(key.clone(), shared);
-        } else if let Some(host) = connection.host.as_ref().filter(|host| host.offers_sharing()) {
+        if let Some(host) = host.filter(|host| !key.http2 && host.offers_sharing()) {
             note_offer(&mut self.sharing.lock(), key, host);
         }
     }

@@ -17,6 +17,7 @@ mod affinity;
 pub mod client;
 mod connection;
 pub mod downstream;
+mod early;
 mod expectation;
 mod external;
 mod failure;

@@ -16,12 +16,13 @@ use tracing::debug;
 
 use crate::affinity::{Affinities, Conversation};
 use crate::connection::{Connection, Form};
+use crate::early::EarlyStream;
 use crate::failure::{Failure, fate_of};
 use crate::forwarded::Forwarded;
 use crate::hop::{FAREWELL_GIVEN, FAREWELL_WANTED, KEEP_ALIVE};
 use crate::kept::{Carrier, KeptStreams, Key, Needs};
 use crate::limits::{BACK_TO_BACK, REPLAY_BYTES_MAX};
-use crate::mesh::{Host, Mesh, Replica};
+use crate::mesh::{Host, Mesh, MeshStream, Replica};
 use crate::outcome::{AwaitedHead, Judge};
 use crate::received::Received;
 use crate::replay::{self, Outgoing, Replay};
@@ -99,10 +100,16 @@ impl Upstream {
     ) -> Result<(Response<Received>, Option<Fate>), Failure> {
         let target = exchange.target;
         let (key, carrier) = Box::pin(self.connection(exchange)).await?;
-        debug!(was_kept = exchange.was_kept, "waiting for the host's response");
+        if carrier.is_some() {
+            debug!(was_kept = exchange.was_kept, "waiting for the host's response");
+        }
         let (response, own) = match carrier {
-            Carrier::Shared(channel) => (exchange.send_shared(channel).await?, None),
-            Carrier::Own(mut own) => (Box::pin(exchange.send(&mut own)).await?, Some(own)),
+            Some(Carrier::Shared(channel)) => (exchange.send_shared(channel).await?, None),
+            Some(Carrier::Own(mut own)) => (Box::pin(exchange.send(&mut own)).await?, Some(own)),
+            None => {
+                let (response, own) = Box::pin(self.send_early(&key, exchange)).await?;
+                (response, Some(own))
+            }
         };
         let fate = fate_of(&response, &exchange.head.method);
         if fate == Some(Fate::Unread) {
@@ -121,8 +128,12 @@ impl Upstream {
         Ok((response, fate))
     }
 
-    /// Chooses the member if the target is a tag, and takes a kept stream or opens one.
-    async fn connection(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Carrier), Failure> {
+    /// Chooses the member if the target is a tag, and takes a kept stream or opens one. There is
+    /// no carrier for a request that is to be written while its stream opens.
+    async fn connection(
+        &self,
+        exchange: &mut Exchange<'_>,
+    ) -> Result<(Key, Option<Carrier>), Failure> {
         let target = exchange.target;
         exchange.was_kept = false;
         if exchange.is_to_tag() {
@@ -141,17 +152,20 @@ impl Upstream {
             }
             if let Some(carrier) = kept {
                 exchange.was_kept = true;
-                return Ok((key, carrier));
+                return Ok((key, Some(carrier)));
             }
         }
         let is_first = !self.kept.has_offer(&key);
+        if is_first && needs.is_shareable && !key.http2 && !exchange.is_to_tag() {
+            return Ok((key, None));
+        }
         let (key, connection) = Box::pin(self.open(exchange)).await?;
         drop(turn);
         if is_first || !needs.is_shareable {
-            return Ok((key, Carrier::Own(connection)));
+            return Ok((key, Some(Carrier::Own(connection))));
         }
         let carrier = self.kept.share_new(&key, connection);
-        Ok((key, carrier))
+        Ok((key, Some(carrier)))
     }
 
     async fn open(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {
@@ -167,8 +181,45 @@ impl Upstream {
         let opened = Connection::over(Box::new(stream), key.http2).await;
         let mut connection = opened.map_err(|cause| Failure::of_http(target, &cause))?;
         connection.host = host;
-        self.kept.on_opened(&key, &connection);
+        self.kept.on_opened(&key, connection.host.as_ref());
+        if let Some(shared) = connection.share() {
+            self.kept.put(key.clone(), shared);
+        }
         Ok((key, connection))
+    }
+
+    /// Opens a stream, writes the request meanwhile, and waits for the head of its response.
+    async fn send_early(
+        &self,
+        key: &Key,
+        exchange: &mut Exchange<'_>,
+    ) -> Result<(Response<Received>, Connection), Failure> {
+        let target = exchange.target;
+        let lost = |cause| Failure::of_http(target, &cause);
+        let (early, place) = EarlyStream::new(&mut exchange.call);
+        let mut connection = Connection::over(Box::new(early), false).await.map_err(lost)?;
+        let request = exchange.request(&connection)?;
+        let call = &mut exchange.call;
+        let opening = async {
+            let opened = self.mesh.open(target, call).await;
+            let stream = match opened {
+                Ok(stream) => stream,
+                Err(error) if call.may_have_arrived() => return Err(Failure::in_doubt(error)),
+                Err(error) => return Err(Failure::no_stream(error)),
+            };
+            debug!(was_kept = false, "waiting for the host's response");
+            let host = stream.on_pooled();
+            self.kept.on_opened(key, host.as_ref());
+            if let Err(mut stream) = place.send(stream) {
+                stream.abort();
+            }
+            Ok(host)
+        };
+        let sending = async { connection.send(request, Form::Origin).await.map_err(lost) };
+        let (response, host) = tokio::try_join!(sending, opening)?;
+        connection.host = host;
+        note_farewell(&mut connection, &response);
+        Ok((response.map(Received::Plain), connection))
     }
 }
 
@@ -214,10 +265,7 @@ impl<'a> Exchange<'a> {
 
     /// Writes the request, and waits for the head of its response.
     async fn send(&mut self, connection: &mut Connection) -> Result<Response<Received>, Failure> {
-        let mut request = Request::from_parts(self.head.clone(), self.outgoing()?);
-        if !self.was_kept && !connection.announces_close {
-            request.headers_mut().insert(KEEP_ALIVE, HeaderValue::from_static(FAREWELL_WANTED));
-        }
+        let request = self.request(connection)?;
         let host = connection.host.clone();
         // A safe request can afford to wait for the stream to break, since it is then repeated.
         let is_watched = !self.is_safe() && connection.idle > BACK_TO_BACK;
@@ -227,8 +275,7 @@ impl<'a> Exchange<'a> {
             sent.map_err(|cause| Failure::of_http(self.target, &cause))?
         };
         if !self.was_kept {
-            let promise = response.headers().get(KEEP_ALIVE);
-            connection.announces_close |= promise.is_some_and(|value| value == FAREWELL_GIVEN);
+            note_farewell(connection, &response);
         }
         Ok(response.map(Received::Plain))
     }
@@ -243,6 +290,14 @@ impl<'a> Exchange<'a> {
         sent.map_err(|Lost { cause, is_unprocessed }| {
             Failure::of_cause(self.target, &*cause, is_unprocessed)
         })
+    }
+
+    fn request(&self, connection: &Connection) -> Result<Request<Outgoing>, Failure> {
+        let mut request = Request::from_parts(self.head.clone(), self.outgoing()?);
+        if !self.was_kept && !connection.announces_close {
+            request.headers_mut().insert(KEEP_ALIVE, HeaderValue::from_static(FAREWELL_WANTED));
+        }
+        Ok(request)
     }
 
     fn outgoing(&self) -> Result<Outgoing, Failure> {
@@ -313,6 +368,12 @@ impl<'a> Exchange<'a> {
             }
         }
     }
+}
+
+/// Notes whether the first response on a stream promises a farewell.
+fn note_farewell(connection: &mut Connection, response: &Response<Incoming>) {
+    let promise = response.headers().get(KEEP_ALIVE);
+    connection.announces_close |= promise.is_some_and(|value| value == FAREWELL_GIVEN);
 }
 
 /// Names the member in its response, and ties to it what the response begins.

@@ -18,6 +18,7 @@ mod dns;
 mod drain;
 mod evidence;
 mod expose;
+mod first_bytes;
 mod fleet;
 mod forward;
 mod framing;
