@@ -41,8 +41,8 @@ enum Command {
         /// Print every input and output.
         #[arg(long)]
         trace: bool,
-        /// Break a rule on purpose: older-records, forget-persist or keep-streams.
-        #[arg(long, value_parser = canary)]
+        /// Break a rule on purpose, to see a check fail.
+        #[arg(long)]
         canary: Option<Canary>,
     },
     /// Run many seeds of a scenario.
@@ -103,15 +103,6 @@ fn seed(text: &str) -> Result<u64, String> {
         None => text.parse(),
     };
     parsed.map_err(|_| "expected a decimal or 0x-prefixed number".into())
-}
-
-fn canary(text: &str) -> Result<Canary, String> {
-    match text {
-        "older-records" => Ok(Canary::AcceptOlderRecords),
-        "forget-persist" => Ok(Canary::ForgetPersist),
-        "keep-streams" => Ok(Canary::KeepStreamsAfterRevoke),
-        _ => Err("expected older-records, forget-persist or keep-streams".into()),
-    }
 }
 
 impl WorldArgs {
@@ -213,9 +204,14 @@ fn show(outcome: &Outcome, json: bool) -> anyhow::Result<()> {
     println!("  trace     {}", outcome.trace);
     println!("  events    {}", events(outcome.events, outcome.cpu_s));
     println!("  messages  {}", outcome.messages);
-    println!("  pairs     {} asked, {} trusted", outcome.pairs.0, outcome.pairs.1);
-    let healed = outcome.healed_ms.map_or("never".into(), |ms| format!("in {ms} ms"));
-    println!("  time      {} ms, healed {healed}", outcome.virtual_ms);
+    if outcome.calls.made > 0 {
+        println!("  calls     {}", calls(std::slice::from_ref(outcome)));
+        println!("  time      {} ms", outcome.virtual_ms);
+    } else {
+        println!("  pairs     {} asked, {} trusted", outcome.pairs.0, outcome.pairs.1);
+        let healed = outcome.healed_ms.map_or("never".into(), |ms| format!("in {ms} ms"));
+        println!("  time      {} ms, healed {healed}", outcome.virtual_ms);
+    }
     for finding in &outcome.findings {
         println!("  finding   {finding}");
     }
@@ -231,8 +227,20 @@ fn total(outcomes: &[Outcome], wall_s: f64) {
     println!("{} seeds, {failed} failed", outcomes.len());
     println!("  events    {}", events(count, cpu));
     println!("  messages  {messages}");
-    println!("  healed    slowest in {slowest} ms");
+    if outcomes.iter().any(|outcome| outcome.calls.made > 0) {
+        println!("  calls     {}", calls(outcomes));
+    } else {
+        println!("  healed    slowest in {slowest} ms");
+    }
     println!("  time      {wall_s:.1} s wall, {cpu:.1} s CPU");
+}
+
+fn calls(outcomes: &[Outcome]) -> String {
+    let all = || outcomes.iter().map(|outcome| outcome.calls);
+    let made: usize = all().map(|calls| calls.made).sum();
+    let served: usize = all().map(|calls| calls.served).sum();
+    let slowest = all().map(|calls| calls.slowest_ms).max().unwrap_or(0);
+    format!("{made} made, {served} served, slowest in {slowest} ms")
 }
 
 fn events(count: u64, cpu_s: f64) -> String {

@@ -10,17 +10,23 @@ use crate::run::{self, Completion};
 use crate::suites::SIMULATOR_PROFILE;
 use crate::tally::Tally;
 
-const SEEDS: &str = "100";
-const AGENTS: &str = "200";
+/// Each scenario with the number of its seeds and agents.
+const SWEEPS: [(&str, u32, u32); 2] = [("swarm", 100, 200), ("busy-fleet", 20, 20)];
 
 /// Runs the program that [`crate::suites::build_simulator`] has made.
 pub fn run(root: &Path) -> Result<Tally> {
     // The standard library keys each hasher at random. Half of the bits are easier to copy.
     let first = format!("{:#x}", RandomState::new().hash_one(()) >> 32);
-    let args = ["sweep", "--first-seed", &first, "--seeds", SEEDS, "--agents", AGENTS];
-    say!("cargo sim {}", args.join(" "));
     let program = root.join(run::target_dir(root)).join(SIMULATOR_PROFILE).join("homing-sim");
-    Ok(of_sweep(&run::program(root, &program.to_string_lossy(), &args).stream()?))
+    let mut tally = Tally::default();
+    for (scenario, seeds, agents) in SWEEPS {
+        let size = format!("--seeds {seeds} --agents {agents}");
+        let line = format!("sweep --scenario {scenario} --first-seed {first} {size}");
+        say!("cargo sim {line}");
+        let args: Vec<_> = line.split(' ').collect();
+        tally += of_sweep(&run::program(root, &program.to_string_lossy(), &args).stream()?);
+    }
+    Ok(tally)
 }
 
 /// Parses a summary such as `200 seeds, 1 failed`, counting each seed as a test.

@@ -15,7 +15,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("api", &["base"]),
     ("retry", &["base"]),
     ("audit", &["core"]),
-    ("sim", &["core"]),
+    ("sim", &["core", "retry"]),
     ("system", &["api"]),
     ("mcp", &["api"]),
     ("registry", &["api", "http"]),

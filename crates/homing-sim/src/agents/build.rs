@@ -12,6 +12,7 @@ use homing_core::Agent;
 use homing_core::io::{Door, PeerHint, PeerRef, ReferenceSettings, Settings};
 
 use super::clock::HostClock;
+use super::driver::{Driver, Speed};
 use super::hostile::Hostile;
 use super::link::RelayIx;
 use super::mesh::{Canary, Event, Identity, Mesh, Relay};
@@ -57,6 +58,8 @@ impl Mesh {
             run: None,
             host,
             port: PORT,
+            speed: self.options.takes_time.then_some(Speed::NORMAL),
+            token: None,
         });
         ix
     }
@@ -151,6 +154,7 @@ impl Mesh {
         self.world.later(Duration::from_millis(2), Event::Facts(ix));
         self.world.later(Duration::from_millis(1_500), Event::Review(ix));
         self.open_log(ix);
+        self.join_fleet(ix);
         if let Some(relay) = self.identities[agent.0].serves {
             self.relay_returns(relay);
         }
@@ -193,6 +197,7 @@ impl Mesh {
             outputs: 0,
             crash_at: None,
             next_number: 0,
+            driver: identity.speed.map(|_| Driver::default()),
         }
     }
 
@@ -232,7 +237,7 @@ impl Mesh {
             references: ReferenceSettings::default(),
             port_prediction: false,
             token_relays: Default::default(),
-            own_relay: None,
+            own_relay: identity.serves.map(|relay| self.relays[relay.0].reference.clone()),
         }
     }
 

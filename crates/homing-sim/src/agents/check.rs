@@ -1,7 +1,7 @@
 //! Checks safety invariants throughout a simulation. Liveness is checked in [`super::converge`].
 //!
 //! * Stored state never regresses, and data is stored before it is sent.
-//! * A private agent's addresses reach only trusted peers.
+//! * A private agent's addresses reach only trusted peers and fellow members.
 //! * Streams stay open only while trusted, and every command gets one timely reply.
 //! * Outputs per input and links per run are bounded.
 //! * Nobody follows a key that it knows to be stolen; see [`super::theft`].
@@ -107,8 +107,11 @@ impl Mesh {
         self.disk(run).mutual(self.runs[run.0].node_id, peer, self.now_of(run))
     }
 
-    pub(crate) fn check_burst(&mut self, run: RunIx, outputs: u64) {
-        let links = self.runs[run.0].links.len() as u64;
+    fn may_reveal_to(&self, run: RunIx, peer: NodeId) -> bool {
+        self.trusts(run, peer) || self.are_fellows(run, peer)
+    }
+
+    pub(crate) fn check_burst(&mut self, run: RunIx, outputs: u64, links: u64) {
         if outputs > OUTPUTS_MAX + OUTPUTS_PER_LINK_MAX * links {
             self.found(run, format!("one input caused {outputs} outputs with {links} links"));
         }
@@ -236,7 +239,7 @@ impl Mesh {
             }
             Message::Candidates(_) => {
                 let peer = self.runs[self.links[ix.0].far_end(run).run.0].node_id;
-                if self.is_private(self.runs[run.0].node_id) && !self.trusts(run, peer) {
+                if self.is_private(self.runs[run.0].node_id) && !self.may_reveal_to(run, peer) {
                     let what = format!("direct addresses were sent to the untrusted peer {peer:?}");
                     self.found(run, what);
                 }
@@ -267,7 +270,9 @@ impl Mesh {
     fn check_own_record(&mut self, run: RunIx, record: &AgentRecord, rank: Rank, bytes: &[u8]) {
         let durable = self.disk(run).own.as_ref();
         let mine = [self.runs[run.0].front, self.runs[run.0].main].contains(&record.instance);
-        if mine && durable.is_none_or(|own| own.rank() < rank) {
+        // No link opens without the record, so it does not wait for a disk that has stalled.
+        let has_stalled = self.runs[run.0].driver.as_ref().is_some_and(|it| it.has_stalled);
+        if mine && !has_stalled && durable.is_none_or(|own| own.rank() < rank) {
             self.found(run, format!("own record {:?} sent before it was durable", record.sequence));
         }
         keep(&mut self.archive.records, bytes);
@@ -291,7 +296,7 @@ impl Mesh {
         }
         let Some((to, _)) = self.endpoints.get(endpoint) else { return };
         let peer = self.runs[to.0].node_id;
-        if !self.trusts(run, peer) {
+        if !self.may_reveal_to(run, peer) {
             self.found(run, format!("the main endpoint dialled the untrusted peer {peer:?}"));
         }
     }
@@ -309,7 +314,8 @@ impl Mesh {
             // A run that has ever trusted the peer may have revealed its addresses.
             let ours = self.disk(run).statements.get(&(self.runs[run.0].node_id, peer));
             let ever_trusted = ours.is_some_and(|ours| ours.kind != StatementKind::Reject);
-            if private && self.links[ix.0].alive() && !ever_trusted {
+            if private && self.links[ix.0].alive() && !ever_trusted && !self.are_fellows(run, peer)
+            {
                 self.found(run, format!("a direct path leaks the address to {peer:?}"));
             }
         }

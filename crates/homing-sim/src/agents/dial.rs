@@ -205,6 +205,8 @@ impl Mesh {
         if self.network.punch(now, sockets[0], sockets[1]) {
             self.links[ix.0].paths.direct = true;
             self.check_introduction(ix);
+            self.report_path(ix, 0);
+            self.report_path(ix, 1);
         } else if self.could_punch(a, b) {
             self.world.later(PUNCH_AGAIN, Event::Punch(ix));
         }

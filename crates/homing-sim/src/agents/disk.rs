@@ -1,7 +1,7 @@
 //! A simulated store that survives crashes.
 //!
-//! Batches are atomic and immediately durable, so it is enough to simulate crashes between outputs.
-//! `homing-node` keeps the same rows in SQLite.
+//! Batches are atomic, and durable once they arrive here; [`super::driver`] can delay that.
+//! `homing-home` keeps the same rows in SQLite.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -135,6 +135,7 @@ impl Mesh {
     }
 
     fn release_run(&mut self, run: RunIx) {
+        self.silence_streams(run);
         let run = &mut self.runs[run.0];
         run.process = Process::Exited;
         run.dials.clear();

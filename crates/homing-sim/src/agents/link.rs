@@ -96,6 +96,8 @@ pub struct Loss {
 impl Loss {
     /// No packet loss.
     pub const NONE: Loss = Loss { worsens: 0, recovers: 1_000, good: 0, bad: 0 };
+    /// A congested path: 1 % loss, without bursts.
+    pub const STEADY: Loss = Loss { worsens: 0, recovers: 1_000, good: 10, bad: 0 };
     /// A poor wireless link: 1 % loss, with bursts of 40 % lasting about twenty packets.
     pub const WIRELESS: Loss = Loss { worsens: 10, recovers: 50, good: 10, bad: 400 };
 }
@@ -115,11 +117,23 @@ impl Lane {
         rng: &mut Random,
         frame: Frame,
     ) -> Mono {
+        let due = self.arrival(now, one_way, loss, rng);
+        self.frames.push_back((due, frame));
+        due
+    }
+
+    /// Returns when something that is sent now arrives.
+    pub(super) fn arrival(
+        &mut self,
+        now: Mono,
+        one_way: Duration,
+        loss: Loss,
+        rng: &mut Random,
+    ) -> Mono {
         let jitter = Duration::from_micros(rng.below(one_way.as_micros() as u64 / 8 + 50));
         let delay = one_way + jitter + self.retransmissions(one_way, loss, rng);
         let due = now.after(delay).max(Mono(self.last_due.0 + 1));
         self.last_due = due;
-        self.frames.push_back((due, frame));
         due
     }
 

@@ -4,21 +4,25 @@
 //! World ─► event ─► input ─► the real core ─► outputs ─► shell ─► new events, trace, checkers
 //! ```
 //! [`super::build`] creates hosts, [`super::shell`] performs outputs, [`super::dial`] routes
-//! connections and [`super::check`] verifies invariants.
+//! connections and [`super::check`] verifies invariants. In a fleet, [`super::driver`] makes
+//! inputs and writes take time, and [`super::calls`] carries requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use homing_base::fleet::Token;
 use homing_base::{IdentityKey, InstanceId, Mono, Name, NodeId, Now, RelayRef};
 use homing_core::io::{
     DhtSettings, DialId, Door, GossipSettings, Input, LinkUp, LogEvent, PeerHint,
 };
 
 use super::audit::AuditLog;
+use super::calls::Calls;
 use super::check::{Checks, Finding};
 use super::clock::EPOCH;
 use super::converge::Pair;
 use super::disk::Disk;
+use super::driver::Speed;
 use super::hostile::Archive;
 use super::link::{End, Frame, Link, LinkIx, Loss, RelayIx};
 use super::network::{HostIx, Network, Socket};
@@ -29,16 +33,27 @@ use crate::defaults::with_defaults;
 use crate::world::{Model, Random, World};
 
 /// A deliberately injected bug, used to test the checkers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Canary {
     /// The store lets an older record replace a newer one.
+    #[value(name = "older-records")]
     AcceptOlderRecords,
     /// The driver sends before persisting, then crashes.
     ForgetPersist,
     /// The shell leaves streams open when trust ends.
+    #[value(name = "keep-streams")]
     KeepStreamsAfterRevoke,
     /// The store does not load the records that have a certificate.
+    #[value(skip)]
     ForgetCertificates,
+    /// The gateway sends a POST again although it may have run.
+    RepeatPosts,
+    /// A member stops without draining.
+    StopWithoutNotice,
+    /// A call gives up on a peer that is only busy.
+    BusyIsOffline,
+    /// The streams to a host that has died never time out.
+    WaitForTheDead,
 }
 
 with_defaults! {
@@ -61,8 +76,13 @@ with_defaults! {
         pub gossip: Option<GossipSettings> = None,
         /// Whether new runs keep an audit log.
         pub audit: bool = false,
+        /// Whether new agents need time for their inputs and writes.
+        pub takes_time: bool = false,
     }
 }
+
+/// Something to do later.
+pub(crate) type Action = Box<dyn FnOnce(&mut Mesh) + Send>;
 
 /// A scheduled event.
 pub(crate) enum Event {
@@ -93,7 +113,7 @@ pub(crate) enum Event {
     /// Approves all pending trust requests.
     Review(RunIx),
     /// An action scheduled by the scenario.
-    Plan(Box<dyn FnOnce(&mut Mesh) + Send>),
+    Plan(Action),
     /// Checks command deadlines and streams once a second.
     Tick,
 }
@@ -120,6 +140,10 @@ pub struct Identity {
     pub host: HostIx,
     /// The UDP port of that run, which is kept when the agent moves with its store.
     pub port: u16,
+    /// The speed of its host, or `None` if its work takes no time.
+    pub(super) speed: Option<Speed>,
+    /// The token with which it joins a fleet.
+    pub(super) token: Option<Token>,
 }
 
 /// A relay, which is available while its agent is running.
@@ -164,6 +188,7 @@ pub struct Mesh {
     pub(crate) by_node: BTreeMap<NodeId, AgentIx>,
     /// Signed objects captured for replay attacks.
     pub(crate) archive: Archive,
+    pub(super) calls: Calls,
     pub(super) theft: Option<Theft>,
     /// Agents that have lost their store once.
     pub(crate) wiped: BTreeSet<AgentIx>,
@@ -289,6 +314,7 @@ impl Mesh {
         self.check_introduction(ix);
         self.inspect(ix);
         self.feed(run, Input::LinkUp(up));
+        self.report_path(ix, side);
     }
 
     pub(super) fn close_end(&mut self, ix: LinkIx, side: usize) {
@@ -366,6 +392,7 @@ impl Mesh {
         self.check_streams();
         self.check_links();
         self.watch_pairs();
+        self.report_streams();
         self.world.later(Duration::from_secs(1), Event::Tick);
     }
 

@@ -6,6 +6,7 @@ use homing_base::{InstanceId, Mono, NodeId};
 use homing_core::Agent;
 use homing_core::io::{Answer, DialId, DialTarget, Door, Failure, LinkId, RequestId};
 
+use super::driver::Driver;
 use super::hostile::Hostile;
 use super::link::{LinkIx, RelayIx};
 use super::network::{HostIx, Socket};
@@ -107,6 +108,8 @@ pub struct Run {
     pub crash_at: Option<u64>,
     /// Number of the next link or command.
     pub next_number: u64,
+    /// Its queues, if its work takes time.
+    pub(super) driver: Option<Driver>,
 }
 
 impl Run {

@@ -58,8 +58,48 @@ pub enum LossProfile {
     Calm,
     /// Bursty loss, as on a poor wireless link.
     Wireless,
-    /// Either profile, depending on the seed.
+    /// One of those two, depending on the seed.
     Either,
+    /// One packet in a hundred is lost, without bursts.
+    Lossy,
+}
+
+/// What a fleet does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Workload {
+    /// The hub calls all workers at once.
+    FanOut,
+    /// All workers call the hub at once.
+    FanIn,
+    /// They call it while it drains, stops and starts again, perhaps on another host.
+    Restart,
+    /// They call it as soon as it is back from a crash.
+    Crash,
+    /// New workers call it as they start.
+    Join,
+    /// The hub sends slow jobs to the workers' tag while one of them restarts with notice.
+    ReplicaDrain,
+    /// The same while one of them dies.
+    ReplicaCrash,
+    /// A worker is removed and goes on calling.
+    Removal,
+    /// A new rule denies a worker the service or its POSTs, and it goes on calling.
+    Rule,
+}
+
+with_defaults! {
+    /// Makes the agents a fleet: one hub and its workers.
+    #[derive(Clone, Debug, PartialEq, Deserialize)]
+    #[serde(deny_unknown_fields, default)]
+    pub struct FleetScenario {
+        /// The workloads to play in order, or to draw three from in a swarm; empty means all.
+        pub workloads: Vec<Workload> = Vec::new(),
+        /// The most processor time that a slow host needs for a message.
+        pub input_ms_max: u64 = 0,
+        /// The most time that a slow disk needs for a transaction.
+        pub commit_ms_max: u64 = 0,
+    }
 }
 
 with_defaults! {
@@ -91,16 +131,19 @@ with_defaults! {
         pub misfortune_s: u64 = 8,
         /// Time limit for convergence in simulated seconds.
         pub bound_s: u64 = 60,
+        /// The work of a fleet, which takes the place of trust requests and faults.
+        pub fleet: Option<FleetScenario> = None,
     }
 }
 
-const BUILT_IN: [(&str, &str); 6] = [
+const BUILT_IN: [(&str, &str); 7] = [
     ("swarm", include_str!("../../../../scenarios/swarm.toml")),
     ("calm", include_str!("../../../../scenarios/calm.toml")),
     ("spot-fleet", include_str!("../../../../scenarios/spot-fleet.toml")),
     ("hostile", include_str!("../../../../scenarios/hostile.toml")),
     ("dht-fleet", include_str!("../../../../scenarios/dht-fleet.toml")),
     ("gossip-fleet", include_str!("../../../../scenarios/gossip-fleet.toml")),
+    ("busy-fleet", include_str!("../../../../scenarios/busy-fleet.toml")),
 ];
 
 impl Scenario {
@@ -124,6 +167,11 @@ impl Scenario {
         let scenario: Self = toml::from_str(text)?;
         anyhow::ensure!(scenario.agents >= 2, "at least 2 agents are required");
         anyhow::ensure!((1..=8).contains(&scenario.relays), "relays must be between 1 and 8");
+        let table: toml::Table = text.parse()?;
+        for key in ["faults", "faults_per_hundred", "misfortune_s", "bound_s"] {
+            let is_ignored = scenario.fleet.is_some() && table.contains_key(key);
+            anyhow::ensure!(!is_ignored, "{key} does not apply to a fleet; use fleet.workloads");
+        }
         Ok(scenario)
     }
 }
@@ -144,5 +192,6 @@ mod tests {
     fn unknown_fields_are_errors() {
         assert!(Scenario::parse("agnets = 3").is_err());
         assert!(Scenario::parse("agents = 1").is_err());
+        assert!(Scenario::parse("faults = ['kill']\n[fleet]").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! The simulated driver, which feeds inputs to the core and performs its outputs in order.
+//! The simulated shell, which feeds inputs to the core and performs its outputs in order.
 //!
 //! A run can be set to crash at its nth output. Every message is encoded and decoded, so the codec
 //! is exercised too.
@@ -10,22 +10,33 @@ use homing_core::io::{
     Answer, Batch, Command, DialId, DialTarget, Door, EndpointFacts, Event as Notice, Failure,
     Input, LinkId, Output, RequestId, TrustState, Write,
 };
-use homing_core::message::Network as Measurements;
+use homing_core::message::{ByeReason, Network as Measurements};
 
 use super::clock::timestamp;
 use super::link::{Frame, LinkIx};
 use super::mesh::{Canary, Event, Mesh};
 use super::run::{Attempt, CommandKind, CommandResult, PendingCommand, Process, RunIx};
+use super::stream::service;
 
 /// Grace period after a command's timeout.
 const ANSWER_GRACE: Duration = Duration::from_millis(250);
 /// Deadline for commands without a timeout, long enough to resolve a peer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(6);
+/// Deadline for commands that queue for a slow processor or disk.
+const QUEUED_ANSWER_LIMIT: Duration = Duration::from_secs(120);
 /// Delay between `Expel` and force-closing the remaining links.
 const EXPEL_GRACE: Duration = Duration::from_secs(2);
 
 impl Mesh {
     pub(crate) fn feed(&mut self, run: RunIx, input: Input) {
+        if self.runs[run.0].driver.is_some() {
+            self.enqueue(run, input);
+        } else {
+            self.handle(run, input);
+        }
+    }
+
+    pub(super) fn handle(&mut self, run: RunIx, input: Input) {
         let now = self.now_of(run);
         self.trace_input(run, &input);
         match &mut self.runs[run.0].process {
@@ -40,6 +51,7 @@ impl Mesh {
     }
 
     fn drain(&mut self, run: RunIx) {
+        let links = self.runs[run.0].links.len() as u64;
         let mut performed = 0;
         loop {
             let state = &mut self.runs[run.0];
@@ -51,9 +63,15 @@ impl Mesh {
             }
             self.runs[run.0].outputs += 1;
             performed += 1;
-            self.perform(run, output);
+            let ready = match &mut self.runs[run.0].driver {
+                Some(driver) => driver.filter(self.world.time, output),
+                None => Some(output),
+            };
+            if let Some(output) = ready {
+                self.perform(run, output);
+            }
         }
-        self.check_burst(run, performed);
+        self.check_burst(run, performed, links);
         self.check_thief_is_out(run);
     }
 
@@ -64,19 +82,29 @@ impl Mesh {
             Output::Persist(batch) => self.persist(run, batch),
             Output::Dial { dial, target } => self.start_dial(run, dial, target),
             Output::Send { link, message } => self.send(run, link, &message),
-            Output::Close { link, .. } => self.close(run, link),
-            Output::Sever { peer } => self.sever(run, |stream, far| stream.peers[far] == peer),
+            Output::Close { link, reason } => {
+                if reason == ByeReason::Superseded {
+                    self.cut_if_dead(run, link);
+                }
+                self.close(run, link);
+            }
+            Output::Sever { peer } => {
+                self.sever(run, |stream, far| stream.peers[far] == peer);
+                self.cut_calls(run, |other| other.node_id == peer);
+            }
             // All simulated streams use the same service.
+            Output::Confine { peer, scope } if !scope.covers(&service()) => {
+                self.cut_callers(run, |caller| caller.node_id == peer);
+            }
             Output::Confine { .. } | Output::Attestation(_) => {}
             Output::Admit { endpoint, .. } => _ = self.runs[run.0].admitted.insert(endpoint),
             Output::Expel { endpoint } => self.expel(run, endpoint),
             Output::Reply { request, answer } => self.reply(run, request, answer),
             Output::Notify(notice) => self.notice(run, &notice),
             // Registries and the relay lists of fleets are not simulated.
-            Output::Heard { .. }
-            | Output::FleetRelays(_)
-            | Output::ReplicasChanged
-            | Output::PermitsChanged { .. } => {}
+            Output::Heard { .. } | Output::FleetRelays(_) => {}
+            Output::ReplicasChanged => self.on_replicas_changed(run),
+            Output::PermitsChanged { peer } => self.refresh_permits(run, peer),
             Output::Audit { time, fact } => self.log_fact(run, time, &fact),
             Output::AuditLog(order) => self.order_log(run, order),
             Output::Keeper { .. } => {}
@@ -120,6 +148,9 @@ impl Mesh {
         let Some(ix) = self.runs[run.0].links.get(&link).copied() else { return };
         self.check_message(run, ix, message);
         self.push_frame(run, ix, Frame::Message(bytes));
+        if matches!(message, Message::Hello(_) | Message::Ping(_)) {
+            self.watch_question(run, ix);
+        }
     }
 
     /// Sends a raw frame, which may be malformed.
@@ -150,6 +181,7 @@ impl Mesh {
     fn expel(&mut self, run: RunIx, endpoint: homing_base::InstanceId) {
         self.runs[run.0].admitted.remove(&endpoint);
         self.sever(run, |stream, far| stream.endpoints[far] == endpoint);
+        self.cut_calls(run, |other| other.main == endpoint);
         for (id, ix) in self.runs[run.0].links.clone() {
             let link = &self.links[ix.0];
             if link.ends[link.side_of(run)].door == Door::Main
@@ -175,6 +207,9 @@ impl Mesh {
         if self.thief_ignores(run, bytes) {
             return;
         }
+        if let Some(driver) = &mut self.runs[run.0].driver {
+            driver.questions.remove(&link);
+        }
         let input = match Message::decode(bytes) {
             Ok(message) => {
                 self.play_canary(run, &message);
@@ -198,6 +233,7 @@ impl Mesh {
     ) -> RequestId {
         let since = self.now();
         let limit = match &command {
+            _ if self.runs[run.0].driver.is_some() => QUEUED_ANSWER_LIMIT,
             Command::Resolve { timeout, .. }
             | Command::Ping { timeout, .. }
             | Command::Connect { timeout, .. }
@@ -224,6 +260,10 @@ impl Mesh {
             self.found(run, format!("{request:?} was answered twice or never asked"));
             return;
         };
+        let driver = self.runs[run.0].driver.as_mut();
+        if let Some(on_reply) = driver.and_then(|driver| driver.on_reply.remove(&request)) {
+            return on_reply(self, answer);
+        }
         match (waiting.about, &answer) {
             (CommandKind::Authorize { stream }, answer) => {
                 self.check_authorized(run, stream, answer);
@@ -305,7 +345,13 @@ impl Mesh {
     }
 
     /// Adds one step to the trace, and to the history if it is kept.
-    fn trace(&mut self, run: RunIx, kind: u8, bytes: &[u8], describe: impl FnOnce() -> String) {
+    pub(super) fn trace(
+        &mut self,
+        run: RunIx,
+        kind: u8,
+        bytes: &[u8],
+        describe: impl FnOnce() -> String,
+    ) {
         let (at, number) = (self.now(), run.0 as u32);
         self.world.trace.add([&at.0.to_be_bytes(), &number.to_be_bytes(), &[kind], bytes]);
         if let Some(history) = &mut self.history {

@@ -1,7 +1,7 @@
 //! Runs a randomised fault-injection test for one seed.
 //!
 //! The agents start and establish trust, then suffer a random subset of faults. Once the faults
-//! stop, they must converge and answer pings.
+//! stop, they must converge and answer pings. A fleet follows `workload` instead.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use clap::ValueEnum;
 use homing_core::io::{DhtSettings, GossipSettings};
 use serde::Serialize;
 
+use super::calls::CallCounts;
 use super::error_log::capture_errors;
 use super::fault::MovedState;
 use super::link::{Loss, RelayIx};
@@ -17,6 +18,7 @@ use super::mesh::{Canary, Mesh};
 use super::nat::NatKind;
 use super::run::AgentIx;
 use super::scenario::{Fault, LossProfile, Scenario};
+use super::workload::Work;
 use crate::resource_usage::timed;
 use crate::world::Random;
 
@@ -51,6 +53,8 @@ pub struct Outcome {
     pub healed_ms: Option<u64>,
     /// Number of pairs that requested trust, and number that established it.
     pub pairs: (usize, usize),
+    /// The calls of a fleet.
+    pub calls: CallCounts,
     /// CPU time in seconds.
     pub cpu_s: f64,
     /// SHA-256 of the history.
@@ -105,6 +109,7 @@ pub fn run_with(
         virtual_ms: mesh.now().0 / 1_000,
         healed_ms: healed.map(|time| time.as_millis() as u64),
         pairs: (mesh.pairs.len(), mesh.pairs.iter().filter(|p| p.established).count()),
+        calls: mesh.calls.counts,
         cpu_s,
         trace: mesh.world.trace.hash(),
         findings: mesh.findings().iter().map(ToString::to_string).collect(),
@@ -138,7 +143,12 @@ impl<'s> Swarm<'s> {
     }
 
     fn play(mut self, mesh: &mut Mesh) -> Option<Duration> {
-        self.build(mesh);
+        self.build_network(mesh);
+        if let Some(fleet) = &self.scenario.fleet {
+            Work::play(mesh, self.scenario, fleet, &self.networks, self.rng);
+            return None;
+        }
+        self.add_agents(mesh);
         self.establish_trust(mesh);
         self.inject_faults(mesh);
         mesh.run_for(ASKED + Duration::from_secs(self.scenario.misfortune_s));
@@ -151,20 +161,27 @@ impl<'s> Swarm<'s> {
         healed
     }
 
-    fn build(&mut self, mesh: &mut Mesh) {
+    fn build_network(&mut self, mesh: &mut Mesh) {
         let wireless = match self.scenario.weather {
-            LossProfile::Calm => false,
+            LossProfile::Calm | LossProfile::Lossy => false,
             LossProfile::Wireless => true,
             LossProfile::Either => self.rng.chance(500),
         };
         if wireless {
             mesh.options.loss = Loss::WIRELESS;
             mesh.options.ghosts = 5;
+        } else if self.scenario.weather == LossProfile::Lossy {
+            mesh.options.loss = Loss::STEADY;
         }
+        mesh.options.takes_time = self.scenario.fleet.is_some();
+        mesh.options.audit = self.scenario.fleet.is_some();
         mesh.options.dht = self.scenario.dht.then(DhtSettings::default);
         mesh.options.gossip = self.scenario.gossip.then(GossipSettings::default);
         mesh.options.echo_close = self.rng.chance(500);
         self.relays = (0..self.scenario.relays).map(|_| mesh.add_relay()).collect();
+    }
+
+    fn add_agents(&mut self, mesh: &mut Mesh) {
         for _ in 0..self.scenario.agents {
             let kind = self.rng.pick(&self.networks);
             let host = mesh.add_host(kind);

@@ -5,6 +5,7 @@
 
 #![allow(clippy::print_stdout, reason = "a failed test shows what it printed")]
 
+mod busy_fleet;
 mod canary;
 mod chord;
 mod clocks;
