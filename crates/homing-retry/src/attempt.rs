@@ -6,7 +6,8 @@ use homing_base::Mono;
 
 use crate::first_bytes::FirstBytes;
 use crate::limits::{
-    ACCEPT_MIN, LATENESS_MAX, OVERLOAD_SILENCE_MAX, PAUSE_FIRST, PAUSE_MAX, SILENCE_MAX, USEFUL_MIN,
+    ACCEPT_MIN, BREAKS_MAX, LATENESS_MAX, OVERLOAD_SILENCE_MAX, PAUSE_FIRST, PAUSE_MAX,
+    SILENCE_MAX, USEFUL_MIN,
 };
 
 /// Why a peer has not accepted a call yet.
@@ -44,7 +45,7 @@ pub struct Attempt {
     ends: Mono,
     last_progress: Mono,
     pause: Duration,
-    has_broken: bool,
+    breaks: u8,
     /// Whether another member could take the call.
     has_rivals: bool,
     pub(crate) first_bytes: Option<FirstBytes>,
@@ -58,7 +59,7 @@ impl Attempt {
             ends,
             last_progress: now,
             pause: PAUSE_FIRST,
-            has_broken: false,
+            breaks: 0,
             has_rivals,
             first_bytes: None,
         }
@@ -97,8 +98,8 @@ impl Attempt {
             Setback::Full if self.has_rivals => return None,
             Setback::Busy | Setback::Full => self.last_progress = now,
             Setback::Silent if now.since(self.period_ends) > LATENESS_MAX => {}
-            Setback::Broken if !self.has_broken => {
-                self.has_broken = true;
+            Setback::Broken if self.breaks < BREAKS_MAX => {
+                self.breaks += 1;
                 // The period is not renewed, so that a dead peer is reported no later for this.
                 if self.period(now) > USEFUL_MIN {
                     return Some(Duration::ZERO);

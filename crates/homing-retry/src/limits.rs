@@ -14,6 +14,9 @@ pub(crate) const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(30);
 pub(crate) const LATENESS_MAX: Duration = Duration::from_millis(400);
 /// The time that a peer gets to accept a stream, however long its link took.
 pub(crate) const ACCEPT_MIN: Duration = Duration::from_secs(1);
+/// How often an attempt goes on after its connection has ended. One restart can do that twice: with
+/// its close, and with the news of its successor if the old instance was dialled in between.
+pub(crate) const BREAKS_MAX: u8 = 2;
 /// Nothing is begun with less time than this.
 pub(crate) const USEFUL_MIN: Duration = Duration::from_millis(200);
 /// The first pause before a peer is asked again. It doubles each time.

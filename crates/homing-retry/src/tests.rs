@@ -27,6 +27,8 @@ fn a_call_lasts_as_long_as_the_evidence_allows() {
     for (limit, script, expects_successor, seconds) in [
         (PATIENT, &[Silent][..], false, 2),
         (PATIENT, &[Broken, Silent], false, 2),
+        (PATIENT, &[Broken, Broken, Silent], false, 2),
+        (PATIENT, &[Broken], false, 0),
         (PATIENT, &[Missing], false, 0),
         (PATIENT, &[Busy, Silent], false, 4),
         (PATIENT, &[Busy, Busy, Silent, Busy], false, 120),
