@@ -14,6 +14,7 @@ use super::DhtState;
 use super::Purpose;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::{dialer, overload};
 use crate::dht::{Contact, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
 use crate::io::LinkId;
 use crate::limits::{
@@ -125,13 +126,17 @@ impl Context<'_, DhtState> {
 
     pub(super) fn tick_bootstrap(&mut self) {
         let now = self.now;
+        // A member's stored contact is its relay's node. A second link to that would be closed as
+        // a duplicate, with the introductions that are on it.
+        let awaits_relay =
+            self.fleets.has_joined() && dialer::is_joining(self) && overload::awaits_seed(self);
         let Some(dht) = self.node_mut().filter(|f| !f.bootstrap.under_way) else { return };
         let is_alone = dht.machine.table().is_empty();
         if !std::mem::take(&mut dht.bootstrap.rejoin) && !is_alone {
             return self.ask_newcomers();
         }
         let mut seeds = std::mem::take(&mut dht.bootstrap.newcomers);
-        if is_alone && dht.bootstrap.retry_at.is_none_or(|at| at <= now.mono) {
+        if is_alone && !awaits_relay && dht.bootstrap.retry_at.is_none_or(|at| at <= now.mono) {
             dht.dial_queue.forget_unreachable();
             seeds.append(&mut dht.bootstrap.slow_seeds);
             seeds.extend(dht.bootstrap.stored.iter().cloned());
