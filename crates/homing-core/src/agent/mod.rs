@@ -121,6 +121,7 @@ impl Agent {
     pub fn is_busy(&self, now: Now, peer: NodeId, since: Mono) -> bool {
         overload::is_busy(&self.state, now.mono, peer, since)
             || overload::is_unasked(&self.state, now.mono, peer, since)
+            || overload::was_heard(&self.state, now, peer, since)
     }
 
     /// Returns whether streams may use the connection that a dial makes. Severing them then ends the

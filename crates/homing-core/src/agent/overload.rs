@@ -3,7 +3,7 @@
 //! Silence counts against a peer only if it has had its chance to answer, and nothing shows that
 //! this agent, a relay or the peer itself is behind with its work.
 
-use homing_base::{Mono, NodeId};
+use homing_base::{Mono, NodeId, Now};
 
 use super::dialer::{self, Seed, SeedTarget};
 use super::protocols::fleets;
@@ -66,14 +66,18 @@ pub(super) fn is_lagging(state: &State, now: Mono, peer: NodeId) -> bool {
 
 /// Returns whether a wait for a peer that began at `since` is worth continuing.
 pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
-    if is_lagging(state, now, peer) {
+    if is_lagging(state, now, peer) || fleets::has_just_restarted(state, now, peer) {
         return true;
     }
     let links = &state.connections.links;
     if links.is_connected(peer) {
-        return links.of(peer).any(|link| {
-            is_recent(now, since, Some(link.liveness.heard)) || is_delayed(state, now, link, since)
-        });
+        // The link may lead to an earlier instance, and the news of the next be stuck at the relay.
+        let may_have_moved = is_recent(now, since, state.connections.relay_lagged_at);
+        return may_have_moved
+            || links.of(peer).any(|link| {
+                is_recent(now, since, Some(link.liveness.heard))
+                    || is_delayed(state, now, link, since)
+            });
     }
     is_congested(state, now, since) || awaits_seed(state) || is_dialling(state, now, peer, since)
 }
@@ -85,6 +89,13 @@ pub(super) fn is_unasked(state: &State, now: Mono, peer: NodeId, since: Mono) ->
     let link = state.connections.best_link(peer).filter(|link| !link.brief);
     now.since(since) >= 2 * SILENCE_PROBE
         && link.is_some_and(|link| link.liveness.unanswered_probe().is_none_or(is_young))
+}
+
+/// Returns whether a peer has spoken during a wait, even if only to close its link. Its relay may
+/// not have said yet whether a successor follows.
+pub(super) fn was_heard(state: &State, now: Now, peer: NodeId, since: Mono) -> bool {
+    let window = now.mono.since(since.after(IN_FLIGHT_MAX)).min(BUSY_MEMORY);
+    state.connections.last_seen.get(&peer).is_some_and(|at| now.wall.since(*at) < window)
 }
 
 /// Returns whether a peer's dial has not had its chance yet, or is known to lead to a running peer.
@@ -100,5 +111,6 @@ fn is_dialling(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
         || (!is_refused
             && (began_late
                 || state.dialer.is_answered(redial)
+                || state.introductions.may_be_back(peer)
                 || fleets::is_vouched_for(state, peer)))
 }

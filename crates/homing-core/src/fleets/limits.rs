@@ -58,6 +58,11 @@ pub const DOUBT_PER_CALLER: Duration = Duration::from_millis(10);
 pub const SUSPECTS: Rate = Rate::new(16, 128);
 /// How long a caller that has suspected a member is told when it stops or starts.
 pub const SUSPICION_KEPT: Duration = Duration::from_secs(10);
+/// How long a member that has just started counts as busy without a link: a lost introduction, and
+/// then a dial of its front door.
+pub const RESTART_GRACE: Duration = Duration::from_secs(4);
+/// An older record of a new instance does not show that it still runs.
+pub const RESTART_AGE_MAX: Duration = Duration::from_secs(10);
 /// Interval at which a member in doubt is checked for an answer.
 pub const DOUBT_POLL: Duration = Duration::from_millis(100);
 /// How long a member is dialled before it counts as stopped, if no relay can tell.

@@ -76,9 +76,22 @@ impl Fleets {
         })
     }
 
+    /// Returns whether a relay has said that a member does not run.
+    pub(crate) fn is_reported_stopped(&self, node: NodeId) -> bool {
+        self.involved().any(|(id, _)| self.reported_running(id, node) == Some(false))
+    }
+
+    /// Returns whether a linked member was suspected and has not answered.
+    pub(crate) fn is_silent(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.is_silent)
+    }
+
     fn is_reported_running(&self, id: FleetId, node: NodeId) -> bool {
-        let member = self.fleets[&id].directory.member(node);
-        member.and_then(|member| member.reported.as_ref()).is_some_and(|status| status.running)
+        self.reported_running(id, node) == Some(true)
+    }
+
+    fn reported_running(&self, id: FleetId, node: NodeId) -> Option<bool> {
+        Some(self.fleets[&id].directory.member(node)?.reported.as_ref()?.running)
     }
 
     /// Probes a member, or has the carrier with its link do so.

@@ -46,7 +46,8 @@ pub(crate) struct Redial {
     pub tried: BTreeSet<String>,
     /// At least one attempt has ended.
     pub attempted: bool,
-    /// When the peer's chance to answer began: the goal arose, left the queue or got a new instance.
+    /// When the peer's chance to answer began: the goal arose, left the queue, or got a new instance
+    /// or a welcome.
     pub began: Mono,
     /// When an attempt or a new link last ended so soon that no timeout was the cause.
     pub refused_at: Option<Mono>,

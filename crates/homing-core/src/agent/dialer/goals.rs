@@ -204,6 +204,7 @@ impl Context<'_, Dialer> {
         let now = self.now.mono;
         let is_welcomed = goal.peer().is_some_and(|peer| self.introductions.is_under_way(peer));
         if is_welcomed && self.dialer.goals.contains_key(&goal) {
+            self.with_goal(goal, |redial| redial.began = now);
             self.attempt(goal);
         } else {
             self.with_goal(goal, |redial| redial.put_off(now));

@@ -35,7 +35,7 @@ use crate::io::{
 use crate::message::Message;
 pub(crate) use claims::has_unchecked_claim;
 pub(crate) use replicas::{is_listing, replica_changes};
-pub(crate) use silence::is_vouched_for;
+pub(crate) use silence::{has_just_restarted, is_vouched_for};
 pub(crate) use wanted::wants_member;
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.
@@ -195,6 +195,7 @@ impl Part for Context<'_, FleetState> {
             _ => {}
         }
         self.follow_publishers(change);
+        self.follow_restart(change);
         if let Some(peer) = change.peer() {
             self.update_wait(peer);
         }

@@ -8,17 +8,20 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use homing_base::{Mono, NodeId};
+use homing_base::{Mono, NodeId, Record};
 
 use super::FleetState;
 use super::lookups::awaits_seed;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::protocols::availability;
 use crate::agent::state::State;
 use crate::deadlines::Deadlines;
 use crate::fleets::limits::{
-    DOUBT_PER_CALLER, DOUBT_POLL, DOUBT_TIMEOUT, GIVE_UP_AFTER, SUSPECT_AFTER,
+    DOUBT_PER_CALLER, DOUBT_POLL, DOUBT_TIMEOUT, GIVE_UP_AFTER, RESTART_AGE_MAX, RESTART_GRACE,
+    SUSPECT_AFTER,
 };
+use crate::io::PeerRef;
 use crate::links::redial::Goal;
 
 /// The members that this agent is waiting to hear from.
@@ -33,6 +36,8 @@ pub(super) struct Silence {
     /// The linked peers that may have stopped, and since when.
     doubts: BTreeMap<NodeId, Mono>,
     next_poll: Option<Mono>,
+    /// The contacts whose new instance has had no link yet, and until when that is excused.
+    restarted: Deadlines<NodeId>,
 }
 
 #[derive(Clone, Copy)]
@@ -62,7 +67,45 @@ pub(crate) fn is_vouched_for(state: &State, peer: NodeId) -> bool {
     state.fleets.is_contact(peer) && state.fleets.machine.is_vouched_for(peer)
 }
 
+/// Returns whether a member has only just started again. Its relay's word on it may be outdated.
+pub(crate) fn has_just_restarted(state: &State, now: Mono, peer: NodeId) -> bool {
+    state.fleets.silence.restarted.get(&peer).is_some_and(|until| now < until)
+}
+
 impl Context<'_, FleetState> {
+    /// Follows a member from the end of one instance to its first link with the next.
+    pub(super) fn follow_restart(&mut self, change: &Change) {
+        match change {
+            Change::LinkDown { peer, was_stable: false, was_last: true, .. } => {
+                self.ask_about_stop(*peer)
+            }
+            Change::PeerMoved(record) => self.note_restart(record),
+            Change::LinkUp { peer, .. } => self.own().silence.restarted.set(*peer, None),
+            _ => {}
+        }
+    }
+
+    /// A host can stop before it has told a new caller that it is draining, but its relay knows.
+    fn ask_about_stop(&mut self, peer: NodeId) {
+        let now = self.now;
+        if self.fleets.is_called(peer)
+            && is_vouched_for(self, peer)
+            && !availability::expects_successor(self, now, &PeerRef::NodeId(peer))
+        {
+            self.own().machine.suspect(now, peer, false);
+        }
+    }
+
+    fn note_restart(&mut self, record: &Record) {
+        let now = self.now;
+        let peer = record.node_id();
+        if self.fleets.is_contact(peer) && now.wall.since(record.issued) < RESTART_AGE_MAX {
+            let restarted = &mut self.own().silence.restarted;
+            restarted.take_due(now.mono);
+            restarted.set(peer, Some(now.mono.after(RESTART_GRACE)));
+        }
+    }
+
     /// Starts to wait for a link that a command needs. A wait that is long over starts again.
     pub(super) fn expect_link(&mut self, peer: NodeId) {
         let now = self.now.mono;

@@ -27,8 +27,8 @@ pub(super) struct Outgoing {
 }
 
 pub(super) enum Stage {
-    /// The request was sent on these links with relays.
-    Requested { dial: DialId, links: Vec<LinkId>, at: Mono },
+    /// The request was sent on these links with relays, perhaps for a host that they call stopped.
+    Requested { dial: DialId, links: Vec<LinkId>, at: Mono, was_stopped: bool },
     /// The host's main door is being dialled.
     Welcomed(Box<Welcome>),
     /// The front door is dialled until the host is reached or moves.
@@ -39,6 +39,11 @@ impl IntroductionState {
     /// Returns whether a host has been asked, and that may still lead to a link.
     pub(crate) fn is_under_way(&self, host: NodeId) -> bool {
         !matches!(self.outgoing.stages.get(&host), None | Some(Stage::Failed))
+    }
+
+    /// Returns whether a host that had stopped may be back, because its relay has not declined.
+    pub(crate) fn may_be_back(&self, host: NodeId) -> bool {
+        matches!(self.outgoing.stages.get(&host), Some(Stage::Requested { was_stopped: true, .. }))
     }
 }
 
@@ -90,10 +95,11 @@ pub(crate) fn hello_for(state: &State, link: &Link) -> Option<Hello> {
 impl Context<'_, IntroductionState> {
     pub(super) fn request(&mut self, dial: DialId, host: NodeId) {
         let at = self.now.mono;
+        let was_stopped = self.fleets.machine.is_reported_stopped(host);
         let prepared = prepare(self, host);
         let links = prepared.as_ref().map(|(_, links)| links.clone()).unwrap_or_default();
         let Outgoing { stages, deadlines } = &mut self.own().outgoing;
-        stages.insert(host, Stage::Requested { dial, links, at });
+        stages.insert(host, Stage::Requested { dial, links, at, was_stopped });
         deadlines.set(host, Some(at.after(INTRODUCTION_TIMEOUT)));
         let Some((request, links)) = prepared else { return self.give_up(host) };
         let bytes = IntroductionMessage::To(host, Step::Request(request)).encode();

@@ -97,8 +97,10 @@ impl Context<'_, IntroductionState> {
     /// Passes a step from one member to another, or declines a request that it cannot deliver.
     fn pass_on(&mut self, link: LinkId, from: NodeId, to: NodeId, mut step: Step) {
         let is_allowed = self.settings.public && self.are_fellows(from, to);
-        let onward = link_to(self, to).filter(|_| is_allowed);
         let is_request = matches!(step, Step::Request(_));
+        // A caller that is not declined takes that for a sign of the host's life.
+        let is_hopeless = is_request && self.fleets.machine.is_silent(to);
+        let onward = link_to(self, to).filter(|_| is_allowed && !is_hopeless);
         if is_allowed && let Step::Request(request) = &mut step {
             let known = &self.directory.known;
             request.record = known.record(from).map(|record| record.bytes().to_vec());

@@ -16,6 +16,7 @@ mod peering;
 mod permits;
 mod relays;
 mod replicas;
+mod restarts;
 mod slow_relay;
 mod years;
 
