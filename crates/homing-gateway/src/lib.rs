@@ -18,6 +18,7 @@ pub mod client;
 mod connection;
 pub mod downstream;
 mod early;
+mod exchange;
 mod expectation;
 mod external;
 mod failure;
