@@ -13,7 +13,6 @@ use homing_gateway::{Holder, Host, RequestRecord};
 use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::{SharedCall, SharedCalls, Stream};
-use homing_transport::acknowledgements;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
 use iroh::endpoint::Connection;
@@ -81,6 +80,12 @@ impl WatchedHost {
         self.dialer.agent.clock.mono()
     }
 
+    /// Counts QUIC's acknowledgements, and the stream frames in which a lane's arrive.
+    fn acknowledgements(&self) -> u64 {
+        let frames = self.connection.stats().frame_rx;
+        frames.acks + frames.path_acks + frames.stream
+    }
+
     fn ack_time_max(&self) -> Duration {
         let paths = self.connection.paths();
         let rtt = paths.iter().find(|path| path.is_selected()).map(|path| path.rtt());
@@ -96,7 +101,7 @@ impl WatchedHost {
     }
 
     fn on_request(&self) {
-        let count = acknowledgements(&self.connection);
+        let count = self.acknowledgements();
         let mut awaited = self.awaited.lock();
         if awaited.is_none_or(|(before, _)| before != count) {
             *awaited = Some((count, self.now()));
@@ -108,7 +113,7 @@ impl WatchedHost {
         let waited = self.now().since(sent);
         // The first test spares most requests the connection's lock.
         let is_overdue = waited > ACK_DELAY_MAX
-            && acknowledgements(&self.connection) == count
+            && self.acknowledgements() == count
             && waited >= self.ack_time_max();
         if is_overdue {
             self.dialer.transport.forget_promise(self.holder.endpoint);
@@ -121,9 +126,7 @@ impl WatchedHost {
         tokio::time::sleep(self.ack_time_max()).await;
         let is_owed = || {
             let awaited = *self.awaited.lock();
-            awaited.is_some_and(|(count, since)| {
-                since <= sent && acknowledgements(&self.connection) == count
-            })
+            awaited.is_some_and(|(count, since)| since <= sent && self.acknowledgements() == count)
         };
         let mut failed = self.failed_probe.lock().await;
         if *failed < Some(sent) && is_owed() && Box::pin(self.fails_probe()).await {

@@ -43,8 +43,7 @@ impl PendingAnswer {
 
 /// Counts the acknowledgements that a connection has received. One is overdue if the count stays the
 /// same for a few round trips after a write.
-#[must_use]
-pub fn acknowledgements(connection: &Connection) -> u64 {
+pub(crate) fn acknowledgements(connection: &Connection) -> u64 {
     let frames = connection.stats().frame_rx;
     frames.acks + frames.path_acks
 }

@@ -81,7 +81,6 @@ use relays::loopback::Loopback;
 use shared::Shared;
 use tasks::Tasks;
 
-pub use activity::acknowledgements;
 pub use error::TransportError;
 pub use homing_congestion::Congestion;
 pub use https::WELL_KNOWN_PATH;
