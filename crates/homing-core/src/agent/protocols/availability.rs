@@ -23,7 +23,8 @@ pub(crate) struct AvailabilityState {
     own: AvailabilityMessage,
     /// Only peers that have a link, and have said something.
     peers: BTreeMap<NodeId, (InstanceId, AvailabilityMessage)>,
-    /// Peers that have drained and gone, oldest first: related ones, or any for a public node.
+    /// Peers that have drained and gone, oldest first: related ones and those that a seed reports,
+    /// or any for a public node.
     drained: VecDeque<Drained>,
 }
 
@@ -85,7 +86,8 @@ impl Part for Context<'_, AvailabilityState> {
             }
             Change::LinkDown { peer, was_last: true, .. } => self.forget(*peer),
             Change::StopReported { peer, ago }
-                if !self.availability.has_just_drained(self.now.mono, *peer) =>
+                if *ago < SUCCESSOR_WAIT
+                    && !self.availability.has_just_drained(self.now.mono, *peer) =>
             {
                 self.await_successor(*peer, SUCCESSOR_WAIT.saturating_sub(*ago))
             }
@@ -163,19 +165,18 @@ impl Context<'_, AvailabilityState> {
 
     fn forget(&mut self, peer: NodeId) {
         let Some((_, said)) = self.own().peers.remove(&peer) else { return };
-        if said.availability.draining {
+        if said.availability.draining && (self.settings.public || self.is_related(peer)) {
             self.await_successor(peer, SUCCESSOR_WAIT);
         }
         self.emit(Change::AvailabilityChanged(peer));
     }
 
     fn await_successor(&mut self, peer: NodeId, wait: Duration) {
-        if self.settings.public || self.is_related(peer) {
-            let (now, name) = (self.now.mono, naming::claimed_name(self, peer).cloned());
-            let drained = &mut self.own().drained;
-            drained.retain(|gone| gone.until > now && gone.peer != peer);
-            drained.truncate(DRAINED_MAX - 1);
-            drained.push_back(Drained { peer, name, until: now.after(wait) });
-        }
+        let now = self.now.mono;
+        let name = naming::claimed_name(self, peer).cloned();
+        let drained = &mut self.own().drained;
+        drained.retain(|gone| gone.until > now && gone.peer != peer);
+        drained.truncate(DRAINED_MAX - 1);
+        drained.push_back(Drained { peer, name, until: now.after(wait) });
     }
 }

@@ -70,3 +70,16 @@ fn a_member_that_knows_its_relay_from_the_dht_dials_it_once() {
     let is_dial = |entry: &&(u8, Output)| matches!(entry, (DB, Output::Dial { .. }));
     assert_eq!(fleet.world.log.iter().filter(is_dial).count(), 1);
 }
+
+#[test]
+fn the_first_answer_about_a_member_shows_that_its_stop_was_planned() {
+    let (mut fleet, ..) = Fleet::new(member);
+    fleet.world.run_for(secs(30));
+    fleet.set_draining(DB, true);
+    fleet.world.command(DB, Command::Stop).unwrap();
+    fleet.world.run_for(secs(1));
+    fleet.world.begin(WORKER, Command::Ping { peer: name("postgres"), timeout: secs(1) });
+    fleet.world.run_for(millis(50));
+    let now = fleet.world.clock(WORKER);
+    assert!(fleet.world.agent(WORKER).expects_successor(now, &name("postgres")));
+}
