@@ -10,6 +10,7 @@ use super::protocols::fleets;
 use super::state::State;
 use crate::limits::{BUSY_MEMORY, DIAL_CHANCE, IN_FLIGHT_MAX, LAG_MIN, SILENCE_PROBE};
 use crate::links::Link;
+use crate::links::liveness::Lag;
 use crate::links::redial::Goal;
 
 /// The failures that one hanging dial adds up to. After that, a relay's node is not waited for.
@@ -28,11 +29,16 @@ pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
         let overdue = link.liveness.rtt.unwrap_or_default() + LAG_MIN;
         link.liveness.unanswered_probe().is_some_and(|at| now.since(at) > overdue)
     };
+    // A relay that lags is probed less often, so its next late answer may come after the wait.
+    let is_behind = |link: &Link| {
+        link.liveness.lagged.is_some_and(|lag| may_last(now, lag))
+            && !link.liveness.has_caught_up(since)
+    };
     let relays = state.dialer.seed_peers().filter(|peer| connections.is_public(*peer));
     let mut relays = relays.filter_map(|peer| connections.best_link(peer)).peekable();
     is_recent(now, since, connections.stalled_at)
         || is_recent(now, since, connections.relay_lagged_at)
-        || (relays.peek().is_some() && relays.all(is_overdue))
+        || (relays.peek().is_some() && relays.all(|link| is_overdue(link) || is_behind(link)))
 }
 
 /// Returns whether no seed is linked, but one is about to be.
@@ -60,8 +66,11 @@ pub(super) fn is_delayed(state: &State, now: Mono, link: &Link, since: Mono) -> 
 
 /// Returns whether a peer has lagged so lately that its next answer may still be on its way.
 pub(super) fn is_lagging(state: &State, now: Mono, peer: NodeId) -> bool {
-    let lag = state.connections.lags.of(now, peer).filter(|lag| lag.took >= LAG_MIN);
-    lag.is_some_and(|lag| now.since(lag.at) < BUSY_MEMORY + lag.grace())
+    state.connections.lags.of(now, peer).is_some_and(|lag| may_last(now, lag))
+}
+
+fn may_last(now: Mono, lag: Lag) -> bool {
+    lag.took >= LAG_MIN && now.since(lag.at) < BUSY_MEMORY + lag.grace()
 }
 
 /// Returns whether a wait for a peer that began at `since` is worth continuing.
