@@ -24,7 +24,7 @@ use super::state::Setup;
 use crate::deadlines::Deadlines;
 use crate::dht::DhtCommand;
 use crate::io::{Command, DhtKey, Failure, Output, RequestId};
-use crate::limits::COMMANDS_MAX;
+use crate::limits::{BUSY_MEMORY, COMMANDS_MAX};
 use crate::message::LookupKey;
 use pending::{Need, Pending, PendingCommand, Stage};
 use reach::Echoes;
@@ -123,7 +123,12 @@ impl Part for Context<'_, Requests> {
             self.review_all();
         }
         for peer in self.own().held.take_due(now) {
-            self.emit(Change::NeedChanged(peer));
+            // The repeated command may be stuck in this agent's queue, and would have to start over.
+            if self.connections.stalled_at.is_some_and(|at| now.since(at) < BUSY_MEMORY) {
+                self.own().held.set(peer, Some(now.after(BUSY_MEMORY)));
+            } else {
+                self.emit(Change::NeedChanged(peer));
+            }
         }
         let Requests { pending, due, changed, .. } = self.own();
         let mut requests = BTreeSet::from_iter(due.take_due(now));

@@ -1,4 +1,4 @@
-//! A relay whose node is slow while its connection holds.
+//! A relay whose node is slow while its connection holds, and a caller that is slow itself.
 
 use super::*;
 
@@ -41,4 +41,20 @@ fn a_member_is_not_unknown_while_the_link_to_the_relay_is_being_restored() {
     fleet.world.dark.clear();
     fleet.world.run_for(secs(20));
     fleet.open_stream(WORKER);
+}
+
+#[test]
+fn a_caller_that_is_behind_keeps_its_dials_until_it_has_caught_up() {
+    let (mut fleet, ..) = Fleet::new(member);
+    fleet.world.run_for(secs(30));
+    fleet.world.dark.insert(DB);
+    fleet.world.begin(WORKER, Command::Ping { peer: name("postgres"), timeout: secs(1) });
+    for _ in 0..12 {
+        let now = fleet.world.clock(WORKER);
+        fleet.world.nodes.get_mut(&WORKER).unwrap().agent.note_backlog(now);
+        fleet.world.run_for(millis(500));
+    }
+    assert!(fleet.world.agent(WORKER).state.requests.needs_link(id(DB)));
+    fleet.world.run_for(secs(4));
+    assert!(!fleet.world.agent(WORKER).state.requests.needs_link(id(DB)));
 }
