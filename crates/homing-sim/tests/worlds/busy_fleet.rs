@@ -44,6 +44,15 @@ fn no_call_fails_between_a_hub_and_a_hundred_workers() {
 }
 
 #[test]
+fn without_loss_access_ends_in_half_a_second_however_slow_the_disks_are() {
+    let weather = Scenario::named("calm").expect("built in").weather;
+    let scenario = Scenario { weather, ..fleet(4, &[Workload::Removal, Workload::Rule]) };
+    for seed in 0..6 {
+        assert!(holds(&scenario, seed).calls.failed > 20);
+    }
+}
+
+#[test]
 fn a_seed_is_replayed_exactly() {
     let scenario = fleet(5, &[]);
     let traced = run_with(&scenario, 2, None, true).0;
