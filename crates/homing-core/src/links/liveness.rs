@@ -36,6 +36,8 @@ pub(crate) struct Liveness {
     /// The start of the current silence: `heard`, or a later time after a suspend.
     since: Mono,
     probe: Option<(u64, Mono)>,
+    /// The oldest unanswered probe that a later one has replaced. The slowest answers are to these.
+    overtaken: Option<(u64, Mono)>,
     is_acceptor: bool,
     in_use_until: Mono,
     /// A public peer's slowest recent round trip, which halves with each faster one.
@@ -109,6 +111,7 @@ impl Liveness {
             heard: now,
             since: now,
             probe: None,
+            overtaken: None,
             is_acceptor: false,
             in_use_until: now.after(IN_USE_BRIEFLY),
             slowest: None,
@@ -163,10 +166,14 @@ impl Liveness {
     }
 
     pub(crate) fn on_probe(&mut self, now: Mono, token: u64) {
+        self.overtaken = self.overtaken.or(self.probe).filter(|_| self.trial.is_none());
         self.probe = Some((token, now));
     }
 
     pub(crate) fn on_pong(&mut self, now: Mono, token: u64) {
+        if let Some((_, sent)) = self.overtaken.take_if(|(expected, _)| *expected == token) {
+            self.on_answer(now, now.since(sent));
+        }
         if let Some((expected, sent)) = self.probe
             && expected == token
         {
@@ -179,6 +186,7 @@ impl Liveness {
                 self.rtt = if took <= SILENCE_GRACE { Some(took) } else { self.rtt };
             }
             self.probe = None;
+            self.overtaken = None;
         }
     }
 
@@ -223,6 +231,7 @@ impl Liveness {
     pub(crate) fn restart_timers(&mut self, now: Mono) {
         self.since = now;
         self.probe = None;
+        self.overtaken = None;
         self.trial = None;
         self.use_until(now.after(IN_USE_BRIEFLY));
     }

@@ -322,3 +322,14 @@ fn a_peer_that_lags_is_probed_later_and_has_longer_for_a_while() {
     liveness.on_probe(at(20_800), 8);
     assert_eq!(liveness.deadline(1), at(22_000));
 }
+
+#[test]
+fn an_answer_that_comes_after_the_next_probe_is_a_lag() {
+    let second = |n: u64| Mono(n * 1_000_000);
+    let mut liveness = Liveness::new(second(0));
+    liveness.on_probe(second(1), 1);
+    liveness.on_heard(second(2));
+    liveness.on_probe(second(3), 2);
+    liveness.on_pong(second(4), 1);
+    assert_eq!(liveness.lag(second(4)).as_secs(), 3);
+}
