@@ -22,7 +22,7 @@ use crate::connection::Connection;
 use crate::limits::{HOLDER_CACHE, POOLED_PEERS_MAX, SERVER_FRESH_IDLE_MAX, STREAM_IDLE_MAX};
 use crate::mesh::{Holder, Host, Mesh};
 use crate::pool::{Fit, Pool};
-use crate::shared::{Channel, SharedStream};
+use crate::shared::{Channel, Series, SharedStream};
 use crate::target::{Peer, Target};
 
 /// The streams that wait for the next request.
@@ -40,6 +40,7 @@ struct Sharing {
     /// The latest stream with that offer.
     offer: Weak<dyn Host>,
     stream: Weak<SharedStream>,
+    series: Series,
 }
 
 /// What carries one request.
@@ -87,12 +88,20 @@ impl KeptStreams {
             return take_idle().map(Carrier::Own);
         }
         let mut sharing = self.sharing.lock();
-        if let Some(shared) = sharing.get(key).and_then(|known| known.stream.upgrade()) {
+        if let Some(known) = sharing.get_mut(key)
+            && let Some(shared) = known.stream.upgrade()
+        {
             if Some(shared.host.holder()) != holder {
                 shared.retire();
             } else if shared.host.is_overdue() || shared.has_download() {
                 return take_idle().map(Carrier::Own);
-            } else if let Some(channel) = shared.channel() {
+            } else if known.series.on_request(Instant::now(), shared.is_idle()) {
+                let own = take_idle();
+                if own.is_some() || known.series.may_open() {
+                    return own.map(Carrier::Own);
+                }
+            }
+            if let Some(channel) = shared.channel() {
                 return Some(Carrier::Shared(channel));
             }
         }
@@ -185,7 +194,7 @@ fn note_offer<'a>(
     }
     let offer = Arc::downgrade(host);
     let entry = sharing.entry(key.clone()).and_modify(|known| known.offer = offer.clone());
-    entry.or_insert(Sharing { offer, stream: Weak::new() })
+    entry.or_insert(Sharing { offer, stream: Weak::new(), series: Series::default() })
 }
 
 impl Sharing {

@@ -109,6 +109,10 @@ impl SharedStream {
         })
     }
 
+    pub(crate) fn is_idle(&self) -> bool {
+        self.state.lock().open_requests == 0
+    }
+
     pub(crate) fn is_closing(&self) -> bool {
         self.state.lock().sender().is_none()
     }

@@ -14,6 +14,7 @@ mod body;
 mod client;
 mod heads;
 mod limits;
+mod series;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -23,4 +24,5 @@ pub use body::SharedBody;
 pub(crate) use client::{Channel, Lost, SharedStream};
 pub(crate) use heads::is_shareable;
 pub use heads::{is_upgrade, switching};
+pub(crate) use series::Series;
 pub use server::{Responder, SharedServer};
