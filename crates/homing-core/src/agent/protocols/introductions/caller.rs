@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use homing_base::fleet::NoticeId;
 use homing_base::{Mono, NodeId, RelayRef};
 
 use super::{IntroductionState, link_to};
@@ -28,7 +29,13 @@ pub(super) struct Outgoing {
 
 pub(super) enum Stage {
     /// The request was sent on these links with relays, perhaps for a host that they call stopped.
-    Requested { dial: DialId, links: Vec<LinkId>, at: Mono, was_stopped: bool },
+    Requested {
+        dial: DialId,
+        links: Vec<LinkId>,
+        at: Mono,
+        was_stopped: bool,
+        digest: Option<NoticeId>,
+    },
     /// The host's main door is being dialled.
     Welcomed(Box<Welcome>),
     /// The front door is dialled until the host is reached or moves.
@@ -98,8 +105,9 @@ impl Context<'_, IntroductionState> {
         let was_stopped = self.fleets.machine.is_reported_stopped(host);
         let prepared = prepare(self, host);
         let links = prepared.as_ref().map(|(_, links)| links.clone()).unwrap_or_default();
+        let digest = prepared.as_ref().map(|(request, _)| request.digest);
         let Outgoing { stages, deadlines } = &mut self.own().outgoing;
-        stages.insert(host, Stage::Requested { dial, links, at, was_stopped });
+        stages.insert(host, Stage::Requested { dial, links, at, was_stopped, digest });
         deadlines.set(host, Some(at.after(INTRODUCTION_TIMEOUT)));
         let Some((request, links)) = prepared else { return self.give_up(host) };
         let bytes = IntroductionMessage::To(host, Step::Request(request)).encode();
@@ -119,7 +127,18 @@ impl Context<'_, IntroductionState> {
         match step {
             Step::Queued => self.own().outgoing.deadlines.set(host, Some(asked_at.after(BUSY_MAX))),
             Step::Welcome(bytes) => self.on_welcome(host, bytes),
-            Step::Request(_) | Step::Declined => self.give_up(host),
+            Step::Request(_) | Step::Declined => self.on_declined(host),
+        }
+    }
+
+    /// Asks again if the ledger has grown meanwhile, as it does during a new member's first call.
+    fn on_declined(&mut self, host: NodeId) {
+        let current = prepare(self, host).map(|(request, _)| request.digest);
+        match self.introductions.outgoing.stages.get(&host) {
+            Some(&Stage::Requested { dial, digest, .. }) if digest != current => {
+                self.request(dial, host)
+            }
+            _ => self.give_up(host),
         }
     }
 

@@ -295,3 +295,19 @@ fn a_caller_is_redialled_only_after_an_outage_on_this_side() {
     fleet.world.command(DB, Command::NetworkChanged).unwrap();
     assert!(fleet.dials(DB) > 0);
 }
+
+#[test]
+fn a_job_that_calls_before_it_has_the_whole_ledger_needs_no_front_link() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    fleet.world.dark.insert(JOB);
+    fleet.start(JOB, "job");
+    fleet.join(JOB, &token).unwrap();
+    // Its record has the membership by then.
+    fleet.world.run_for(millis(1_200));
+    fleet.world.dark.clear();
+    let before = fleet.world.agent(DB).counters().links_proven;
+    fleet.world.command(JOB, Command::NetworkChanged).unwrap();
+    fleet.open_stream(JOB);
+    fleet.world.run_for(millis(100));
+    assert_eq!(fleet.world.agent(DB).counters().links_proven, before + 1);
+}
