@@ -11,7 +11,7 @@ use crate::limits::{
     KEEP_ALIVE_BATCH, KEEP_ALIVE_BATCH_PAUSE, KEEP_ALIVE_PUBLIC, LINK_WINDOW_BYTES,
 };
 use crate::shared::Shared;
-use crate::{activity, sharing};
+use crate::{activity, link_handle};
 
 /// Runs until the transport stops.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -21,7 +21,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         rounds.tick().await;
         for batch in shared.links.connections().chunks(KEEP_ALIVE_BATCH) {
             // The ping would shrink the window that application streams need.
-            for connection in batch.iter().filter(|it| !sharing::is_shared(it)) {
+            for connection in batch.iter().filter(|it| !link_handle::is_shared(it)) {
                 activity::ping(connection, LINK_WINDOW_BYTES);
             }
             sleep(KEEP_ALIVE_BATCH_PAUSE).await;

@@ -31,6 +31,7 @@ mod https;
 mod keep_alive;
 pub mod lanes;
 pub mod limits;
+mod link_handle;
 mod links;
 mod mapping;
 mod network_watch;

@@ -23,11 +23,11 @@ use tracing::{Span, debug};
 use crate::activity::PendingAnswer;
 use crate::doors::remote_of;
 use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
+use crate::link_handle::LinkHandle;
 use crate::shared::Shared;
-use crate::sharing::LinkHandle;
+use crate::spans;
 use crate::tasks::Tasks;
 use crate::types::TransportEvent;
-use crate::{path, spans};
 
 /// All open links.
 #[derive(Default)]
@@ -294,7 +294,7 @@ async fn read(
     handle.end(ByeReason::Idle);
     drop(recv);
     shared.emit(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;
-    handle.release(&shared).await;
+    handle.release(&shared.admission, &shared.streams).await;
 }
 
 /// Tells the core whenever the peer is late with an answer, although it is there.
@@ -375,13 +375,17 @@ fn gather(bytes: &mut Vec<u8>, jobs: &mut mpsc::Receiver<Job>) -> Option<ByeReas
     None
 }
 
+fn has_direct_path(connection: &Connection) -> bool {
+    connection.paths().iter().any(|path| path.is_ip())
+}
+
 async fn follow_path(
     shared: Arc<Shared>,
     link: LinkId,
     door: Door,
     mut events: impl futures_util::Stream<Item = PathEvent> + Unpin,
 ) {
-    while let Some(is_direct) = shared.links.connection(link).as_ref().map(path::has_direct) {
+    while let Some(is_direct) = shared.links.connection(link).as_ref().map(has_direct_path) {
         // Hole punching needs a fresh external address.
         if door == Door::Main && !is_direct {
             shared.main_used.notify_one();

@@ -50,11 +50,6 @@ pub(crate) fn view(connection: &Connection, shared: &Shared) -> Option<PathView>
     })
 }
 
-/// Returns whether any open path of a connection is direct.
-pub(crate) fn has_direct(connection: &Connection) -> bool {
-    connection.paths().iter().any(|path| path.is_ip())
-}
-
 fn via(path: &Path<'_>, connection: &Connection, shared: &Shared) -> Option<Via> {
     match path.remote_addr() {
         TransportAddr::Ip(addr) => Some(match shared.ports.behind(*addr) {

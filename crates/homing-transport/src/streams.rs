@@ -11,12 +11,12 @@ use tracing::debug;
 
 use crate::activity::packets_received;
 use crate::doors::remote_of;
+use crate::link_handle::LinkHandle;
 use crate::shared::Shared;
-use crate::sharing::{self, LinkHandle};
 use crate::stream::{CLOSE_SEVERED, IncomingStream, RESET_REFUSED, StreamHeader, read_frame};
 use crate::tasks::Tasks;
 use crate::types::TransportEvent;
-use crate::{lanes, limits, path, spans};
+use crate::{lanes, limits, path, sharing, spans};
 
 /// Resets the streams of a superseded instance unless it acknowledges the close of its link.
 pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHandle) {

@@ -125,7 +125,7 @@ pub const RING_LINKS: usize = 3;
 pub const RING_CANDIDATES_MAX: usize = 12;
 /// Members to stay connected to for topics; the same number applies to undelivered messages.
 pub const MAIL_LINKS_MAX: usize = 64;
-/// How long a subscriber dials a member in vain before that member gives up its place.
+/// How long a subscriber dials a silent member before that member gives up its place.
 pub const PUBLISHER_PATIENCE: Duration = Duration::from_secs(20);
 /// Memberships of earlier keys that wait for the owner; further ones are ignored.
 pub const WITHHELD_MAX: usize = 64;

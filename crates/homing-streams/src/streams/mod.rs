@@ -23,7 +23,7 @@ mod peers;
 mod permits;
 mod raw;
 mod records;
-mod shared;
+pub mod shared;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -65,7 +65,6 @@ pub(crate) use carry::gone;
 pub use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
-pub use shared::{SharedCall, SharedCalls};
 
 /// The accept queue per listener, sized for a burst of 1,000 streams. Further ones wait for room.
 pub const BACKLOG_MAX: usize = 1_024;

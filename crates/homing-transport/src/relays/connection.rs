@@ -353,7 +353,7 @@ impl Connection {
         }
         let (relay, door) = (self.uplink.relay.authority(), self.switch.key.door);
         debug!(relay, ?door, ?state, "uplink changed");
-        // A late answer from the only relay is no reason to replace the links through it.
+        // A late answer from the only relay is not a reason to replace the links through it.
         let is_lost = before.is_connected() && !state.is_connected();
         if is_lost || (state == State::Doubted && self.has_other_relay()) {
             self.doubt_links();

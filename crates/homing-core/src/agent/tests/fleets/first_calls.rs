@@ -133,7 +133,10 @@ fn the_caller_alone_links_the_main_doors_for_its_first_call() {
         fleet.world.run_for(secs(4));
         assert_eq!(fleet.linked_doors(), [Door::Main]);
         assert_eq!(fleet.logged(host, |output| matches!(output, Output::Dial { .. })), 0);
-        let is_loss = |o: &Output| matches!(o, Output::Notify(Event::PeerDisconnected { peer, .. }) if *peer == id(host));
+        let is_loss = |output: &Output| match output {
+            Output::Notify(Event::PeerDisconnected { peer, .. }) => *peer == id(host),
+            _ => false,
+        };
         assert_eq!(fleet.logged(caller, is_loss), 0);
     }
 }
