@@ -42,11 +42,13 @@ pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
 async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
     let room = Arc::new(Semaphore::new(limits::HANDSHAKES_MAX));
     let handlers = Tasks::default();
+    // Cloned for each unfinished handshake. A finished one has proven its address.
+    let unfinished = Arc::new(());
     let mut was_crowded = false;
     while let Some(incoming) = endpoint.accept().await {
         // Admitted peers are expected, and a retry would cost each of them a round trip.
         let expected = shared.admission.count().min(limits::HANDSHAKES_MAX / 2);
-        let running = limits::HANDSHAKES_MAX - room.available_permits();
+        let running = Arc::strong_count(&unfinished) - 1;
         let is_crowded = running >= limits::HANDSHAKES_UNCHECKED_MAX + expected;
         // One line for a whole flood, in which any packet can be a new handshake.
         if is_crowded && !was_crowded {
@@ -62,7 +64,7 @@ async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
             incoming.retry().ok();
             continue;
         }
-        handlers.spawn(handle_incoming(shared.clone(), incoming, door, permit));
+        handlers.spawn(handle_incoming(shared.clone(), incoming, door, permit, unfinished.clone()));
     }
 }
 
@@ -76,6 +78,7 @@ async fn handle_incoming(
     incoming: Incoming,
     door: Door,
     permit: OwnedSemaphorePermit,
+    unfinished: Arc<()>,
 ) {
     if !shared.doors.single() && !may_enter(&shared, door, &incoming).await {
         return incoming.refuse();
@@ -96,6 +99,7 @@ async fn handle_incoming(
         Some(Err(error)) => return debug!(?door, %error, "an incoming handshake failed"),
         None => return debug!(?door, "an incoming handshake timed out"),
     };
+    drop(unfinished);
     if let Some(promise) = promise {
         promise.complete(early::rtt(&connection));
     }
