@@ -82,7 +82,14 @@ impl Upstream {
             debug!(was_kept = exchange.was_kept, "waiting for the host's response");
         }
         let (response, own) = match carrier {
-            Some(Carrier::Shared(channel)) => (exchange.send_shared(channel).await?, None),
+            Some(Carrier::Shared(channel)) => match exchange.send_shared(channel).await {
+                Ok(response) => (response, None),
+                Err(failure) => {
+                    // A host that declines to share a new stream may still serve the request.
+                    exchange.was_kept |= failure.fate == Fate::Unread;
+                    return Err(failure);
+                }
+            },
             Some(Carrier::Own(mut own)) => (Box::pin(exchange.send(&mut own)).await?, Some(own)),
             None => {
                 let (response, own) = Box::pin(self.send_early(&key, exchange)).await?;
