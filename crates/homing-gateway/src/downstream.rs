@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
 
 use crate::limits::{CHUNK_BYTES_MAX, FIELDS_MAX, HEAD_BYTES_MAX, LINGER_IDLE_MAX, LINGER_MAX};
+use crate::shared::is_upgrade;
 
 /// Returns an HTTP/1 server with the limits on a request's head and trailers.
 #[must_use]
@@ -43,7 +44,8 @@ impl LastRequest {
     /// Notes a request.
     pub fn set(&self, request: &Request<Incoming>) {
         self.is_http10.store(request.version() == Version::HTTP_10, Relaxed);
-        self.has_body.store(!request.body().is_end_stream(), Relaxed);
+        // Frames follow an upgrade at once, and are as unread as a body if it is declined.
+        self.has_body.store(!request.body().is_end_stream() || is_upgrade(request), Relaxed);
     }
 
     /// Decides how to close the connection once hyper has ended with this result.

@@ -48,6 +48,14 @@ pub fn switching<B>(empty: B) -> Response<B> {
     response
 }
 
+/// Builds the response that declines it. This ends the stream, on which frames may follow.
+pub fn declining<B>(empty: B) -> Response<B> {
+    let mut response = Response::new(empty);
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
 /// Returns whether a request with a body of this length belongs on a shared stream.
 pub(crate) fn is_shareable(head: &request::Parts, length: Option<u64>) -> bool {
     let path = head.uri.path_and_query().map_or("", |path| path.as_str());

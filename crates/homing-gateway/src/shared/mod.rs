@@ -23,6 +23,6 @@ mod wire;
 pub use body::SharedBody;
 pub(crate) use client::{Channel, Lost, SharedStream};
 pub(crate) use heads::is_shareable;
-pub use heads::{is_upgrade, switching};
+pub use heads::{declining, is_upgrade, switching};
 pub(crate) use series::Series;
 pub use server::{Responder, SharedServer};

@@ -12,7 +12,7 @@ use homing_gateway::hop::UNPROCESSED;
 use homing_gateway::limits::HEAD_BYTES_MAX;
 use homing_gateway::received::Received;
 use homing_gateway::seldom;
-use homing_gateway::shared::{is_upgrade, switching};
+use homing_gateway::shared::{declining, is_upgrade, switching};
 use homing_streams::streams::Activity;
 use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
@@ -99,12 +99,17 @@ async fn connection(
         let tally = failures.begin();
         last.set(&request);
         let is_upgrade = is_upgrade(&request);
-        if is_upgrade {
+        let is_shared = is_upgrade && context.place.try_share();
+        if is_shared {
             *upgrade.lock() = Some(hyper::upgrade::on(&mut request));
         }
         async move {
-            if is_upgrade {
+            if is_shared {
                 return Ok(switching(OptionalBody(None)));
+            }
+            if is_upgrade {
+                debug!("the caller has too many shared streams");
+                return Ok(declining(OptionalBody(None)));
             }
             let request = request.map(Received::Plain);
             let response = answer_counted(request, &context, &activity, tally).await;

@@ -3,7 +3,7 @@
 use std::io::{BufReader, Read, Write};
 use std::sync::mpsc::{Receiver, channel};
 
-use homing_testing::WAIT_LIMIT;
+use homing_testing::{WAIT_LIMIT, until};
 
 use super::World;
 use super::wire::{self, Message, Socket};
@@ -58,6 +58,30 @@ fn a_stalled_download_holds_up_neither_running_nor_new_requests() {
     writer.join().unwrap().unwrap();
 }
 
+#[test]
+fn beyond_a_peers_shared_streams_requests_run_once_on_their_own() {
+    let stage = Stage::unused();
+    let upgrade = || {
+        let request = "OPTIONS * HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: homing-shared\r\n\r\n";
+        let mut socket = stage.world.forward().send(request);
+        let response = Message::read_head(&mut socket).unwrap();
+        (response.status() == "101").then_some(socket)
+    };
+    let mut held: Vec<_> = (0..8).map(|_| upgrade().unwrap()).collect();
+    assert!(upgrade().is_none());
+
+    // The gateway tries to upgrade both new streams and kept ones.
+    for _ in 0..2 {
+        for call in ["/a", "/b", "/c"].map(|path| stage.begin(path)) {
+            call.finish();
+        }
+    }
+    assert!(stage.arrivals.try_recv().is_err());
+
+    drop(held.pop());
+    until("a closed stream makes room", || upgrade().is_some());
+}
+
 /// Two agents with a shared stream to a server whose responses the test writes.
 struct Stage {
     world: World,
@@ -72,6 +96,15 @@ struct Call {
 
 impl Stage {
     fn new() -> Self {
+        let stage = Self::unused();
+        for path in ["/first", "/second"] {
+            stage.begin(path).finish();
+        }
+        stage
+    }
+
+    /// Starts the agents and the server, but opens no stream.
+    fn unused() -> Self {
         let (arrived, arrivals) = channel();
         let world = World::exposing(&wire::server(move |socket| {
             Message::read_head(socket)?.read_body(socket)?;
@@ -79,11 +112,7 @@ impl Stage {
             arrived.send(BufReader::new(socket.get_ref().try_clone()?)).ok();
             Ok(())
         }));
-        let stage = Self { world, arrivals };
-        for path in ["/first", "/second"] {
-            stage.begin(path).finish();
-        }
-        stage
+        Self { world, arrivals }
     }
 
     fn begin(&self, path: &str) -> Call {
