@@ -56,8 +56,8 @@ pub const SERVER_FRESH_IDLE_MAX: Duration = Duration::from_secs(1);
 pub const HOLDER_CACHE: Duration = Duration::from_millis(50);
 /// Services of agents that have pools. At the limit, the longest unused pool is dropped.
 pub const POOLED_PEERS_MAX: usize = 4_096;
-/// How often expired streams are closed, while any are pooled.
-pub const SWEEP_PERIOD: Duration = Duration::from_secs(1);
+/// The shortest time between two looks for expired streams.
+pub const SWEEP_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// How long an HTTP/2 request waits to share the stream that another one is opening.
 pub const SHARE_WAIT_MAX: Duration = Duration::from_millis(250);
 /// The most of a request body that is kept for another attempt. Longer bodies are sent only once.

@@ -9,12 +9,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::OwnedMutexGuard;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::connection::Connection;
 use crate::limits::{
-    LONG_IDLE_MAX, POOLED_PEERS_MAX, SHARE_WAIT_MAX, SURPLUS_IDLE_MAX, SWEEP_PERIOD,
+    LONG_IDLE_MAX, POOLED_PEERS_MAX, SHARE_WAIT_MAX, SURPLUS_IDLE_MAX, SWEEP_PAUSE_MIN,
 };
 
 /// Idle connections, by a key that says what they may be used for.
@@ -23,6 +23,8 @@ pub(crate) struct Pool<K> {
     slots: Arc<Mutex<Slots<K>>>,
     /// The most HTTP/1 connections under one key.
     room: usize,
+    /// Tells the sweep that connections have become surplus, and so expire sooner.
+    surplus: Arc<Notify>,
 }
 
 /// When an idle connection can carry a request.
@@ -54,7 +56,7 @@ struct Idle {
 impl<K: Clone + Eq + Hash + Send + 'static> Pool<K> {
     pub(crate) fn new(room: usize) -> Self {
         let slots = Slots { by_key: HashMap::new(), is_swept: false };
-        Self { slots: Arc::new(Mutex::new(slots)), room }
+        Self { slots: Arc::new(Mutex::new(slots)), room, surplus: Arc::default() }
     }
 
     /// Returns a connection that has been idle for at most `idle_max`. An HTTP/2 request that finds
@@ -136,13 +138,16 @@ impl<K: Clone + Eq + Hash + Send + 'static> Pool<K> {
                 slot.idle.pop_front();
             }
             slot.idle.push_back(Idle { connection, since: Instant::now(), kept });
+            if slot.idle.len() > LONG_IDLE_MAX {
+                self.surplus.notify_one();
+            }
         });
     }
 
     fn with_slot<T>(&self, key: K, change: impl FnOnce(&mut Slot) -> T) -> T {
         let mut slots = self.slots.lock();
         if !std::mem::replace(&mut slots.is_swept, true) {
-            tokio::spawn(sweep(Arc::downgrade(&self.slots)));
+            tokio::spawn(sweep(Arc::downgrade(&self.slots), self.surplus.clone()));
         }
         if slots.by_key.len() >= POOLED_PEERS_MAX && !slots.by_key.contains_key(&key) {
             let last_use = |slot: &Slot| slot.idle.back().map(|idle| idle.since);
@@ -156,24 +161,36 @@ impl<K: Clone + Eq + Hash + Send + 'static> Pool<K> {
 }
 
 /// Closes expired connections, and ends when none is left.
-async fn sweep<K>(slots: Weak<Mutex<Slots<K>>>) {
+async fn sweep<K>(slots: Weak<Mutex<Slots<K>>>, surplus: Arc<Notify>) {
+    sleep(SWEEP_PAUSE_MIN).await;
     loop {
-        sleep(SWEEP_PERIOD).await;
-        let Some(slots) = slots.upgrade() else { return };
         let now = Instant::now();
-        let mut slots = slots.lock();
-        slots.by_key.retain(|_, slot| {
-            slot.expire(now);
-            !slot.idle.is_empty() || Arc::strong_count(&slot.opening) > 1
-        });
-        if slots.by_key.is_empty() {
-            slots.is_swept = false;
-            return;
+        let Some(next) = slots.upgrade().and_then(|slots| slots.lock().expire(now)) else { return };
+        if timeout_at(next.max(now + SWEEP_PAUSE_MIN), surplus.notified()).await.is_ok() {
+            sleep(SWEEP_PAUSE_MIN).await;
         }
     }
 }
 
+impl<K> Slots<K> {
+    /// Closes expired connections, and returns when to look again, unless nothing is left.
+    fn expire(&mut self, now: Instant) -> Option<Instant> {
+        self.by_key.retain(|_, slot| {
+            slot.expire(now);
+            !slot.idle.is_empty() || Arc::strong_count(&slot.opening) > 1
+        });
+        self.is_swept = !self.by_key.is_empty();
+        self.by_key.values().map(|slot| slot.next_expiry().unwrap_or(now)).min()
+    }
+}
+
 impl Slot {
+    fn next_expiry(&self) -> Option<Instant> {
+        let oldest = self.idle.front()?;
+        let kept = if self.idle.len() > LONG_IDLE_MAX { SURPLUS_IDLE_MAX } else { oldest.kept };
+        Some(oldest.since + kept)
+    }
+
     fn expire(&mut self, now: Instant) {
         self.idle.retain(|idle| !idle.is_over(now));
         while self.idle.len() > LONG_IDLE_MAX && now > self.idle[0].since + SURPLUS_IDLE_MAX {
@@ -185,5 +202,37 @@ impl Slot {
 impl Idle {
     fn is_over(&self, now: Instant) -> bool {
         now > self.since + self.kept || self.connection.is_closed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, DuplexStream, duplex};
+
+    use super::*;
+    use crate::limits::IDLE_MAX;
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_close_on_time_though_the_sweep_sleeps() {
+        let pool = Pool::new(usize::MAX);
+        let began = Instant::now();
+        let mut servers = vec![keep(&pool).await];
+        sleep(2 * SWEEP_PAUSE_MIN).await;
+        for _ in 0..LONG_IDLE_MAX {
+            servers.push(keep(&pool).await);
+        }
+        for (server, kept) in servers.iter_mut().zip([SURPLUS_IDLE_MAX, IDLE_MAX]) {
+            assert!(server.read_u8().await.is_err());
+            assert!((kept..kept + 4 * SWEEP_PAUSE_MIN).contains(&began.elapsed()));
+        }
+    }
+
+    async fn keep(pool: &Pool<u8>) -> DuplexStream {
+        let (near, far) = duplex(64);
+        let Ok(connection) = Connection::over(Box::new(near), false).await else {
+            panic!("HTTP/1 has no handshake that could fail")
+        };
+        pool.insert(0, connection, IDLE_MAX);
+        far
     }
 }
