@@ -16,6 +16,8 @@ const BANNER: &[u8] = b"ready\n";
 /// A forward to a server that sends a banner, reads its whole input and sends that back.
 struct Tunnel {
     place: String,
+    /// The address of the server.
+    address: String,
     /// The input of each connection to the server, unless it was empty.
     inputs: Arc<Mutex<Vec<Vec<u8>>>>,
     _forward: Running,
@@ -47,7 +49,7 @@ impl Tunnel {
             }
         });
         let (_forward, place) = forward(&caller, &["0", "host:echo", "--timeout", "60s"]);
-        Self { place, inputs, _forward, caller, host, relay }
+        Self { place, address, inputs, _forward, caller, host, relay }
     }
 
     fn connect(&self) -> TcpStream {
@@ -110,6 +112,33 @@ fn a_connection_goes_on_where_its_first_bytes_end() {
         .until_json(&["status", "host"], |status| status["peers"][0]["sent_bytes"] == sent);
     // A client that waits for the banner gets it.
     tunnel.connect().read_exact(&mut [0; BANNER.len()]).unwrap();
+}
+
+#[test]
+fn bytes_that_the_hosts_rules_deny_do_not_reach_the_target() {
+    let mut tunnel = Tunnel::start();
+    tunnel.host.json(&["expose", &tunnel.address, "--tcp", "--name", "mcp"]);
+    let (_guarded, place) = forward(&tunnel.caller, &["0", "host:mcp"]);
+    let open = std::mem::replace(&mut tunnel.place, place);
+    tunnel.until_early(|| tunnel.echo(b"allowed"));
+    let guarded = std::mem::replace(&mut tunnel.place, open);
+
+    // A rule for tools forbids raw bytes, which only the host can tell.
+    let rule = ["--allow", "echo", "--service", "mcp", "--tool", "search"];
+    tunnel.host.json(&[&["approve", "caller"], &rule[..]].concat());
+    for _ in 0..5 {
+        // The other service renews the host's promise, and then shows that it has lasted.
+        tunnel.until_early(|| {
+            let mut stream = TcpStream::connect(&guarded).unwrap();
+            stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+            let _ = stream.write_all(b"denied");
+            let _ = stream.shutdown(Shutdown::Write);
+            assert!(!is_echoed(stream, b"denied").unwrap_or(false));
+            tunnel.echo(b"after");
+        });
+    }
+    // The server takes one connection at a time, so it has seen all before the last echo.
+    assert_eq!(tunnel.arrivals(b"denied"), 0);
 }
 
 #[test]
