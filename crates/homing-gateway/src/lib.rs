@@ -50,7 +50,6 @@ mod upstream;
 pub use homing_retry::Call;
 pub use http::MESH_ONLY_USER;
 pub use mesh::{Holder, Host, Mesh, MeshStream, Replica, RequestRecord};
-pub use owner::{is_backlog_full, is_listening};
 pub use seldom::seldom;
 pub use serve::{Settings, listen, serve};
 pub use target::{Peer, Target, ZONE};

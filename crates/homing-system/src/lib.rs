@@ -14,6 +14,7 @@ pub mod printable;
 pub mod random;
 pub mod restart;
 pub mod shares;
+pub mod sockets;
 pub mod spelling;
 pub mod systemd;
 pub mod task;

@@ -6,8 +6,6 @@
 //! Unknown sockets are refused everywhere.
 
 mod lsof;
-#[cfg(target_os = "linux")]
-mod query;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -15,54 +13,16 @@ mod tests;
 use std::net::SocketAddr;
 
 use homing_api::{ApiError, Code};
+#[cfg(target_os = "linux")]
+use homing_system::sockets::Query;
 
 use table::{Source, Table};
-
-/// Returns whether a TCP socket of this machine listens at `address`, without connecting to it.
-/// Returns `None` if the kernel does not say.
-#[must_use]
-#[cfg(target_os = "linux")]
-pub fn is_listening(address: SocketAddr) -> Option<bool> {
-    Some(shared_query()?.finds_listener(address))
-}
-
-/// Returns whether the listener at `address` would drop a new connection, or `None` if the kernel
-/// reports no such listener.
-#[must_use]
-#[cfg(target_os = "linux")]
-pub fn is_backlog_full(address: SocketAddr) -> Option<bool> {
-    shared_query()?.is_backlog_full(address)
-}
-
-#[cfg(target_os = "linux")]
-fn shared_query() -> Option<&'static query::Query> {
-    static QUERY: std::sync::OnceLock<Option<query::Query>> = std::sync::OnceLock::new();
-    let query = QUERY.get_or_init(|| {
-        let sample = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).ok()?;
-        query::Query::new(sample.local_addr().ok()?)
-    });
-    query.as_ref()
-}
-
-/// Returns `None`, because only Linux says whether a socket listens at an address.
-#[must_use]
-#[cfg(not(target_os = "linux"))]
-pub fn is_listening(_: SocketAddr) -> Option<bool> {
-    None
-}
-
-/// Returns `None`, because only Linux says how many connections wait at a listener.
-#[must_use]
-#[cfg(not(target_os = "linux"))]
-pub fn is_backlog_full(_: SocketAddr) -> Option<bool> {
-    None
-}
 
 /// Finds out who is at the other end of a connection.
 pub(crate) enum Owners {
     /// The kernel is asked about one socket.
     #[cfg(target_os = "linux")]
-    Query(query::Query),
+    Query(Query),
     /// A list of sockets is read, for kernels and sandboxes that answer no such question.
     Table(Table),
 }
@@ -71,7 +31,7 @@ impl Owners {
     /// Chooses the query if it finds the gateway's own listener.
     pub(crate) fn new(listener: SocketAddr) -> Self {
         #[cfg(target_os = "linux")]
-        if let Some(query) = query::Query::new(listener) {
+        if let Some(query) = Query::new(listener) {
             return Self::Query(query);
         }
         let lsof = Source::Lsof { port: listener.port() };

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use homing_base::NodeId;
 use homing_streams::local::Local;
+use homing_system::sockets;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::timeout;
@@ -32,7 +33,7 @@ impl TargetAddress {
     /// Returns whether a TCP server's listen queue is full; `None` unless the kernel can tell.
     pub(super) fn is_backlog_full(&self) -> Option<bool> {
         let TargetAddress::Tcp { host, port } = self else { return None };
-        let is_full = |ip: IpAddr| homing_gateway::is_backlog_full(SocketAddr::new(ip, *port));
+        let is_full = |ip: IpAddr| sockets::is_backlog_full(SocketAddr::new(ip, *port));
         if &**host == "localhost" {
             return is_full(Ipv4Addr::LOCALHOST.into())
                 .or_else(|| is_full(Ipv6Addr::LOCALHOST.into()));

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use homing_streams::local::Local;
-use homing_system::task;
+use homing_system::{sockets, task};
 use nix::libc::{EADDRNOTAVAIL, EAGAIN, EMFILE, ENFILE, EPROTOTYPE};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -119,7 +119,7 @@ impl Upstream {
     fn is_listening(&self) -> Option<bool> {
         match &self.address {
             TargetAddress::Tcp { host, port } => {
-                let listens = |ip| homing_gateway::is_listening(SocketAddr::new(ip, *port));
+                let listens = |ip| sockets::is_listening(SocketAddr::new(ip, *port));
                 if &**host == "localhost" {
                     let is_on_v4 = listens(Ipv4Addr::LOCALHOST.into())?;
                     return Some(is_on_v4 || listens(Ipv6Addr::LOCALHOST.into())?);

@@ -22,7 +22,8 @@ const REQUEST_BYTES: u32 = 72;
 const REPLY_BYTES: usize = 88;
 
 /// A socket to the kernel, and the number of the last request on it.
-pub(crate) struct Query(Mutex<(OwnedFd, u32)>);
+#[derive(Debug)]
+pub struct Query(Mutex<(OwnedFd, u32)>);
 
 /// What the kernel says about a socket.
 struct Reply {
@@ -37,7 +38,8 @@ struct Reply {
 
 impl Query {
     /// Returns `None` unless this kernel reports the `listener`, which is known to exist.
-    pub(super) fn new(listener: SocketAddr) -> Option<Self> {
+    #[must_use]
+    pub fn new(listener: SocketAddr) -> Option<Self> {
         let (family, protocol) = (AddressFamily::NETLINK, Some(netlink::SOCK_DIAG));
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = rustix::net::socket_with(family, SocketType::DGRAM, flags, protocol).ok()?;
@@ -62,7 +64,7 @@ impl Query {
     }
 
     /// Returns the user that owns the client's socket.
-    pub(super) fn user(&self, client: SocketAddr, server: SocketAddr) -> Option<u32> {
+    pub fn user(&self, client: SocketAddr, server: SocketAddr) -> Option<u32> {
         // Without such a connection, the kernel describes a listener on the client's port.
         let reply = self.ask(client, server).filter(|reply| reply.state != TCP_LISTEN)?;
         (reply.inode != 0).then_some(reply.user)

@@ -1,0 +1,49 @@
+//! Asks the kernel about the TCP sockets of other programs on this machine.
+
+#[cfg(target_os = "linux")]
+mod query;
+
+use std::net::SocketAddr;
+
+#[cfg(target_os = "linux")]
+pub use query::Query;
+
+/// Returns whether a TCP socket of this machine listens at `address`, without connecting to it.
+/// Returns `None` if the kernel does not say.
+#[must_use]
+#[cfg(target_os = "linux")]
+pub fn is_listening(address: SocketAddr) -> Option<bool> {
+    Some(shared_query()?.finds_listener(address))
+}
+
+/// Returns whether the listener at `address` would drop a new connection, or `None` if the kernel
+/// reports no such listener.
+#[must_use]
+#[cfg(target_os = "linux")]
+pub fn is_backlog_full(address: SocketAddr) -> Option<bool> {
+    shared_query()?.is_backlog_full(address)
+}
+
+#[cfg(target_os = "linux")]
+fn shared_query() -> Option<&'static Query> {
+    static QUERY: std::sync::OnceLock<Option<Query>> = std::sync::OnceLock::new();
+    let query = QUERY.get_or_init(|| {
+        let sample = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).ok()?;
+        Query::new(sample.local_addr().ok()?)
+    });
+    query.as_ref()
+}
+
+/// Returns `None`, because only Linux says whether a socket listens at an address.
+#[must_use]
+#[cfg(not(target_os = "linux"))]
+pub fn is_listening(_: SocketAddr) -> Option<bool> {
+    None
+}
+
+/// Returns `None`, because only Linux says how many connections wait at a listener.
+#[must_use]
+#[cfg(not(target_os = "linux"))]
+pub fn is_backlog_full(_: SocketAddr) -> Option<bool> {
+    None
+}
