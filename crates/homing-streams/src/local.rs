@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, UnixStream};
 
 use crate::streams::{LocalKind, Stream};
 
-/// The TCP keepalive period. Only a probe can tell a closed TCP client from a half-closed one.
+/// The TCP keepalive period. On the wire, only a probe tells a closed client from a half-closed one.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// A connected socket.
@@ -141,7 +141,7 @@ impl Stream {
             Local::Tcp(socket) => {
                 sockopt::set_socket_keepalive(socket, true).ok();
                 sockopt::set_tcp_keepidle(socket, KEEPALIVE).ok();
-                LocalKind::Tcp
+                LocalKind::Tcp(socket.peer_addr().ok().zip(socket.local_addr().ok()))
             }
             Local::Unix(_) => LocalKind::Pipe,
             Local::Pair { .. } => LocalKind::Process,

@@ -7,6 +7,7 @@
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -18,6 +19,7 @@ use homing_api::streams::StreamState;
 use homing_api::{ApiError, Code};
 use homing_base::with_causes;
 use homing_system::child::UNREAD_BYTES_MAX;
+use homing_system::sockets;
 use homing_transport::lanes::limits::RECORD_BYTES_MAX;
 use homing_transport::lanes::{Received, Switch};
 use homing_transport::reset::ResetCause;
@@ -43,8 +45,9 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// The kind of local end, which determines what a failed write means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalKind {
-    /// Writes fail only after a reset, which is always an error.
-    Tcp,
+    /// Writes fail only after a reset, which is always an error. Holds the program's address and
+    /// this daemon's, if they are known.
+    Tcp(Option<(SocketAddr, SocketAddr)>),
     /// May close while idle. Closing with input pending is treated as a crash.
     Pipe,
     /// May stop reading at any time. Crashes are detected separately.
@@ -303,9 +306,13 @@ impl Transfer<'_> {
 
     /// Tells a close from a half-close: an empty write fails only if there is no reader.
     fn is_closed(&self, local: &mut (impl AsyncWrite + Unpin)) -> Result<bool, ApiError> {
-        match local.write(&[]).now_or_never() {
-            Some(Err(error)) if self.kind == LocalKind::Tcp => Err(self.local_error(&error)),
-            probe => Ok(matches!(probe, Some(Err(_)))),
+        match (local.write(&[]).now_or_never(), self.kind) {
+            (Some(Err(error)), LocalKind::Tcp(_)) => Err(self.local_error(&error)),
+            // TCP sends the same FIN for both, and the host's proxy hides it from the server.
+            (_, LocalKind::Tcp(Some((client, server)))) => {
+                Ok(self.entry.awaits_response() && sockets::has_closed(client, server))
+            }
+            (probe, _) => Ok(matches!(probe, Some(Err(_)))),
         }
     }
 

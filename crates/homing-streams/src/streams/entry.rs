@@ -89,6 +89,11 @@ impl Entry {
         self.tap.lock().on_received(bytes);
     }
 
+    /// Returns whether a local program's HTTP/1 request has no complete response yet.
+    pub(super) fn awaits_response(&self) -> bool {
+        self.tap.lock().sees_requests()
+    }
+
     /// Notes that the stream and its requests began this much earlier than their records.
     pub(super) fn backdate(&self, by: Duration) {
         self.tap.lock().backdate(by);

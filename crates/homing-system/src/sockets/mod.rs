@@ -24,6 +24,16 @@ pub fn is_backlog_full(address: SocketAddr) -> Option<bool> {
     shared_query()?.is_backlog_full(address)
 }
 
+/// Returns whether a client has closed its socket, and not only ended its output. Returns `false`
+/// if the kernel does not say, as for a client on another machine.
+#[must_use]
+#[cfg(target_os = "linux")]
+pub fn has_closed(client: SocketAddr, server: SocketAddr) -> bool {
+    // A socket of the IPv6 family can have an IPv4 connection.
+    let plain = |end: SocketAddr| SocketAddr::new(end.ip().to_canonical(), end.port());
+    shared_query().is_some_and(|query| query.is_orphan(plain(client), plain(server)))
+}
+
 #[cfg(target_os = "linux")]
 fn shared_query() -> Option<&'static Query> {
     static QUERY: std::sync::OnceLock<Option<Query>> = std::sync::OnceLock::new();
@@ -46,4 +56,11 @@ pub fn is_listening(_: SocketAddr) -> Option<bool> {
 #[cfg(not(target_os = "linux"))]
 pub fn is_backlog_full(_: SocketAddr) -> Option<bool> {
     None
+}
+
+/// Returns `false`, because only Linux says whether a client has closed its socket.
+#[must_use]
+#[cfg(not(target_os = "linux"))]
+pub fn has_closed(_: SocketAddr, _: SocketAddr) -> bool {
+    false
 }

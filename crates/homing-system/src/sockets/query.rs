@@ -70,6 +70,11 @@ impl Query {
         (reply.inode != 0).then_some(reply.user)
     }
 
+    /// Returns whether the client's socket exists, but no process has it open.
+    pub(super) fn is_orphan(&self, client: SocketAddr, server: SocketAddr) -> bool {
+        self.ask(client, server).is_some_and(|reply| reply.state != TCP_LISTEN && reply.inode == 0)
+    }
+
     /// Never waits, because the kernel has queued its reply when `send` returns.
     fn ask(&self, local: SocketAddr, remote: SocketAddr) -> Option<Reply> {
         let (socket, sequence) = &mut *self.0.lock();

@@ -105,6 +105,38 @@ fn a_member_that_keeps_failing_in_any_way_is_paused_and_shown_so() {
     assert!(explained.contains("paused after repeated failures: bad"), "{explained}");
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn a_close_behind_forward_cancels_the_request_and_a_half_close_does_not() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let worker = member("worker", &invite(admin, &["--tag", "worker"]));
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    server.set_nonblocking(true).unwrap();
+    expose(&worker, "web", server.local_addr().unwrap());
+    until("the member offers it", || health(admin, "web") == ["ready"]);
+    let (_forward, local) = forward(admin, "web");
+    let begin_request = || {
+        let mut client = TcpStream::connect(local).unwrap();
+        client.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+        client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        let (accepted, _) = until("the request arrives", || server.accept().ok());
+        accepted.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+        assert!(BufReader::new(&accepted).lines().any(|line| line.unwrap().is_empty()));
+        (client, accepted)
+    };
+
+    let (mut waiting, mut kept) = begin_request();
+    waiting.shutdown(std::net::Shutdown::Write).unwrap();
+    let (leaving, mut cancelled) = begin_request();
+    drop(leaving);
+
+    assert_eq!(cancelled.read(&mut [0]).unwrap(), 0);
+    kept.write_all(b"HTTP/1.1 204 -\r\n\r\n").unwrap();
+    let mut status = [0; 12];
+    waiting.read_exact(&mut status).unwrap();
+    assert_eq!(&status, b"HTTP/1.1 204");
+}
+
 /// Reads HTTP/2 frames up to one of this type.
 fn skip_to_frame(stream: &mut TcpStream, kind: u8) {
     loop {
