@@ -91,6 +91,11 @@ impl Reader {
         self.state == State::Stopped
     }
 
+    /// Returns whether a body would be truncated if the bytes ended here.
+    pub(crate) fn expects_body(&self) -> bool {
+        !matches!(self.state, State::Head | State::UntilClose | State::Stopped)
+    }
+
     /// Reads more bytes.
     pub fn push(&mut self, mut bytes: &[u8], parts: &mut impl Parts) {
         while !bytes.is_empty() {

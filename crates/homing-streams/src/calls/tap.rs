@@ -111,6 +111,13 @@ impl Tap {
         }
     }
 
+    /// Notes that the peer has ended its output, which may have truncated a response.
+    pub(crate) fn on_peer_end(&mut self) {
+        if matches!(&*self, Self::Http(http) if http.responses.expects_body()) {
+            self.on_peer_reset();
+        }
+    }
+
     /// Records the requests that are still open. `error` is the reason why the stream broke.
     pub(crate) fn on_end(&mut self, error: Option<Code>) {
         if let (Self::Http(http), Some(code)) = (&mut *self, error) {

@@ -72,6 +72,10 @@ impl Activity {
         self.caller_is_done.store(true, Relaxed);
     }
 
+    pub(super) fn is_caller_done(&self) -> bool {
+        self.caller_is_done.load(Relaxed)
+    }
+
     pub(super) fn touch(&self) {
         self.moved_at.store(clock::since_boot().0, Relaxed);
     }

@@ -253,9 +253,7 @@ impl Transfer<'_> {
             };
             if bytes.is_empty() {
                 debug!("the peer has ended its output");
-                if self.entry.incoming {
-                    self.entry.activity.on_caller_done();
-                }
+                self.entry.on_peer_end();
                 if self.loss.get().is_none() {
                     // This fails if the program has read everything and closed.
                     local.shutdown().await.ok();

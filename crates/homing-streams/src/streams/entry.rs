@@ -89,6 +89,16 @@ impl Entry {
         self.tap.lock().on_received(bytes);
     }
 
+    /// Notes that the peer has ended its output.
+    pub(super) fn on_peer_end(&self) {
+        if self.incoming {
+            self.activity.on_caller_done();
+        } else if !self.activity.is_caller_done() {
+            // A server is not at fault if it breaks off because its client has left.
+            self.tap.lock().on_peer_end();
+        }
+    }
+
     /// Returns whether a local program's HTTP/1 request has no complete response yet.
     pub(super) fn awaits_response(&self) -> bool {
         self.tap.lock().sees_requests()

@@ -14,6 +14,7 @@ use crate::support::{Home, Running};
 
 const UNAVAILABLE: &str = "HTTP/1.1 503 -\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 const PARTIAL: &str = "HTTP/1.1 200 -\r\ncontent-length: 9\r\n\r\npart";
+const ONE_CHUNK: &str = "HTTP/1.1 200 -\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n";
 /// Each faulty service's name, what it answers, and whether it then hangs instead of closing.
 const FAULTS: [(&str, &str, bool); 7] = [
     ("loading", UNAVAILABLE, false),
@@ -103,6 +104,27 @@ fn a_member_that_keeps_failing_in_any_way_is_paused_and_shown_so() {
     until("a kept connection is served", || client.get("/work"));
     let explained = admin.json(&["explain", "self", "tag:worker", "web"]).to_string();
     assert!(explained.contains("paused after repeated failures: bad"), "{explained}");
+}
+
+#[test]
+fn a_member_that_leaves_responses_unfinished_is_paused_behind_forward() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &["--tag", "worker"]);
+    let [bad, good] = ["bad", "good"].map(|name| member(name, &token));
+    let port = ReservedPort::any();
+    let _server = serve("good", &port);
+    let truncating = [("sized", PARTIAL, false), ("chunked", ONE_CHUNK, false)];
+    let silent = cfg!(target_os = "linux").then_some(("silent", "", true));
+    for (service, answer, hangs) in truncating.into_iter().chain(silent) {
+        expose(&good, service, port.address());
+        expose(&bad, service, faulty_server(answer, hangs));
+        until("both offer the service", || health(admin, service) == ["ready"; 2]);
+        let (_forward, local) = forward(admin, service);
+        until(&format!("the {service} member is paused"), || {
+            request(local, "/work");
+            health(admin, service) == ["paused", "ready"]
+        });
+    }
 }
 
 #[test]
