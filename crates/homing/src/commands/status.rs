@@ -8,6 +8,7 @@ use homing_api::attestation::{PeerAttestation, VerdictState};
 use homing_api::peers::{FullStatus, PathKind, PeerStatus, Presence, WithPresence};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, HOMING};
+use homing_node::spelling::is_tag;
 use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};
@@ -83,7 +84,7 @@ fn show(session: &Session, args: &StatusArgs, overview: &Overview) {
     let status = &overview.output;
     let names = || status.peers.iter().map(|p| p.peer.node_id.to_string()).collect();
     session.out.result(overview, names, || match (&args.peer, status.peers.first()) {
-        (Some(_), Some(peer)) => one(peer, overview),
+        (Some(given), Some(peer)) if !is_tag(given) => one(peer, overview),
         _ => table(overview),
     });
 }

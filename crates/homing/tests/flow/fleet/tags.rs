@@ -51,6 +51,10 @@ fn check_lookups(caller: &Home, workers: &[Home]) {
         let output = caller.until_ok(command);
         assert!(ids.contains(&text(output.pointer(pointer).unwrap_or(&output))), "{output}");
     }
+    let table = caller.run(&["status", "tag:worker", "-o", "table"]).stdout;
+    for name in NAMES {
+        assert!(table.lines().any(|row| row.starts_with(name)), "{table}");
+    }
     let card = caller.run(&["card", "get", "tag:worker"]);
     assert_eq!(card.stdout, CARD, "{card:?}");
     assert!(card.stderr.contains("tag:worker: using "), "{card:?}");
