@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use homing_api::ApiError;
 use homing_http::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufStream, ReadBuf};
 
 use super::limits::WRITE_BUFFER_BYTES;
 use crate::connection::find;
@@ -17,9 +17,11 @@ const SWITCHING: &[u8] = b"HTTP/1.1 101 ";
 const HEAD_END: &[u8] = b"\r\n\r\n";
 /// The longest response to the upgrade.
 const ANSWER_BYTES_MAX: usize = 1_024;
+/// Takes the usual response in one read. Many small reads would make the stream ask for a lane.
+const ANSWER_BUFFER_BYTES: usize = 128;
 
 pub(super) struct Wire {
-    stream: BufWriter<Box<dyn Stream>>,
+    stream: BufStream<Box<dyn Stream>>,
     /// What has arrived of the response to the upgrade, while that is awaited.
     answer: Option<Vec<u8>>,
     /// Only a gateway has this.
@@ -43,7 +45,7 @@ pub(super) struct Batching {
 
 impl Wire {
     pub(super) fn of_host(stream: Box<dyn Stream>) -> Self {
-        let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
+        let stream = BufStream::with_capacity(ANSWER_BUFFER_BYTES, WRITE_BUFFER_BYTES, stream);
         Self { stream, answer: None, end: None }
     }
 
