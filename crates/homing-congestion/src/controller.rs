@@ -71,17 +71,23 @@ pub(crate) struct SteeredConfig {
     begin: Stage,
     bbr: Arc<Bbr3Config>,
     cubic: Arc<CubicConfig>,
+    /// The bytes that may be sent in each round trip, whatever the inner controller says.
+    window_min: u64,
 }
 
 impl SteeredConfig {
     /// Uses BBR on long-distance paths and CUBIC on short ones.
     pub(crate) fn by_distance() -> Self {
-        Self { begin: Stage::Far, bbr: Arc::default(), cubic: Arc::default() }
+        Self { begin: Stage::Far, bbr: Arc::default(), cubic: Arc::default(), window_min: 0 }
     }
 
     /// Uses BBR on every path.
     pub(crate) fn everywhere() -> Self {
         Self { begin: Stage::Settled, ..Self::by_distance() }
+    }
+
+    pub(crate) fn with_window_min(self, window_min: u64) -> Self {
+        Self { window_min, ..self }
     }
 
     fn inner(&self, stage: Stage, now: Instant, mtu: u16) -> Box<dyn Controller> {
@@ -139,7 +145,8 @@ impl PathController {
     fn slowest_pace(&self) -> u64 {
         let Some(rtt) = self.rtt else { return 0 };
         let nanos = rtt.smoothed.as_nanos().max(1);
-        let rate = u128::from(self.inner.initial_window()) * 1_000_000_000 / nanos;
+        let window = self.inner.initial_window().max(self.config.window_min);
+        let rate = u128::from(window) * 1_000_000_000 / nanos;
         u64::try_from(rate).unwrap_or(u64::MAX)
     }
 }
@@ -226,11 +233,12 @@ impl Controller for PathController {
     }
 
     fn window(&self) -> u64 {
-        self.inner.window()
+        self.inner.window().max(self.config.window_min)
     }
 
     fn metrics(&self) -> ControllerMetrics {
         let mut metrics = self.inner.metrics();
+        metrics.congestion_window = self.window();
         metrics.pacing_rate = metrics.pacing_rate.map(|rate| rate.max(self.slowest_pace()));
         metrics
     }
@@ -316,6 +324,15 @@ mod tests {
         assert_eq!(one.metrics().pacing_rate, Some(240_000));
         assert_eq!(one.clone_box().metrics().pacing_rate, Some(240_000));
         assert_eq!(one.metrics().congestion_window, 2_400);
+    }
+
+    #[test]
+    fn a_least_window_holds_for_the_pace_too() {
+        let mut one = steered(Box::new(SlowController::default()));
+        one.config.window_min = 100_000;
+        let trip = Duration::from_secs(2);
+        one.rtt = Some(RoundTrips { shortest: NEAR, smoothed: trip });
+        assert_eq!((one.window(), one.metrics().pacing_rate), (100_000, Some(50_000)));
     }
 
     #[test]

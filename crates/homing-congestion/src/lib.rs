@@ -16,6 +16,9 @@ use noq::congestion::{ControllerFactory, CubicConfig, NewRenoConfig};
 use controller::SteeredConfig;
 pub use controller::shortest_round_trip;
 
+/// Room for a hundred introductions in each round trip, and half of the queue towards a relay.
+const RELAYED_LINK_WINDOW_BYTES: u64 = 128 << 10;
+
 /// A congestion controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Congestion {
@@ -54,6 +57,18 @@ impl Congestion {
             Self::Cubic => Arc::new(CubicConfig::default()),
             Self::NewReno => Arc::new(NewRenoConfig::default()),
         }
+    }
+
+    /// Returns the same for links whose packets a relay carries over TCP, which controls congestion
+    /// itself. BBR would take their usual trickle for the bandwidth, and hold back the next burst.
+    #[must_use]
+    pub fn factory_for_relayed_links(self) -> Arc<dyn ControllerFactory + Send + Sync> {
+        let steered = match self {
+            Self::Auto => SteeredConfig::by_distance(),
+            Self::Bbr3 => SteeredConfig::everywhere(),
+            Self::Cubic | Self::NewReno => return self.factory(),
+        };
+        Arc::new(steered.with_window_min(RELAYED_LINK_WINDOW_BYTES))
     }
 }
 

@@ -2,11 +2,13 @@
 //!
 //! QUIC acknowledges a packet when it arrives, however long the peer's core then takes to answer.
 
+use std::time::Duration;
+
 use iroh::endpoint::Connection;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::limits::ANSWER_CHECK_PERIOD;
+use crate::limits::{ANSWER_CHECK_PERIOD, ANSWER_CHECK_PERIOD_MAX};
 
 /// Whether a link waits for an answer.
 #[derive(Default)]
@@ -28,12 +30,16 @@ impl PendingAnswer {
     /// while no question is open.
     pub(crate) async fn until_slow(&self, connection: &Connection) {
         let mut asked = self.asked.subscribe();
+        let mut waited = Duration::ZERO;
         loop {
             let Some(before) = *asked.borrow_and_update() else {
                 asked.changed().await.ok();
                 continue;
             };
-            let is_open = timeout(ANSWER_CHECK_PERIOD, asked.changed()).await.is_err();
+            // A link that has outlived the first checks has many seconds to answer.
+            let period = (waited / 2).clamp(ANSWER_CHECK_PERIOD, ANSWER_CHECK_PERIOD_MAX);
+            let is_open = timeout(period, asked.changed()).await.is_err();
+            waited = if is_open { waited + period } else { Duration::ZERO };
             if is_open && acknowledgements(connection) > before {
                 return self.clear();
             }

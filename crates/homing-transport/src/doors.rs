@@ -71,6 +71,7 @@ impl Doors {
             Some(key) => {
                 let builder = base(config, book, loopback, key, relays(None));
                 let builder = builder.clear_ip_transports().external_addr(NOWHERE);
+                let builder = builder.transport_config(quic::for_front_links(config.congestion));
                 builder.alpns(vec![ALPN_MESH.to_vec()]).bind().await.map_err(endpoint_error)?
             }
             None => main.clone(),
@@ -212,7 +213,7 @@ fn base(
         .ca_tls_config(tls)
         .dns_resolver(DnsResolver::custom(BookResolver(book.clone())))
         .net_report_config(probes)
-        .transport_config(quic::for_links(config.congestion))
+        .transport_config(quic::for_links(config))
 }
 
 /// Describes the local relay, with the UDP port of the real one that answers address discovery.

@@ -25,6 +25,8 @@ pub const ADMIT_GRACE: Duration = Duration::from_millis(500);
 pub(crate) const EVENTS_BEHIND: usize = 32;
 /// How often a link that waits for an answer looks whether its packets are acknowledged.
 pub(crate) const ANSWER_CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// The same after a long wait.
+pub(crate) const ANSWER_CHECK_PERIOD_MAX: Duration = Duration::from_secs(2);
 /// How long the core has to close the links of an expelled endpoint.
 pub const EXPEL_GRACE: Duration = Duration::from_secs(2);
 /// The total timeout of a dial. The core expects a result within 10 s.
@@ -75,7 +77,7 @@ pub(crate) const STREAMS_BESIDE_LINK_MAX: u64 = 7;
 /// How long streams survive the loss of their peer's link, which takes 2 s to detect. This
 /// covers a 10 s outage and the reconnect after it.
 pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(11);
-/// How often a stream connection is checked for a dead or restarted peer.
+/// How often a stream connection without a link is checked for a dead or restarted peer.
 pub const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// The timeout for flushing a link before closing it.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -151,9 +153,9 @@ pub(crate) const KEEP_ALIVE_PUBLIC: Duration = Duration::from_millis(4_850);
 /// queue of an uplink.
 pub(crate) const KEEP_ALIVE_BATCH: usize = UPLINK_QUEUE_MAX / 2;
 pub(crate) const KEEP_ALIVE_BATCH_PAUSE: Duration = Duration::from_millis(20);
-/// How long the main door goes on asking for its external address after its last link.
+/// How long the main door goes on asking for its external address after its last relayed link.
 pub(crate) const DISCOVERY_LINGER: Duration = Duration::from_secs(10);
-/// How often it asks while it has no link.
+/// How often it asks after that.
 pub(crate) const DISCOVERY_PERIOD_IDLE: Duration = Duration::from_secs(300);
 /// How often to check whether the machine was suspended, if the kernel does not say so.
 pub const SUSPEND_CHECK_PERIOD: Duration = Duration::from_secs(1);
@@ -181,6 +183,10 @@ pub const MTU_V4_MIN: u32 = 1_228;
 /// The smallest step of the search for a path's packet size. It is over half the range from 1,200 to
 /// 1,452 bytes, so the search tries 1,452 first, and 1,325 if that is lost.
 pub(crate) const MTU_STEP_BYTES: u16 = 127;
+/// The front door's packet size, which any relay carries. It leaves room behind a padded first packet.
+/// Without that, noq 1.6 cannot finish closing a half-open connection on an endpoint that has no UDP
+/// socket, and repeats the close without a pause for up to a minute.
+pub(crate) const FRONT_PACKET_BYTES: u16 = 1_452;
 /// How long a predicted path is advertised to iroh, which probes new paths for 4 s.
 pub const SHOWN_FOR: Duration = Duration::from_secs(4);
 

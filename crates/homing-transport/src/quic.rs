@@ -1,4 +1,4 @@
-//! The QUIC settings of the two kinds of connection.
+//! The QUIC settings of each kind of connection.
 //!
 //! By default, each side sends four full packets down every path to find its MTU, which is more than
 //! the handshake costs. A link carries little, so it keeps the smallest size. A stream connection
@@ -9,12 +9,28 @@ use iroh::endpoint::{
     Incoming, MtuDiscoveryConfig, QuicTransportConfig, QuicTransportConfigBuilder,
 };
 
-use crate::limits::{LINK_WINDOW_BYTES, MTU_STEP_BYTES, RTT_FIRST_GUESS, STREAM_CREDIT};
-use crate::types::ALPN_MESH;
+use crate::limits::{
+    FRONT_PACKET_BYTES, LINK_WINDOW_BYTES, MTU_STEP_BYTES, RTT_FIRST_GUESS, STREAM_CREDIT,
+};
+use crate::types::{ALPN_MESH, TransportConfig};
 
-/// Returns the settings for `homing/mesh/1`.
-pub(crate) fn for_links(congestion: Congestion) -> QuicTransportConfig {
-    common(congestion).max_concurrent_bidi_streams(1_u32.into()).mtu_discovery_config(None).build()
+/// Returns the settings for `homing/mesh/1` at the main door.
+pub(crate) fn for_links(config: &TransportConfig) -> QuicTransportConfig {
+    // Members reach a relay's node through the relay.
+    if config.public { relayed_link(config.congestion) } else { link(config.congestion) }.build()
+}
+
+/// Returns the same for the front door.
+pub(crate) fn for_front_links(congestion: Congestion) -> QuicTransportConfig {
+    relayed_link(congestion).initial_mtu(FRONT_PACKET_BYTES).min_mtu(FRONT_PACKET_BYTES).build()
+}
+
+fn relayed_link(congestion: Congestion) -> QuicTransportConfigBuilder {
+    link(congestion).congestion_controller_factory(congestion.factory_for_relayed_links())
+}
+
+fn link(congestion: Congestion) -> QuicTransportConfigBuilder {
+    common(congestion).max_concurrent_bidi_streams(1_u32.into()).mtu_discovery_config(None)
 }
 
 /// Returns the settings for a connection with application streams.
