@@ -1,8 +1,8 @@
 //! Decides when the main door asks for its external address, and at which relay.
 //!
-//! iroh asks every 20 to 26 s, each time with a new QUIC connection. Only links need the answer, so a
-//! main door without links *rests*: it keeps its last external addresses and asks every five minutes.
-//! A new link ends the rest only if it has no direct path.
+//! iroh asks every 20 to 26 s, each time with a new QUIC connection. Only a link without a direct path
+//! needs the answer. A main door with no such link *rests*: it keeps its last external addresses and
+//! asks every five minutes.
 //! A node with one door publishes its addresses and never rests.
 
 use std::net::SocketAddr;
@@ -48,7 +48,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut changes: watch::Receiver<Option
             }
             () = &mut timer, if !shared.doors.single() => {
                 let has_home = !main.home_relay_status().get().is_empty();
-                is_needed = !is_measuring || !has_home || shared.links.has_main();
+                is_needed = !is_measuring || !has_home || shared.links.seeks_direct_path();
                 if !is_needed {
                     kept.extend(rest(&main).await);
                     is_measuring = false;

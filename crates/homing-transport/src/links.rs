@@ -148,9 +148,11 @@ impl Links {
         ids.iter().filter_map(|id| table.get(id)).any(|link| link.door == Door::Main)
     }
 
-    /// Returns whether the main door has a link.
-    pub(crate) fn has_main(&self) -> bool {
-        self.table().values().any(|link| link.door == Door::Main)
+    /// Returns whether a link of the main door has no direct path.
+    pub(crate) fn seeks_direct_path(&self) -> bool {
+        let table = self.table();
+        let mut main = table.values().filter(|link| link.door == Door::Main);
+        main.any(|link| !has_direct_path(&link.handle.connection))
     }
 
     /// Ends every link with an endpoint at once.

@@ -46,6 +46,9 @@ async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: V
     // Silence is counted in checks, so time that this process spends suspended is excluded.
     let mut silence = Duration::ZERO;
     loop {
+        if let Some(received) = while_linked(&shared, endpoint, id).await {
+            packets = received;
+        }
         tokio::time::sleep(limits::STREAM_CHECK_PERIOD).await;
         let Some(shared) = shared.upgrade() else { return };
         let open = shared.streams.connections_with(endpoint);
@@ -68,6 +71,20 @@ async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: V
             spans::close(connection, RESET_REFUSED, "no response");
         }
     }
+}
+
+/// Sleeps while a link vouches for a connection, and returns its count of packets after that.
+async fn while_linked(shared: &Weak<Shared>, endpoint: InstanceId, id: usize) -> Option<u64> {
+    let shared = shared.upgrade()?;
+    let link = shared.links.handle(*shared.links.ids_with(endpoint).last()?)?;
+    let open = shared.streams.connections_with(endpoint);
+    let connection = open.into_iter().find(|it| it.stable_id() == id)?;
+    drop(shared);
+    tokio::select! {
+        () = link.ended() => {}
+        _ = connection.closed() => {}
+    }
+    Some(packets_received(&connection))
 }
 
 /// Accepts streams on an admitted peer's connection until it closes.
