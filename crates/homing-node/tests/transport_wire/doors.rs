@@ -145,6 +145,39 @@ async fn slow_diallers_keep_their_places_and_keep_nobody_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dialler_that_proves_its_address_gets_past_handshakes_that_never_finish() {
+    let mut host = Peer::private(&[]).await;
+    let deaf = Peer::private(&[]).await;
+    let one_way = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let target = DialTarget::Endpoint {
+        endpoint: host.transport.main(),
+        from: Door::Main,
+        relays: Vec::new(),
+        direct: vec![one_way.local_addr().unwrap()],
+    };
+    (0..48).for_each(|dial| deaf.transport.dial(DialId(dial), target.clone()));
+    let until_retry = async {
+        let mut packet = [0; 2_048];
+        loop {
+            let (length, from) = one_way.recv_from(&mut packet).await.unwrap();
+            // RFC 9000 §17.2.5
+            let is_retry = packet[0] & 0xb0 == 0xb0;
+            if from != host.socket() {
+                one_way.send_to(&packet[..length], host.socket()).await.unwrap();
+            } else if is_retry {
+                return;
+            }
+        }
+    };
+    tokio::time::timeout(homing_testing::WAIT_LIMIT, until_retry).await.unwrap();
+    let mut caller = Peer::private(&[]).await;
+    for dial in 0..8 {
+        let target = host.target(Door::Main, &[]);
+        connect(&mut caller, &mut host, dial, target).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_acknowledges_a_ping_without_answering_is_alive() {
     let mut a = Peer::private(&[]).await;
     let mut b = Peer::private(&[]).await;
