@@ -6,7 +6,7 @@ use homing_base::Mono;
 
 use crate::first_bytes::FirstBytes;
 use crate::limits::{
-    ACCEPT_MIN, BREAKS_MAX, LATENESS_MAX, OVERLOAD_SILENCE_MAX, PAUSE_FIRST, PAUSE_MAX,
+    ACCEPT_MIN, BREAKS_MAX, LATENESS_MAX, OVERLOAD_SILENCE_MAX, PAUSE_FIRST, PAUSE_MAX, PERIOD_MAX,
     SILENCE_MAX, USEFUL_MIN,
 };
 
@@ -126,7 +126,9 @@ impl Attempt {
             self.pause = PAUSE_MAX.min(2 * pause);
         }
         let resumes = now.after(pause);
-        self.period_ends = self.period_ends.max(resumes.after(SILENCE_MAX)).min(self.ends);
+        // Each period ends with questions, which a waiting crowd would add to the load.
+        let period = (self.last_progress.since(self.began) / 2).clamp(SILENCE_MAX, PERIOD_MAX);
+        self.period_ends = self.period_ends.max(resumes.after(period)).min(self.ends);
         (self.left(resumes) > USEFUL_MIN).then_some(pause)
     }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(1_800);
 /// The longest silence that is excused after a call has been held up for long.
 pub(crate) const OVERLOAD_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The longest that such a call waits before it looks for signs of life again.
+pub(crate) const PERIOD_MAX: Duration = Duration::from_secs(5);
 /// How long a call may be held up although its peer is alive.
 pub(crate) const BUSY_MAX: Duration = Duration::from_secs(120);
 /// The longest that a call waits for a successor, unless the user chose a timeout.
