@@ -135,7 +135,7 @@ impl Decisions {
         let is_routine = match input {
             Input::Wakeup | Input::LinkAlive { .. } => true,
             Input::Message { message, .. } => {
-                matches!(**message, Message::Ping(_) | Message::Pong(_))
+                matches!(**message, Message::Ping(_) | Message::Pong(_) | Message::Pace(_))
             }
             Input::Command { command, .. } => matches!(
                 command,

@@ -40,6 +40,9 @@ pub enum Step {
     /// Sends the caller to the front door.
     #[n(4)]
     Declined,
+    /// The caller will not use its welcome, so the next one can have its turn.
+    #[n(5)]
+    Withdrawn,
 }
 
 /// What a host needs to admit a caller. It contains no address.

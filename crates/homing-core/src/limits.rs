@@ -49,6 +49,12 @@ pub const CROSSING: Duration = Duration::from_secs(2);
 pub const SILENCE_SUSPECT: Duration = Duration::from_millis(200);
 /// Liveness probes per second, across all links in use.
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
+/// The longest pause between probes that a peer can ask for.
+pub const PACE_MAX: Duration = Duration::from_secs(10);
+/// How long such a request holds. The next probe renews it.
+pub const PACE_MEMORY: Duration = Duration::from_secs(15);
+/// How long a peer that has probed counts as using its link. It outlasts both of these.
+pub const PROBER_MEMORY: Duration = Duration::from_secs(30);
 /// A wakeup this late means that this host was suspended, so peers are not blamed for the silence.
 pub const LATE_MAX: Duration = Duration::from_millis(500);
 /// A wakeup this late means that this host is overloaded, so answers may be waiting unread.
@@ -89,7 +95,7 @@ pub const STATEMENTS_BURST: u64 = 8;
 
 /// Attempts that hold a slot; further ones queue.
 pub const DIALS_MAX: usize = 64;
-/// Attempts for calls that may always run at once.
+/// Attempts for calls that may always run at once, and likewise the callers that a host expects.
 pub const DIAL_WINDOW_MIN: usize = 16;
 /// How much slower than the fastest they may get before fewer run. QUIC repeats a handshake's packets
 /// after 300 ms.
@@ -114,12 +120,13 @@ pub const RELAY_BRIEFING: Duration = Duration::from_secs(30);
 pub const DIAL_STALE: Duration = Duration::from_secs(3);
 /// The size of a message of an introduction, which holds a record or a member's addresses.
 pub const INTRODUCTION_BYTES_MAX: usize = 8_192;
-/// How long a caller waits for a silent host's welcome before it dials the front door.
+/// How long a caller waits for a silent host's welcome before it asks again or dials the front door.
 pub const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(2);
-/// The callers that a host expects at once. The others queue, where they cost it nothing.
-pub const WELCOMES_MAX: usize = 32;
-/// How long a caller that does not dial keeps the next one waiting.
-pub const WELCOME_TURN: Duration = Duration::from_secs(1);
+/// How often a queued caller makes sure that it still has its place.
+pub const INTRODUCTION_RENEWAL: Duration = Duration::from_secs(15);
+/// How long a caller that neither dials nor declines keeps the next one waiting. Turns that ended
+/// sooner than a slow handshake would let callers in faster than the host can serve them.
+pub const WELCOME_TURN: Duration = Duration::from_secs(5);
 /// Time the other side is given to open the main-door link first.
 pub const MAIN_DIAL_DELAY: Duration = Duration::from_millis(1_500);
 /// Time that a member which has dialled the front door is given to dial the main door too.

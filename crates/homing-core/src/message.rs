@@ -6,7 +6,7 @@
 //!                              ◄───────────  Hello      accepted until the peer is authenticated
 //!   Trust {mine, yours}        ◄──────────►            both sides, on every new link and change
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
-//!   Records · Ask/Answer · Watch · Ping/Pong · Echo/EchoReply · Dht · Gossip · Mail
+//!   Records · Ask/Answer · Watch · Ping/Pong/Pace · Echo/EchoReply · Dht · Gossip · Mail
 //!   Reference · Audit · Port · Fleet · Availability · Keeper · Keys · Introduction · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
@@ -65,6 +65,9 @@ macro_rules! define_message {
             /// The sender is about to close this link, and why.
             #[n(12)]
             Bye(#[n(0)] ByeReason),
+            /// Asks for this many milliseconds of silence before a probe, because many peers probe.
+            #[n(24)]
+            Pace(#[n(0)] u32),
             $(
                 $(#[$doc])*
                 #[n($number)]
@@ -89,6 +92,7 @@ macro_rules! define_message {
                     Message::Echo(_) => "echo",
                     Message::EchoReply(_) => "echo_reply",
                     Message::Bye(_) => "bye",
+                    Message::Pace(_) => "pace",
                     $(Message::$variant(_) => $kind,)*
                 }
             }
@@ -134,9 +138,13 @@ pub struct Hello {
     /// Whether the sender reads key certificates and [`Message::Keys`].
     #[n(10)]
     pub certificates: Option<bool>,
-    /// Whether the sender keeps candidates that arrive early, and reads [`Message::Introduction`].
+    /// Whether the sender keeps candidates that arrive early, and reads [`Message::Introduction`]
+    /// and [`Message::Pace`].
     #[n(11)]
     pub early: Option<bool>,
+    /// A first [`Message::Pace`].
+    #[n(12)]
+    pub pace: Option<u32>,
 }
 
 /// The payload of [`Hello::proof`].

@@ -74,9 +74,8 @@ impl Agent {
     pub(super) fn dispatch(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.state.connections.links.link(id) else { return };
         match (message, link.peer()) {
-            (Message::Ping(token), _) => {
-                return self.part::<Connections>().send(id, Message::Pong(token));
-            }
+            (Message::Ping(token), _) => return self.part::<Connections>().on_ping(id, token),
+            (Message::Pace(millis), _) => return self.part::<Connections>().on_pace(id, millis),
             (Message::Pong(token), _) => return self.part::<Connections>().on_pong(id, token),
             (Message::Bye(reason), _) => {
                 if let Some(dial) = link.dial.filter(|_| reason == ByeReason::Overload) {

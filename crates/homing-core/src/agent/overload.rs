@@ -3,15 +3,16 @@
 //! Silence counts against a peer only if it has had its chance to answer, and nothing shows that
 //! this agent, a relay or the peer itself is behind with its work.
 
-use homing_base::{Mono, NodeId, Now};
+use homing_base::{Mono, NodeId, Now, RelayRef};
 
+use super::connections::crowd_delay;
 use super::dialer::{self, Seed, SeedTarget};
 use super::protocols::fleets;
 use super::state::State;
 use crate::limits::{BUSY_MEMORY, DIAL_CHANCE, IN_FLIGHT_MAX, LAG_MIN, SILENCE_PROBE};
 use crate::links::Link;
 use crate::links::liveness::Lag;
-use crate::links::redial::Goal;
+use crate::links::redial::{Goal, Redial};
 
 /// The failures that one hanging dial adds up to. After that, a relay's node is not waited for.
 const JOIN_FAILURES_MAX: u32 = 6;
@@ -41,14 +42,33 @@ pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
         || (relays.peek().is_some() && relays.all(|link| is_overdue(link) || is_behind(link)))
 }
 
+/// Returns whether to leave a relay alone with what can wait, because it is behind or has a crowd.
+pub(super) fn spares_relay(state: &State, now: Mono, since: Mono) -> bool {
+    let mut seeds = state.dialer.seed_peers().filter_map(|peer| state.connections.best_link(peer));
+    seeds.any(|link| !link.liveness.pace.is_zero() || !link.liveness.lag(now).is_zero())
+        || is_congested(state, now, since)
+}
+
 /// Returns whether no seed is linked, but one is about to be.
 pub(super) fn awaits_seed(state: &State) -> bool {
+    awaits_relay(state, |seed, relay, redial| {
+        let is_connected = state.instance.relays().iter().any(|own| own.is_same_relay(relay));
+        // A relay that is known to have a node is also waited for between two dials.
+        is_connected && (seed.peer.is_some() || !redial.is_idle())
+    })
+}
+
+/// Returns whether no seed is linked, and a relay has neither answered nor refused since the start.
+pub(super) fn awaits_first_seed(state: &State) -> bool {
+    awaits_relay(state, |seed, _, redial| seed.peer.is_none() && redial.refused_at.is_none())
+}
+
+fn awaits_relay(state: &State, is_expected: impl Fn(&Seed, &RelayRef, &Redial) -> bool) -> bool {
     let is_coming = |seed: &Seed| {
         let SeedTarget::Relay(relay) = &seed.target else { return false };
         let Some(redial) = state.dialer.goals.get(&Goal::Seed(seed.id)) else { return true };
-        let is_connected = state.instance.relays().iter().any(|own| own.is_same_relay(relay));
         !redial.attempted
-            || (is_connected && !redial.is_idle() && redial.failures() < JOIN_FAILURES_MAX)
+            || (redial.failures() < JOIN_FAILURES_MAX && is_expected(seed, relay, redial))
     };
     let seeds = &state.dialer.seeds;
     state.is_active()
@@ -91,13 +111,14 @@ pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bo
     is_congested(state, now, since) || awaits_seed(state) || is_dialling(state, now, peer, since)
 }
 
-/// Returns whether a linked peer has had no probe to answer during a long wait. Among hundreds of
-/// links, each is probed only every few seconds.
+/// Returns whether a linked peer has had no probe to answer during a long wait, or still has time
+/// for it. In a crowd, a link is probed only every few seconds.
 pub(super) fn is_unasked(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
-    let is_young = |sent: Mono| now.since(sent) < SILENCE_PROBE * 3 / 4;
-    let link = state.connections.best_link(peer).filter(|link| !link.brief);
-    now.since(since) >= 2 * SILENCE_PROBE
-        && link.is_some_and(|link| link.liveness.unanswered_probe().is_none_or(is_young))
+    let Some(link) = state.connections.best_link(peer).filter(|link| !link.brief) else {
+        return false;
+    };
+    let is_young = |sent: Mono| now.since(sent) < SILENCE_PROBE * 3 / 4 + crowd_delay(state, link);
+    now.since(since) >= 2 * SILENCE_PROBE && link.liveness.unanswered_probe().is_none_or(is_young)
 }
 
 /// Returns whether a peer has spoken during a wait, even if only to close its link. Its relay may

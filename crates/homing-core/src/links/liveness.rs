@@ -4,7 +4,7 @@
 //! Otherwise it is *quiet* and rarely probed. Any received message ends a silence, but does not put
 //! the link in use. Only a probe that stays unanswered makes a link dead.
 //!
-//! The interval grows with the number of links in use, to stay within
+//! The interval grows with the number of links in use at either end, to stay within
 //! [`PROBES_PER_SECOND_MAX`]. After a local network change, a link must answer a probe
 //! within [`TRIAL`], since inbound traffic does not prove that sending works. Otherwise it becomes
 //! suspect and a replacement is dialled. A completely silent link gets the same time again, because
@@ -18,8 +18,9 @@ use std::time::Duration;
 use homing_base::Mono;
 
 use crate::limits::{
-    BUSY_MAX, IN_USE_BRIEFLY, LAG_GRACE, LAG_MEMORY, LAG_MIN, LAG_PAUSE_MAX, PROBES_PER_SECOND_MAX,
-    SILENCE_GRACE, SILENCE_GRACE_MAX, SILENCE_PROBE, SILENCE_QUIET, TRIAL, TRIAL_MAX,
+    BUSY_MAX, IN_USE_BRIEFLY, LAG_GRACE, LAG_MEMORY, LAG_MIN, LAG_PAUSE_MAX, PACE_MAX, PACE_MEMORY,
+    PROBES_PER_SECOND_MAX, SILENCE_GRACE, SILENCE_GRACE_MAX, SILENCE_PROBE, SILENCE_QUIET, TRIAL,
+    TRIAL_MAX,
 };
 
 /// The extra time that the accepting side waits before probing. One probe proves liveness to both
@@ -40,6 +41,12 @@ pub(crate) struct Liveness {
     overtaken: Option<(u64, Mono)>,
     is_acceptor: bool,
     in_use_until: Mono,
+    /// The pause between probes that the peer has asked for with its latest answer.
+    pub pace: Duration,
+    /// A silence that begins after this ignores that request.
+    paced_until: Mono,
+    /// When the peer's latest probe arrived.
+    pub probed_by_peer: Option<Mono>,
     /// A public peer's slowest recent round trip, which halves with each faster one.
     slowest: Option<Duration>,
     fastest: Option<Duration>,
@@ -114,6 +121,9 @@ impl Liveness {
             overtaken: None,
             is_acceptor: false,
             in_use_until: now.after(IN_USE_BRIEFLY),
+            pace: Duration::ZERO,
+            paced_until: Mono::default(),
+            probed_by_peer: None,
             slowest: None,
             fastest: None,
             lagged: None,
@@ -138,6 +148,17 @@ impl Liveness {
     /// Keeps the link in use at least until then. If it has been silent, a probe is due at once.
     pub(crate) fn use_until(&mut self, until: Mono) {
         self.in_use_until = self.in_use_until.max(until);
+    }
+
+    pub(crate) fn set_pace(&mut self, now: Mono, millis: u32) {
+        self.pace = Duration::from_millis(millis.into()).min(PACE_MAX);
+        self.paced_until = now.after(PACE_MEMORY);
+    }
+
+    /// Checks the link soon, whatever pace the peer has asked for.
+    pub(crate) fn doubt(&mut self, now: Mono) {
+        self.paced_until = Mono::default();
+        self.use_until(now.after(IN_USE_BRIEFLY));
     }
 
     pub(crate) fn is_used_until(&self, until: Mono) -> bool {
@@ -171,6 +192,7 @@ impl Liveness {
     }
 
     pub(crate) fn on_pong(&mut self, now: Mono, token: u64) {
+        self.pace = Duration::ZERO;
         if let Some((_, sent)) = self.overtaken.take_if(|(expected, _)| *expected == token) {
             self.on_answer(now, now.since(sent));
         }
@@ -280,7 +302,8 @@ impl Liveness {
 
     fn probe_at(&self, links: usize) -> Mono {
         let (silence, delay) = if self.is_in_use() {
-            (probe_after(links) + self.lag(self.since).min(LAG_PAUSE_MAX), ACCEPTOR_DELAY)
+            let own = probe_after(links) + self.lag(self.since).min(LAG_PAUSE_MAX);
+            (if self.since < self.paced_until { own.max(self.pace) } else { own }, ACCEPTOR_DELAY)
         } else {
             (SILENCE_QUIET, ACCEPTOR_DELAY_QUIET)
         };

@@ -15,6 +15,7 @@ pub(crate) mod liveness;
 pub(crate) mod redial;
 #[cfg(test)]
 mod tests;
+pub(crate) mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 

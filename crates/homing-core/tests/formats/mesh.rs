@@ -54,6 +54,7 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
         availability: None,
         certificates: None,
         early: None,
+        pace: None,
     })
 }
 
@@ -84,6 +85,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         availability: None,
         certificates: None,
         early: None,
+        pace: None,
     };
     let request = Request {
         fleet: homing_base::fleet::FleetId(IdentityKey::from_seed([2; 32]).public()),
@@ -135,6 +137,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         ),
         ("ping", Message::Ping(1)),
         ("pong", Message::Pong(u64::MAX)),
+        ("pace", Message::Pace(7_800)),
         ("echo", Message::Echo(500)),
         ("echo reply", Message::EchoReply(EchoReply { token: 500, refused: None })),
         ("echo reply: refused", Message::EchoReply(EchoReply { token: 500, refused })),
@@ -168,6 +171,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("introduction: queued", from(Step::Queued)),
         ("introduction: welcome", from(welcome.sign(&key()))),
         ("introduction: declined", from(Step::Declined)),
+        ("introduction: withdrawn", from(Step::Withdrawn)),
     ]
 }
 

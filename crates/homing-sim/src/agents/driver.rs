@@ -51,7 +51,7 @@ impl Job {
             // This stands for the handshake too.
             Input::LinkUp(_) => speed.input * 4,
             Input::Message { message, .. }
-                if !matches!(**message, Message::Ping(_) | Message::Pong(_)) =>
+                if !matches!(**message, Message::Ping(_) | Message::Pong(_) | Message::Pace(_)) =>
             {
                 speed.input
             }

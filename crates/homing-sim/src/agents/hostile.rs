@@ -91,6 +91,7 @@ impl Hostile {
             availability: None,
             certificates: None,
             early: None,
+            pace: None,
         };
         Message::Hello(hello).encode()
     }

@@ -30,6 +30,7 @@ pub(crate) fn own_hello(state: &State) -> Option<Hello> {
         availability: Some(true),
         certificates: Some(true),
         early: Some(true),
+        pace: super::pace::to_announce(state),
     })
 }
 
@@ -141,6 +142,9 @@ impl Context<'_, Connections> {
             link.reads_availability = hello.availability == Some(true);
             link.introduction.may_be_early = hello.early == Some(true);
             link.reads_certificates = hello.certificates == Some(true);
+            if let Some(millis) = hello.pace {
+                link.liveness.set_pace(now.mono, millis);
+            }
             if hello.public == Some(true) {
                 link.liveness.tolerate_delays(now.mono.since(link.up_at));
             }

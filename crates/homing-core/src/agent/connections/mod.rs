@@ -11,6 +11,7 @@ mod clock_skew;
 mod hello;
 mod lags;
 mod messages;
+mod pace;
 mod schedule;
 mod upkeep;
 mod usage;
@@ -24,6 +25,7 @@ use homing_base::{InstanceId, Mono, NodeId, Record, RelayRef, Wall};
 use super::change::Change;
 use super::context::{Context, Part};
 use super::state::Setup;
+use crate::deadlines::Deadlines;
 use crate::io::{DialTarget, Door, Event, LinkId, Output, Reach, TrustState, Write};
 use crate::limits::{LINK_STABLE, REPLACED_KEY_DRAIN};
 use crate::links::admission::Admission;
@@ -32,6 +34,7 @@ use crate::message::{ByeReason, Message, Network};
 pub(crate) use candidates::own_candidates;
 use clock_skew::ClockSkews;
 pub(crate) use hello::own_hello;
+pub(crate) use pace::crowd_delay;
 
 /// The links, and what they have taught this agent about where its peers are.
 #[derive(Default)]
@@ -51,6 +54,8 @@ pub(crate) struct Connections {
     changed: BTreeSet<NodeId>,
     /// The unrelated peers that have an ordinary link.
     strangers: BTreeSet<NodeId>,
+    /// The links that their peers probe at the fast rate, and until when each counts.
+    probers: Deadlines<LinkId>,
     schedule: schedule::Schedule,
     watches: watches::Watches,
 }
@@ -236,6 +241,7 @@ impl Context<'_, Connections> {
 
     /// Forgets a link that has closed. `bye` is the reason that either side gave, if one did.
     pub(crate) fn remove(&mut self, id: LinkId, reason: String, bye: Option<ByeReason>) {
+        self.own().probers.set(id, None);
         let (now, Connections { links, admission, .. }) = (self.now, self.own());
         let Some(link) = links.remove(id) else { return };
         if !links.reaches(link.remote) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use homing_base::Mono;
 
-use super::Connections;
+use super::{Connections, crowd_delay};
 use crate::agent::context::Context;
 use crate::deadlines::Deadlines;
 use crate::io::LinkId;
@@ -80,9 +80,9 @@ impl Context<'_, Connections> {
             BUSY_MAX
         } else if self.fleets.is_mere_caller(peer) {
             // It may be calling hundreds. Nothing here waits for it, and it checks the link itself.
-            LAG_GRACE
+            LAG_GRACE.max(crowd_delay(self, link))
         } else {
-            Duration::ZERO
+            crowd_delay(self, link)
         }
     }
 

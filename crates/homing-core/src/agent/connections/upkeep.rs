@@ -17,6 +17,7 @@ impl Context<'_, Connections> {
     pub(super) fn tick_links(&mut self) {
         self.schedule_links();
         let now = self.now.mono;
+        self.own().probers.take_due(now);
         for id in self.own().schedule.due.take_due(now) {
             self.own().links.touched.insert(id);
             self.allow_for_crowd(id);

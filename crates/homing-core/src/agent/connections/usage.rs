@@ -64,9 +64,9 @@ impl Context<'_, Connections> {
 
     /// Finds out within seconds whether a link still works.
     pub(super) fn on_doubt(&mut self, id: LinkId) {
-        let until = self.now.mono.after(IN_USE_BRIEFLY);
+        let now = self.now.mono;
         if let Some(link) = self.link_mut(id) {
-            link.liveness.use_until(until);
+            link.liveness.doubt(now);
         }
     }
 

@@ -15,7 +15,7 @@ use crate::agent::routes::{self, Route};
 use crate::agent::{lookups, overload};
 use crate::io::DialId;
 use crate::limits::{
-    DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, TRUSTED_CONNECTED_MAX,
+    BUSY_MAX, DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, TRUSTED_CONNECTED_MAX,
 };
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial};
@@ -131,7 +131,7 @@ impl Context<'_, Dialer> {
         }
         let reached = is_reached(self, goal);
         if reached {
-            self.own().queue.on_reached(now, goal);
+            self.own().queue.window.on_reached(now, &goal);
         }
         self.with_goal(goal, |redial| {
             if reached {
@@ -144,6 +144,10 @@ impl Context<'_, Dialer> {
             return;
         }
         let has_work = self.host_to_ask(goal).is_some() || !self.new_routes(goal).is_empty();
+        if !has_work && self.awaits_introduction(goal) {
+            // Its end brings the next attempt forward. Lookups would only keep the relay from it.
+            return self.with_goal(goal, |redial| redial.put_off(now.after(BUSY_MAX)));
+        }
         match self.urgency(goal).filter(|_| has_work) {
             Some(urgency) => {
                 self.own().queue.push(now, goal, urgency);
@@ -176,7 +180,7 @@ impl Context<'_, Dialer> {
             if overload::is_congested(self, now, Mono::default()) {
                 self.own().queue.slots.set(goal, ends);
             } else {
-                self.own().queue.on_unanswered(goal);
+                self.own().queue.window.on_unanswered(&goal);
             }
         }
         while let Some((goal, since)) = self.own().queue.pop(now) {
@@ -192,6 +196,11 @@ impl Context<'_, Dialer> {
     fn host_to_ask(&self, goal: Goal) -> Option<NodeId> {
         let Goal::Peer(peer) = goal else { return None };
         introductions::may_request(self, peer).then_some(peer)
+    }
+
+    fn awaits_introduction(&self, goal: Goal) -> bool {
+        matches!(goal, Goal::Peer(peer) if self.introductions.is_under_way(peer))
+            && !self.dialer.goals[&goal].is_idle()
     }
 
     fn relies_on_introduction(&self, peer: NodeId) -> bool {
@@ -244,7 +253,7 @@ impl Context<'_, Dialer> {
         if let Goal::Peer(peer) = goal
             && (dials.is_empty() || !self.relies_on_introduction(peer))
             && lookups::is_possible(self, &LookupKey::NodeId(peer))
-            && (!has_route || self.may_look_for_move())
+            && (!has_route || (!self.leaves_to_relay(peer) && self.may_look_for_move()))
         {
             self.emit(Change::LookUp(LookupKey::NodeId(peer)));
             tried.push("a record lookup at neighbours".to_owned());
@@ -253,6 +262,12 @@ impl Context<'_, Dialer> {
             redial.tried.extend(tried);
             redial.on_attempt(now, dials, wait);
         });
+    }
+
+    /// Returns whether a busy relay will tell of a member's move without being asked.
+    fn leaves_to_relay(&self, peer: NodeId) -> bool {
+        let now = self.now.mono;
+        fleets::is_vouched_for(self, peer) && overload::spares_relay(self, now, now)
     }
 
     /// Charges a lookup to its budget. A neighbour closes a link that asks too often.

@@ -1,16 +1,16 @@
 //! Limits the attempts that run at once. The others wait their turn.
 //!
 //! An attempt holds a slot until it ends or has had its chance, so dead peers do not block the queue.
-//! Attempts for calls also need room in a window, which grows for as long as that does not slow them.
+//! Attempts for calls also need room in a [`Window`].
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use homing_base::Mono;
 
 use crate::deadlines::Deadlines;
-use crate::limits::{DIAL_DELAY_MAX, DIAL_WINDOW_MIN, DIALS_BACKGROUND_MAX, DIALS_MAX};
+use crate::limits::{DIALS_BACKGROUND_MAX, DIALS_MAX};
 use crate::links::redial::Goal;
+use crate::links::window::Window;
 
 /// What an attempt is for, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,37 +36,8 @@ pub(super) struct Queue {
     next_number: u64,
     /// When each running attempt gives up its slot.
     pub slots: Deadlines<Goal>,
-    window: Window,
-}
-
-/// The attempts for calls in the current burst.
-#[derive(Default)]
-struct Window {
-    running: BTreeMap<Goal, Mono>,
-    /// The places beyond [`DIAL_WINDOW_MIN`].
-    extra: usize,
-    fastest: Option<Duration>,
-}
-
-impl Window {
-    fn is_full(&self) -> bool {
-        self.running.len() >= DIAL_WINDOW_MIN + self.extra
-    }
-
-    fn grow(&mut self) {
-        self.extra = (self.extra + 1).min(DIALS_MAX - DIAL_WINDOW_MIN);
-    }
-
-    /// A long path makes all attempts slow alike. If they get slower, they wait for each other.
-    fn on_reached(&mut self, took: Duration) {
-        let fastest = self.fastest.map_or(took, |fastest| fastest.min(took));
-        self.fastest = Some(fastest);
-        if took > fastest + DIAL_DELAY_MAX {
-            self.extra = self.extra.saturating_sub(1);
-        } else {
-            self.grow();
-        }
-    }
+    /// The attempts for calls.
+    pub window: Window<Goal>,
 }
 
 impl Queue {
@@ -112,19 +83,6 @@ impl Queue {
         Some((goal, place.since))
     }
 
-    pub(super) fn on_reached(&mut self, now: Mono, goal: Goal) {
-        if let Some(began) = self.window.running.remove(&goal) {
-            self.window.on_reached(now.since(began));
-        }
-    }
-
-    /// Notes an attempt that has had its chance. A dead peer causes no work.
-    pub(super) fn on_unanswered(&mut self, goal: Goal) {
-        if self.window.running.remove(&goal).is_some() {
-            self.window.grow();
-        }
-    }
-
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.slots.next().filter(|_| !self.waiting.is_empty())
     }
@@ -132,7 +90,10 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::limits::DIAL_WINDOW_MIN;
 
     /// Dials 500 peers, and returns the most that were dialled at once.
     fn widest(path: Duration, work: Duration) -> usize {
@@ -149,7 +110,11 @@ mod tests {
             widest = widest.max(queue.slots.keys().len());
             let Some(next) = queue.slots.next() else { break };
             now = next;
-            queue.slots.take_due(now).into_iter().for_each(|goal| queue.on_reached(now, goal));
+            queue
+                .slots
+                .take_due(now)
+                .into_iter()
+                .for_each(|goal| queue.window.on_reached(now, &goal));
         }
         assert!(queue.waiting.is_empty());
         widest

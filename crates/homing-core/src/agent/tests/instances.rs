@@ -24,6 +24,7 @@ pub(super) fn hello(record: &Record) -> Message {
         availability: None,
         certificates: None,
         early: None,
+        pace: None,
     })
 }
 

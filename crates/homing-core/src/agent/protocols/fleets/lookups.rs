@@ -75,18 +75,20 @@ pub(super) fn awaits_seed(state: &State) -> bool {
 
 /// Returns whether that is so, or the first exchange with a relay is slow but under way.
 pub(super) fn is_joining(state: &State) -> bool {
-    let machine = &state.fleets.machine;
-    let is_syncing = |seed| {
-        state.connections.is_public(seed)
-            && !machine.ids(None).any(|id| machine.is_in_sync(seed, id))
-    };
     let is_early = state.now.mono < state.fleets.startup_ends.after(STARTUP_SLOW);
     let is_under_way = || {
         dialer::is_joining(state)
             || overload::awaits_seed(state)
-            || state.dialer.seed_peers().any(is_syncing)
+            || overload::awaits_first_seed(state)
+            || state.dialer.seed_peers().any(|seed| is_syncing(state, seed))
     };
     state.fleets.has_joined() && (awaits_seed(state) || (is_early && is_under_way()))
+}
+
+/// Returns whether a public seed is linked, but agrees on no ledger yet.
+fn is_syncing(state: &State, seed: NodeId) -> bool {
+    let machine = &state.fleets.machine;
+    state.connections.is_public(seed) && !machine.ids(None).any(|id| machine.is_in_sync(seed, id))
 }
 
 fn is_unknown(state: &State, reference: &PeerRef) -> bool {
@@ -146,14 +148,14 @@ impl Context<'_, FleetState> {
     pub(super) fn await_returning_relay(&mut self) {
         let now = self.now;
         let machine = &self.fleets.machine;
-        let is_syncing = |relay| {
+        let is_returning = |relay| {
             let is_new = |link: &Link| now.mono.since(link.up_at) < BUSY_MAX;
             self.dialer.is_connected_relay(relay)
                 && self.connections.links.of(relay).any(is_new)
-                && !machine.ids(None).any(|id| machine.is_in_sync(relay, id))
+                && is_syncing(self, relay)
         };
         if machine.ids(None).any(|id| !machine.expects_seed(now, id))
-            && (overload::awaits_seed(self) || self.dialer.seed_peers().any(is_syncing))
+            && (overload::awaits_seed(self) || self.dialer.seed_peers().any(is_returning))
         {
             self.own().machine.extend_handovers(now);
         }

@@ -65,7 +65,8 @@ impl Context<'_, FleetState> {
 
     /// Follows a tag in its fleets, and returns whether there is nothing more to wait for.
     fn watch(&mut self, tag: &TagRef) -> Result<bool, Failure> {
-        let (now, awaits_seed) = (self.now, awaits_seed(self));
+        let now = self.now;
+        let awaits_seed = awaits_seed(self) || is_joining(self);
         let machine = &mut self.own().machine;
         let fleets: Vec<FleetId> = machine.ids(tag.fleet.as_ref()).collect();
         // After a start with only the key, a seed may yet return the membership.

@@ -7,13 +7,16 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Record};
 
 use super::FleetState;
 use super::lookups::awaits_seed;
 use crate::agent::change::Change;
+use crate::agent::connections::crowd_delay;
 use crate::agent::context::Context;
+use crate::agent::overload;
 use crate::agent::protocols::availability;
 use crate::agent::state::State;
 use crate::deadlines::Deadlines;
@@ -22,6 +25,7 @@ use crate::fleets::limits::{
     SUSPECT_AFTER,
 };
 use crate::io::PeerRef;
+use crate::limits::BUSY_MAX;
 use crate::links::redial::Goal;
 
 /// The members that this agent is waiting to hear from.
@@ -110,8 +114,11 @@ impl Context<'_, FleetState> {
     pub(super) fn expect_link(&mut self, peer: NodeId) {
         let now = self.now.mono;
         if self.fleets.is_contact(peer) && !self.connections.links.is_connected(peer) {
+            // One suspicion serves a whole crowd, and all of theirs would keep the relay busy.
+            let is_in_crowd = is_vouched_for(self, peer) && overload::spares_relay(self, now, now);
+            let lasts = if is_in_crowd { BUSY_MAX } else { 2 * GIVE_UP_AFTER };
             let wait = self.own().silence.waits.entry(peer).or_insert(Wait::since(now));
-            if now.since(wait.since) >= 2 * GIVE_UP_AFTER {
+            if now.since(wait.since) >= lasts {
                 *wait = Wait::since(now);
             }
         }
@@ -167,7 +174,15 @@ impl Context<'_, FleetState> {
         let lag = self.connections.links.of(peer).map(|link| link.liveness.lag(now)).max();
         let others = self.fleets.machine.suspecters(now, peer).skip(1).count();
         let crowd = DOUBT_PER_CALLER * u32::try_from(others).unwrap_or(u32::MAX);
-        now.since(start) >= DOUBT_TIMEOUT.max(3 * lag.unwrap_or_default()) + crowd
+        now.since(start)
+            >= DOUBT_TIMEOUT.max(3 * lag.unwrap_or_default()) + crowd + self.leeway(peer)
+    }
+
+    /// Returns the further time that a linked peer has in a crowd, where a false alarm adds to the
+    /// load. Its link has four times as much.
+    fn leeway(&self, peer: NodeId) -> Duration {
+        let delays = self.connections.links.of(peer).map(|link| crowd_delay(self, link));
+        delays.max().unwrap_or_default() / 4
     }
 
     /// Returns since when every link to a peer has had an unanswered probe.
@@ -200,6 +215,7 @@ impl Context<'_, FleetState> {
     /// Starts, restarts or ends the wait for a peer, and schedules its next step.
     pub(super) fn update_wait(&mut self, peer: NodeId) {
         let wait = self.wait_for(peer);
+        let leeway = self.leeway(peer);
         let Silence { waits, steps, judged, .. } = &mut self.own().silence;
         let Some(wait) = wait else {
             waits.remove(&peer);
@@ -209,7 +225,7 @@ impl Context<'_, FleetState> {
         let delay = if wait.is_suspected {
             (*judged > 0).then_some(GIVE_UP_AFTER)
         } else {
-            Some(SUSPECT_AFTER)
+            Some(SUSPECT_AFTER + leeway)
         };
         steps.set(peer, delay.map(|delay| wait.since.after(delay)));
     }
@@ -240,10 +256,11 @@ impl Context<'_, FleetState> {
         let now = self.now;
         self.update_wait(peer);
         let is_awaited = self.requests.needs_link(peer);
+        let leeway = self.leeway(peer);
         let FleetState { silence, machine, .. } = self.own();
         let Some(wait) = silence.waits.get_mut(&peer) else { return };
         let waited = now.mono.since(wait.since);
-        if waited < SUSPECT_AFTER {
+        if !wait.is_suspected && waited < SUSPECT_AFTER + leeway {
             return;
         }
         if !wait.is_suspected {

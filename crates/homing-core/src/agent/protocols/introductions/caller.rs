@@ -9,12 +9,12 @@ use super::{IntroductionState, link_to};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::overload;
-use crate::agent::protocols::keys;
+use crate::agent::protocols::{fleets, keys};
 use crate::agent::state::State;
 use crate::deadlines::Deadlines;
 use crate::introductions::{IntroductionMessage, Request, Step, Welcome};
 use crate::io::{DialId, LinkId};
-use crate::limits::{BUSY_MAX, INTRODUCTION_TIMEOUT};
+use crate::limits::{BUSY_MAX, INTRODUCTION_RENEWAL, INTRODUCTION_TIMEOUT};
 use crate::links::Link;
 use crate::links::redial::Goal;
 use crate::message::{Hello, Message};
@@ -23,7 +23,7 @@ use crate::message::{Hello, Message};
 #[derive(Default)]
 pub(super) struct Outgoing {
     stages: BTreeMap<NodeId, Stage>,
-    /// When to give up each request.
+    /// When to repeat or give up each request.
     pub deadlines: Deadlines<NodeId>,
 }
 
@@ -32,6 +32,7 @@ pub(super) enum Stage {
     Requested {
         dial: DialId,
         links: Vec<LinkId>,
+        /// When it was first sent, or the host last said that it is queued.
         at: Mono,
         was_stopped: bool,
         digest: Option<NoticeId>,
@@ -110,24 +111,31 @@ impl Context<'_, IntroductionState> {
         stages.insert(host, Stage::Requested { dial, links, at, was_stopped, digest });
         deadlines.set(host, Some(at.after(INTRODUCTION_TIMEOUT)));
         let Some((request, links)) = prepared else { return self.give_up(host) };
-        let bytes = IntroductionMessage::To(host, Step::Request(request)).encode();
-        for link in links {
-            self.send_request(link, Message::Introduction(bytes.clone()));
-        }
+        self.send_to_relays(host, request, &links);
         if keys::needs_check(self, host) {
             self.emit(Change::CheckKey(host));
         }
     }
 
+    fn send_to_relays(&mut self, host: NodeId, request: Request, links: &[LinkId]) {
+        let bytes = IntroductionMessage::To(host, Step::Request(request)).encode();
+        for link in links {
+            self.send_request(*link, Message::Introduction(bytes.clone()));
+        }
+    }
+
     pub(super) fn on_answer(&mut self, link: LinkId, host: NodeId, step: &Step) {
-        let asked_at = match self.introductions.outgoing.stages.get(&host) {
-            Some(Stage::Requested { links, at, .. }) if links.contains(&link) => *at,
+        let now = self.now.mono;
+        match self.own().outgoing.stages.get_mut(&host) {
+            Some(Stage::Requested { links, at, .. }) if links.contains(&link) => *at = now,
             _ => return,
-        };
+        }
         match step {
-            Step::Queued => self.own().outgoing.deadlines.set(host, Some(asked_at.after(BUSY_MAX))),
+            Step::Queued => {
+                self.own().outgoing.deadlines.set(host, Some(now.after(INTRODUCTION_RENEWAL)))
+            }
             Step::Welcome(bytes) => self.on_welcome(host, bytes),
-            Step::Request(_) | Step::Declined => self.on_declined(host),
+            Step::Request(_) | Step::Declined | Step::Withdrawn => self.on_declined(host),
         }
     }
 
@@ -195,16 +203,36 @@ impl Context<'_, IntroductionState> {
     pub(super) fn review_requests(&mut self) {
         let now = self.now.mono;
         for host in self.own().outgoing.deadlines.take_due(now) {
-            // The front door is behind the same queues, and a dial would make them longer.
-            let is_delayed = matches!(self.introductions.outgoing.stages.get(&host),
-                Some(Stage::Requested { links, at, .. }) if !links.is_empty()
-                    && now.since(*at) < BUSY_MAX
-                    && overload::is_congested(self, now, *at));
-            if is_delayed {
-                self.own().outgoing.deadlines.set(host, Some(now.after(INTRODUCTION_TIMEOUT)));
-            } else {
-                self.give_up(host);
-            }
+            self.repeat_or_give_up(host);
+        }
+    }
+
+    /// Keeps asking a host that runs. Its front door is behind the same queues, and a crowd that
+    /// dialled it would make them longer. The relay declines once the host has stopped.
+    fn repeat_or_give_up(&mut self, host: NodeId) {
+        let now = self.now.mono;
+        let Some(Stage::Requested { links, at, .. }) =
+            self.introductions.outgoing.stages.get(&host)
+        else {
+            return;
+        };
+        let links = links.clone();
+        let waited = now.since(*at);
+        let is_held_up = overload::is_congested(self, now, *at);
+        let is_running =
+            fleets::is_vouched_for(self, host) || fleets::has_just_restarted(self, now, host);
+        let is_crowded = overload::spares_relay(self, now, *at);
+        // While both hold, only the call's own deadline ends the wait.
+        let has_time = waited < BUSY_MAX || (is_running && is_crowded);
+        let is_hopeful = !links.is_empty() && has_time && (is_held_up || is_running);
+        let Some((request, _)) = prepare(self, host).filter(|_| is_hopeful) else {
+            return self.give_up(host);
+        };
+        let pause = waited.clamp(INTRODUCTION_TIMEOUT, INTRODUCTION_RENEWAL);
+        self.own().outgoing.deadlines.set(host, Some(now.after(pause)));
+        // A request that is only held up will still arrive, and its copy would hold up others.
+        if !is_crowded || waited >= INTRODUCTION_RENEWAL {
+            self.send_to_relays(host, request, &links);
         }
     }
 }

@@ -14,8 +14,9 @@ use crate::agent::context::Context;
 use crate::agent::protocols::keys;
 use crate::deadlines::Deadlines;
 use crate::introductions::{IntroductionMessage, Request, Step, Welcome};
-use crate::limits::{LINKS_MAX, WELCOME_TURN, WELCOMES_MAX};
+use crate::limits::{LINKS_MAX, WELCOME_TURN};
 use crate::links::hello;
+use crate::links::window::Window;
 use crate::message::{Candidates, Hello, Message};
 
 /// The callers that wait for an answer or are about to dial.
@@ -25,6 +26,7 @@ pub(super) struct Incoming {
     queue: VecDeque<NodeId>,
     /// When each turn ends.
     pub turns: Deadlines<NodeId>,
+    window: Window<NodeId>,
 }
 
 struct Caller {
@@ -34,6 +36,11 @@ struct Caller {
 }
 
 impl IntroductionState {
+    /// Counts the callers that wait for their turn.
+    pub(crate) fn queued(&self) -> usize {
+        self.incoming.queue.len()
+    }
+
     /// Returns whether it is a caller's turn to be admitted.
     pub(crate) fn has_turn(&self, caller: NodeId) -> bool {
         self.incoming.turns.get(&caller).is_some()
@@ -54,7 +61,7 @@ impl Context<'_, IntroductionState> {
         let is_new = relays.is_empty();
         relays.insert(relay);
         unanswered.insert(peer, Caller { request, relays });
-        let has_room = self.introductions.incoming.turns.keys().len() < WELCOMES_MAX;
+        let has_room = !self.introductions.incoming.window.is_full();
         if has_room || self.introductions.has_turn(peer) {
             return self.begin_turn(peer);
         }
@@ -64,10 +71,11 @@ impl Context<'_, IntroductionState> {
 
     fn begin_turn(&mut self, peer: NodeId) {
         let now = self.now;
-        let Incoming { unanswered, turns, .. } = &mut self.own().incoming;
+        let Incoming { unanswered, turns, window, .. } = &mut self.own().incoming;
         let Some(caller) = unanswered.get_mut(&peer) else { return };
         // Repeating a request does not make a turn longer.
-        turns.set(peer, turns.get(&peer).or(Some(now.mono.after(WELCOME_TURN))));
+        let began = *window.running.entry(peer).or_insert(now.mono);
+        turns.set(peer, Some(began.after(WELCOME_TURN)));
         let bytes = caller.request.record.take().unwrap_or_default();
         if self.directory.known.record(peer).is_none_or(|known| known.bytes() != bytes)
             && let Ok(record) = UnverifiedRecord::parse(&bytes).and_then(|it| it.verify(now))
@@ -121,11 +129,30 @@ impl Context<'_, IntroductionState> {
         Some(welcome.sign(&self.key))
     }
 
+    pub(super) fn on_caller_linked(&mut self, peer: NodeId) {
+        let now = self.now.mono;
+        self.own().incoming.window.on_reached(now, &peer);
+        self.end_turn(peer);
+    }
+
+    /// Ends the turn of a caller that has no use for its welcome, or has gone.
+    pub(super) fn on_withdrawn(&mut self, relay: NodeId, peer: NodeId) {
+        let is_welcomed = !self.introductions.incoming.unanswered.contains_key(&peer);
+        if is_welcomed && self.dialer.is_connected_relay(relay) {
+            self.end_turn(peer);
+        }
+    }
+
     /// Declines a caller that has no answer yet, and goes on with the next ones.
-    pub(super) fn end_turn(&mut self, peer: NodeId) {
+    fn end_turn(&mut self, peer: NodeId) {
         self.answer(peer, &Step::Declined);
-        self.own().incoming.turns.set(peer, None);
-        while self.introductions.incoming.turns.keys().len() < WELCOMES_MAX
+        let Incoming { queue, turns, window, .. } = &mut self.own().incoming;
+        turns.set(peer, None);
+        window.running.remove(&peer);
+        if queue.is_empty() && window.running.is_empty() {
+            *window = Window::default();
+        }
+        while !self.introductions.incoming.window.is_full()
             && let Some(next) = self.own().incoming.queue.pop_front()
         {
             self.begin_turn(next);
@@ -146,7 +173,7 @@ impl Context<'_, IntroductionState> {
         }
     }
 
-    fn tell(&mut self, relay: NodeId, peer: NodeId, step: Step) {
+    pub(super) fn tell(&mut self, relay: NodeId, peer: NodeId, step: Step) {
         if let Some(link) = link_to(self, relay) {
             self.send(link, Message::Introduction(IntroductionMessage::To(peer, step).encode()));
         }

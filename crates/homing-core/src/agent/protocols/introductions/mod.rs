@@ -56,7 +56,7 @@ impl Part for Context<'_, IntroductionState> {
             }
             Change::LinkUp { peer, .. } => {
                 self.set_stage(*peer, None);
-                self.end_turn(*peer);
+                self.on_caller_linked(*peer);
             }
             Change::IntroductionRequested(peer)
             | Change::ContactAdded(peer)
@@ -87,6 +87,10 @@ impl Protocol for Context<'_, IntroductionState> {
             Ok(IntroductionMessage::From(peer, Step::Request(request))) => {
                 self.on_request(sender, peer, request)
             }
+            Ok(IntroductionMessage::From(peer, Step::Withdrawn)) => self.on_withdrawn(sender, peer),
+            Ok(IntroductionMessage::From(peer, Step::Welcome(_))) if !self.has_use_for(peer) => {
+                self.tell(sender, peer, Step::Withdrawn)
+            }
             Ok(IntroductionMessage::From(peer, step)) => self.on_answer(link, peer, &step),
             Err(_) => self.emit(Change::GarbageReceived(link)),
         }
@@ -94,7 +98,7 @@ impl Protocol for Context<'_, IntroductionState> {
 }
 
 impl Context<'_, IntroductionState> {
-    /// Passes a step from one member to another, or declines a request that it cannot deliver.
+    /// Passes a step from one member to another, or answers for a member that it cannot reach.
     fn pass_on(&mut self, link: LinkId, from: NodeId, to: NodeId, mut step: Step) {
         let is_allowed = self.settings.public && self.are_fellows(from, to);
         let is_request = matches!(step, Step::Request(_));
@@ -110,14 +114,23 @@ impl Context<'_, IntroductionState> {
                 self.send(link, Message::Records(records));
             }
         }
+        let refusal = match step {
+            Step::Request(_) => Some(Step::Declined),
+            Step::Welcome(_) => Some(Step::Withdrawn),
+            _ => None,
+        };
         let bytes = IntroductionMessage::From(from, step).encode();
         // The receiver would blame this node for a message that has grown too long.
         if let Some(onward) = onward.filter(|_| bytes.len() <= INTRODUCTION_BYTES_MAX) {
             self.send(onward, Message::Introduction(bytes));
-        } else if is_request {
-            let declined = IntroductionMessage::From(to, Step::Declined);
-            self.send(link, Message::Introduction(declined.encode()));
+        } else if let Some(refusal) = refusal {
+            self.send(link, Message::Introduction(IntroductionMessage::From(to, refusal).encode()));
         }
+    }
+
+    /// A second welcome, as by a second relay, must not end the turn that the first has begun.
+    fn has_use_for(&self, host: NodeId) -> bool {
+        self.introductions.is_under_way(host) || self.connections.links.is_connected(host)
     }
 
     fn are_fellows(&self, a: NodeId, b: NodeId) -> bool {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::introductions::{IntroductionMessage, Request, Step, Welcome};
-use crate::limits::WELCOMES_MAX;
+use crate::limits::{DIAL_WINDOW_MIN, PROBES_PER_SECOND_MAX};
 use crate::links::hello::sign_proof;
 use crate::message::Message;
 
@@ -14,6 +14,19 @@ impl Fleet {
         assert_eq!(fleet.world.links(WORKER, DB), 0);
         fleet.world.log.clear();
         fleet
+    }
+
+    /// Builds such a fleet with further workers, and lists them.
+    fn with_callers(count: usize) -> (Self, Vec<u8>) {
+        let (mut fleet, _, token) = Self::new(member);
+        let callers: Vec<u8> = (10..).take(count).collect();
+        for n in &callers {
+            fleet.start(*n, &format!("job-{n}"));
+            fleet.join(*n, &token).unwrap();
+        }
+        fleet.world.run_for(secs(2));
+        fleet.world.log.clear();
+        (fleet, callers)
     }
 
     fn logged(&self, n: u8, pick: impl Fn(&Output) -> bool) -> usize {
@@ -219,19 +232,72 @@ fn a_caller_without_a_welcome_takes_the_front_door() {
 
 #[test]
 fn a_crowd_of_callers_is_welcomed_in_turns() {
-    let (mut fleet, _, token) = Fleet::new(member);
-    let callers: Vec<u8> = (10..).take(WELCOMES_MAX + 2).collect();
-    for n in &callers {
-        fleet.start(*n, &format!("job-{n}"));
-        fleet.join(*n, &token).unwrap();
-    }
-    fleet.world.run_for(secs(2));
-    fleet.world.log.clear();
+    let (mut fleet, callers) = Fleet::with_callers(DIAL_WINDOW_MIN + 2);
     let requests: Vec<u64> = callers.iter().map(|n| fleet.world.begin(*n, ping(DB))).collect();
     fleet.world.run_for(millis(200));
     assert!(requests.iter().all(|request| fleet.world.replies[request].is_ok()));
     assert_eq!(fleet.steps(DB).iter().filter(|step| **step == Step::Queued).count(), 2);
     assert!(callers.iter().all(|n| fleet.dials_from(*n, Door::Front) == 0));
+}
+
+#[test]
+fn callers_that_have_gone_or_given_up_keep_nobody_waiting() {
+    let (mut fleet, callers) = Fleet::with_callers(2);
+    let requests: Vec<Request> = callers.iter().map(|n| fleet.request_of(*n)).collect();
+    fleet.world.kill(callers[0]);
+    fleet.world.run_for(millis(50));
+    for (n, request) in callers.into_iter().zip(requests) {
+        fleet.pass_on(n, 9, DB, Step::Request(request));
+        assert!(fleet.world.agent(DB).state.introductions.has_turn(id(n)));
+        fleet.world.run_for(millis(50));
+        assert!(!fleet.world.agent(DB).state.introductions.has_turn(id(n)));
+    }
+}
+
+#[test]
+fn a_queued_caller_neither_dials_nor_searches_however_long_the_queue() {
+    let mut fleet = Fleet::before_first_call();
+    fleet
+        .world
+        .command(WORKER, Command::Resolve { peer: name("postgres"), timeout: secs(1) })
+        .unwrap();
+    // From here on the test answers for the host.
+    let now = fleet.world.now;
+    let link = fleet.world.agent(DB).state.connections.best_link(id(9)).unwrap().id;
+    let links = &mut fleet.world.nodes.get_mut(&DB).unwrap().agent.state.connections.links;
+    let mut spent = crate::links::rate::Bucket::new(now, 1, 1);
+    assert!(spent.take(now));
+    links.link_mut(link).unwrap().budgets.insert("introduction", spent);
+    fleet.world.log.clear();
+    fleet.world.begin(WORKER, Command::Ping { peer: name("postgres"), timeout: secs(55) });
+    for _ in 0..3 {
+        fleet.world.run_for(millis(100));
+        fleet.pass_on(DB, 9, WORKER, Step::Queued);
+        fleet.world.run_for(secs(15));
+    }
+    assert_eq!(fleet.steps(WORKER).len(), 4, "a request and its renewals");
+    let is_load = |output: &Output| {
+        matches!(output, Output::Dial { .. } | Output::Send { message: Message::Ask(_), .. })
+    };
+    assert_eq!(fleet.logged(WORKER, is_load), 0);
+}
+
+#[test]
+fn a_crowd_shares_one_budget_of_probes_and_still_misses_its_host() {
+    let (mut fleet, callers) = Fleet::with_callers(110);
+    for n in &callers {
+        fleet.world.begin(*n, Command::Ping { peer: name("postgres"), timeout: secs(2) });
+    }
+    fleet.world.run_for(secs(4));
+    fleet.world.log.clear();
+    fleet.world.run_for(secs(5));
+    let is_answer =
+        |output: &Output| matches!(output, Output::Send { message: Message::Pong(_), .. });
+    let per_second = fleet.logged(DB, is_answer) as u64 / 5;
+    assert!(per_second.abs_diff(PROBES_PER_SECOND_MAX) < 8, "{per_second}");
+    fleet.world.nodes.remove(&DB);
+    fleet.world.run_for(secs(4));
+    assert!(callers.iter().all(|n| fleet.world.links(*n, DB) == 0));
 }
 
 #[test]

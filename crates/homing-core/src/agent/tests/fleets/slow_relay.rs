@@ -44,6 +44,23 @@ fn a_member_is_not_unknown_while_the_link_to_the_relay_is_being_restored() {
 }
 
 #[test]
+fn a_new_member_calls_neither_a_name_nor_a_tag_unknown_before_its_relay_has_spoken() {
+    let (mut fleet, _, token) = Fleet::new(member);
+    fleet.world.dark.insert(RELAY);
+    fleet.start(5, "job");
+    fleet.world.input(5, Input::Endpoint(Box::default()));
+    fleet.join(5, &token).unwrap();
+    for round in 0..5 {
+        let by_name = fleet.connect(5, "postgres.research", "5432");
+        assert!(matches!(by_name, Err(Failure::Busy { .. })), "{round}: {by_name:?}");
+        let tag = "tag:db".parse().unwrap();
+        let by_tag =
+            fleet.world.command(5, Command::Replicas { tag, service: None, timeout: secs(1) });
+        assert!(matches!(by_tag, Err(Failure::Busy { .. })), "{round}: {by_tag:?}");
+    }
+}
+
+#[test]
 fn a_caller_that_is_behind_keeps_its_dials_until_it_has_caught_up() {
     let (mut fleet, ..) = Fleet::new(member);
     fleet.world.run_for(secs(30));

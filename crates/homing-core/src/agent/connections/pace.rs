@@ -1,0 +1,60 @@
+//! Keeps the probes that a node receives within the same budget as those that it sends.
+//!
+//! Each of a hub's peers has few links, and would probe it at the fast rate. So the hub tells them
+//! its *pace*. Together they still notice its end at once, and its relay then tells the others.
+
+use std::time::Duration;
+
+use super::Connections;
+use crate::agent::context::Context;
+use crate::agent::state::State;
+use crate::io::LinkId;
+use crate::limits::{PACE_MAX, PROBER_MEMORY, SILENCE_PROBE};
+use crate::links::Link;
+use crate::links::liveness::probe_after;
+use crate::message::Message;
+
+/// Returns the silence that each peer should allow this agent.
+fn own_pace(state: &State) -> Duration {
+    let Connections { schedule, probers, .. } = &state.connections;
+    let linked = schedule.pace.max(probers.keys().len());
+    probe_after(linked + state.introductions.queued()).min(PACE_MAX)
+}
+
+/// Returns that in milliseconds, unless the fast rate will do.
+pub(super) fn to_announce(state: &State) -> Option<u32> {
+    let pace = own_pace(state);
+    (pace > SILENCE_PROBE).then_some(pace.as_millis() as u32)
+}
+
+/// Returns how much later an answer may come because of a crowd at either end of a link.
+pub(crate) fn crowd_delay(state: &State, link: &Link) -> Duration {
+    own_pace(state).max(link.liveness.pace).saturating_sub(SILENCE_PROBE)
+}
+
+impl Context<'_, Connections> {
+    pub(crate) fn on_ping(&mut self, id: LinkId, token: u64) {
+        self.send(id, Message::Pong(token));
+        let now = self.now.mono;
+        let Some(link) = self.link_mut(id) else { return };
+        let Some(peer) = link.peer() else { return };
+        let reads_pace = link.introduction.may_be_early;
+        let previous = link.liveness.probed_by_peer.replace(now);
+        // Neither idle links nor strangers may make an agent's peers slower to miss it.
+        let is_in_use = previous.is_some_and(|at| now.since(at) < PROBER_MEMORY);
+        if is_in_use && (self.settings.public || self.is_admitted(peer)) {
+            self.own().probers.set(id, Some(now.after(PROBER_MEMORY)));
+        }
+        self.own().probers.take_due(now);
+        if let Some(millis) = to_announce(self).filter(|_| reads_pace) {
+            self.send(id, Message::Pace(millis));
+        }
+    }
+
+    pub(crate) fn on_pace(&mut self, id: LinkId, millis: u32) {
+        let now = self.now.mono;
+        if let Some(link) = self.link_mut(id) {
+            link.liveness.set_pace(now, millis);
+        }
+    }
+}
