@@ -89,7 +89,10 @@ impl Protocol for Context<'_, IntroductionState> {
             }
             Ok(IntroductionMessage::From(peer, Step::Withdrawn)) => self.on_withdrawn(sender, peer),
             Ok(IntroductionMessage::From(peer, Step::Welcome(_))) if !self.has_use_for(peer) => {
-                self.tell(sender, peer, Step::Withdrawn)
+                // Anyone else could learn from the answer with whom this agent is linked.
+                if self.dialer.is_connected_relay(sender) {
+                    self.tell(sender, peer, Step::Withdrawn);
+                }
             }
             Ok(IntroductionMessage::From(peer, step)) => self.on_answer(link, peer, &step),
             Err(_) => self.emit(Change::GarbageReceived(link)),

@@ -193,6 +193,8 @@ fn a_stranger_that_poses_as_a_relay_gets_no_welcome() {
     fleet.world.run_for(secs(1));
     fleet.pass_on(WORKER, 5, DB, Step::Request(fleet.request_of(WORKER)));
     assert_eq!(fleet.steps(DB), [Step::Declined]);
+    fleet.pass_on(WORKER, 5, DB, Step::Welcome(Vec::new().into()));
+    assert_eq!(fleet.steps(DB), [Step::Declined], "nor does it learn who is linked");
 }
 
 #[test]
