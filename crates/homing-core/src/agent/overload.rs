@@ -49,6 +49,11 @@ pub(super) fn spares_relay(state: &State, now: Mono, since: Mono) -> bool {
         || is_congested(state, now, since)
 }
 
+/// Returns whether such a relay will tell of a member's stop or move without being asked.
+pub(super) fn leaves_to_relay(state: &State, now: Mono, peer: NodeId) -> bool {
+    fleets::is_vouched_for(state, peer) && spares_relay(state, now, now)
+}
+
 /// Returns whether no seed is linked, but one is about to be.
 pub(super) fn awaits_seed(state: &State) -> bool {
     awaits_relay(state, |seed, relay, redial| {

@@ -253,7 +253,8 @@ impl Context<'_, Dialer> {
         if let Goal::Peer(peer) = goal
             && (dials.is_empty() || !self.relies_on_introduction(peer))
             && lookups::is_possible(self, &LookupKey::NodeId(peer))
-            && (!has_route || (!self.leaves_to_relay(peer) && self.may_look_for_move()))
+            && (!has_route
+                || (!overload::leaves_to_relay(self, now, peer) && self.may_look_for_move()))
         {
             self.emit(Change::LookUp(LookupKey::NodeId(peer)));
             tried.push("a record lookup at neighbours".to_owned());
@@ -262,12 +263,6 @@ impl Context<'_, Dialer> {
             redial.tried.extend(tried);
             redial.on_attempt(now, dials, wait);
         });
-    }
-
-    /// Returns whether a busy relay will tell of a member's move without being asked.
-    fn leaves_to_relay(&self, peer: NodeId) -> bool {
-        let now = self.now.mono;
-        fleets::is_vouched_for(self, peer) && overload::spares_relay(self, now, now)
     }
 
     /// Charges a lookup to its budget. A neighbour closes a link that asks too often.

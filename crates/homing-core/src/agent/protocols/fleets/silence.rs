@@ -115,7 +115,7 @@ impl Context<'_, FleetState> {
         let now = self.now.mono;
         if self.fleets.is_contact(peer) && !self.connections.links.is_connected(peer) {
             // One suspicion serves a whole crowd, and all of theirs would keep the relay busy.
-            let is_in_crowd = is_vouched_for(self, peer) && overload::spares_relay(self, now, now);
+            let is_in_crowd = overload::leaves_to_relay(self, now, peer);
             let lasts = if is_in_crowd { BUSY_MAX } else { 2 * GIVE_UP_AFTER };
             let wait = self.own().silence.waits.entry(peer).or_insert(Wait::since(now));
             if now.since(wait.since) >= lasts {
