@@ -18,7 +18,7 @@ use homing_base::permit::Permit;
 use homing_base::{InstanceId, NodeId, Now, Service};
 use homing_core::access::Verdict;
 use homing_core::io::PeerRef;
-use homing_core::{Agent, Answer, Command, Input, Message, Output};
+use homing_core::{Agent, Answer, Command, Input, Output};
 use homing_system::clock::Clock;
 use parking_lot::Mutex;
 
@@ -134,9 +134,7 @@ impl Decisions {
     pub fn before_input(&self, input: &Input) {
         let is_routine = match input {
             Input::Wakeup | Input::LinkAlive { .. } => true,
-            Input::Message { message, .. } => {
-                matches!(**message, Message::Ping(_) | Message::Pong(_) | Message::Pace(_))
-            }
+            Input::Message { message, .. } => message.is_liveness(),
             Input::Command { command, .. } => matches!(
                 command,
                 Command::Authorize { .. } | Command::Connect { .. } | Command::Replicas { .. }

@@ -102,6 +102,14 @@ macro_rules! define_message {
 
 crate::agent::protocols::with_protocols!(define_message);
 
+impl Message {
+    /// Returns whether it only serves to check that the link works.
+    #[must_use]
+    pub fn is_liveness(&self) -> bool {
+        matches!(self, Self::Ping(_) | Self::Pong(_) | Self::Pace(_))
+    }
+}
+
 /// The first message on a link; its record authenticates the sender.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]

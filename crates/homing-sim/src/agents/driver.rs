@@ -13,7 +13,7 @@ use std::time::Duration;
 use homing_base::Mono;
 use homing_core::io::{LinkId, PortEvent, RequestId};
 use homing_core::writes::{Commit, Held, Wait, WriteQueue, reply_wait};
-use homing_core::{Agent, Answer, Command, Failure, Input, Message, Output};
+use homing_core::{Agent, Answer, Command, Failure, Input, Output};
 
 use super::link::LinkIx;
 use super::mesh::{Action, Mesh};
@@ -50,11 +50,7 @@ impl Job {
         match &**input {
             // This stands for the handshake too.
             Input::LinkUp(_) => speed.input * 4,
-            Input::Message { message, .. }
-                if !matches!(**message, Message::Ping(_) | Message::Pong(_) | Message::Pace(_)) =>
-            {
-                speed.input
-            }
+            Input::Message { message, .. } if !message.is_liveness() => speed.input,
             _ => speed.input / 4,
         }
     }

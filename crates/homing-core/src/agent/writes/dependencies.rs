@@ -148,13 +148,7 @@ impl Unsaved {
             (Output::Reply { answer: Ok(_), .. }, Some(wait)) => {
                 self.need(&Subject::Everything, wait)
             }
-            (
-                Output::Send {
-                    message: Message::Ping(_) | Message::Pong(_) | Message::Pace(_),
-                    ..
-                },
-                _,
-            ) => Need::default(),
+            (Output::Send { message, .. }, _) if message.is_liveness() => Need::default(),
             (Output::Send { link, message: Message::Bye(_) } | Output::Close { link, .. }, _) => {
                 let backlog = self.need(&Subject::LinkBacklog(*link), Wait::UntilFault);
                 backlog.and(self.order(*link, None))

@@ -5,14 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use homing_base::{InstanceId, NodeId, UnverifiedRecord};
+use homing_base::{InstanceId, Mono, NodeId, UnverifiedRecord};
 
 use super::{IntroductionState, link_to};
 use crate::agent::change::Change;
 use crate::agent::connections::{own_candidates, own_hello};
 use crate::agent::context::Context;
 use crate::agent::protocols::keys;
-use crate::deadlines::Deadlines;
 use crate::introductions::{IntroductionMessage, Request, Step, Welcome};
 use crate::limits::{LINKS_MAX, WELCOME_TURN};
 use crate::links::hello;
@@ -24,9 +23,15 @@ use crate::message::{Candidates, Hello, Message};
 pub(super) struct Incoming {
     unanswered: BTreeMap<NodeId, Caller>,
     queue: VecDeque<NodeId>,
-    /// When each turn ends.
-    pub turns: Deadlines<NodeId>,
+    /// The callers whose turn it is.
     window: Window<NodeId>,
+}
+
+impl Incoming {
+    /// Returns when the oldest turn ends, and whose it is.
+    pub(super) fn next_end(&self) -> Option<(Mono, NodeId)> {
+        self.window.running.iter().map(|(peer, began)| (began.after(WELCOME_TURN), *peer)).min()
+    }
 }
 
 struct Caller {
@@ -43,7 +48,7 @@ impl IntroductionState {
 
     /// Returns whether it is a caller's turn to be admitted.
     pub(crate) fn has_turn(&self, caller: NodeId) -> bool {
-        self.incoming.turns.get(&caller).is_some()
+        self.incoming.window.running.contains_key(&caller)
     }
 }
 
@@ -71,11 +76,10 @@ impl Context<'_, IntroductionState> {
 
     fn begin_turn(&mut self, peer: NodeId) {
         let now = self.now;
-        let Incoming { unanswered, turns, window, .. } = &mut self.own().incoming;
+        let Incoming { unanswered, window, .. } = &mut self.own().incoming;
         let Some(caller) = unanswered.get_mut(&peer) else { return };
         // Repeating a request does not make a turn longer.
-        let began = *window.running.entry(peer).or_insert(now.mono);
-        turns.set(peer, Some(began.after(WELCOME_TURN)));
+        window.running.entry(peer).or_insert(now.mono);
         let bytes = caller.request.record.take().unwrap_or_default();
         if self.directory.known.record(peer).is_none_or(|known| known.bytes() != bytes)
             && let Ok(record) = UnverifiedRecord::parse(&bytes).and_then(|it| it.verify(now))
@@ -146,8 +150,7 @@ impl Context<'_, IntroductionState> {
     /// Declines a caller that has no answer yet, and goes on with the next ones.
     fn end_turn(&mut self, peer: NodeId) {
         self.answer(peer, &Step::Declined);
-        let Incoming { queue, turns, window, .. } = &mut self.own().incoming;
-        turns.set(peer, None);
+        let Incoming { queue, window, .. } = &mut self.own().incoming;
         window.running.remove(&peer);
         if queue.is_empty() && window.running.is_empty() {
             *window = Window::default();
@@ -161,7 +164,9 @@ impl Context<'_, IntroductionState> {
 
     pub(super) fn review_turns(&mut self) {
         let now = self.now.mono;
-        while let Some(peer) = self.own().incoming.turns.pop_due(now) {
+        while let Some((ends, peer)) = self.introductions.incoming.next_end()
+            && ends <= now
+        {
             self.end_turn(peer);
         }
     }

@@ -72,7 +72,7 @@ impl Part for Context<'_, IntroductionState> {
 
     fn next_wakeup(&self) -> Option<Mono> {
         let IntroductionState { outgoing, incoming } = &self.introductions;
-        outgoing.deadlines.next().into_iter().chain(incoming.turns.next()).min()
+        outgoing.deadlines.next().into_iter().chain(incoming.next_end().map(|(at, _)| at)).min()
     }
 }
 
