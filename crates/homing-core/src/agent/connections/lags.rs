@@ -43,6 +43,13 @@ impl Lags {
 }
 
 impl Context<'_, Connections> {
+    /// Returns whether a peer's lags and probes may slow this agent's verdicts, which a stranger's
+    /// must not. A relay admits no member, yet they show when its own queue is long.
+    pub(super) fn counts_as_load(&self, peer: NodeId) -> bool {
+        self.is_admitted(peer)
+            || (self.settings.public && self.fleets.machine.claims_of(peer).next().is_some())
+    }
+
     /// Takes a member's slow handshake for a lag, because a new link has no other measurement.
     pub(super) fn time_dial(&mut self, dial: DialId, peer: NodeId) {
         let now = self.now.mono;
@@ -75,10 +82,7 @@ impl Context<'_, Connections> {
             let at = &mut self.own().relay_lagged_at;
             *at = Some(lag.at).max(*at);
         }
-        // A relay admits no member, yet their lags show when its own queue is long.
-        let is_carried =
-            || self.settings.public && self.fleets.machine.claims_of(peer).next().is_some();
-        if own > known && (self.is_admitted(peer) || is_carried()) {
+        if own > known && self.counts_as_load(peer) {
             self.note_lag(peer, lag);
         }
         for id in self.connections.links.ids_of(peer) {

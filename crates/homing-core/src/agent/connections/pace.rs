@@ -42,7 +42,7 @@ impl Context<'_, Connections> {
         let previous = link.liveness.probed_by_peer.replace(now);
         // Neither idle links nor strangers may make an agent's peers slower to miss it.
         let is_in_use = previous.is_some_and(|at| now.since(at) < PROBER_MEMORY);
-        if is_in_use && (self.settings.public || self.is_admitted(peer)) {
+        if is_in_use && self.counts_as_load(peer) {
             self.own().probers.set(id, Some(now.after(PROBER_MEMORY)));
         }
         self.own().probers.take_due(now);
