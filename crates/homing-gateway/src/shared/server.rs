@@ -86,7 +86,8 @@ impl SharedServer {
         }
         // This names the last request that was read, without waiting for a caller that may be dead.
         self.connection.abrupt_shutdown(Reason::NO_ERROR);
-        self.accept_all().await;
+        // A caller that has stopped reading must not keep the stream.
+        timeout(HEAD_MAX, self.accept_all()).await.ok();
     }
 
     async fn accept_all(&mut self) {
