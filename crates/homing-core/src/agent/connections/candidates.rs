@@ -146,7 +146,15 @@ impl Context<'_, Connections> {
         let is_same = |old: &&MainDoor| old.endpoint == endpoint && old.direct == direct;
         let old = self.connections.doors.get(&peer).filter(is_same);
         let since = old.map_or(self.now.mono, |old| old.since);
-        let door = MainDoor { endpoint, direct, relays, network, port_prediction, since };
+        let door = MainDoor {
+            endpoint,
+            direct,
+            relays,
+            network,
+            port_prediction,
+            since,
+            had_crowd: false,
+        };
         self.own().doors.insert(peer, door);
         self.emit(Change::PeerChanged(peer));
     }

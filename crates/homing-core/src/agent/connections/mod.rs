@@ -70,6 +70,8 @@ pub(crate) struct MainDoor {
     pub port_prediction: bool,
     /// When its endpoint or addresses last changed.
     pub since: Mono,
+    /// Whether the peer was asking for a slower pace when its latest link ended.
+    pub had_crowd: bool,
 }
 
 impl MainDoor {
@@ -256,6 +258,9 @@ impl Context<'_, Connections> {
         let (peer, was_last) = (proven.peer, !links.is_connected(proven.peer));
         if !link.brief && !links.has_persistent(peer) {
             self.notify(Event::PeerDisconnected { peer, reason });
+        }
+        if let Some(door) = self.own().doors.get_mut(&peer) {
+            door.had_crowd = !link.liveness.pace.is_zero();
         }
         let was_stable =
             now.mono.since(proven.at) >= LINK_STABLE && bye != Some(ByeReason::Stopping);

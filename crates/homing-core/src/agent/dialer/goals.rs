@@ -15,7 +15,8 @@ use crate::agent::routes::{self, Route};
 use crate::agent::{lookups, overload};
 use crate::io::DialId;
 use crate::limits::{
-    BUSY_MAX, DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, TRUSTED_CONNECTED_MAX,
+    BUSY_MAX, DIAL_CHANCE, DIAL_LOOKUPS_BURST, DIAL_LOOKUPS_PER_SECOND, LAG_GRACE,
+    TRUSTED_CONNECTED_MAX,
 };
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial};
@@ -146,7 +147,9 @@ impl Context<'_, Dialer> {
         let has_work = self.host_to_ask(goal).is_some() || !self.new_routes(goal).is_empty();
         if !has_work && self.awaits_introduction(goal) {
             // Its end brings the next attempt forward. Lookups would only keep the relay from it.
-            return self.with_goal(goal, |redial| redial.put_off(now.after(BUSY_MAX)));
+            let has_door = goal.peer().is_some_and(|peer| introductions::awaits_turn(self, peer));
+            let pause = if has_door { LAG_GRACE } else { BUSY_MAX };
+            return self.with_goal(goal, |redial| redial.put_off(now.after(pause)));
         }
         match self.urgency(goal).filter(|_| has_work) {
             Some(urgency) => {
@@ -225,6 +228,7 @@ impl Context<'_, Dialer> {
     fn new_routes(&self, goal: Goal) -> Vec<Route> {
         let mut routes = match goal {
             Goal::Peer(peer) if !self.relies_on_introduction(peer) => routes::to_peer(self, peer),
+            Goal::Peer(peer) if introductions::awaits_turn(self, peer) => Vec::new(),
             Goal::Peer(peer) | Goal::Main(peer) => {
                 routes::to_main_door(self, peer).into_iter().collect()
             }

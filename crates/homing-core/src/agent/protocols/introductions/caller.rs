@@ -14,7 +14,7 @@ use crate::agent::state::State;
 use crate::deadlines::Deadlines;
 use crate::introductions::{IntroductionMessage, Request, Step, Welcome};
 use crate::io::{DialId, LinkId};
-use crate::limits::{BUSY_MAX, INTRODUCTION_RENEWAL, INTRODUCTION_TIMEOUT};
+use crate::limits::{BUSY_MAX, INTRODUCTION_RENEWAL, INTRODUCTION_TIMEOUT, LAG_GRACE};
 use crate::links::Link;
 use crate::links::redial::Goal;
 use crate::message::{Hello, Message};
@@ -58,6 +58,21 @@ impl IntroductionState {
 /// Returns whether the next attempt to reach a peer should be an introduction.
 pub(crate) fn may_request(state: &State, peer: NodeId) -> bool {
     !state.introductions.outgoing.stages.contains_key(&peer) && prepare(state, peer).is_some()
+}
+
+/// Returns whether to leave a known main door alone until the welcome. A crowd that came back would
+/// otherwise pass the host's queue, and its handshakes would time out together.
+pub(crate) fn awaits_turn(state: &State, host: NodeId) -> bool {
+    if !state.connections.doors.get(&host).is_some_and(|door| door.had_crowd) {
+        return false;
+    }
+    let Some(Stage::Requested { links, at, .. }) = state.introductions.outgoing.stages.get(&host)
+    else {
+        return may_request(state, host);
+    };
+    // A relay that hangs must not keep apart two members that can do without it.
+    let mut relays = links.iter().filter_map(|id| state.connections.links.link(*id));
+    state.now.mono.since(*at) < LAG_GRACE || relays.any(|link| link.liveness.heard >= *at)
 }
 
 /// Returns the request for a peer and the links to send it on, if an introduction is possible.

@@ -21,7 +21,7 @@ use crate::introductions::{IntroductionMessage, Step};
 use crate::io::LinkId;
 use crate::limits::INTRODUCTION_BYTES_MAX;
 use crate::message::Message;
-pub(crate) use caller::{hello_for, may_request};
+pub(crate) use caller::{awaits_turn, hello_for, may_request};
 
 /// The introductions that are under way.
 #[derive(Default)]

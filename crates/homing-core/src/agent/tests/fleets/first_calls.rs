@@ -4,7 +4,7 @@ use super::*;
 use crate::introductions::{IntroductionMessage, Request, Step, Welcome};
 use crate::limits::{DIAL_WINDOW_MIN, PROBES_PER_SECOND_MAX};
 use crate::links::hello::sign_proof;
-use crate::message::Message;
+use crate::message::{ByeReason, Message};
 
 impl Fleet {
     /// Builds a fleet whose members are linked only to the relay.
@@ -319,5 +319,28 @@ fn a_crowded_link_is_replaced_without_a_break() {
         assert!(
             !fleet.world.events(n).iter().any(|it| matches!(it, Event::PeerDisconnected { .. }))
         );
+    }
+}
+
+#[test]
+fn a_caller_returns_to_a_crowded_host_in_turn_unless_the_relay_hangs() {
+    for does_hang in [false, true] {
+        let mut fleet = Fleet::before_first_call();
+        fleet.world.command(WORKER, ping(DB)).unwrap();
+        fleet.world.run_for(secs(4));
+        let link = fleet.world.view(WORKER, DB).unwrap().links[0].link;
+        fleet.world.inject(WORKER, link, Message::Pace(5_000));
+        fleet.world.inject(WORKER, link, Message::Bye(ByeReason::Idle));
+        fleet.world.run_for(secs(1));
+        assert_eq!(fleet.world.links(WORKER, DB), 0);
+        if does_hang {
+            fleet.world.dark.insert(9);
+        }
+        fleet.world.log.clear();
+        let ping = Command::Ping { peer: PeerRef::NodeId(id(DB)), timeout: secs(10) };
+        let request = fleet.world.begin(WORKER, ping);
+        assert_eq!(fleet.dials_from(WORKER, Door::Main), 0);
+        fleet.world.run_for(millis(if does_hang { 10_000 } else { 200 }));
+        assert!(fleet.world.replies[&request].is_ok());
     }
 }
