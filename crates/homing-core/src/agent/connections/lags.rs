@@ -7,6 +7,7 @@ use homing_base::{Mono, NodeId};
 
 use super::Connections;
 use crate::agent::context::Context;
+use crate::agent::overload;
 use crate::deadlines::Deadlines;
 use crate::io::{DialId, LinkId};
 use crate::limits::LAG_MIN;
@@ -89,6 +90,19 @@ impl Context<'_, Connections> {
             if let Some(link) = self.link_mut(id) {
                 link.liveness.lagged = Some(lag).max(link.liveness.lagged);
             }
+        }
+    }
+
+    /// Takes a late `Hello` for a lag if a busy relay says that the dialled member runs. A second
+    /// handshake would wait in the same queues.
+    pub(super) fn allow_for_late_hello(&mut self, id: LinkId) {
+        let now = self.now.mono;
+        let unproven = self.connections.links.link(id).filter(|link| link.proven.is_none());
+        let peer = unproven.and_then(|link| self.dialer.peer_of(link.dial?));
+        if peer.is_some_and(|peer| overload::leaves_to_relay(self, now, peer))
+            && let Some(link) = self.link_mut(id)
+        {
+            link.liveness.lagged = Some(Lag { at: now, took: now.since(link.up_at) });
         }
     }
 
