@@ -3,12 +3,13 @@
 //! Silence counts against a peer only if it has had its chance to answer, and nothing shows that
 //! this agent, a relay or the peer itself is behind with its work.
 
-use homing_base::{Mono, NodeId, Now, RelayRef};
+use homing_base::{Mono, Name, NodeId, Now, RelayRef};
 
 use super::connections::crowd_delay;
 use super::dialer::{self, Seed, SeedTarget};
 use super::protocols::fleets;
 use super::state::State;
+use crate::io::Failure;
 use crate::limits::{BUSY_MEMORY, DIAL_CHANCE, IN_FLIGHT_MAX, LAG_MIN, SILENCE_PROBE};
 use crate::links::Link;
 use crate::links::liveness::Lag;
@@ -66,6 +67,23 @@ pub(super) fn awaits_seed(state: &State) -> bool {
 /// Returns whether no seed is linked, and a relay has neither answered nor refused since the start.
 pub(super) fn awaits_first_seed(state: &State) -> bool {
     awaits_relay(state, |seed, _, redial| seed.peer.is_none() && redial.refused_at.is_none())
+}
+
+/// Returns whether a member has no link to any relay, and so cannot tell who else is in its fleet.
+pub(super) fn is_cut_off(state: &State, fleet: Option<&Name>) -> bool {
+    let is_linked = |seed: &Seed| dialer::is_reached(state, Goal::Seed(seed.id));
+    state.has_relay()
+        && !state.settings.public
+        && state.fleets.has_joined()
+        && state.fleets.machine.ids(fleet).next().is_some()
+        && !state.dialer.seeds.iter().any(is_linked)
+}
+
+/// Ends such a member's wait for a name or tag.
+pub(super) fn relay_unreachable(sought: &dyn std::fmt::Display) -> Failure {
+    Failure::Timeout {
+        what: format!("looking for {sought} while the fleet's relay is unreachable"),
+    }
 }
 
 fn awaits_relay(state: &State, is_expected: impl Fn(&Seed, &RelayRef, &Redial) -> bool) -> bool {

@@ -74,25 +74,30 @@ impl Context<'_, Requests> {
     /// Returns whether a lookup found nothing only because it came too early.
     fn is_early_miss(&self, command: &Command, lookup: Option<&RunningLookup>) -> bool {
         let had_no_room = lookup.is_none() && self.lookups.resolver.is_full();
-        (had_no_room || overload::awaits_seed(self))
+        (had_no_room || overload::awaits_seed(self) || self.lacks_relay_for(command))
             && matches!(
                 naming::resolve(self, self.now, peer_of(command), 0),
                 Err(Failure::NotFound { .. })
             )
     }
 
+    fn lacks_relay_for(&self, command: &Command) -> bool {
+        is_call(command) && overload::is_cut_off(self, naming::fleet_of(peer_of(command)))
+    }
+
     /// Ends a command whose time ran out before its peer was found.
     pub(super) fn give_up_finding(&mut self, request: RequestId, command: &Command, ends: Mono) {
         let reference = peer_of(command);
         let what = format!("an answer about {reference}");
-        // Only calls are repeated. For other commands, `NotFound` explains a relay that is down.
-        let is_call = matches!(command, Command::Connect { .. } | Command::Ping { .. });
         let is_busy = overload::is_congested(self, self.now.mono, start_of(command, ends))
             || self.lookups.resolver.is_full()
-            || (is_call && overload::awaits_seed(self));
+            || (is_call(command) && overload::awaits_seed(self));
         let failure = match naming::resolve(self, self.now, reference, 0) {
             Ok(_) | Err(Failure::NotFound { .. }) if is_busy => Failure::Busy { what },
             Ok(_) => Failure::Timeout { what },
+            Err(Failure::NotFound { .. }) if self.lacks_relay_for(command) => {
+                overload::relay_unreachable(reference)
+            }
             Err(failure) => failure,
         };
         self.reply(request, Err(failure));
@@ -256,4 +261,9 @@ fn timeout_of(command: &Command) -> Duration {
         | Command::Connect { timeout, .. } => *timeout,
         _ => 2 * LOOKUP_TIMEOUT_JOINING,
     }
+}
+
+/// Only calls are repeated. For other commands, `NotFound` explains a relay that is down.
+fn is_call(command: &Command) -> bool {
+    matches!(command, Command::Connect { .. } | Command::Ping { .. })
 }

@@ -10,6 +10,7 @@ use homing_base::{Mono, NodeId, Now, Service};
 use super::FleetState;
 use super::lookups::{awaits_seed, is_joining};
 use crate::agent::context::{Context, Outcome};
+use crate::agent::overload;
 use crate::agent::state::State;
 use crate::fleets::Status;
 use crate::fleets::limits::HANDOVER;
@@ -67,25 +68,36 @@ impl Context<'_, FleetState> {
     fn watch(&mut self, tag: &TagRef) -> Result<bool, Failure> {
         let now = self.now;
         let awaits_seed = awaits_seed(self) || is_joining(self);
+        let is_cut_off = overload::is_cut_off(self, tag.fleet.as_ref());
         let machine = &mut self.own().machine;
         let fleets: Vec<FleetId> = machine.ids(tag.fleet.as_ref()).collect();
         // After a start with only the key, a seed may yet return the membership.
         let mut is_ready = !fleets.is_empty() || !awaits_seed;
+        let mut knows_member = false;
         for id in fleets {
             let has_policy = machine.ledger(id).is_some_and(|ledger| ledger.policy().is_some());
             let is_listed = machine.watch_tag(now, id, &tag.tag)? && has_policy;
             is_ready &= is_listed || !(awaits_seed || machine.expects_seed(now, id));
+            knows_member |= is_cut_off && machine.replicas(now, id, &tag.tag).next().is_some();
         }
-        Ok(is_ready)
+        Ok(is_ready && (knows_member || !is_cut_off))
     }
 
     /// Answers without a seed's list. While that is on its way, having no member proves nothing.
     fn list_known_replicas(&self, command: &ReplicaCommand) -> Outcome {
         let known = self.list_replicas(command);
         let has_members = matches!(&known, Ok(Answer::Replicas(all)) if !all.is_empty());
-        let is_coming = is_joining(self) || is_listing(self, &command.tag);
+        let fleet = command.tag.fleet.as_ref();
+        let machine = &self.fleets.machine;
+        let is_returning = |id| machine.expects_seed(self.now, id) && !machine.has_seed(id);
+        let is_coming = is_joining(self)
+            || is_listing(self, &command.tag)
+            || (known.is_ok() && machine.ids(fleet).any(is_returning));
         if !has_members && is_coming && self.fleets.has_joined() {
             return Err(Failure::Busy { what: format!("the members with {}", command.tag) });
+        }
+        if !has_members && known.is_ok() && overload::is_cut_off(self, fleet) {
+            return Err(overload::relay_unreachable(&command.tag));
         }
         known
     }

@@ -75,3 +75,21 @@ fn a_caller_that_is_behind_keeps_its_dials_until_it_has_caught_up() {
     fleet.world.run_for(secs(4));
     assert!(!fleet.world.agent(WORKER).state.requests.needs_link(id(DB)));
 }
+
+#[test]
+fn a_member_without_its_relay_waits_for_a_name_or_tag_and_then_blames_the_relay() {
+    let (mut fleet, ..) = Fleet::new(member);
+    fleet.world.run_for(secs(70));
+    fleet.world.kill(RELAY);
+    fleet.world.run_for(secs(120));
+    let timeout = secs(4);
+    let by_name = Command::Ping { peer: "other.research".parse().unwrap(), timeout };
+    let by_tag = Command::Replicas { tag: "tag:other".parse().unwrap(), service: None, timeout };
+    for command in [by_name, by_tag] {
+        let began = fleet.world.now;
+        let outcome = fleet.world.command(WORKER, command);
+        let Err(Failure::Timeout { what }) = outcome else { panic!("{outcome:?}") };
+        assert!(what.contains("relay is unreachable"), "{what}");
+        assert!(fleet.world.now.since(began) >= timeout / 2);
+    }
+}
