@@ -105,6 +105,8 @@ pub(crate) const UPLINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the first connection to a relay may take before the relay counts as down. It also applies
 /// to a second connection beside a silent one, if there is no other relay.
 pub(crate) const UPLINK_SLOW: Duration = Duration::from_secs(3);
+/// How long the only relay counts as busy while it is silent, but its port accepts connections.
+pub(crate) const UPLINK_BUSY_MAX: Duration = Duration::from_secs(15);
 /// How long a relay may be silent before it is pinged. It pings an idle client every 16 to 20 s.
 pub(crate) const UPLINK_SILENCE_MAX: Duration = Duration::from_secs(25);
 /// How long a connection to another node's relay outlasts its last packet.

@@ -217,3 +217,48 @@ async fn a_node_without_relays_dials_through_the_relay_of_its_peer() {
     let (at_a, _) = connect(&mut a, &mut b, 1, target).await;
     assert_eq!(a.transport.path(at_a.link).unwrap().via, Via::Relay(relay.known.clone()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_relay_is_kept_while_it_is_slow_and_turns_new_connections_away() {
+    let relay = Relay::start().await;
+    let (hanging, freeze) = freezable(&relay).await;
+    let behind = hanging.authority();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}/", listener.local_addr().unwrap());
+    let relays = vec![RelayRef { url, ..relay.known.clone() }];
+    let (refusals, mut refused) = tokio::sync::watch::channel(0_u32);
+    let frozen = freeze.subscribe();
+    let serving = async {
+        loop {
+            let (mut client, _) = listener.accept().await.unwrap();
+            if *frozen.borrow() {
+                refusals.send_modify(|count| *count += 1);
+                continue;
+            }
+            let mut server = tokio::net::TcpStream::connect(behind).await.unwrap();
+            tokio::spawn(
+                async move { tokio::io::copy_bidirectional(&mut client, &mut server).await },
+            );
+        }
+    };
+    let checking = async {
+        let config = TransportConfig { relays: relays.clone(), ..TransportConfig::default() };
+        let mut a = Peer::start(config).await;
+        let mut b = Peer::private(&[&relay]).await;
+        a.online().await;
+        b.online().await;
+        let endpoint = b.transport.instance();
+        let target =
+            DialTarget::Endpoint { endpoint, from: Door::Front, relays, direct: Vec::new() };
+        let (at_a, _) = connect(&mut a, &mut b, 1, target).await;
+        freeze.send_replace(true);
+        a.transport.send(at_a.link, &Message::Ping(7));
+        // Each attempt is a knock and a handshake.
+        refused.wait_for(|count| *count >= 4).await.unwrap();
+        assert!(a.transport.facts().online);
+    };
+    tokio::select! {
+        () = serving => {}
+        () = Box::pin(checking) => {}
+    }
+}

@@ -27,8 +27,8 @@ use super::uplink::{State, Uplink};
 use super::{Relays, diagnosis};
 use crate::limits::{
     KEYS_CACHED, PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_STAGGER,
-    PROBE_TIMEOUT, PROBES_EAGER_DOWN, PROBES_STAGGERED, UPLINK_BATCH_MAX, UPLINK_CONNECT_TIMEOUT,
-    UPLINK_IDLE, UPLINK_SILENCE_MAX, UPLINK_SLOW,
+    PROBE_TIMEOUT, PROBES_EAGER_DOWN, PROBES_STAGGERED, UPLINK_BATCH_MAX, UPLINK_BUSY_MAX,
+    UPLINK_CONNECT_TIMEOUT, UPLINK_IDLE, UPLINK_SILENCE_MAX, UPLINK_SLOW,
 };
 use crate::proxy;
 use crate::relay_book::{BookResolver, bare_host};
@@ -49,6 +49,8 @@ pub(super) struct Connection {
     heard: Notify,
     /// When the latest ping was sent.
     pinged: Mutex<Option<Mono>>,
+    /// When the relay's port first accepted a connection in the uplink's current state.
+    knocked: Mutex<Option<Mono>>,
 }
 
 /// Why a connection is no longer used.
@@ -76,8 +78,16 @@ impl Connection {
         tunnel: url::Url,
         changes: watch::Receiver<Option<Change>>,
     ) -> Self {
-        let (heard, pinged) = Default::default();
-        Self { relays, switch, uplink, tunnel, changes, heard, pinged }
+        Self {
+            relays,
+            switch,
+            uplink,
+            tunnel,
+            changes,
+            heard: Notify::new(),
+            pinged: Mutex::default(),
+            knocked: Mutex::default(),
+        }
     }
 
     /// Runs until the uplink is no longer needed.
@@ -210,6 +220,11 @@ impl Connection {
             if self.has_better_pass(&failure, pass.as_deref()) {
                 continue;
             }
+            // An overloaded relay turns new connections away in order to serve the old ones.
+            if matches!(failure, Failure::Handshake(_)) && !self.time_to_catch_up().is_zero() {
+                timeout(UPLINK_SLOW, changes.changed()).await.ok();
+                continue;
+            }
             // The same failure may have another cause by now.
             if last.as_ref() != Some(&failure) || failures % DIAGNOSE_EVERY == 0 {
                 self.set(State::Down(self.explain(&failure).await));
@@ -230,13 +245,25 @@ impl Connection {
 
     /// Lets another relay take over while an attempt goes on.
     async fn go_down_if_slow(&self, again: bool) -> Infallible {
-        let may_be_busy = self.uplink.state() == State::Doubted && !self.has_other_relay();
-        let after = if again && !may_be_busy { PROBE_TIMEOUT } else { UPLINK_SLOW };
+        let after = if again && !self.may_be_busy() { PROBE_TIMEOUT } else { UPLINK_SLOW };
         sleep(after + self.uplink.rtt().unwrap_or_default().min(PROBE_TIMEOUT) * 5).await;
+        sleep(self.time_to_catch_up()).await;
         if self.uplink.state().error().is_none() {
             self.set(State::Down(diagnosis::silence(&self.relays.book, &self.uplink.relay)));
         }
         std::future::pending().await
+    }
+
+    /// Returns how much longer a silent relay counts as busy. Giving up the only one gains nothing,
+    /// and all its members would then replace their links and records at once.
+    fn time_to_catch_up(&self) -> Duration {
+        let knocked = *self.knocked.lock();
+        let since = knocked.filter(|_| self.may_be_busy());
+        since.map_or(Duration::ZERO, |at| at.after(UPLINK_BUSY_MAX).since(clock::since_boot()))
+    }
+
+    fn may_be_busy(&self) -> bool {
+        self.uplink.state() == State::Doubted && !self.has_other_relay()
     }
 
     async fn attempt(&self, knock_first: bool, pass: Option<&str>) -> Result<Client, Failure> {
@@ -247,6 +274,7 @@ impl Connection {
         let port = url.port_or_known_default().ok_or_else(invalid)?;
         if knock_first {
             self.knock(&host, port).await.map_err(Failure::Unreachable)?;
+            self.knocked.lock().get_or_insert_with(clock::since_boot);
         }
         let resolver = DnsResolver::custom(BookResolver(book.clone()));
         let mut builder = ClientBuilder::new(url, self.switch.key.secret.clone(), resolver)
@@ -351,6 +379,7 @@ impl Connection {
         if before == state {
             return;
         }
+        *self.knocked.lock() = None;
         let (relay, door) = (self.uplink.relay.authority(), self.switch.key.door);
         debug!(relay, ?door, ?state, "uplink changed");
         // A late answer from the only relay is not a reason to replace the links through it.
