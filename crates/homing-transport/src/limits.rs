@@ -77,6 +77,9 @@ pub(crate) const STREAMS_BESIDE_LINK_MAX: u64 = 7;
 /// How long streams survive the loss of their peer's link, which takes 2 s to detect. This
 /// covers a 10 s outage and the reconnect after it.
 pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(11);
+/// How long a connection without a link must have sent no stream data before it may be let go. The
+/// last bytes of a closed stream may need to be sent again.
+pub(crate) const STREAM_LINGER: Duration = Duration::from_secs(4);
 /// How often a stream connection without a link is checked for a dead or restarted peer.
 pub const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// The timeout for flushing a link before closing it.
@@ -149,6 +152,8 @@ pub const REBIND_DELAY: Duration = Duration::from_millis(300);
 /// The initial round-trip estimate, the same as Chromium's. With the 333 ms of RFC 9002 §6.2.2, a
 /// lost first packet would cost a second. On slower paths the first packet is sent twice.
 pub const RTT_FIRST_GUESS: Duration = Duration::from_millis(100);
+/// The longest silence on a connection that works. QUIC sends a packet every 5 s.
+pub(crate) const KEEP_ALIVE_GAP_MAX: Duration = Duration::from_secs(6);
 /// The interval between a public node's keep-alives; shorter than the 5 s that iroh insists on.
 pub(crate) const KEEP_ALIVE_PUBLIC: Duration = Duration::from_millis(4_850);
 /// The links that get theirs at once, and the pause before the next ones. A batch fits into the

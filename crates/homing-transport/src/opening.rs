@@ -16,7 +16,7 @@ use homing_core::io::{DialTarget, Door};
 use homing_core::message::Refusal;
 use homing_retry::FirstBytes;
 use homing_system::clock;
-use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream};
+use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, WeakConnectionHandle};
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -84,8 +84,10 @@ impl Opening<'_> {
     async fn connection(&self, slot: &Slot) -> Result<(Connection, bool), StreamError> {
         debug!("waiting for a connection to the host");
         let mut held = slot.outgoing.lock().await;
-        if let Some(connection) = held.as_ref().filter(|c| alive(c)) {
-            return Ok((connection.clone(), true));
+        if let Some(connection) =
+            held.as_ref().and_then(WeakConnectionHandle::upgrade).filter(alive)
+        {
+            return Ok((connection, true));
         }
         let link = sharing::join_link(self.shared, self.endpoint);
         let was_there = link.is_some();
@@ -98,7 +100,7 @@ impl Opening<'_> {
             (connection, clock::since_boot())
         };
         *slot.early.lock() = EarlyWindow::after_handshake(connected_at, early::rtt(&connection));
-        *held = Some(connection.clone());
+        *held = Some(connection.weak_handle());
         Ok((connection, was_there))
     }
 

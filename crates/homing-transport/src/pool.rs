@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use homing_base::InstanceId;
-use iroh::endpoint::Connection;
+use iroh::endpoint::{Connection, WeakConnectionHandle};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -34,7 +34,7 @@ struct Entry {
 #[derive(Default)]
 pub(crate) struct Slot {
     /// The connection for new streams. It is locked while it is dialled.
-    pub(crate) outgoing: tokio::sync::Mutex<Option<Connection>>,
+    pub(crate) outgoing: tokio::sync::Mutex<Option<WeakConnectionHandle>>,
     /// Fires when the endpoint is severed or has stopped.
     pub(crate) gone: Notify,
     pub(crate) early: Mutex<EarlyWindow>,
@@ -97,6 +97,20 @@ impl Streams {
             endpoints.remove(&endpoint);
         }
         open
+    }
+
+    /// Closes a connection if only the pool holds it, and no stream is being opened.
+    ///
+    /// QUIC closes a connection with its last handle, and every stream is one. So the pool lets go
+    /// for a moment, in which its lock keeps new streams away.
+    pub(crate) fn close_if_unused(&self, endpoint: InstanceId, id: usize) {
+        let mut endpoints = self.endpoints.lock();
+        if let Some(entry) = endpoints.get_mut(&endpoint).filter(|entry| entry.leases == 0)
+            && let Some(index) = entry.connections.iter().position(|it| it.stable_id() == id)
+        {
+            let weak = entry.connections.swap_remove(index).weak_handle();
+            entry.connections.extend(weak.upgrade());
+        }
     }
 
     pub(crate) fn draining(&self) -> parking_lot::MutexGuard<'_, BTreeSet<InstanceId>> {

@@ -1,4 +1,4 @@
-//! Accepts application streams, and closes the connections whose peer has gone.
+//! Accepts application streams, and closes the connections that are unused or whose peer has gone.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -41,10 +41,15 @@ pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHan
 ///
 /// A front link shows that the peer runs, but not a restart. Nor does a link to one of the `known`
 /// endpoints, which are older than the connection.
+///
+/// The dialler also closes a connection that has neither a link nor a stream. Its keep-alives would
+/// otherwise cost both sides and their relay for ever.
 async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: Vec<InstanceId>) {
     let mut packets = 0;
     // Silence is counted in checks, so time that this process spends suspended is excluded.
     let mut silence = Duration::ZERO;
+    let mut frames = 0;
+    let mut unused = Duration::ZERO;
     loop {
         if let Some(received) = while_linked(&shared, endpoint, id).await {
             packets = received;
@@ -54,8 +59,20 @@ async fn monitor(shared: Weak<Shared>, endpoint: InstanceId, id: usize, known: V
         let open = shared.streams.connections_with(endpoint);
         let Some(connection) = open.iter().find(|it| it.stable_id() == id) else { return };
         let before = std::mem::replace(&mut packets, packets_received(connection));
-        if packets != before || shared.links.reaches(endpoint) {
+        let sent = std::mem::replace(&mut frames, connection.stats().frame_tx.stream);
+        let is_linked = shared.links.reaches(endpoint);
+        let is_used = is_linked || frames != sent;
+        unused = if is_used { Duration::ZERO } else { unused + limits::STREAM_CHECK_PERIOD };
+        if packets != before || is_linked {
+            // Right after an outage, lost bytes have not been sent again yet.
+            if silence > limits::KEEP_ALIVE_GAP_MAX {
+                unused = Duration::ZERO;
+            }
             silence = Duration::ZERO;
+            if unused >= limits::STREAM_LINGER && connection.side().is_client() {
+                drop(open);
+                shared.streams.close_if_unused(endpoint, id);
+            }
             continue;
         }
         let mut linked = shared.admission.siblings(endpoint);

@@ -264,3 +264,28 @@ async fn a_link_gives_a_stranger_no_stream() {
     let error = a.transport.open_stream(&target, header("mcp")).await.unwrap_err();
     assert!(matches!(&error, StreamError::Broken(e) if e.contains("not admitted")), "{error:?}");
 }
+
+async fn open_pair(a: &Peer, b: &mut Peer) -> (OpenedStream, OpenedStream) {
+    b.admit(a.transport.main());
+    let target = b.target(Door::Main, &[]);
+    let (opened, accepted) = tokio::join!(a.transport.open_stream(&target, header("mcp")), async {
+        incoming(b).await.accept(Protocol::Bytes).await.unwrap()
+    });
+    (opened.unwrap(), accepted)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_without_a_link_lasts_only_as_long_as_its_streams() {
+    let staying = Peer::private(&[]).await;
+    let leaving = Peer::private(&[]).await;
+    let mut host = Peer::private(&[]).await;
+    let (mut kept, mut served) = open_pair(&staying, &mut host).await;
+    let (mut opened, mut accepted) = open_pair(&leaving, &mut host).await;
+    opened.send.write_all(b"last").await.unwrap();
+    drop(opened);
+    timeout(Duration::from_secs(120), accepted.connection.closed()).await.unwrap();
+    assert_eq!(accepted.recv.read_to_end(64).await.unwrap(), b"last");
+    served.send.write_all(b"x").await.unwrap();
+    kept.recv.read_exact(&mut [0]).await.unwrap();
+    open_pair(&leaving, &mut host).await;
+}
