@@ -75,6 +75,8 @@ pub const FINDS_RUNNING_MAX: usize = 64;
 pub const FINDS: Rate = Rate::new(40, 640);
 /// Time after which a needed lookup is sent again, in case it was dropped; doubles each time.
 pub const FIND_REPEAT_FIRST: Duration = Duration::from_secs(2);
+/// The wait from which it is sent again even to a relay that is behind.
+pub(crate) const FIND_REPEAT_BUSY: Duration = Duration::from_secs(8);
 /// How long such a lookup waits for a seed that stays connected.
 pub const FIND_PATIENCE: Duration = Duration::from_secs(120);
 /// Time allowed for an answer that a lookup can do without.

@@ -12,8 +12,8 @@ use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
 
 use super::directory::{Directory, Member};
 use super::limits::{
-    EPHEMERAL_GRACE, FIND_PATIENCE, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER, PAGE_MEMBERS_MAX,
-    ROSTER_TIMEOUT, SOURCES_MAX, WATCHES_MAX, WATCHES_OLD_MAX,
+    EPHEMERAL_GRACE, FIND_PATIENCE, FIND_REPEAT_BUSY, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER,
+    PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX, WATCHES_MAX, WATCHES_OLD_MAX,
 };
 use super::lookups::Lookup;
 use super::wire::{Exchange, Listing};
@@ -158,6 +158,16 @@ impl Fleets {
         if self.peers.get(&node).is_some_and(|peer| peer.info.seed) {
             for query in self.queries.values_mut() {
                 query.open.retain(|(_, source)| *source != node);
+            }
+        }
+    }
+
+    /// Leaves out the early repeats that are due. A relay that is behind still has the first copy.
+    pub(crate) fn skip_repeats(&mut self, now: Mono) {
+        for (at, wait) in self.queries.values_mut().filter_map(|query| query.repeat.as_mut()) {
+            if *at <= now && *wait < FIND_REPEAT_BUSY {
+                *wait *= 2;
+                *at = now.after(*wait);
             }
         }
     }

@@ -161,6 +161,13 @@ impl Context<'_, FleetState> {
         }
     }
 
+    pub(super) fn spare_slow_relay(&mut self) {
+        let now = self.now.mono;
+        if self.fleets.member_lookups() > 0 && overload::is_congested(self, now, Mono::default()) {
+            self.own().machine.skip_repeats(now);
+        }
+    }
+
     pub(super) fn advance_commands(&mut self) {
         for request in self.fleets.commands.awaiting_seed.clone() {
             self.find_member(request);

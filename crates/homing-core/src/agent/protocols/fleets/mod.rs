@@ -206,6 +206,7 @@ impl Part for Context<'_, FleetState> {
         self.own().needs_tick = false;
         self.update_peers();
         self.await_returning_relay();
+        self.spare_slow_relay();
         self.review_silence();
         self.own().machine.handle_wakeup(now);
         // A membership of this agent can begin or end by the clock alone.

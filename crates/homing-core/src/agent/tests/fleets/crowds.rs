@@ -99,7 +99,7 @@ impl Fleet {
     }
 }
 
-fn is_find(output: &Output) -> bool {
+pub(super) fn is_find(output: &Output) -> bool {
     let Output::Send { message: Message::Fleet(bytes), .. } = output else { return false };
     matches!(FleetMessage::decode(bytes), Ok(FleetMessage::About(_, Exchange::Find(..))))
 }

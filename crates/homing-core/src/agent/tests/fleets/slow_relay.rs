@@ -93,3 +93,17 @@ fn a_member_without_its_relay_waits_for_a_name_or_tag_and_then_blames_the_relay(
         assert!(fleet.world.now.since(began) >= timeout / 2);
     }
 }
+
+#[test]
+fn a_slow_relay_is_not_asked_the_same_again_at_once() {
+    let (mut fleet, _) = with_silent_relay();
+    fleet.world.nodes.remove(&RELAY);
+    fleet.world.log.clear();
+    let peer = "other.research".parse().unwrap();
+    fleet.world.begin(WORKER, Command::Ping { peer, timeout: secs(20) });
+    for expected in [1, 2] {
+        fleet.world.run_for(secs(8));
+        let finds = fleet.world.log.iter().filter(|(n, it)| *n == WORKER && crowds::is_find(it));
+        assert_eq!(finds.count(), expected);
+    }
+}
