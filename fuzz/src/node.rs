@@ -21,6 +21,7 @@ pub const TARGETS: &[Target] = &[
     ("fleet_update", fleet_update),
     ("fleet_policy_file", fleet_policy_file),
     ("key_file", key_file),
+    ("detour_frame", detour_frame),
     ("lane_frames", lane_frames),
     ("no_proxy", no_proxy),
     ("peer_spelling", peer_spelling),
@@ -109,6 +110,11 @@ pub fn fleet_policy_file(data: &[u8]) {
     if let Ok(policy) = policy_file::parse(&String::from_utf8_lossy(data)) {
         assert_eq!(policy_file::parse(&policy_file::print(&policy)), Ok(policy));
     }
+}
+
+/// Fuzzes the frames of detours.
+pub fn detour_frame(data: &[u8]) {
+    homing_node::fuzzing::read_detour_frame(data);
 }
 
 /// Fuzzes the offers, frames and records of TCP lanes.

@@ -126,11 +126,6 @@ struct PathController {
     rtt: Option<RoundTrips>,
 }
 
-/// Returns the shortest round trip of a path, unless its controller is not one of these.
-pub fn shortest_round_trip(controller: Box<dyn Controller>) -> Option<Duration> {
-    Some(controller.into_any().downcast::<PathController>().ok()?.rtt?.shortest)
-}
-
 impl PathController {
     /// Starts a fresh controller, which converges within a few round trips.
     fn switch_to(&mut self, stage: Stage, now: Instant) {

@@ -1,11 +1,13 @@
 //! Selects the congestion controller for QUIC connections.
 //!
 //! The choice only affects the sender. `docs/decisions/009-bbr3.md` explains the default, and
-//! [`controller`] adapts BBR to interactive traffic and low-latency paths.
+//! [`controller`] adapts BBR to interactive traffic and low-latency paths. A [`Meter`] says what
+//! each path delivers.
 //!
 //! This crate is internal: its public items may change in any release.
 
 mod controller;
+mod meter;
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,7 +16,8 @@ use std::sync::Arc;
 use noq::congestion::{ControllerFactory, CubicConfig, NewRenoConfig};
 
 use controller::SteeredConfig;
-pub use controller::shortest_round_trip;
+use meter::MeteredConfig;
+pub use meter::{Meter, Traffic, shortest_round_trip};
 
 /// Room for a hundred introductions in each round trip, and half of the queue towards a relay.
 const RELAYED_LINK_WINDOW_BYTES: u64 = 128 << 10;
@@ -51,12 +54,13 @@ impl Congestion {
     /// Returns a factory that creates one controller per path.
     #[must_use]
     pub fn factory(self) -> Arc<dyn ControllerFactory + Send + Sync> {
-        match self {
+        let inner: Arc<dyn ControllerFactory + Send + Sync> = match self {
             Self::Auto => Arc::new(SteeredConfig::by_distance()),
             Self::Bbr3 => Arc::new(SteeredConfig::everywhere()),
             Self::Cubic => Arc::new(CubicConfig::default()),
             Self::NewReno => Arc::new(NewRenoConfig::default()),
-        }
+        };
+        Arc::new(MeteredConfig(inner))
     }
 
     /// Returns the same for links whose packets a relay carries over TCP, which controls congestion
@@ -69,7 +73,7 @@ impl Congestion {
             Self::Bbr3 => SteeredConfig::everywhere(),
             Self::Cubic | Self::NewReno => return self.factory(),
         };
-        Arc::new(steered.with_window_min(RELAYED_LINK_WINDOW_BYTES))
+        Arc::new(MeteredConfig(Arc::new(steered.with_window_min(RELAYED_LINK_WINDOW_BYTES))))
     }
 }
 

@@ -16,7 +16,7 @@ use crate::links::NewLink;
 use crate::relays::loopback;
 use crate::shared::Shared;
 use crate::types::{ALPN_MESH, ALPN_SHARED, TransportEvent};
-use crate::{https, limits, whois};
+use crate::{detour, https, limits, whois};
 
 /// Performs one dial and reports the result.
 pub(crate) async fn run(
@@ -51,7 +51,7 @@ async fn link(
 }
 
 async fn connect(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     target: &DialTarget,
     alpn: &[u8],
 ) -> Result<(Connection, Door), DialError> {
@@ -69,7 +69,7 @@ async fn connect(
 
 /// Connects one of our doors to an endpoint, trying all of the endpoint's addresses at once.
 pub(crate) async fn reach(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     endpoint: InstanceId,
     from: Door,
     relays: &[RelayRef],
@@ -102,10 +102,13 @@ pub(crate) async fn reach(
     let started = ours.connect_with_opts(EndpointAddr::from_parts(id, addrs), alpn, options).await;
     let handshake = started.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
     let connection = handshake.await.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
+    if door == Door::Main {
+        detour::watch(shared, &connection);
+    }
     Ok((connection, door))
 }
 
-async fn behind(shared: &Shared, relay: &RelayRef) -> Result<(Connection, Door), DialError> {
+async fn behind(shared: &Arc<Shared>, relay: &RelayRef) -> Result<(Connection, Door), DialError> {
     let (record, mut direct) = https::well_known(&shared.book, relay).await?;
     direct.extend(record.direct.iter().copied());
     direct.truncate(homing_base::limits::DIRECT_ADDRESSES_MAX);

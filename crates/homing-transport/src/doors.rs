@@ -17,6 +17,8 @@ use iroh::{Endpoint, EndpointId, NetReportConfig, RelayConfig, RelayMap, RelayMo
 use iroh_relay::RelayQuicConfig;
 use parking_lot::RwLock;
 
+use crate::detour::entry;
+use crate::detour::selector::Selector;
 use crate::door_key::DoorKey;
 use crate::error::TransportError;
 use crate::relay_book::{BookResolver, RelayBook};
@@ -57,6 +59,7 @@ impl Doors {
         book: &Arc<RelayBook>,
         loopback: &Loopback,
         keys: &[DoorKey],
+        selector: Arc<Selector>,
     ) -> Result<Self, TransportError> {
         let in_use = book.in_use();
         let discovery = in_use.iter().find(|relay| relay.url.starts_with("https://"));
@@ -65,7 +68,9 @@ impl Doors {
             true => RelayMap::empty(),
             false => RelayMap::from_iter([local_relay(discovery)]),
         };
-        let main = base(config, book, loopback, &keys[0], relays(discovery));
+        let main = base(config, book, loopback, &keys[0], relays(discovery))
+            .external_addr(entry::address(keys[0].secret.public()))
+            .path_selector(selector);
         let main = bind_main(config, main).await?;
         let front = match keys.get(1) {
             Some(key) => {
@@ -92,6 +97,14 @@ impl Doors {
     /// Returns whether the front and main doors share one endpoint.
     pub(crate) fn single(&self) -> bool {
         self.front_id == self.main_id
+    }
+
+    /// Returns the main door's local IPv4 address.
+    pub(crate) fn local_v4(&self) -> Option<SocketAddr> {
+        let bound = self.pair()?.main.bound_sockets();
+        let at = bound.into_iter().find(SocketAddr::is_ipv4)?;
+        let here = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        Some(if at.ip().is_unspecified() { SocketAddr::new(here, at.port()) } else { at })
     }
 
     /// Returns the endpoint to dial from and the door that it represents.

@@ -11,22 +11,21 @@ use homing_core::io::{EndpointFacts, Input};
 use homing_core::ip::is_public;
 use homing_core::message::Network;
 use homing_system::task;
-use iroh::Watcher;
+use iroh::{EndpointAddr, Watcher};
 
 use crate::doors::{Doors, Pair};
 use crate::limits::MAPPING_ATTEMPTS;
-use crate::mapping;
 use crate::network_watch::own_v4;
 use crate::relays::Relays;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 use crate::types::{TransportConfig, TransportEvent};
+use crate::{detour, mapping};
 
 /// Returns the facts available before any measurement.
 pub(crate) fn at_start(doors: &Doors, relays: &Relays, config: &TransportConfig) -> EndpointFacts {
     let relays: Vec<_> = relays.usable().into_iter().take(RELAYS_MAX).collect();
-    let main = doors.pair().map(|pair| pair.main.addr());
-    let direct = main.iter().flat_map(|addr| addr.ip_addrs().copied()).collect();
+    let direct = doors.pair().map(|pair| real_addresses(&pair.main.addr())).unwrap_or_default();
     EndpointFacts {
         direct: useful(direct, own(config), own_v4()),
         publish_direct: doors.single(),
@@ -58,7 +57,7 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
         return;
     }
     loop {
-        let mut direct: Vec<_> = addrs.get().ip_addrs().copied().collect();
+        let mut direct = real_addresses(&addrs.get());
         let shown = shared.ports.shown();
         direct.retain(|addr| !shown.contains(addr));
         // iroh forgets its report while discovery rests.
@@ -93,6 +92,10 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
             varies = mapping.answer() => mapping.varies = varies,
         }
     }
+}
+
+fn real_addresses(main: &EndpointAddr) -> Vec<SocketAddr> {
+    main.ip_addrs().copied().filter(|it| !detour::is_internal(main.id, *it)).collect()
 }
 
 fn network(report: &iroh::unstable_net_report::NetReport, varies: Option<bool>) -> Network {

@@ -16,7 +16,10 @@
 mod accept;
 mod activity;
 mod admission;
+mod batch_socket;
+mod choice;
 mod compat;
+mod detour;
 mod dial;
 mod discovery;
 mod door_key;
@@ -82,6 +85,9 @@ use relays::loopback::Loopback;
 use shared::Shared;
 use tasks::Tasks;
 
+pub use choice::PathFault;
+pub use detour::is_direct;
+pub use detour::wire::read_detour_frame;
 pub use error::TransportError;
 pub use homing_congestion::Congestion;
 pub use https::WELL_KNOWN_PATH;
@@ -134,13 +140,15 @@ impl Transport {
         let passes = FleetPasses::new(fleet_passes);
         let relays = Arc::new(Relays::new(book.clone(), &keys, fleet_relays, passes));
         let (loopback, listener) = Loopback::bind().await?;
-        let doors = Doors::open(&config, &book, &loopback, &keys).await?;
+        let detours = detour::Detours::default();
+        let doors = Doors::open(&config, &book, &loopback, &keys, detours.selector.clone()).await?;
         let (tasks, carriers) = (Arc::new(Tasks::default()), Arc::new(Tasks::default()));
         carriers.spawn(loopback.clone().serve(listener, relays.clone()));
         let shared = Arc::new(Shared::new(shared::State {
             book,
             admission: Admission::default(),
             greetings: (!config.public).then(greetings::Greetings::new),
+            detours,
             lanes: lanes::table::Lanes::default(),
             links: Links::default(),
             streams: Streams::default(),
@@ -154,6 +162,7 @@ impl Transport {
             doors,
         }));
         accept::spawn(&shared, &tasks);
+        detour::spawn(&shared, &tasks);
         facts::spawn(&shared, &config, &tasks);
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
@@ -341,6 +350,12 @@ impl Transport {
         path::view(&connection, &self.shared)
     }
 
+    /// Returns why a link has left its direct path, while it has none.
+    #[doc(hidden)]
+    pub fn path_fault(&self, link: LinkId) -> Option<PathFault> {
+        self.shared.detours.fault(self.shared.links.connection(link)?.remote_id())
+    }
+
     /// Returns this node's reachability.
     #[must_use]
     pub fn facts(&self) -> EndpointFacts {
@@ -405,6 +420,7 @@ impl Transport {
         self.shared.links.forget_all();
         self.shared.streams.forget_all();
         self.shared.doors.close().await;
+        self.shared.detours.tasks.stop().await;
         self.carriers.stop().await;
     }
 }

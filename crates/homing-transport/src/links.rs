@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{Span, debug};
 
 use crate::activity::PendingAnswer;
+use crate::detour::is_direct;
 use crate::doors::remote_of;
 use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use crate::link_handle::LinkHandle;
@@ -378,7 +379,7 @@ fn gather(bytes: &mut Vec<u8>, jobs: &mut mpsc::Receiver<Job>) -> Option<ByeReas
 }
 
 fn has_direct_path(connection: &Connection) -> bool {
-    connection.paths().iter().any(|path| path.is_ip())
+    connection.paths().iter().any(|path| is_direct(connection, &path))
 }
 
 async fn follow_path(

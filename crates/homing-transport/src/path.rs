@@ -7,6 +7,7 @@ use homing_base::RelayRef;
 use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 
+use crate::detour::is_direct;
 use crate::shared::Shared;
 
 /// A route to a peer.
@@ -40,7 +41,11 @@ pub(crate) fn view(connection: &Connection, shared: &Shared) -> Option<PathView>
     let paths = connection.paths();
     let used = paths.iter().find(Path::is_selected).or_else(|| paths.iter().next())?;
     let stats = used.stats();
-    let others = paths.iter().filter(|p| p.id() != used.id());
+    // A detour and iroh's own relayed path are the same way.
+    let is_other = |it: &Path<'_>| {
+        it.id() != used.id() && (is_direct(connection, it) || is_direct(connection, &used))
+    };
+    let others = paths.iter().filter(is_other);
     Some(PathView {
         via: via(&used, connection, shared)?,
         rtt: used.rtt(),
@@ -52,11 +57,12 @@ pub(crate) fn view(connection: &Connection, shared: &Shared) -> Option<PathView>
 
 fn via(path: &Path<'_>, connection: &Connection, shared: &Shared) -> Option<Via> {
     match path.remote_addr() {
-        TransportAddr::Ip(addr) => Some(match shared.ports.behind(*addr) {
-            Some(peer) => Via::Predicted(peer),
-            None => Via::Direct(*addr),
-        }),
-        TransportAddr::Relay(_) => shared.relays.carrying(connection.remote_id()).map(Via::Relay),
-        _ => None,
+        TransportAddr::Ip(addr) if is_direct(connection, path) => {
+            Some(match shared.ports.behind(*addr) {
+                Some(peer) => Via::Predicted(peer),
+                None => Via::Direct(*addr),
+            })
+        }
+        _ => shared.relays.carrying(connection.remote_id()).map(Via::Relay),
     }
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use crate::admission::Admission;
+use crate::detour::Detours;
 use crate::doors::Doors;
 use crate::greetings::Greetings;
 use crate::lanes::table::Lanes;
@@ -32,6 +33,7 @@ pub(crate) struct State {
     pub(crate) admission: Admission,
     /// The turns for greeting new peers. A public node greets all at once.
     pub(crate) greetings: Option<Greetings>,
+    pub(crate) detours: Detours,
     pub(crate) lanes: Lanes,
     pub(crate) links: Links,
     pub(crate) streams: Streams,

@@ -211,7 +211,8 @@ impl CallSource {
             && let Some(connection) = self.connection.as_ref().and_then(|weak| weak.upgrade())
             && let Some(path) = connection.paths().iter().find(|path| path.is_selected())
         {
-            *known = Some((now, if path.is_ip() { CallRoute::Direct } else { CallRoute::Relayed }));
+            let is_direct = homing_transport::is_direct(&connection, &path);
+            *known = Some((now, if is_direct { CallRoute::Direct } else { CallRoute::Relayed }));
         }
         known.map(|(_, route)| route)
     }

@@ -8,34 +8,26 @@
 //! iroh's socket or the peer's port. An active path is probed every few seconds, so the forwarder
 //! stops after [`IDLE`] of silence.
 
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use homing_system::random::random_seed;
-use noq::udp::{RecvMeta, Transmit, UdpSocketState};
-use tokio::io::Interest;
+use noq::udp::RecvMeta;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use super::probe::{Kind, Probes};
-use crate::limits::{FORWARDER_IDLE as IDLE, FORWARDER_QUEUE_BYTES};
-
-/// A batch of datagrams.
-const BUFFER_BYTES: usize = 65_536;
+use crate::batch_socket::{BATCH_BYTES, BatchSocket};
+use crate::limits::FORWARDER_IDLE as IDLE;
 
 /// The forwarder for one port pair.
 pub(super) struct Forwarder {
-    punched: Wire,
+    punched: BatchSocket,
     peer: SocketAddr,
-    entry: Wire,
+    entry: BatchSocket,
     at: SocketAddrV4,
     door: SocketAddr,
     probes: Probes,
-}
-
-struct Wire {
-    socket: UdpSocket,
-    state: UdpSocketState,
 }
 
 impl Forwarder {
@@ -55,7 +47,14 @@ impl Forwarder {
         let SocketAddr::V4(at) = entry.local_addr()? else {
             return Err(io::ErrorKind::Other.into());
         };
-        Ok(Self { punched: Wire::new(punched)?, peer, entry: Wire::new(entry)?, at, door, probes })
+        Ok(Self {
+            punched: BatchSocket::new(punched)?,
+            peer,
+            entry: BatchSocket::new(entry)?,
+            at,
+            door,
+            probes,
+        })
     }
 
     /// Returns the entry address.
@@ -73,7 +72,7 @@ impl Forwarder {
     }
 
     async fn inward(&self) -> io::Result<()> {
-        let mut buffer = vec![0; BUFFER_BYTES];
+        let mut buffer = vec![0; BATCH_BYTES];
         loop {
             let Ok(meta) = timeout(IDLE, self.receive(&mut buffer)).await else { return Ok(()) };
             let meta = meta?;
@@ -100,51 +99,12 @@ impl Forwarder {
     }
 
     async fn outward(&self) -> io::Result<()> {
-        let mut buffer = vec![0; BUFFER_BYTES];
+        let mut buffer = vec![0; BATCH_BYTES];
         loop {
             let meta = self.entry.recv(&mut buffer).await?;
             if meta.addr == self.door {
                 self.punched.send(self.peer, &meta, &buffer[..meta.len]).await?;
             }
         }
-    }
-}
-
-impl Wire {
-    fn new(socket: UdpSocket) -> io::Result<Self> {
-        let state = UdpSocketState::new((&socket).into())?;
-        // The system may allow less.
-        state.set_recv_buffer_size((&socket).into(), FORWARDER_QUEUE_BYTES).ok();
-        state.set_send_buffer_size((&socket).into(), FORWARDER_QUEUE_BYTES).ok();
-        Ok(Self { socket, state })
-    }
-
-    async fn recv(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
-        let mut meta = [RecvMeta::default()];
-        let read = || {
-            let mut buffers = [IoSliceMut::new(buffer)];
-            self.state.recv((&self.socket).into(), &mut buffers, &mut meta)
-        };
-        self.socket.async_io(Interest::READABLE, read).await?;
-        Ok(meta[0])
-    }
-
-    async fn send(&self, destination: SocketAddr, meta: &RecvMeta, bytes: &[u8]) -> io::Result<()> {
-        if bytes.is_empty() {
-            return Ok(());
-        }
-        let stride = meta.stride.clamp(1, bytes.len());
-        for contents in bytes.chunks(stride * self.state.max_gso_segments().get()) {
-            let segment_size = (stride < contents.len()).then_some(stride);
-            let transmit =
-                Transmit { destination, ecn: meta.ecn, contents, segment_size, src_ip: None };
-            let write = || match self.state.try_send((&self.socket).into(), &transmit) {
-                // Treat other errors as packet loss, which QUIC handles.
-                Err(error) if error.kind() != io::ErrorKind::WouldBlock => Ok(()),
-                sent => sent,
-            };
-            self.socket.async_io(Interest::WRITABLE, write).await?;
-        }
-        Ok(())
     }
 }

@@ -16,7 +16,7 @@ mod probe;
 mod punch;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use homing_base::InstanceId;
@@ -165,7 +165,7 @@ impl Job {
             _ = stopped => return,
         };
         self.shared.ports.inner().running.take_if(|(id, _)| *id == self.attempt);
-        let forwarder = match (found, door(&self.shared)) {
+        let forwarder = match (found, self.shared.doors.local_v4()) {
             (Some(found), Some(door)) => {
                 let peer = found.1;
                 let bound = Forwarder::bind(found, door, self.probes.clone()).await;
@@ -194,14 +194,6 @@ impl Job {
         shared.ports.inner().paths.remove(&attempt);
         emit(&shared, PortEvent::Ended { attempt }).await;
     }
-}
-
-/// Returns the main door's local IPv4 address.
-fn door(shared: &Shared) -> Option<SocketAddr> {
-    let bound = shared.doors.pair()?.main.bound_sockets();
-    let at = bound.into_iter().find(SocketAddr::is_ipv4)?;
-    let here = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    Some(if at.ip().is_unspecified() { SocketAddr::new(here, at.port()) } else { at })
 }
 
 /// Makes iroh briefly advertise a peer's entry on accepted connections.

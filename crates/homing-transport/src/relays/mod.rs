@@ -22,14 +22,16 @@ mod uplink;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use homing_base::RelayRef;
 use homing_core::io::Door;
 use iroh::EndpointId;
+use iroh_relay::protos::relay::Datagrams;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use self::connection::Connection;
-use self::switch::{NewUplink, Switch};
+use self::switch::{NewUplink, PacketTaker, Switch};
 use crate::door_key::DoorKey;
 use crate::fleet_passes::FleetPasses;
 use crate::health::RelayHealth;
@@ -153,6 +155,16 @@ impl Relays {
     /// Returns the relay that carries the packets for an endpoint.
     pub(crate) fn carrying(&self, endpoint: EndpointId) -> Option<RelayRef> {
         self.switches.iter().find_map(|switch| switch.carrying(endpoint))
+    }
+
+    /// Offers each packet for the main door to `take`, before iroh gets it.
+    pub(crate) fn offer_packets(&self, take: PacketTaker) {
+        self.switch(Door::Main).taker.get_or_init(|| take);
+    }
+
+    /// Sends a packet from the main door that is not iroh's.
+    pub(crate) fn send_packet(&self, to: EndpointId, contents: Bytes) {
+        self.switch(Door::Main).send(to, Datagrams { ecn: None, segment_size: None, contents });
     }
 
     fn switch(&self, door: Door) -> &Arc<Switch> {

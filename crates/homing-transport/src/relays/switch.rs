@@ -1,6 +1,6 @@
 //! Passes one door's packets between iroh and the uplinks.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use homing_base::RelayRef;
 use homing_core::io::Door;
@@ -14,6 +14,9 @@ use super::routes::{Routes, Way};
 use super::uplink::Uplink;
 use crate::door_key::DoorKey;
 use crate::limits::{INBOUND_QUEUE_MAX, UPLINKS_MAX};
+
+/// Returns whether it has taken a packet, which iroh then does not get.
+pub(crate) type PacketTaker = Box<dyn Fn(EndpointId, &[u8]) -> bool + Send + Sync>;
 
 /// An uplink that needs its task.
 pub(super) struct NewUplink {
@@ -31,6 +34,7 @@ pub(super) struct Switch {
     pub(super) to_iroh: tokio::sync::Mutex<mpsc::Receiver<RelayToClientMsg>>,
     /// Counts iroh's connections.
     pub(super) attached: watch::Sender<u64>,
+    pub(super) taker: OnceLock<PacketTaker>,
     uplinks: Mutex<Vec<Arc<Uplink>>>,
     routes: Mutex<Routes>,
     created: mpsc::UnboundedSender<NewUplink>,
@@ -39,8 +43,16 @@ pub(super) struct Switch {
 impl Switch {
     pub(super) fn new(key: DoorKey, created: mpsc::UnboundedSender<NewUplink>) -> Self {
         let (inbound, to_iroh) = mpsc::channel(INBOUND_QUEUE_MAX);
-        let (attached, uplinks, routes) = Default::default();
-        Self { key, inbound, to_iroh: to_iroh.into(), attached, uplinks, routes, created }
+        Self {
+            key,
+            inbound,
+            to_iroh: to_iroh.into(),
+            attached: watch::Sender::default(),
+            taker: OnceLock::new(),
+            uplinks: Mutex::default(),
+            routes: Mutex::default(),
+            created,
+        }
     }
 
     /// Keeps uplinks to these relays. Others end when they carry no more packets.
@@ -102,7 +114,9 @@ impl Switch {
 
     /// Passes packets from a relay to iroh, or drops them if iroh is behind.
     pub(super) fn receive(&self, uplink: &Arc<Uplink>, from: EndpointId, datagrams: Datagrams) {
-        if self.routes.lock().on_packet(clock::since_boot(), from, uplink, &datagrams.contents) {
+        let packet = &datagrams.contents;
+        let is_new = self.routes.lock().on_packet(clock::since_boot(), from, uplink, packet);
+        if is_new && !self.taker.get().is_some_and(|take| take(from, packet)) {
             let frame = RelayToClientMsg::Datagrams { remote_endpoint_id: from, datagrams };
             self.inbound.try_send(frame).ok();
         }

@@ -1,0 +1,191 @@
+//! Measures what a path delivers, from the reports that QUIC makes to its congestion controller.
+//!
+//! A meter rings when its path needs a look, so nobody has to poll a path that is idle or healthy.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use noq::congestion::{Controller, ControllerFactory, ControllerMetrics};
+use noq_proto::RttEstimator;
+use parking_lot::Mutex;
+
+/// How long a path may be silent or busy before its meter rings.
+const RING_AFTER: Duration = Duration::from_millis(150);
+
+/// What a path has done since its meter was last read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// The bytes that were acknowledged.
+    pub delivered: u64,
+    /// The bytes that were declared lost, without probes of the packet size.
+    pub lost: u64,
+    /// For how long there was more to send than the path took.
+    pub busy: Duration,
+    /// The time between the first and the last packet since the latest acknowledgement. QUIC
+    /// repeats an unanswered packet, so this grows on a dead path even if nothing new is written.
+    pub unanswered: Duration,
+}
+
+/// The measurements of one path.
+#[derive(Clone, Debug, Default)]
+pub struct Meter(Arc<Mutex<Readings>>);
+
+#[derive(Debug, Default)]
+struct Readings {
+    traffic: Traffic,
+    first_unanswered: Option<Instant>,
+    busy_since: Option<Instant>,
+    shortest_round_trip: Option<Duration>,
+    bell: Option<Waker>,
+}
+
+impl Meter {
+    /// Returns the meter of a controller that [`crate::Congestion`] has made.
+    #[must_use]
+    pub fn of(controller: Box<dyn Controller>) -> Option<Self> {
+        Some(controller.into_any().downcast::<Metered>().ok()?.meter)
+    }
+
+    /// Returns the traffic since the last call, and wakes `bell` once when the path is next silent,
+    /// lossy or busy. A path has one reader.
+    #[must_use]
+    pub fn read(&self, bell: &Waker) -> Traffic {
+        let mut readings = self.0.lock();
+        readings.bell = Some(bell.clone());
+        let unanswered = readings.traffic.unanswered;
+        std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Readings)) {
+        let mut readings = self.0.lock();
+        change(&mut readings);
+        let Traffic { lost, busy, unanswered, .. } = readings.traffic;
+        if let Some(bell) =
+            readings.bell.take_if(|_| lost > 0 || busy.max(unanswered) >= RING_AFTER)
+        {
+            bell.wake();
+        }
+    }
+}
+
+/// Returns the shortest round trip of a path, once a packet has been acknowledged.
+#[must_use]
+pub fn shortest_round_trip(controller: Box<dyn Controller>) -> Option<Duration> {
+    Meter::of(controller)?.0.lock().shortest_round_trip
+}
+
+/// Gives each controller of another factory a meter.
+pub(crate) struct MeteredConfig(pub(crate) Arc<dyn ControllerFactory + Send + Sync>);
+
+impl ControllerFactory for MeteredConfig {
+    fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
+        Box::new(Metered { inner: self.0.clone().build(now, mtu), meter: Meter::default() })
+    }
+}
+
+#[derive(Debug)]
+struct Metered {
+    inner: Box<dyn Controller>,
+    meter: Meter,
+}
+
+impl Controller for Metered {
+    fn on_packet_sent(&mut self, now: Instant, bytes: u16, number: u64) {
+        self.meter.update(|readings| {
+            let first = *readings.first_unanswered.get_or_insert(now);
+            readings.traffic.unanswered = now.saturating_duration_since(first);
+        });
+        self.inner.on_packet_sent(now, bytes, number);
+    }
+
+    fn on_ack(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        bytes: u64,
+        number: u64,
+        app_limited: bool,
+        rtt: &RttEstimator,
+    ) {
+        self.meter.update(|readings| {
+            readings.first_unanswered = None;
+            readings.traffic.unanswered = Duration::ZERO;
+            readings.traffic.delivered += bytes;
+            readings.shortest_round_trip = Some(rtt.min());
+            if let Some(since) = readings.busy_since.filter(|_| !app_limited) {
+                readings.traffic.busy += now.saturating_duration_since(since);
+            }
+            readings.busy_since = (!app_limited).then_some(now);
+        });
+        self.inner.on_ack(now, sent, bytes, number, app_limited, rtt);
+    }
+
+    fn on_packet_lost(&mut self, bytes: u16, number: u64, now: Instant) {
+        self.meter.update(|readings| readings.traffic.lost += u64::from(bytes));
+        self.inner.on_packet_lost(bytes, number, now);
+    }
+
+    fn on_sent(&mut self, now: Instant, bytes: u64, largest: u64) {
+        self.inner.on_sent(now, bytes, largest);
+    }
+
+    fn on_cwnd_limited(&mut self) {
+        self.inner.on_cwnd_limited();
+    }
+
+    fn on_end_acks(
+        &mut self,
+        now: Instant,
+        in_flight: u64,
+        app_limited: bool,
+        largest: Option<u64>,
+    ) {
+        self.inner.on_end_acks(now, in_flight, app_limited, largest);
+    }
+
+    fn on_congestion_event(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        persistent: bool,
+        ecn: bool,
+        lost_bytes: u64,
+        largest_lost: u64,
+    ) {
+        self.inner.on_congestion_event(now, sent, persistent, ecn, lost_bytes, largest_lost);
+    }
+
+    fn on_spurious_congestion_event(&mut self) {
+        self.inner.on_spurious_congestion_event();
+    }
+
+    fn on_mtu_update(&mut self, mtu: u16) {
+        self.inner.on_mtu_update(mtu);
+    }
+
+    fn on_ack_frequency_update(&mut self, threshold: u64, max_ack_delay: Duration) {
+        self.inner.on_ack_frequency_update(threshold, max_ack_delay);
+    }
+
+    fn window(&self) -> u64 {
+        self.inner.window()
+    }
+
+    fn metrics(&self) -> ControllerMetrics {
+        self.inner.metrics()
+    }
+
+    fn clone_box(&self) -> Box<dyn Controller> {
+        Box::new(Self { inner: self.inner.clone_box(), meter: self.meter.clone() })
+    }
+
+    fn initial_window(&self) -> u64 {
+        self.inner.initial_window()
+    }
+
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}

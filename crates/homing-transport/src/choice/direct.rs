@@ -1,0 +1,286 @@
+//! Decides when the traffic with one peer leaves its direct path, and when it returns.
+//!
+//! ```text
+//! direct ──fault──► doubt ──the relay answers, the fault stays──► stay on the detour
+//!    ▲                                                               │ time is up, or it is no better
+//!    └───────────────────── a punch gets through ◄──── search ◄──────┘
+//! ```
+//! A path is only left for one that has just answered. So a pause of the peer, or a delay or outage
+//! that hits both ways alike, changes nothing.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use homing_base::Mono;
+use homing_congestion::Traffic;
+
+use super::PathFault;
+use super::gauge::Gauge;
+
+/// The pauses between questions through the relay. They grow with the age of the doubt.
+const ASK_PAUSE_MIN: Duration = Duration::from_millis(400);
+const ASK_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// By how much the relay's answer must beat the direct path's, with its round trip on top.
+const LEAD_MIN: Duration = Duration::from_millis(100);
+/// How long a silent path is doubted before another direct one is sought.
+const OTHER_PATH_AFTER: Duration = Duration::from_millis(1_500);
+/// The time for moving to the detour, with eight of its round trips on top.
+const MOVE_TIME: Duration = Duration::from_secs(1);
+/// The shortest stay after a silent or lossy path. A punch only passes such a path once it has healed.
+const STAY_MIN: Duration = Duration::from_secs(1);
+/// The same after a slow path, which has to carry the traffic again to show that.
+const STAY_SLOW_MIN: Duration = Duration::from_secs(8);
+/// The longest stay.
+const STAY_MAX: Duration = Duration::from_secs(32);
+/// A path that fails this soon after the return has not healed, so the next stay is twice as long.
+const RELAPSE: Duration = Duration::from_secs(4);
+/// How long a slow path is kept after the detour was no better. It doubles each time.
+const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(60);
+const TRIAL_PAUSE_MAX: Duration = Duration::from_secs(1_800);
+/// The pauses between punches for a lost path. They grow with the time since the loss.
+const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(2);
+const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The way that the traffic takes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// iroh's own path through the relay, on which most connections begin.
+    #[default]
+    Relay,
+    Direct(SocketAddr),
+    Detour,
+}
+
+/// What the shell has to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Ask the peer through the relay whether it is there.
+    Ask,
+    /// Tell it to stay on the detour for so long. A stay of no length ends the running one.
+    Tell(PathFault, Duration),
+    /// Have iroh probe the peer's addresses, because the detour is known to work.
+    Move,
+    /// The same, in case a direct path works.
+    Search,
+}
+
+/// The choice of path to one peer.
+#[derive(Debug, Default)]
+pub(crate) struct Choice {
+    route: Route,
+    /// When the traffic took this route.
+    since: Mono,
+    gauge: Gauge,
+    doubt: Option<Doubt>,
+    stay: Option<Stay>,
+    /// The length of the latest stay that this side has chosen.
+    last_stay: Duration,
+    /// Until when a move is under way, so that the old path's fault is no news.
+    moving_until: Mono,
+    /// Set from the loss of a direct path until there is one again.
+    search: Option<Search>,
+    trial_pause: Duration,
+    next_trial: Mono,
+    fault: Option<PathFault>,
+    actions: Vec<Action>,
+}
+
+#[derive(Debug)]
+struct Doubt {
+    since: Mono,
+    next_ask: Mono,
+    next_search: Mono,
+    /// When the relay brought the first answer, and its round trip.
+    answer: Option<(Mono, Duration)>,
+}
+
+#[derive(Debug)]
+struct Stay {
+    until: Mono,
+    /// The bytes per second that the direct path carried, if this side has measured them.
+    rate_before: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Search {
+    since: Mono,
+    last: Mono,
+}
+
+impl Choice {
+    /// Takes a sample of the route in use, and returns what has to be done.
+    pub(crate) fn sample(
+        &mut self,
+        now: Mono,
+        route: Route,
+        traffic: Traffic,
+        rtt: Duration,
+    ) -> Vec<Action> {
+        if route != self.route {
+            self.enter(now, route);
+        }
+        self.stay.take_if(|stay| now >= stay.until);
+        let fault = self.gauge.sample(now, traffic, rtt);
+        match route {
+            Route::Direct(_) => self.review_direct(now, fault),
+            Route::Detour | Route::Relay => self.review_relayed(now, fault),
+        }
+        std::mem::take(&mut self.actions)
+    }
+
+    /// Notes the answer to the question that was sent at `asked`.
+    pub(crate) fn on_answer(&mut self, now: Mono, asked: Mono) {
+        if let Some(doubt) = self.doubt.as_mut().filter(|it| (it.since..=now).contains(&asked)) {
+            doubt.answer.get_or_insert((now, now.since(asked)));
+        }
+    }
+
+    /// Follows the peer's decision, since only a sender sees the faults of its direction.
+    pub(crate) fn on_told(&mut self, now: Mono, fault: PathFault, length: Duration) {
+        if length.is_zero() {
+            self.stay = None;
+            return;
+        }
+        let until = now.after(length.min(STAY_MAX));
+        let stay = self.stay.get_or_insert(Stay { until, rate_before: None });
+        stay.until = stay.until.max(until);
+        self.fault = Some(fault);
+        if matches!(self.route, Route::Direct(_)) && now >= self.moving_until {
+            self.moving_until = now.after(MOVE_TIME);
+            self.actions.push(Action::Move);
+        }
+    }
+
+    /// Returns whether the detour is to be taken before any direct path.
+    pub(crate) fn prefers_detour(&self) -> bool {
+        self.stay.is_some()
+    }
+
+    /// Returns the direct path that is to give way to any other direct one.
+    pub(crate) fn doubted(&self) -> Option<SocketAddr> {
+        match self.route {
+            Route::Direct(address) if self.doubt.is_some() => Some(address),
+            _ => None,
+        }
+    }
+
+    /// Returns why the direct path was left, while there is none.
+    pub(crate) fn fault(&self) -> Option<PathFault> {
+        self.fault.filter(|_| self.search.is_some())
+    }
+
+    /// Returns whether there is or was a direct path. Until then there is nothing to choose.
+    pub(crate) fn has_alternative(&self) -> bool {
+        self.route != Route::Relay || self.search.is_some()
+    }
+
+    /// Returns whether the route is sampled regularly at the moment.
+    pub(crate) fn is_watching(&self) -> bool {
+        self.gauge.due().is_some()
+    }
+
+    /// Returns when the next sample is due, even if nothing happens.
+    pub(crate) fn due(&self) -> Option<Mono> {
+        let stay = self.stay.as_ref().map(|stay| stay.until);
+        let next_step = stay.or(self.search.as_ref().map(Search::due));
+        next_step.into_iter().chain(self.gauge.due()).min()
+    }
+
+    fn enter(&mut self, now: Mono, route: Route) {
+        if matches!(route, Route::Direct(_)) {
+            self.search = None;
+            self.fault = None;
+        } else {
+            self.search.get_or_insert(Search { since: now, last: now });
+        }
+        self.route = route;
+        self.since = now;
+        self.moving_until = now;
+        self.gauge = Gauge::default();
+        self.doubt = None;
+    }
+
+    fn review_direct(&mut self, now: Mono, fault: Option<PathFault>) {
+        let is_known = |it: &PathFault| {
+            now < self.moving_until || (*it == PathFault::Slow && now < self.next_trial)
+        };
+        let Some(fault) = fault.filter(|it| !is_known(it)) else {
+            self.doubt = None;
+            return;
+        };
+        let next_search = now.after(OTHER_PATH_AFTER);
+        let doubt = self.doubt.get_or_insert(Doubt {
+            since: now,
+            next_ask: now,
+            next_search,
+            answer: None,
+        });
+        let age = now.since(doubt.since);
+        if let Some((answered, rtt)) = doubt.answer {
+            if now.since(answered) >= LEAD_MIN + rtt {
+                self.leave(now, fault, rtt);
+            }
+            return;
+        }
+        if now >= doubt.next_ask {
+            doubt.next_ask = now.after((age / 4).clamp(ASK_PAUSE_MIN, ASK_PAUSE_MAX));
+            self.actions.push(Action::Ask);
+        }
+        // Without a relay, IPv4 may still work where IPv6 has failed.
+        if fault != PathFault::Slow && now >= doubt.next_search {
+            doubt.next_search = now.after(2 * age);
+            self.actions.push(Action::Search);
+        }
+    }
+
+    fn leave(&mut self, now: Mono, fault: PathFault, rtt: Duration) {
+        let least = if fault == PathFault::Slow { STAY_SLOW_MIN } else { STAY_MIN };
+        let is_relapse = now.since(self.since) < RELAPSE + 16 * rtt;
+        self.last_stay =
+            if is_relapse { (2 * self.last_stay).clamp(least, STAY_MAX) } else { least };
+        let move_time = MOVE_TIME + 8 * rtt;
+        let length = (move_time + self.last_stay).min(STAY_MAX);
+        let rate_before = self.gauge.limit().filter(|_| fault != PathFault::Silent);
+        self.stay = Some(Stay { until: now.after(length), rate_before });
+        self.moving_until = now.after(move_time);
+        self.doubt = None;
+        self.fault = Some(fault);
+        self.actions.extend([Action::Tell(fault, length), Action::Move]);
+    }
+
+    fn review_relayed(&mut self, now: Mono, fault: Option<PathFault>) {
+        let is_silent = fault == Some(PathFault::Silent);
+        if let Some(fault) = fault
+            && let Some(stay) = &self.stay
+        {
+            let rates = stay.rate_before.zip(self.gauge.limit());
+            // Then the bottleneck is on both ways, and the relay can be spared.
+            let is_no_better =
+                !is_silent && rates.is_some_and(|(before, rate)| rate < before * 3 / 2);
+            if is_no_better {
+                self.trial_pause = (2 * self.trial_pause).clamp(TRIAL_PAUSE_MIN, TRIAL_PAUSE_MAX);
+                self.next_trial = now.after(self.trial_pause);
+            }
+            if is_silent || is_no_better {
+                self.stay = None;
+                self.actions.push(Action::Tell(fault, Duration::ZERO));
+            }
+        }
+        let Some(search) = self.search.as_mut().filter(|_| self.stay.is_none()) else { return };
+        let due = if is_silent { search.last.after(SEARCH_PAUSE_MIN) } else { search.due() };
+        if now >= due {
+            search.last = now;
+            self.actions.push(Action::Search);
+        }
+    }
+}
+
+impl Search {
+    fn due(&self) -> Mono {
+        self.last
+            .after((self.last.since(self.since) / 12).clamp(SEARCH_PAUSE_MIN, SEARCH_PAUSE_MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests;

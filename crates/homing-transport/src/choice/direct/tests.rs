@@ -1,0 +1,162 @@
+use super::*;
+use crate::choice::gauge::SAMPLE_PERIOD;
+
+const RTT: Duration = Duration::from_millis(20);
+const DIRECT: Route =
+    Route::Direct(SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1));
+
+/// What a path does with a sender that offers 5 MB a second.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Path {
+    Good,
+    Dead,
+    SmallPacketsOnly,
+    Throttled,
+}
+
+impl Path {
+    const ALL: [Self; 4] = [Self::Good, Self::Dead, Self::SmallPacketsOnly, Self::Throttled];
+
+    fn traffic(self) -> Traffic {
+        let none = Traffic::default();
+        match self {
+            Self::Good => Traffic { delivered: 1_000_000, ..none },
+            Self::Dead => Traffic { unanswered: SAMPLE_PERIOD, ..none },
+            Self::SmallPacketsOnly => Traffic { delivered: 100, lost: 2_400, ..none },
+            Self::Throttled => Traffic { delivered: 25_000, busy: SAMPLE_PERIOD, ..none },
+        }
+    }
+
+    fn can_open(self) -> bool {
+        matches!(self, Self::Good | Self::Throttled)
+    }
+}
+
+/// One side, with a peer that does as it is told.
+struct World {
+    choice: Choice,
+    now: Mono,
+    route: Route,
+    actions: Vec<Action>,
+}
+
+impl World {
+    fn new() -> Self {
+        let mut world = Self {
+            choice: Choice::default(),
+            now: Mono::default(),
+            route: DIRECT,
+            actions: Vec::new(),
+        };
+        world.run(10, Path::Good, Path::Good);
+        world
+    }
+
+    /// Returns the time spent on the direct path.
+    fn run(&mut self, seconds: u64, direct: Path, relayed: Path) -> Duration {
+        let end = self.now.after(Duration::from_secs(seconds));
+        let mut on_direct = Duration::ZERO;
+        while self.now < end {
+            self.now = self.now.after(SAMPLE_PERIOD);
+            on_direct += SAMPLE_PERIOD * u32::from(self.route == DIRECT);
+            let used = if self.route == DIRECT { direct } else { relayed };
+            for action in self.choice.sample(self.now, self.route, used.traffic(), RTT) {
+                match action {
+                    Action::Ask if relayed != Path::Dead => {
+                        self.choice.on_answer(self.now.after(RTT), self.now)
+                    }
+                    Action::Move if relayed.can_open() => self.route = Route::Detour,
+                    Action::Search if direct.can_open() => self.route = DIRECT,
+                    _ => {}
+                }
+                self.actions.push(action);
+            }
+        }
+        on_direct
+    }
+
+    fn count(&self, action: Action) -> usize {
+        self.actions.iter().filter(|it| **it == action).count()
+    }
+}
+
+#[test]
+fn a_healthy_path_needs_no_action_and_no_timer() {
+    let world = World::new();
+    assert_eq!(world.actions, []);
+    assert_eq!(world.choice.due(), None);
+}
+
+#[test]
+fn a_bad_path_is_left_with_its_reason_and_taken_again_once_it_heals() {
+    let faults = [
+        (Path::Dead, PathFault::Silent),
+        (Path::SmallPacketsOnly, PathFault::Lossy),
+        (Path::Throttled, PathFault::Slow),
+    ];
+    for (path, fault) in faults {
+        let mut world = World::new();
+        assert!(world.run(8, path, Path::Good) < Duration::from_secs(3), "{path:?}");
+        assert_eq!(world.choice.fault(), Some(fault));
+        world.run(5, Path::Good, Path::Good);
+        assert_eq!(world.route, DIRECT, "{path:?}");
+        assert_eq!(world.choice.fault(), None);
+        assert_eq!(world.choice.due(), None);
+    }
+}
+
+#[test]
+fn a_dead_path_is_left_for_a_good_one_whatever_came_before() {
+    let states = || Path::ALL.into_iter().flat_map(|a| Path::ALL.map(|b| (a, b)));
+    for (first, second) in states().flat_map(|a| states().map(move |b| (a, b))) {
+        for seconds in [1, 3, 20] {
+            for (direct, relayed, good) in
+                [(Path::Dead, Path::Good, Route::Detour), (Path::Good, Path::Dead, DIRECT)]
+            {
+                let mut world = World::new();
+                world.run(seconds, first.0, first.1);
+                world.run(seconds, second.0, second.1);
+                world.run(3, direct, relayed);
+                assert_eq!(world.route, good, "after {seconds} s each of {first:?} and {second:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_outage_of_both_ways_moves_nothing() {
+    let mut world = World::new();
+    world.run(60, Path::Dead, Path::Dead);
+    assert_eq!(world.count(Action::Move), 0);
+    assert!(world.count(Action::Search) <= 4);
+}
+
+#[test]
+fn a_path_that_stays_throttled_gets_a_tenth_of_the_time() {
+    assert!(World::new().run(600, Path::Throttled, Path::Good) < Duration::from_secs(60));
+}
+
+#[test]
+fn a_slow_uplink_is_rarely_compared_with_the_relay() {
+    let mut world = World::new();
+    assert!(world.run(600, Path::Throttled, Path::Throttled) > Duration::from_secs(585));
+    assert_eq!(world.count(Action::Move), 4);
+}
+
+#[test]
+fn the_search_for_a_lost_path_slows_to_one_punch_a_minute() {
+    let mut world = World::new();
+    world.run(1_200, Path::Dead, Path::Good);
+    world.actions.clear();
+    world.run(600, Path::Dead, Path::Good);
+    assert_eq!(world.actions, [Action::Search; 10]);
+}
+
+#[test]
+fn the_peer_can_ask_for_the_detour_but_not_for_ever() {
+    let mut world = World::new();
+    world.choice.on_told(world.now, PathFault::Slow, Duration::MAX);
+    assert_eq!(world.run(30, Path::Good, Path::Good), SAMPLE_PERIOD);
+    world.run(3, Path::Good, Path::Good);
+    assert_eq!(world.route, DIRECT);
+}

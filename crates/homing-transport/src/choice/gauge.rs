@@ -1,0 +1,94 @@
+//! Finds the fault of a path from samples of its traffic.
+
+use std::time::Duration;
+
+use homing_base::Mono;
+use homing_congestion::Traffic;
+
+use super::PathFault;
+
+/// How often a path is sampled while it needs a look.
+pub(crate) const SAMPLE_PERIOD: Duration = Duration::from_millis(200);
+/// The silence that is a fault, with three round trips on top. QUIC has tried three times by then.
+const SILENCE_MAX: Duration = Duration::from_millis(500);
+/// The time over which loss and rate are measured, with two round trips on top.
+const SPAN: Duration = Duration::from_millis(800);
+/// The lost bytes below which a span proves nothing: two full packets.
+const LOST_MIN: u64 = 2_400;
+/// The bytes per second from which a path is not worth a relay's bandwidth to compare: 12 Mbit/s.
+const FAST_ENOUGH: u64 = 1_500_000;
+
+/// The recent history of one path.
+#[derive(Debug, Default)]
+pub(crate) struct Gauge {
+    sampled: Mono,
+    silent_since: Option<Mono>,
+    /// When the running span began, and its sum so far.
+    span: Option<(Mono, Traffic)>,
+    /// The bytes per second of the last span, if the path is what limited them.
+    limit: Option<u64>,
+    /// The fault that the last span showed.
+    fault: Option<PathFault>,
+}
+
+impl Gauge {
+    /// Adds the traffic since the last sample, and returns the path's fault.
+    pub(crate) fn sample(
+        &mut self,
+        now: Mono,
+        traffic: Traffic,
+        rtt: Duration,
+    ) -> Option<PathFault> {
+        let is_unanswered = !traffic.unanswered.is_zero();
+        if traffic.delivered > 0 || !is_unanswered {
+            self.silent_since = None;
+        }
+        if is_unanswered {
+            self.silent_since.get_or_insert(now);
+        }
+        self.measure(now, traffic, rtt);
+        self.sampled = now;
+        let is_silent = self.silent_since.is_some_and(|it| now.since(it) >= SILENCE_MAX + 3 * rtt);
+        if is_silent { Some(PathFault::Silent) } else { self.fault }
+    }
+
+    /// Returns the bytes per second to which the path has lately held its sender.
+    pub(crate) fn limit(&self) -> Option<u64> {
+        self.limit
+    }
+
+    /// Returns when the next sample is due, unless the path is at rest.
+    pub(crate) fn due(&self) -> Option<Mono> {
+        (self.silent_since.is_some() || self.span.is_some())
+            .then(|| self.sampled.after(SAMPLE_PERIOD))
+    }
+
+    fn measure(&mut self, now: Mono, traffic: Traffic, rtt: Duration) {
+        let next =
+            |it: &Traffic| (it.lost > 0 || !it.busy.is_zero()).then_some((now, Traffic::default()));
+        let Some((began, sum)) = &mut self.span else {
+            // This sample covers a rest of unknown length, so it only starts the span.
+            self.span = next(&traffic);
+            return;
+        };
+        sum.delivered += traffic.delivered;
+        sum.lost += traffic.lost;
+        sum.busy += traffic.busy;
+        let length = now.since(*began);
+        if length < SPAN + 2 * rtt {
+            return;
+        }
+        let rate = sum.delivered * 1_000 / length.as_millis() as u64;
+        let is_lossy = sum.lost >= LOST_MIN && sum.lost > 2 * sum.delivered;
+        let is_full = sum.busy >= length * 3 / 4;
+        // A rate that still grows belongs to the congestion controller's start, not to the path.
+        let is_steady = self.limit.is_some_and(|before| rate <= before * 5 / 4);
+        self.fault = if is_lossy {
+            Some(PathFault::Lossy)
+        } else {
+            (is_full && is_steady && rate < FAST_ENOUGH).then_some(PathFault::Slow)
+        };
+        self.limit = (is_lossy || is_full).then_some(rate);
+        self.span = next(sum);
+    }
+}

@@ -1,0 +1,19 @@
+//! Judges paths by the traffic that they carry, and chooses between them. It does no I/O and reads
+//! no clock.
+//!
+//! [`gauge`] says what is wrong with a path, and [`direct`] when a direct path is left and sought
+//! again. `docs/design/paths.md` has the rules in words.
+
+pub(crate) mod direct;
+pub(crate) mod gauge;
+
+/// Why a path was left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathFault {
+    /// Nothing was acknowledged.
+    Silent,
+    /// Most bytes were lost, as when only small packets pass.
+    Lossy,
+    /// It delivered little, although more was waiting.
+    Slow,
+}

@@ -1,0 +1,66 @@
+//! The loopback socket at which iroh finds the detour to one peer.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use iroh::EndpointId;
+use rustix::net::{AddressFamily, SocketType, sockopt};
+use tokio::net::UdpSocket;
+
+use super::PACKETS_PER_FRAME_MAX;
+use super::wire::Frame;
+use crate::batch_socket::{BATCH_BYTES, BatchSocket};
+
+/// Entries use this many ports, from this one on. Systems hand out higher ones by themselves.
+const PORTS: u16 = 16_384;
+
+/// Returns the address at which any node binds its entry for `endpoint`.
+pub(crate) fn address(endpoint: EndpointId) -> SocketAddr {
+    let [high, low, ..] = *endpoint.as_bytes();
+    SocketAddr::from((Ipv4Addr::LOCALHOST, PORTS + u16::from_be_bytes([high, low]) % PORTS))
+}
+
+pub(super) struct Entry {
+    socket: BatchSocket,
+}
+
+impl Entry {
+    /// Binds the entry for `endpoint`. `door` is iroh's local address.
+    pub(super) fn bind(endpoint: EndpointId, door: SocketAddr) -> io::Result<Self> {
+        let socket = rustix::net::socket(AddressFamily::INET, SocketType::DGRAM, None)?;
+        rustix::io::fcntl_setfd(&socket, rustix::io::FdFlags::CLOEXEC)?;
+        // Several daemons on a host may need the same entry. Each connects it to its own door, by
+        // which the system tells them apart.
+        sockopt::set_socket_reuseaddr(&socket, true)?;
+        sockopt::set_socket_reuseport(&socket, cfg!(not(target_os = "linux")))?;
+        rustix::net::bind(&socket, &address(endpoint))?;
+        let socket = std::net::UdpSocket::from(socket);
+        socket.connect(door)?;
+        socket.set_nonblocking(true)?;
+        Ok(Self { socket: BatchSocket::new(UdpSocket::from_std(socket)?)? })
+    }
+
+    /// Passes the peer's packets to iroh, or drops them as a router would.
+    pub(super) fn deliver(&self, stride: u16, bytes: &[u8]) {
+        for packet in bytes.chunks(stride.into()) {
+            rustix::net::send(&self.socket.socket, packet, rustix::net::SendFlags::empty()).ok();
+        }
+    }
+
+    /// Passes iroh's packets to `send`, until the socket fails.
+    pub(super) async fn forward(&self, send: impl Fn(Frame<'_>)) -> io::Error {
+        let mut buffer = vec![0; BATCH_BYTES];
+        loop {
+            let batch = match self.socket.recv(&mut buffer).await {
+                Ok(batch) => batch,
+                // iroh closes its socket for a moment when the network changes.
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => continue,
+                Err(error) => return error,
+            };
+            let stride = batch.stride.max(1);
+            for bytes in buffer[..batch.len].chunks(stride * PACKETS_PER_FRAME_MAX) {
+                send(Frame::Packets { stride: stride as u16, bytes });
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Moves connections from a failing direct path to the relay, and back.
+//!
+//! ```text
+//! iroh ◄──► 127.0.0.1:E entry ◄── frames, through the relay ──► the peer's entry ◄──► iroh
+//! ```
+//! iroh keeps a direct path until it has been silent for 15 s, and what was sent on it waits as long.
+//! It only closes one early for another direct path. A *detour* is therefore the way through the
+//! relay, shown to iroh as a direct path to a loopback [`entry`]. Every node lists its entry among its
+//! addresses, and a peer binds it when it is needed. One of the [`punches`] then opens the path, and
+//! the [`selector`] picks it.
+//!
+//! [`crate::choice`] decides, and [`peer`] acts. See `docs/decisions/025-detours.md`.
+
+pub(crate) mod entry;
+mod peer;
+mod punches;
+pub(crate) mod selector;
+pub(crate) mod wire;
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use homing_base::Mono;
+use homing_system::clock;
+use iroh::endpoint::{Connection, Path};
+use iroh::{EndpointId, TransportAddr};
+use parking_lot::Mutex;
+
+use self::peer::Peer;
+use self::punches::Punches;
+use self::selector::Selector;
+use self::wire::{Frame, Signal};
+use crate::choice::PathFault;
+use crate::doors::instance_of;
+use crate::shared::Shared;
+use crate::tasks::Tasks;
+
+/// Full packets of this number fit into the 64 KiB that a relay takes at once.
+const PACKETS_PER_FRAME_MAX: usize = 32;
+
+/// The peers that have a connection with the main door.
+#[derive(Default)]
+pub(crate) struct Detours {
+    pub(crate) selector: Arc<Selector>,
+    /// The peers' tasks, which carry the close of a connection and so stop after the doors.
+    pub(crate) tasks: Tasks,
+    peers: Mutex<HashMap<EndpointId, Arc<Peer>>>,
+    punches: Punches,
+}
+
+impl Detours {
+    /// Returns why the direct path to an endpoint was left, while there is none.
+    pub(crate) fn fault(&self, endpoint: EndpointId) -> Option<PathFault> {
+        self.peer(endpoint)?.choice.lock().fault()
+    }
+
+    fn peer(&self, endpoint: EndpointId) -> Option<Arc<Peer>> {
+        self.peers.lock().get(&endpoint).cloned()
+    }
+
+    /// Forgets a peer and returns `true`, unless it has just gained a connection.
+    fn forget(&self, endpoint: EndpointId) -> bool {
+        let mut peers = self.peers.lock();
+        let is_unused = peers.get(&endpoint).is_none_or(|peer| peer.added.lock().is_empty());
+        if is_unused {
+            peers.remove(&endpoint);
+        }
+        is_unused
+    }
+}
+
+/// Starts to take frames from the relays and requests for punches.
+pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
+    tasks.spawn(punches::run(shared.clone()));
+    let weak = Arc::downgrade(shared);
+    shared.relays.offer_packets(Box::new(move |from, packet| {
+        let Some(frame) = Frame::decode(packet) else { return false };
+        if let Some(shared) = weak.upgrade() {
+            receive(&shared, from, frame);
+        }
+        true
+    }));
+}
+
+/// Looks after the paths of a connection of the main door, until it closes.
+pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection) {
+    let endpoint = connection.remote_id();
+    let mut peers = shared.detours.peers.lock();
+    let peer = peers.entry(endpoint).or_insert_with(|| {
+        let peer = Arc::new(Peer::default());
+        shared.detours.tasks.spawn(peer::run(shared.clone(), endpoint, peer.clone()));
+        peer
+    });
+    peer.added.lock().push(connection.clone());
+    peer.changed.notify_one();
+}
+
+/// Returns whether a path of a connection passes no relay. iroh takes a detour for such a path.
+#[must_use]
+pub fn is_direct(connection: &Connection, path: &Path<'_>) -> bool {
+    matches!(path.remote_addr(), TransportAddr::Ip(it) if *it != entry::address(connection.remote_id()))
+}
+
+/// Returns whether the main door lists an address only for the sake of detours.
+pub(crate) fn is_internal(main: EndpointId, address: SocketAddr) -> bool {
+    address == entry::address(main) || punches::is_shown(address)
+}
+
+fn receive(shared: &Shared, from: EndpointId, frame: Frame<'_>) {
+    let Some(peer) = shared.detours.peer(from) else { return };
+    match frame {
+        Frame::Packets { stride, bytes } => {
+            if let Some(entry) = &*peer.entry.lock() {
+                entry.deliver(stride, bytes);
+            }
+        }
+        Frame::Signal(_) if !shared.admission.holds(instance_of(from)) => {}
+        Frame::Signal(Signal::Ask(number)) => {
+            send(shared, from, Frame::Signal(Signal::Answer(number)))
+        }
+        Frame::Signal(Signal::Answer(number)) => {
+            peer.choice.lock().on_answer(clock::since_boot(), Mono(number));
+        }
+        Frame::Signal(Signal::Stay(fault, length)) => {
+            peer.choice.lock().on_told(clock::since_boot(), fault, length);
+            peer.changed.notify_one();
+        }
+    }
+}
+
+fn send(shared: &Shared, to: EndpointId, frame: Frame<'_>) {
+    shared.relays.send_packet(to, frame.encode().into());
+}

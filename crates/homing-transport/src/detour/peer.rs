@@ -1,0 +1,227 @@
+//! Samples the connections with one peer, and carries out its [`Choice`].
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::{Wake, Waker};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::OptionFuture;
+use futures_util::stream::{BoxStream, SelectAll};
+use homing_base::Mono;
+use homing_congestion::{Meter, Traffic};
+use homing_system::clock;
+use iroh::endpoint::{Connection, Path, WeakConnectionHandle};
+use iroh::{EndpointId, TransportAddr};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tracing::{debug, info};
+
+use super::entry::{self, Entry};
+use super::selector::Rank;
+use super::wire::{Frame, Signal};
+use super::{is_direct, send};
+use crate::choice::direct::{Action, Choice, Route};
+use crate::doors::instance_of;
+use crate::pool::alive;
+use crate::shared::Shared;
+use crate::tasks::Tasks;
+
+/// What a peer's task shares with those that receive its connections and packets.
+#[derive(Default)]
+pub(super) struct Peer {
+    pub(super) choice: Mutex<Choice>,
+    pub(super) entry: Mutex<Option<Arc<Entry>>>,
+    /// The connections that the task has not seen yet.
+    pub(super) added: Mutex<Vec<Connection>>,
+    /// Fires for a new connection or signal.
+    pub(super) changed: Notify,
+}
+
+/// Fires when the meter of a path in use rings.
+#[derive(Default)]
+struct Bell(Notify);
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
+struct Watcher {
+    shared: Arc<Shared>,
+    endpoint: EndpointId,
+    peer: Arc<Peer>,
+    bell: Arc<Bell>,
+    route: Route,
+    ranks: Vec<(SocketAddr, Rank)>,
+    /// The task behind the entry.
+    forwarder: Option<Tasks>,
+}
+
+/// Runs until the peer's last connection has closed.
+pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Peer>) {
+    let mut watcher = Watcher {
+        shared,
+        endpoint,
+        peer: peer.clone(),
+        bell: Arc::default(),
+        route: Route::Relay,
+        ranks: Vec::new(),
+        forwarder: None,
+    };
+    // Weak, because a connection closes when its users have dropped it.
+    let mut connections: Vec<WeakConnectionHandle> = Vec::new();
+    let mut path_changes: SelectAll<BoxStream<'static, ()>> = SelectAll::new();
+    loop {
+        for connection in std::mem::take(&mut *peer.added.lock()) {
+            connections.push(connection.weak_handle());
+            path_changes.push(connection.path_events().map(drop).boxed());
+        }
+        connections.retain(|it| it.upgrade().is_some_and(|it| alive(&it)));
+        if connections.is_empty() || path_changes.is_empty() {
+            watcher.set_ranks(Vec::new());
+            if watcher.shared.detours.forget(endpoint) {
+                return;
+            }
+            continue;
+        }
+        watcher.review(&connections);
+        let due = peer.choice.lock().due();
+        let is_watching = peer.choice.lock().is_watching();
+        let timer = OptionFuture::from(due.map(|due| sleep(due.since(clock::since_boot()))));
+        tokio::select! {
+            () = peer.changed.notified() => {}
+            _ = path_changes.next() => {}
+            () = watcher.bell.0.notified(), if !is_watching => {}
+            Some(()) = timer => {}
+        }
+    }
+}
+
+impl Watcher {
+    fn review(&mut self, connections: &[WeakConnectionHandle]) {
+        let open: Vec<_> = connections.iter().filter_map(WeakConnectionHandle::upgrade).collect();
+        let route = open.iter().find_map(route_of).unwrap_or(self.route);
+        if route == Route::Relay && !self.peer.choice.lock().has_alternative() {
+            return;
+        }
+        let now = clock::since_boot();
+        let (traffic, rtt) = self.read_meters(&open);
+        let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
+        self.log_change(route);
+        self.arrange_paths(&open);
+        // A stranger's link carries no stream, and is simply dialled again.
+        if self.shared.admission.holds(instance_of(self.endpoint)) {
+            let is_dialler = open.iter().any(|it| it.side().is_client());
+            for action in actions {
+                self.perform(now, action, is_dialler);
+            }
+        }
+    }
+
+    /// Returns the sum of the traffic on the route in use, and its round trip.
+    fn read_meters(&self, open: &[Connection]) -> (Traffic, Duration) {
+        let bell = Waker::from(self.bell.clone());
+        let mut sum = Traffic::default();
+        let mut rtt = Duration::ZERO;
+        for connection in open {
+            let paths = connection.paths();
+            let Some(used) = paths.iter().find(Path::is_selected) else { continue };
+            let Some(meter) = connection.congestion_state(used.id()).and_then(Meter::of) else {
+                continue;
+            };
+            let traffic = meter.read(&bell);
+            sum.delivered += traffic.delivered;
+            sum.lost += traffic.lost;
+            sum.busy = sum.busy.max(traffic.busy);
+            sum.unanswered = sum.unanswered.max(traffic.unanswered);
+            rtt = rtt.max(used.rtt());
+        }
+        (sum, rtt)
+    }
+
+    fn log_change(&mut self, route: Route) {
+        let before = std::mem::replace(&mut self.route, route);
+        let peer = || Some(self.shared.admission.peer_of(instance_of(self.endpoint))?.fmt_short());
+        match (before, route) {
+            (Route::Direct(path), Route::Detour) => {
+                let fault = self.peer.choice.lock().fault().map(tracing::field::debug);
+                info!(peer = peer(), %path, fault, "left a failing direct path for the relay");
+            }
+            (Route::Detour, Route::Direct(path)) => {
+                info!(peer = peer(), %path, "back on a direct path")
+            }
+            _ => {}
+        }
+    }
+
+    /// Keeps the entry while it is wanted or used, and ranks the paths as the choice does.
+    fn arrange_paths(&mut self, open: &[Connection]) {
+        let address = entry::address(self.endpoint);
+        let is_preferred = self.peer.choice.lock().prefers_detour();
+        let leads_there = |path: Path<'_>| *path.remote_addr() == TransportAddr::Ip(address);
+        if !is_preferred && !open.iter().any(|it| it.paths().iter().any(leads_there)) {
+            self.forwarder = None;
+            *self.peer.entry.lock() = None;
+        } else if self.forwarder.is_none() {
+            match self.open_entry(address) {
+                Ok(forwarder) => self.forwarder = Some(forwarder),
+                Err(error) => debug!(%address, %error, "cannot open the entry of a detour"),
+            }
+        }
+        let rank = if is_preferred { Rank::PreferredDetour } else { Rank::Detour };
+        let detour = self.forwarder.is_some().then_some((address, rank));
+        let doubted = self.peer.choice.lock().doubted().map(|it| (it, Rank::Doubted));
+        self.set_ranks(detour.into_iter().chain(doubted).collect());
+    }
+
+    fn open_entry(&self, address: SocketAddr) -> std::io::Result<Tasks> {
+        if self.shared.detours.selector.knows(address) {
+            // It leads to another peer, whose key begins alike.
+            return Err(std::io::ErrorKind::AddrInUse.into());
+        }
+        let door = self.shared.doors.local_v4().ok_or(std::io::ErrorKind::AddrNotAvailable)?;
+        let entry = Arc::new(Entry::bind(self.endpoint, door)?);
+        *self.peer.entry.lock() = Some(entry.clone());
+        let shared = self.shared.clone();
+        let endpoint = self.endpoint;
+        let forwarder = Tasks::default();
+        forwarder.spawn(async move {
+            let error = entry.forward(|frame| send(&shared, endpoint, frame)).await;
+            debug!(%address, %error, "the entry of a detour has failed");
+        });
+        Ok(forwarder)
+    }
+
+    fn set_ranks(&mut self, ranks: Vec<(SocketAddr, Rank)>) {
+        self.shared.detours.selector.replace(&self.ranks, &ranks);
+        self.ranks = ranks;
+    }
+
+    fn perform(&self, now: Mono, action: Action, is_dialler: bool) {
+        debug!(endpoint = %self.endpoint.fmt_short(), route = ?self.route, ?action, "choosing a path");
+        let signal = |signal| send(&self.shared, self.endpoint, Frame::Signal(signal));
+        let punches = &self.shared.detours.punches;
+        match action {
+            Action::Ask => signal(Signal::Ask(now.0)),
+            Action::Tell(fault, length) => signal(Signal::Stay(fault, length)),
+            // In QUIC, only the dialler of a connection opens paths.
+            Action::Move | Action::Search if !is_dialler => {}
+            Action::Move => punches.moves.notify_one(),
+            Action::Search => punches.searches.notify_one(),
+        }
+    }
+}
+
+/// Returns the route of a connection, unless it is between two.
+fn route_of(connection: &Connection) -> Option<Route> {
+    let paths = connection.paths();
+    let used = paths.iter().find(Path::is_selected)?;
+    Some(match used.remote_addr() {
+        TransportAddr::Ip(address) if is_direct(connection, &used) => Route::Direct(*address),
+        TransportAddr::Ip(_) => Route::Detour,
+        _ => Route::Relay,
+    })
+}

@@ -1,0 +1,58 @@
+//! Makes iroh probe the addresses of its peers.
+//!
+//! iroh has no call for that, but does it whenever this node gains an address. So the node shows one
+//! for a moment that leads nowhere. That reaches every peer, so the pause between two punches grows
+//! with their number.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use crate::shared::Shared;
+
+/// The port of the addresses that are shown: discard (RFC 863).
+const PORT: u16 = 9;
+/// How long an address is shown, which is also the shortest pause.
+const SHOWN_FOR: Duration = Duration::from_millis(300);
+/// The further pause for each peer, before a punch that is known to help.
+const MOVE_PAUSE_PER_PEER: Duration = Duration::from_millis(5);
+/// The same before one that may.
+const SEARCH_PAUSE_PER_PEER: Duration = Duration::from_millis(150);
+
+/// The requests for a punch. One punch serves all that wait.
+#[derive(Default)]
+pub(super) struct Punches {
+    pub(super) moves: Notify,
+    pub(super) searches: Notify,
+}
+
+/// Returns whether an address is one of those that are shown.
+pub(super) fn is_shown(address: SocketAddr) -> bool {
+    address.ip().is_loopback() && address.port() == PORT
+}
+
+/// Runs until the transport stops.
+pub(super) async fn run(shared: Arc<Shared>) {
+    let Some(main) = shared.doors.pair().map(|pair| pair.main) else { return };
+    let Punches { moves, searches } = &shared.detours.punches;
+    // An address of the previous punch would not count as new.
+    for host in (2..=u8::MAX).cycle() {
+        let peers = shared.detours.peers.lock().len() as u32;
+        tokio::select! {
+            () = request_after(MOVE_PAUSE_PER_PEER * peers, moves) => {}
+            () = request_after(SEARCH_PAUSE_PER_PEER * peers, searches) => {}
+        }
+        let address = SocketAddr::from(([127, 0, 0, host], PORT));
+        main.add_external_addr(address).await;
+        sleep(SHOWN_FOR).await;
+        main.remove_external_addr(&address).await;
+    }
+}
+
+async fn request_after(pause: Duration, requests: &Notify) {
+    sleep(pause).await;
+    requests.notified().await;
+}
