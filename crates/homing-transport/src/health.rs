@@ -1,4 +1,4 @@
-//! The state of the relays in use.
+//! The state of the relays and lanes in use, for diagnosis.
 
 use homing_base::RelayRef;
 use homing_core::io::EndpointFacts;
@@ -28,4 +28,39 @@ pub struct NetworkState {
     pub relays: Vec<RelayHealth>,
     /// The MTU, if it is too small for QUIC.
     pub insufficient_mtu: Option<u32>,
+}
+
+/// A fault on the way to a relay. The connection may work in spite of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RelayFault {
+    /// Its name does not resolve, and no earlier address is known.
+    Dns,
+    /// Its name does not resolve, so the last good addresses are used.
+    DnsStale,
+    /// Its name took seconds to resolve.
+    DnsSlow,
+    /// IPv6 stayed silent, while IPv4 connected.
+    Ipv6,
+    /// Full packets were lost, so the connection sends small ones.
+    Mtu,
+}
+
+/// The TCP lanes with one endpoint.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LaneState {
+    /// The lanes that are connected, whichever side has opened them.
+    pub open: usize,
+    /// Why the latest lane was given up, until another one works.
+    pub fault: Option<LaneFault>,
+}
+
+/// Why a lane was given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LaneFault {
+    /// TCP did not connect.
+    Unconnected,
+    /// The connection ended, stalled or delivered wrong bytes.
+    Broken,
+    /// It carried much less than QUIC.
+    Slow,
 }
