@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use homing_api::{ApiError, Code};
 use homing_retry::{Call, CallLimit, Fate, Loss, Recipient, Verdict};
@@ -16,7 +17,7 @@ use crate::connection::{Connection, Form};
 use crate::failure::Failure;
 use crate::hop::{FAREWELL_GIVEN, FAREWELL_WANTED, KEEP_ALIVE};
 use crate::kept::{Key, Needs};
-use crate::limits::{BACK_TO_BACK, REPLAY_BYTES_MAX};
+use crate::limits::{BACK_TO_BACK, DELIVERY_PATIENCE, REPLAY_BYTES_MAX};
 use crate::mesh::{Host, Replica};
 use crate::outcome::AwaitedHead;
 use crate::received::Received;
@@ -89,10 +90,10 @@ impl<'a> Exchange<'a> {
         let request = self.request(connection)?;
         let host = connection.host.clone();
         // A safe request can afford to wait for the stream to break, since it is then repeated.
-        let is_watched = !self.is_safe() && connection.idle > BACK_TO_BACK;
+        let is_urgent = !self.is_safe() && connection.idle > BACK_TO_BACK;
         let response = {
             let sent = pin!(connection.send(request, Form::Origin));
-            let sent = self.await_head(host.as_deref(), is_watched, sent).await?;
+            let sent = self.await_head(host.as_deref(), is_urgent, sent).await?;
             sent.map_err(|cause| Failure::of_http(self.target, &cause))?
         };
         if !self.was_kept {
@@ -108,9 +109,9 @@ impl<'a> Exchange<'a> {
         let host = channel.stream().host.clone();
         // The rest of a burst learns of a dead host as soon as it would on new streams.
         let may_wait = self.is_safe() && channel.is_alone;
-        let is_watched = !may_wait && channel.idle > BACK_TO_BACK;
+        let is_urgent = !may_wait && channel.idle > BACK_TO_BACK;
         let sent = pin!(channel.send(&self.head, self.outgoing()?));
-        let sent = self.await_head(Some(&*host), is_watched, sent).await?;
+        let sent = self.await_head(Some(&*host), is_urgent, sent).await?;
         sent.map_err(|Lost { cause, is_unprocessed }| {
             Failure::of_cause(self.target, &*cause, is_unprocessed)
         })
@@ -130,19 +131,23 @@ impl<'a> Exchange<'a> {
         })
     }
 
-    /// Runs `sent`. If the host `is_watched`, this fails once that is known to have died.
+    /// Runs `sent`. It fails if the host is offline and has not acknowledged the request.
     async fn await_head<T, E>(
         &self,
         host: Option<&dyn Host>,
-        is_watched: bool,
+        is_urgent: bool,
         sent: impl Future<Output = Result<T, E>>,
     ) -> Result<Result<T, E>, Failure> {
         if let Some(host) = host {
             host.on_request();
         }
         let is_gone = async {
-            let Some(host) = host.filter(|_| is_watched) else { return false };
-            host.is_gone().await
+            let Some(host) = host else { return false };
+            if is_urgent {
+                return host.is_gone(Duration::ZERO).await;
+            }
+            tokio::time::sleep(DELIVERY_PATIENCE).await;
+            host.is_gone(DELIVERY_PATIENCE).await
         };
         let awaited = AwaitedHead(self.replica.as_deref());
         let sent = tokio::select! {

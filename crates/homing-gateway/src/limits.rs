@@ -47,7 +47,10 @@ pub const STREAM_IDLE_MAX: Duration = Duration::from_secs(28);
 pub const LONG_IDLE_MAX: usize = 256;
 /// How long further ones are kept. Each takes a place at its host that another caller may need.
 pub const SURPLUS_IDLE_MAX: Duration = Duration::from_secs(5);
-/// Requests that follow each other this closely outlast an outage, as one running request does.
+/// How long a safe request may be unacknowledged before its host is probed. Its stream would wait
+/// for minutes, which suits only a request that has arrived.
+pub const DELIVERY_PATIENCE: Duration = Duration::from_secs(11);
+/// Requests that follow each other this closely have that long too, even if they are not safe.
 pub const BACK_TO_BACK: Duration = Duration::from_millis(50);
 /// How long a connection that may close unannounced can have been idle and still carry a request
 /// that cannot be repeated. gunicorn closes one after 2 s, and so does an older daemon that drains.

@@ -1,6 +1,7 @@
 //! The gateway's interface to peers, implemented by the node and by tests.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::{ApiError, Code};
@@ -66,8 +67,8 @@ pub trait Host: Send + Sync + 'static {
     /// Returns whether a request should have been acknowledged by now, and has not.
     fn is_overdue(&self) -> bool;
 
-    /// Waits to see whether the host has died without acknowledging the request just sent.
-    async fn is_gone(&self) -> bool;
+    /// Waits to see whether the host has died without acknowledging a request of this age.
+    async fn is_gone(&self, age: Duration) -> bool;
 
     /// Returns whether the stream may become a [shared](crate::shared) one.
     fn offers_sharing(&self) -> bool;

@@ -122,18 +122,20 @@ impl WatchedHost {
         is_overdue
     }
 
-    async fn is_gone(&self) -> bool {
-        let sent = self.now();
+    async fn is_gone(&self, age: Duration) -> bool {
+        let asked = self.now();
         tokio::time::sleep(self.ack_time_max()).await;
         let is_owed = || {
             let awaited = *self.awaited.lock();
-            awaited.is_some_and(|(count, since)| since <= sent && self.acknowledgements() == count)
+            awaited.is_some_and(|(count, since)| {
+                since.after(age) <= asked && self.acknowledgements() == count
+            })
         };
         let mut failed = self.failed_probe.lock().await;
-        if *failed < Some(sent) && is_owed() && Box::pin(self.fails_probe()).await {
+        if *failed < Some(asked) && is_owed() && Box::pin(self.fails_probe()).await {
             *failed = Some(self.now());
         }
-        *failed >= Some(sent) && is_owed()
+        *failed >= Some(asked) && is_owed()
     }
 }
 
@@ -155,8 +157,8 @@ impl Host for StreamHost {
         self.watched.is_overdue()
     }
 
-    async fn is_gone(&self) -> bool {
-        self.watched.is_gone().await
+    async fn is_gone(&self, age: Duration) -> bool {
+        self.watched.is_gone(age).await
     }
 
     fn offers_sharing(&self) -> bool {

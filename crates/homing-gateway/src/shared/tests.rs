@@ -116,7 +116,7 @@ impl Host for Unwatched {
         false
     }
 
-    async fn is_gone(&self) -> bool {
+    async fn is_gone(&self, _: Duration) -> bool {
         false
     }
 
