@@ -33,6 +33,7 @@ pub mod health;
 mod https;
 mod keep_alive;
 pub mod lanes;
+mod lifetime;
 pub mod limits;
 mod link_handle;
 mod links;
@@ -220,7 +221,7 @@ impl Transport {
         let handle = self.shared.links.handle(link);
         self.shared.links.close(link, reason);
         if let (ByeReason::Superseded, Some(old)) = (reason, handle) {
-            streams::drain_superseded(&self.shared, &self.tasks, old);
+            lifetime::drain_superseded(&self.shared, &self.tasks, old);
         }
     }
 

@@ -17,7 +17,7 @@ pub const HANDSHAKES_UNCHECKED_MAX: usize = 32;
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The free places below which slow handshakes are dropped.
 pub(crate) const HANDSHAKES_FREE_MIN: usize = HANDSHAKES_MAX / 4;
-/// The longest that any step of an incoming connection takes. It is QUIC's idle timeout.
+/// The longest that any step of an incoming connection takes. It is a link's idle timeout.
 pub(crate) const HANDSHAKE_STEP_MAX: Duration = Duration::from_secs(30);
 /// How long an incoming connection waits for the core to admit its endpoint, unless the core is behind.
 pub const ADMIT_GRACE: Duration = Duration::from_millis(500);
@@ -74,13 +74,25 @@ pub const STREAMS_WINDOW_BYTES: u32 = 64 << 20;
 /// The application streams that a link shares its connection with. Their windows of 1.25 MB each
 /// leave it room in QUIC's send buffer of 10 MB.
 pub(crate) const STREAMS_BESIDE_LINK_MAX: u64 = 7;
-/// How long streams survive the loss of their peer's link, which takes 2 s to detect. This
-/// covers a 10 s outage and the reconnect after it.
-pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(11);
+/// How long streams survive their peer's silence: an outage of two minutes, and the reconnect after
+/// it. It is QUIC's idle timeout for their connections.
+pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(130);
+/// How long they survive the link of a peer that seems to have exited. If only its connection to the
+/// relay was reset, it is back sooner.
+pub(crate) const STREAM_EXIT_GRACE: Duration = Duration::from_secs(11);
+/// The time without an acknowledgement from which a connection without a link is pinged.
+pub(crate) const STREAM_PING_AFTER: Duration = Duration::from_secs(2);
+/// The longest time between a killed peer's last message and its departure from a relay. A link in
+/// use has a message every 0.8 s, and a relay's shortest timeout is 2 s.
+pub(crate) const DEPARTURE_GAP_MAX: Duration = Duration::from_millis(1_100);
+/// How long a departure is remembered at least.
+pub(crate) const DEPARTURE_MEMORY: Duration = Duration::from_secs(30);
+/// The departures that are remembered for one relay. Further ones look like outages.
+pub(crate) const DEPARTURES_MAX: usize = 4_096;
 /// How long a connection without a link must have sent no stream data before it may be let go. The
 /// last bytes of a closed stream may need to be sent again.
 pub(crate) const STREAM_LINGER: Duration = Duration::from_secs(4);
-/// How often a stream connection without a link is checked for a dead or restarted peer.
+/// How often a stream connection without a link is checked.
 pub const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// The timeout for flushing a link before closing it.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -152,8 +164,6 @@ pub const REBIND_DELAY: Duration = Duration::from_millis(300);
 /// The initial round-trip estimate, the same as Chromium's. With the 333 ms of RFC 9002 §6.2.2, a
 /// lost first packet would cost a second. On slower paths the first packet is sent twice.
 pub const RTT_FIRST_GUESS: Duration = Duration::from_millis(100);
-/// The longest silence on a connection that works. QUIC sends a packet every 5 s.
-pub(crate) const KEEP_ALIVE_GAP_MAX: Duration = Duration::from_secs(6);
 /// The interval between a public node's keep-alives; shorter than the 5 s that iroh insists on.
 pub(crate) const KEEP_ALIVE_PUBLIC: Duration = Duration::from_millis(4_850);
 /// The links that get theirs at once, and the pause before the next ones. A batch fits into the

@@ -1,9 +1,12 @@
 //! Ends a link, and closes its connection unless streams share that.
 
+use std::sync::Arc;
+
 use homing_base::Mono;
 use homing_core::message::ByeReason;
 use homing_system::clock;
 use iroh::endpoint::{Connection, VarInt};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -19,12 +22,24 @@ use crate::types::ALPN_SHARED;
 pub(crate) struct LinkHandle {
     pub(crate) connection: Connection,
     pub(crate) connected_at: Mono,
+    heard_at: Arc<Mutex<Mono>>,
     has_ended: watch::Sender<bool>,
 }
 
 impl LinkHandle {
     pub(crate) fn new(connection: Connection) -> Self {
-        Self { connection, connected_at: clock::since_boot(), has_ended: watch::Sender::new(false) }
+        let connected_at = clock::since_boot();
+        let heard_at = Arc::new(Mutex::new(connected_at));
+        Self { connection, connected_at, heard_at, has_ended: watch::Sender::new(false) }
+    }
+
+    pub(crate) fn on_message(&self) {
+        *self.heard_at.lock() = clock::since_boot();
+    }
+
+    /// Returns when the latest message arrived.
+    pub(crate) fn heard_at(&self) -> Mono {
+        *self.heard_at.lock()
     }
 
     /// Ends the link without flushing it.

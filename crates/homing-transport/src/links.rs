@@ -142,13 +142,6 @@ impl Links {
         !self.ids_with(endpoint).is_empty()
     }
 
-    /// Returns whether a link to this endpoint ends at our main door.
-    pub(crate) fn reaches_from_main(&self, endpoint: InstanceId) -> bool {
-        let ids = self.ids_with(endpoint);
-        let table = self.table();
-        ids.iter().filter_map(|id| table.get(id)).any(|link| link.door == Door::Main)
-    }
-
     /// Returns whether a link of the main door has no direct path.
     pub(crate) fn seeks_direct_path(&self) -> bool {
         let table = self.table();
@@ -263,6 +256,7 @@ async fn read(
         let input = match next {
             Ok(Some(bytes)) => match Message::decode(&bytes) {
                 Ok(message) => {
+                    handle.on_message();
                     // A peer sends these before it has heard from us.
                     let is_unprompted =
                         matches!(message, Message::Hello(_) | Message::Candidates(_));

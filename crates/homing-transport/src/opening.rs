@@ -27,8 +27,7 @@ use crate::pool::{Slot, alive};
 use crate::reset::ResetCause;
 use crate::shared::Shared;
 use crate::stream::{
-    Acceptance, OpenedStream, RESET_REFUSED, StreamError, StreamHeader, read_frame, read_reply,
-    write_frame,
+    Acceptance, OpenedStream, StreamError, StreamHeader, read_frame, read_reply, write_frame,
 };
 use crate::types::ALPN_STREAM;
 use crate::{dial, limits, path, sharing, spans, streams};
@@ -70,8 +69,9 @@ impl Opening<'_> {
     async fn run(&self, slot: &Slot) -> Result<(OpenedStream, Acceptance), StreamError> {
         let (connection, pooled) = self.connection(slot).await?;
         let may_repeat = || !self.first.is_some_and(FirstBytes::may_have_arrived);
+        let is_replaced = || !alive(&connection) || !slot.holds(&connection);
         match self.send_header(slot, &connection).await {
-            Err(StreamError::Broken(reason)) if pooled && !alive(&connection) && may_repeat() => {
+            Err(StreamError::Broken(reason)) if pooled && is_replaced() && may_repeat() => {
                 debug!(error = reason, "a pooled connection was replaced");
                 let (fresh, _) = self.connection(slot).await?;
                 self.send_header(slot, &fresh).await
@@ -180,8 +180,8 @@ impl Opening<'_> {
         Ok((OpenedStream { send, recv, protocol, connection: connection.clone() }, acceptance))
     }
 
-    /// Waits for `step`, or returns `None` when the caller's patience ends. A slow peer's other streams
-    /// must keep running, so the connection is closed only if it is silent for a whole `period`.
+    /// Waits for `step`, or returns `None` when the caller's patience ends. It fails if the
+    /// connection is silent for a whole `period`, but leaves that open for its other streams.
     async fn wait<F: Future>(
         &self,
         connection: &Connection,
@@ -201,9 +201,9 @@ impl Opening<'_> {
             // A peer whose link lags too is overloaded. If it is dead, the core closes that link.
             let is_busy = self.is_linked() && self.prompt_acknowledgements() <= acknowledged;
             if packets_received(connection) == packets && !is_busy {
-                // Without a link this is an outage, which the open streams may survive.
+                // In an outage, a new connection would do no better.
                 if self.is_linked() || !self.has_time() {
-                    spans::close(connection, RESET_REFUSED, "replaced");
+                    self.shared.streams.retire(connection);
                 }
                 return Err(StreamError::Broken(self.no_answer()));
             }

@@ -27,7 +27,13 @@ pub(crate) struct Streams {
 struct Entry {
     slot: Arc<Slot>,
     leases: usize,
-    connections: Vec<Connection>,
+    connections: Vec<Pooled>,
+}
+
+struct Pooled {
+    connection: Connection,
+    /// Fires when new streams no longer take it.
+    retired: Arc<Notify>,
 }
 
 /// What the streams that are being opened to one endpoint share.
@@ -79,11 +85,11 @@ impl Streams {
     }
 
     /// Adds a connection, and returns how many its endpoint has.
-    pub(crate) fn insert(&self, connection: &Connection) -> usize {
+    pub(crate) fn insert(&self, connection: &Connection, retired: Arc<Notify>) -> usize {
         let mut endpoints = self.endpoints.lock();
         let entry = endpoints.entry(remote_of(connection)).or_default();
-        entry.connections.retain(alive);
-        entry.connections.push(connection.clone());
+        entry.connections.retain(|it| alive(&it.connection));
+        entry.connections.push(Pooled { connection: connection.clone(), retired });
         entry.connections.len()
     }
 
@@ -91,8 +97,8 @@ impl Streams {
     pub(crate) fn connections_with(&self, endpoint: InstanceId) -> Vec<Connection> {
         let mut endpoints = self.endpoints.lock();
         let Some(entry) = endpoints.get_mut(&endpoint) else { return Vec::new() };
-        entry.connections.retain(alive);
-        let open = entry.connections.clone();
+        entry.connections.retain(|it| alive(&it.connection));
+        let open = entry.connections.iter().map(|it| it.connection.clone()).collect();
         if entry.is_unused() {
             endpoints.remove(&endpoint);
         }
@@ -106,15 +112,42 @@ impl Streams {
     pub(crate) fn close_if_unused(&self, endpoint: InstanceId, id: usize) {
         let mut endpoints = self.endpoints.lock();
         if let Some(entry) = endpoints.get_mut(&endpoint).filter(|entry| entry.leases == 0)
-            && let Some(index) = entry.connections.iter().position(|it| it.stable_id() == id)
+            && let Some(index) =
+                entry.connections.iter().position(|it| it.connection.stable_id() == id)
         {
-            let weak = entry.connections.swap_remove(index).weak_handle();
-            entry.connections.extend(weak.upgrade());
+            let Pooled { connection, retired } = entry.connections.swap_remove(index);
+            let weak = connection.weak_handle();
+            drop(connection);
+            entry
+                .connections
+                .extend(weak.upgrade().map(|connection| Pooled { connection, retired }));
+        }
+    }
+
+    /// Makes new streams dial another connection. This one lasts as long as its open streams.
+    pub(crate) fn retire(&self, connection: &Connection) {
+        let is_same = |other: &Connection| other.stable_id() == connection.stable_id();
+        let endpoints = self.endpoints.lock();
+        let Some(entry) = endpoints.get(&remote_of(connection)) else { return };
+        // If the slot is locked, its replacement is being dialled.
+        if let Ok(mut outgoing) = entry.slot.outgoing.try_lock()
+            && let Some(pooled) = entry.connections.iter().find(|it| is_same(&it.connection))
+        {
+            outgoing.take_if(|held| held.upgrade().is_some_and(|it| is_same(&it)));
+            pooled.retired.notify_one();
         }
     }
 
     pub(crate) fn draining(&self) -> parking_lot::MutexGuard<'_, BTreeSet<InstanceId>> {
         self.draining.lock()
+    }
+}
+
+impl Slot {
+    /// Returns whether new streams take this connection.
+    pub(crate) fn holds(&self, connection: &Connection) -> bool {
+        let held = self.outgoing.try_lock().ok().and_then(|held| held.as_ref()?.upgrade());
+        held.is_some_and(|it| it.stable_id() == connection.stable_id())
     }
 }
 

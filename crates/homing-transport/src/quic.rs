@@ -11,6 +11,7 @@ use iroh::endpoint::{
 
 use crate::limits::{
     FRONT_PACKET_BYTES, LINK_WINDOW_BYTES, MTU_STEP_BYTES, RTT_FIRST_GUESS, STREAM_CREDIT,
+    STREAM_OUTAGE_MAX,
 };
 use crate::types::{ALPN_MESH, TransportConfig};
 
@@ -39,6 +40,7 @@ pub(crate) fn for_streams(congestion: Congestion) -> QuicTransportConfig {
     search.minimum_change(MTU_STEP_BYTES);
     common(congestion)
         .max_concurrent_bidi_streams(STREAM_CREDIT.into())
+        .max_idle_timeout(STREAM_OUTAGE_MAX.try_into().ok())
         .mtu_discovery_config(Some(search))
         .build()
 }

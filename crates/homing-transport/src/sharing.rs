@@ -44,6 +44,10 @@ pub(crate) fn join_link(shared: &Arc<Shared>, endpoint: InstanceId) -> Option<Li
     let ids = shared.links.ids_with(endpoint).into_iter();
     let link =
         ids.filter_map(|id| shared.links.handle(id)).rfind(|it| is_usable(&it.connection))?;
+    // A connection that is in the pool already has been retired.
+    if shared.streams.connections_with(endpoint).iter().any(|it| link.is_on(it)) {
+        return None;
+    }
     streams::register(shared, &link.connection);
     Some(link)
 }

@@ -123,7 +123,7 @@ async fn connection(
             .max_header_list_size(HEAD_BYTES_MAX as u32)
             .max_concurrent_streams(REQUESTS_MAX)
             .keep_alive_interval(HTTP2_PING)
-            .keep_alive_timeout(HTTP2_PING)
+            .keep_alive_timeout(homing_transport::limits::STREAM_OUTAGE_MAX)
             .serve_connection(io, answer);
         // Boxed, so that connections with HTTP/1 do not hold room for it.
         let mut served = Box::pin(served);

@@ -67,7 +67,7 @@ pub(super) const PROBE_INTERVAL_SHARE: u32 = 30;
 pub(super) const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Idle connections pooled per target.
 pub(super) const IDLE_CONNECTIONS_MAX: usize = 64;
-/// The interval and timeout of HTTP/2 pings to callers.
+/// The interval of HTTP/2 pings to callers. The answer may take as long as an outage.
 pub(super) const HTTP2_PING: Duration = Duration::from_secs(20);
 /// How long to cache whether a target supports HTTP/2.
 pub(super) const HTTP2_PROBE_TTL: Duration = Duration::from_secs(60);

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use homing_base::RelayRef;
+use homing_base::{Mono, RelayRef};
 use homing_core::io::Door;
 use iroh::EndpointId;
 use iroh_relay::protos::relay::Datagrams;
@@ -93,6 +93,11 @@ impl Relays {
                 Connection::new(self.clone(), switch, uplink, tunnel.clone(), changes.clone());
             connections.spawn(connection.run(queue));
         }
+    }
+
+    /// Returns when a peer of the main door last left a relay that is still connected.
+    pub(crate) fn departure_of(&self, endpoint: EndpointId) -> Option<Mono> {
+        self.switch(Door::Main).departure_of(endpoint)
     }
 
     /// Replaces the relays that come from fleets.

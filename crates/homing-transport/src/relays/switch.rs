@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use homing_base::RelayRef;
+use homing_base::{Mono, RelayRef};
 use homing_core::io::Door;
 use homing_system::clock;
 use iroh::EndpointId;
@@ -126,7 +126,12 @@ impl Switch {
     pub(super) fn on_gone(&self, uplink: &Arc<Uplink>, endpoint: EndpointId) -> bool {
         // iroh remembers every sender until it is told this.
         self.inbound.try_send(RelayToClientMsg::EndpointGone(endpoint)).ok();
+        uplink.departures.note(clock::since_boot(), endpoint);
         self.routes.lock().on_gone(endpoint, uplink)
+    }
+
+    pub(super) fn departure_of(&self, endpoint: EndpointId) -> Option<Mono> {
+        self.uplinks.lock().iter().filter_map(|uplink| uplink.departures.of(endpoint)).max()
     }
 
     /// Returns the endpoints whose packets go through an uplink.

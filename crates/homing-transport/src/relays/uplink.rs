@@ -8,6 +8,7 @@ use iroh_relay::protos::relay::ClientToRelayMsg;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
+use crate::lifetime::evidence::Departures;
 use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_MAX, UPLINK_QUEUE_RESERVE};
 
 /// The state of an uplink.
@@ -38,6 +39,7 @@ pub(super) struct Uplink {
     pub(super) relay: RelayRef,
     /// Asks the connection to ping the relay.
     pub(super) check: Notify,
+    pub(super) departures: Departures,
     queue: mpsc::Sender<ClientToRelayMsg>,
     /// Whether the relay is in use. Otherwise the uplink lasts only while it carries packets.
     kept: AtomicBool,
@@ -61,7 +63,7 @@ impl Uplink {
         let status =
             Status { state: State::Connecting, is_open: false, heard: now, used: now, rtt: None };
         let (check, kept, status) = (Notify::new(), AtomicBool::new(false), Mutex::new(status));
-        (Self { relay, check, queue, kept, status }, queued)
+        (Self { relay, check, departures: Departures::default(), queue, kept, status }, queued)
     }
 
     /// Queues a packet, or drops it as a router would. A slow relay thus delays no other.
@@ -117,6 +119,7 @@ impl Uplink {
 
     pub(super) fn set_open(&self, is_open: bool) {
         self.status.lock().is_open = is_open;
+        self.departures.clear();
     }
 
     pub(super) fn rtt(&self) -> Option<Duration> {

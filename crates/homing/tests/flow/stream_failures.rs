@@ -141,6 +141,32 @@ fn a_proxy_command_delivers_its_last_bytes_after_a_hangup() {
     assert_eq!(client.exit_code(), Some(0));
 }
 
+#[test]
+fn streams_in_both_directions_outlast_a_long_pause_in_which_new_calls_fail() {
+    let (a, b, _relay, _) = pair();
+    expose_echo(&a);
+    expose_echo(&b);
+    let mut outgoing = echo_client(&a);
+    let mut incoming = Side::command(&b, &["connect", "agent-a", "echo", "--timeout", "30s"]);
+    echo(&mut incoming);
+    signal(&b, Signal::SIGSTOP);
+    outgoing.write(b"y").unwrap();
+    let new_call = a.run(&["connect", "agent-b", "echo", "--timeout", "6s"]);
+    // Every path times out meanwhile, and the relay drops the peer.
+    sleep(Duration::from_secs(35));
+    signal(&b, Signal::SIGCONT);
+    assert_ne!(new_call.code, 0);
+    outgoing.output.read_exact(&mut [0]).unwrap();
+    echo(&mut outgoing);
+    echo(&mut incoming);
+    echo_client(&a);
+}
+
+fn signal(home: &Home, signal: Signal) {
+    let daemon = std::fs::read_to_string(home.path("daemon.pid")).unwrap();
+    kill(Pid::from_raw(daemon.trim().parse().unwrap()), signal).unwrap();
+}
+
 pub(crate) fn expose_echo(home: &Home) {
     assert_eq!(home.run(&["expose", "--name", "echo", "--", "cat"]).code, 0);
 }
@@ -200,15 +226,13 @@ mod timed {
         let (a, mut b, _relay, _) = pair();
         expose_echo(&b);
         let mut client = echo_client(&a);
-        let daemon = std::fs::read_to_string(b.path("daemon.pid")).unwrap();
-        let daemon = Pid::from_raw(daemon.trim().parse().unwrap());
-        kill(daemon, Signal::SIGSTOP).unwrap();
+        signal(&b, Signal::SIGSTOP);
         sleep(Duration::from_secs(10));
-        kill(daemon, Signal::SIGCONT).unwrap();
+        signal(&b, Signal::SIGCONT);
         echo(&mut client);
         b.kill();
         let killed = Instant::now();
         assert_eq!(client.exit_code(), Some(7));
-        assert!(killed.elapsed() < Duration::from_secs(25), "QUIC's own timeout is 30 s");
+        assert!(killed.elapsed() < Duration::from_secs(25), "it was taken for an outage");
     }
 }

@@ -1,0 +1,154 @@
+//! Closes the stream connections that are unused, or whose peer has exited.
+//!
+//! Silence alone ends nothing before QUIC's idle timeout, [`limits::STREAM_OUTAGE_MAX`]. Not here:
+//! restarts. The core learns of a new instance from its record, and expels the old endpoints.
+//! See `docs/design/calls.md`.
+
+pub(crate) mod evidence;
+mod verdict;
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+
+use homing_base::InstanceId;
+use homing_system::{clock, task};
+use iroh::TransportAddr;
+use iroh::endpoint::Connection;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+use self::verdict::{Counts, Evidence, History, Verdict};
+use crate::detour::is_direct;
+use crate::doors::remote_of;
+use crate::link_handle::LinkHandle;
+use crate::shared::Shared;
+use crate::stream::RESET_REFUSED;
+use crate::tasks::Tasks;
+use crate::{activity, limits, path, spans};
+
+/// Looks after a pooled connection until it closes. `retired` fires when it gets no more streams.
+pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection, retired: Arc<Notify>) {
+    let monitor = Monitor {
+        shared: Arc::downgrade(shared),
+        endpoint: remote_of(connection),
+        id: connection.stable_id(),
+        retired: Some(retired),
+        address: None,
+        history: History::default(),
+    };
+    task::spawn(monitor.run());
+}
+
+/// Resets the streams of a superseded instance unless it acknowledges the close of its link.
+pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHandle) {
+    let endpoint = remote_of(&old.connection);
+    // The entry is removed when the endpoint is expelled.
+    if shared.admission.holds(endpoint) {
+        shared.streams.draining().insert(endpoint);
+    }
+    let rtt = path::view(&old.connection, shared).map(|view| view.rtt).unwrap_or_default();
+    let grace = limits::SUPERSEDED_GRACE.max(4 * rtt);
+    let shared = shared.clone();
+    tasks.spawn(async move {
+        // The link closes as soon as the peer acknowledges.
+        if timeout(grace, old.ended()).await.is_err() {
+            shared.streams.sever(&[endpoint]);
+        }
+    });
+}
+
+/// Holds no handle between its checks, because that would keep an unused connection open.
+struct Monitor {
+    shared: Weak<Shared>,
+    endpoint: InstanceId,
+    id: usize,
+    /// `None` once it has fired.
+    retired: Option<Arc<Notify>>,
+    /// The peer's end of the latest direct path.
+    address: Option<SocketAddr>,
+    history: History,
+}
+
+impl Monitor {
+    async fn run(mut self) -> Option<()> {
+        let mut verdict = Verdict::Working;
+        loop {
+            // After an outage, a new link can be up before this connection has recovered.
+            if verdict != Verdict::Doubtful {
+                self.sleep_while_linked().await;
+            }
+            sleep(limits::STREAM_CHECK_PERIOD).await;
+            verdict = self.check()?;
+        }
+    }
+
+    /// Leaves the peer to the core, which probes the link, so that an idle node has no timer here.
+    async fn sleep_while_linked(&mut self) -> Option<()> {
+        let retired = self.retired.clone()?;
+        let shared = self.shared.upgrade()?;
+        let link = shared.links.handle(*shared.links.ids_with(self.endpoint).last()?)?;
+        let connection = self.connection(&shared)?;
+        drop(shared);
+        tokio::select! {
+            () = link.ended() => {}
+            _ = connection.closed() => {}
+            () = retired.notified() => self.retired = None,
+        }
+        self.history.restart(link.heard_at(), counts(&connection));
+        Some(())
+    }
+
+    /// Carries out one verdict, or returns `None` if the connection has closed.
+    fn check(&mut self) -> Option<Verdict> {
+        let shared = self.shared.upgrade()?;
+        let connection = self.connection(&shared)?;
+        let endpoint = self.endpoint;
+        self.address = direct_address(&shared, &connection).or(self.address);
+        let verdict = self.history.check(clock::since_boot(), counts(&connection), || Evidence {
+            is_port_closed: self.address.is_some_and(evidence::is_closed_here),
+            left_relay_at: shared.relays.departure_of(connection.remote_id()),
+            is_superseded: shared.streams.draining().contains(&endpoint),
+        });
+        let expects_streams = self.retired.is_some() && shared.links.reaches(endpoint);
+        match verdict {
+            Verdict::Doubtful => activity::ping(&connection, limits::STREAMS_WINDOW_BYTES),
+            // Its keep-alives would cost both sides and their relay for ever. Only the dialler
+            // knows that no stream is on its way. The host can still read what it has received.
+            Verdict::Delivered if connection.side().is_client() && !expects_streams => {
+                drop(connection);
+                shared.streams.close_if_unused(endpoint, self.id);
+            }
+            Verdict::Exited if !expects_streams => {
+                let peer = shared.admission.peer_of(endpoint).map(|peer| peer.fmt_short());
+                info!(peer, "the peer's daemon has exited; ending its streams");
+                shared.streams.abort_openings(endpoint);
+                spans::close(&connection, RESET_REFUSED, "no response");
+            }
+            _ => {}
+        }
+        Some(verdict)
+    }
+
+    /// Returns the connection if it is open. Otherwise this takes it out of the pool.
+    fn connection(&self, shared: &Shared) -> Option<Connection> {
+        let open = shared.streams.connections_with(self.endpoint);
+        open.into_iter().find(|it| it.stable_id() == self.id)
+    }
+}
+
+fn counts(connection: &Connection) -> Counts {
+    Counts {
+        packets_received: activity::packets_received(connection),
+        acknowledgements: activity::acknowledgements(connection),
+        stream_frames_sent: connection.stats().frame_tx.stream,
+    }
+}
+
+/// Returns the address of a direct path, unless it is that of a forwarder in this process.
+fn direct_address(shared: &Shared, connection: &Connection) -> Option<SocketAddr> {
+    let paths = connection.paths();
+    let path = paths.iter().find(|path| is_direct(connection, path))?;
+    let TransportAddr::Ip(address) = *path.remote_addr() else { return None };
+    (!shared.ports.entries(remote_of(connection)).contains(&address)).then_some(address)
+}

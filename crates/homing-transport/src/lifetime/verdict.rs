@@ -1,0 +1,175 @@
+//! Decides what becomes of a stream connection that no link vouches for. It does no I/O.
+
+use std::time::Duration;
+
+use homing_base::Mono;
+
+use crate::limits::{
+    DEPARTURE_GAP_MAX, STREAM_CHECK_PERIOD, STREAM_EXIT_GRACE, STREAM_LINGER, STREAM_PING_AFTER,
+};
+
+/// A connection's totals since its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) packets_received: u64,
+    pub(super) acknowledgements: u64,
+    pub(super) stream_frames_sent: u64,
+}
+
+/// What is known about a silent peer's process.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Evidence {
+    /// A newer instance has appeared, so this one was about to stop.
+    pub(super) is_superseded: bool,
+    /// It ran on this host, and its UDP port is closed.
+    pub(super) is_port_closed: bool,
+    /// When a relay said that its connection had ended.
+    pub(super) left_relay_at: Option<Mono>,
+}
+
+/// The outcome of one check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The peer has acknowledged something.
+    Working,
+    /// Nothing is overdue.
+    Waiting,
+    /// The peer is pinged. After an outage, its answer makes QUIC repeat what was lost at once.
+    Doubtful,
+    /// All that was written has arrived, so a close loses nothing.
+    Delivered,
+    /// The peer's process has ended.
+    Exited,
+}
+
+/// What the checks have seen. Durations count checks, so a pause of this process adds nothing.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    counts: Counts,
+    heard_at: Mono,
+    silent: Duration,
+    unacknowledged: Duration,
+    /// The time since the first acknowledgement that followed the last stream data.
+    settled: Option<Duration>,
+}
+
+impl History {
+    /// Starts again, after a link that last heard the peer at `heard_at`.
+    pub(super) fn restart(&mut self, heard_at: Mono, counts: Counts) {
+        *self = Self { counts, heard_at: heard_at.max(self.heard_at), ..Self::default() };
+    }
+
+    /// Takes the counts once in every [`STREAM_CHECK_PERIOD`].
+    pub(super) fn check(
+        &mut self,
+        now: Mono,
+        counts: Counts,
+        evidence: impl FnOnce() -> Evidence,
+    ) -> Verdict {
+        let before = std::mem::replace(&mut self.counts, counts);
+        let has_sent = counts.stream_frames_sent != before.stream_frames_sent;
+        self.settled = self.settled.filter(|_| !has_sent).map(|it| it + STREAM_CHECK_PERIOD);
+        self.silent += STREAM_CHECK_PERIOD;
+        self.unacknowledged += STREAM_CHECK_PERIOD;
+        if counts.packets_received != before.packets_received {
+            self.silent = Duration::ZERO;
+            self.heard_at = now;
+        }
+        if counts.acknowledgements != before.acknowledgements {
+            return self.on_acknowledgement();
+        }
+        if self.silent >= STREAM_EXIT_GRACE && self.shows_exit(evidence()) {
+            Verdict::Exited
+        } else if self.unacknowledged >= STREAM_PING_AFTER {
+            Verdict::Doubtful
+        } else {
+            Verdict::Waiting
+        }
+    }
+
+    fn on_acknowledgement(&mut self) -> Verdict {
+        // Right after an outage, lost bytes have not been sent again yet.
+        if std::mem::take(&mut self.unacknowledged) > STREAM_LINGER {
+            self.settled = None;
+        }
+        let settled = *self.settled.get_or_insert_default();
+        if settled >= STREAM_LINGER { Verdict::Delivered } else { Verdict::Working }
+    }
+
+    fn shows_exit(&self, evidence: Evidence) -> bool {
+        // A kernel closes the connections of a killed process as that falls silent. A relay also
+        // drops a peer that is paused or cut off, but only after a timeout.
+        let is_sudden = |left: Mono| {
+            left.since(self.heard_at).max(self.heard_at.since(left)) <= DEPARTURE_GAP_MAX
+        };
+        evidence.is_superseded
+            || evidence.is_port_closed
+            || evidence.left_relay_at.is_some_and(is_sudden)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SILENCE: Counts =
+        Counts { packets_received: 0, acknowledgements: 0, stream_frames_sent: 0 };
+    const ONE_WAY: Counts = Counts { packets_received: 1, ..SILENCE };
+    const ANSWERS: Counts = Counts { acknowledgements: 1, ..ONE_WAY };
+    const DATA: Counts = Counts { stream_frames_sent: 1, ..ANSWERS };
+
+    #[test]
+    fn silence_alone_ends_nothing() {
+        assert_eq!(after(&[(120, SILENCE)], Evidence::default()), Verdict::Doubtful);
+    }
+
+    #[test]
+    fn a_peer_that_has_exited_is_given_up_after_a_grace() {
+        let superseded = Evidence { is_superseded: true, ..Evidence::default() };
+        let closed = Evidence { is_port_closed: true, ..Evidence::default() };
+        for evidence in [superseded, closed, left_at(4_600), left_at(5_800)] {
+            assert_eq!(after(&[(5, DATA), (10, SILENCE)], evidence), Verdict::Doubtful);
+            assert_eq!(after(&[(5, DATA), (11, SILENCE)], evidence), Verdict::Exited);
+        }
+    }
+
+    #[test]
+    fn a_peer_that_left_its_relay_before_or_during_an_outage_has_not_exited() {
+        for evidence in [left_at(3_000), left_at(7_000)] {
+            assert_eq!(after(&[(5, DATA), (120, SILENCE)], evidence), Verdict::Doubtful);
+        }
+    }
+
+    #[test]
+    fn data_counts_as_delivered_only_after_a_time_of_answers() {
+        let none = Evidence::default();
+        assert_eq!(after(&[(60, DATA)], none), Verdict::Working);
+        for outage in [SILENCE, ONE_WAY] {
+            assert_eq!(after(&[(1, DATA), (60, outage), (1, ANSWERS)], none), Verdict::Working);
+            assert_eq!(after(&[(1, DATA), (60, outage), (5, ANSWERS)], none), Verdict::Delivered);
+        }
+    }
+
+    fn left_at(millis: u64) -> Evidence {
+        Evidence { left_relay_at: Some(Mono(millis * 1_000)), ..Evidence::default() }
+    }
+
+    /// Returns the last verdict. Each phase has its seconds, and what every check adds.
+    fn after(phases: &[(u64, Counts)], evidence: Evidence) -> Verdict {
+        let mut history = History::default();
+        let mut now = Mono::default();
+        let mut counts = Counts::default();
+        let mut verdict = Verdict::Waiting;
+        for (seconds, step) in phases {
+            let end = now.after(Duration::from_secs(*seconds));
+            while now < end {
+                now = now.after(STREAM_CHECK_PERIOD);
+                counts.packets_received += step.packets_received;
+                counts.acknowledgements += step.acknowledgements;
+                counts.stream_frames_sent += step.stream_frames_sent;
+                verdict = history.check(now, counts, || evidence);
+            }
+        }
+        verdict
+    }
+}
