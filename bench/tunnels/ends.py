@@ -1,6 +1,7 @@
-"""The programs that run inside the namespaces: a server, a client and a lossy link."""
+"""The programs that run inside the namespaces: a server, a client and a slow link."""
 
 import collections
+import contextlib
 import fcntl
 import json
 import os
@@ -17,6 +18,8 @@ from collections.abc import Callable
 SINK, ECHO = 5001, 5002
 CHUNK = 256 * 1024
 TUNSETIFF, IFF_TUN_NO_PI = 0x400454CA, 0x1001
+TUNSETOFFLOAD, IFF_VNET_HDR = 0x400454D0, 0x4000
+TCP_AND_UDP_OFFLOAD = 0x67
 
 
 def count(conn: socket.socket) -> None:
@@ -111,14 +114,19 @@ def link(delay: float, loss: float) -> None:
     """Joins the new devices `near` and `far`, with this delay and loss in each direction."""
     ends = [os.open("/dev/net/tun", os.O_RDWR) for _ in range(2)]
     for end, name in zip(ends, (b"near", b"far")):  # noqa: B905
-        fcntl.ioctl(end, TUNSETIFF, struct.pack("16sH22x", name, IFF_TUN_NO_PI))
+        fcntl.ioctl(end, TUNSETIFF, struct.pack("16sH22x", name, IFF_TUN_NO_PI | IFF_VNET_HDR))
+        # Batches keep this program from being the bottleneck, but loss must hit single packets.
+        # Linux before 6.2 cannot batch UDP, and then TCP gets no advantage either.
+        if not loss:
+            with contextlib.suppress(OSError):
+                fcntl.ioctl(end, TUNSETOFFLOAD, TCP_AND_UDP_OFFLOAD)
     queue: collections.deque[tuple[float, int, bytes]] = collections.deque()
     dice = random.Random(1)
     while True:
         wait = max(0, queue[0][0] - time.monotonic()) if queue else None
         try:
             for end in select.select(ends, [], [], wait)[0]:
-                packet = os.read(end, 2048)
+                packet = os.read(end, 66000)
                 if dice.random() >= loss:
                     queue.append((time.monotonic() + delay, sum(ends) - end, packet))
             while queue and queue[0][0] <= time.monotonic():

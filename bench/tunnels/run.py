@@ -26,7 +26,7 @@ from statistics import median
 
 import ways
 from ends import SINK
-from stage import ADDR, ENDS, FIREWALLS, A, B, Stage, retry
+from stage import ADDR, ENDS, FIREWALLS, LINKS, A, B, Stage, retry
 
 Figures = dict[str, float]
 # wrk builds this request once, so it costs the client no more than a GET.
@@ -48,13 +48,18 @@ def parse_options() -> argparse.Namespace:
     )
     add = parser.add_argument
     add("--homing", action="append", required=True, metavar="PROGRAM[,KEY=VALUE…]")
-    paths = ["near", "lossy", *FIREWALLS]
-    add("--path", choices=paths, default="near", help="lossy is 50 ms and 1 %% loss each way")
+    paths = ["near", *LINKS, *FIREWALLS]
+    links = "lossy is 50 ms and 1 %% loss each way; long is 200 ms without loss"
+    add("--path", choices=paths, default="near", help=links)
     add("--ways", default=",".join([*PEERS, "tcp"]), help="the other tunnels: %(default)s")
     add("--rounds", type=int, default=7)
-    add("--seconds", type=float, default=2, help="the length of each transfer")
+    add("--seconds", type=float, help="the length of each transfer: 2, or 15 on the long path")
     add("--file-mib", type=int, help="compare `fetch` with `scp` instead, for a file of this size")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.seconds is None:
+        # At 200 ms, slow start alone takes two seconds.
+        options.seconds = 15 if options.path == "long" else 2
+    return options
 
 
 def set_up(stage: Stage, options: argparse.Namespace) -> dict[str, ways.Way]:
@@ -72,6 +77,8 @@ def set_up(stage: Stage, options: argparse.Namespace) -> dict[str, ways.Way]:
 
 def measure(stage: Stage, way: ways.Way, seconds: float) -> Figures:
     figures: Figures = json.loads(stage.run(A, *ENDS, "measure", way.host, way.port, seconds))
+    if stage.path == "long":
+        return figures  # A second of requests would be only five round trips.
     url = f"http://{way.host}:{way.port + 2}/@agent-b/web/"
     for method, flags in ("GET", []), ("POST", ["-s", stage.file("post.lua", SMALL_POST)]):
         for connections in 1, 32:

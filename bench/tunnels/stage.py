@@ -19,6 +19,8 @@ FIREWALLS = {
     "no-udp": "iif far meta l4proto udp drop;",
     "relay": f"tcp dport {RELAY_PORTS} accept; iif far drop;",
 }
+# The delay in seconds and the loss in each direction, for the paths through a link in user space.
+LINKS = {"lossy": (0.025, 0.01), "long": (0.1, 0.0)}
 T = TypeVar("T")
 
 
@@ -54,14 +56,17 @@ class Stage:
         for name in A, B:
             subprocess.run(["ip", "netns", "add", name], check=True)
             self.run(name, "ip", "link", "set", "lo", "up")
-        if self.path == "lossy":
-            self.start(A, *ENDS, "link", 0.025, 0.01)
+        if self.path in LINKS:
+            self.start(A, *ENDS, "link", *LINKS[self.path])
         else:
             self.run(A, "ip", "link", "add", "near", "type", "veth", "peer", "name", "far")
         retry(lambda: self.run(A, "ip", "link", "set", "far", "netns", B))
         for name, device in (A, "near"), (B, "far"):
             self.run(name, "ip", "addr", "add", f"{ADDR[name]}/24", "dev", device)
             self.run(name, "ip", "link", "set", device, "up")
+            if self.path == "long":
+                # A whole window can arrive at once, and this path must lose nothing.
+                self.run(name, "ip", "link", "set", device, "txqueuelen", 20000)
         if rules := FIREWALLS.get(self.path):
             chain = f"chain input {{ type filter hook input priority 0; {rules} }}"
             self.run(B, "nft", "-f", self.file("rules", f"table inet bench {{\n{chain}\n}}\n"))
