@@ -55,7 +55,7 @@ impl Families {
     }
 }
 
-fn ipv6_of(ip: Ipv4Addr) -> Ipv6Addr {
+pub(crate) fn ipv6_of(ip: Ipv4Addr) -> Ipv6Addr {
     let [a, b, c, d] = ip.octets();
     let pair = u16::from_be_bytes;
     Ipv6Addr::new(0x2001, 0x0db8, 0, 0, 0, 0, pair([a, b]), pair([c, d]))

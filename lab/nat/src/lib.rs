@@ -6,6 +6,8 @@
 //! nat        NAT flavours: expected behaviour and nftables rules
 //! topology   a public network, routers behind routers, hosts; moves, cable cuts, rebinding
 //! ipv6       public IPv6-only and dual-stack hosts
+//! impair     drops, throttles and delays packets on the public network
+//! delay      a delay line in user space
 //! natcheck   verifies a flavour's behaviour (RFC 5780 with plain UDP sockets)
 //! capability checks that this machine can run the lab
 //! agent      daemons, relays and commands inside namespaces
@@ -16,7 +18,9 @@
 
 pub mod agent;
 pub mod capability;
+pub mod delay;
 pub mod exec;
+pub mod impair;
 pub mod ipv6;
 pub mod namespace;
 pub mod nat;

@@ -10,7 +10,7 @@
 //! which avoids stale neighbour caches.
 
 use std::cell::Cell;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
 use std::rc::Rc;
 
@@ -18,6 +18,7 @@ use anyhow::{Result, bail};
 use homing_testing::{WAIT_LIMIT, within};
 
 use crate::exec;
+use crate::impair::Site;
 use crate::namespace::Namespace;
 use crate::nat::Nat;
 
@@ -213,9 +214,20 @@ impl Attachment {
 
     /// Switches to a new address in the same network, like a new DHCP lease.
     fn readdress(&mut self) -> Result<()> {
-        let (device, len) = (self.device, self.segment.prefix_len);
-        let (old, new) = (self.address, self.segment.fresh_address());
+        let new = self.segment.fresh_address();
+        self.replace_address(new)?;
         self.address = new;
+        Ok(())
+    }
+
+    fn site(&self) -> Site {
+        Site { port: self.port.clone(), address: self.address }
+    }
+
+    /// Deletes the address, which makes the kernel drop its NAT mappings, and adds `new`.
+    fn replace_address(&self, new: Ipv4Addr) -> Result<()> {
+        let Self { device, address: old, .. } = self;
+        let len = self.segment.prefix_len;
         self.namespace.ip(&format!(
             "address delete {old}/{len} dev {device}\naddress add {new}/{len} dev {device}\n\
              route replace default via {} dev {device}",
@@ -246,6 +258,27 @@ impl Router {
         namespace.ip(&format!("route add {} via {}", other.wan(), segment.gateway()))
     }
 
+    /// Returns the site of a router that is on the public network.
+    #[must_use]
+    pub fn site(&self) -> Site {
+        self.uplink.site()
+    }
+
+    /// Forwards one TCP port to `inside`, and returns the external address that leads there.
+    pub fn forward_port(&self, inside: SocketAddr) -> Result<SocketAddr> {
+        let port = inside.port();
+        self.uplink.namespace.nft(&format!(
+            "add rule ip lab inbound iifname wan tcp dport {port} dnat to {inside}\n\
+             add rule ip lab forward tcp dport {port} ct status dnat accept\n"
+        ))?;
+        Ok((self.wan(), port).into())
+    }
+
+    /// Drops all mappings and keeps the external address, like a router that restarts.
+    pub fn flush(&self) -> Result<()> {
+        self.uplink.replace_address(self.wan())
+    }
+
     /// Changes the external address and drops all mappings, without notifying the hosts inside.
     pub fn rebind(&mut self) -> Result<()> {
         self.uplink.readdress()
@@ -263,6 +296,17 @@ impl Host {
     #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         self.uplink.address
+    }
+
+    /// Returns the site of a host that is on the public network.
+    #[must_use]
+    pub fn site(&self) -> Site {
+        self.uplink.site()
+    }
+
+    /// Turns off segmentation offload, with which a filter would see many packets as one.
+    pub fn send_single_packets(&self) -> Result<()> {
+        self.namespace().ip(&format!("link set {} gso_max_segs 1", self.uplink.device))
     }
 
     /// Adds an address to the host's interface.

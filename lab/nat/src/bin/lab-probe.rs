@@ -8,6 +8,7 @@
 //! lab-probe accept   IP:PORT    accept TCP connections until killed
 //! lab-probe digest   IP:PORT    answer every request with its SHA-256; print the running byte count, until killed
 //! lab-probe pour     IP:PORT N  send N bytes at 5 MB/s, exit 0 when the answer is their SHA-256
+//! lab-probe delay    NAME MS    create a TAP device that returns each frame later, until killed
 //! lab-probe sockets             pass a new TCP socket for each byte on standard input, until it ends
 //! ```
 #![allow(clippy::print_stdout, clippy::print_stderr)]
@@ -19,7 +20,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use homing_lab::{natcheck, sockets};
+use homing_lab::{delay, natcheck, sockets};
 use sha2::{Digest, Sha256};
 
 fn main() -> ExitCode {
@@ -56,10 +57,11 @@ fn run(words: &[&str]) -> Result<(), Box<dyn Error>> {
             }
         }
         ["pour", at, count] => pour(TcpStream::connect(at)?, count.parse()?)?,
+        ["delay", name, ms] => delay::run(name, Duration::from_millis(ms.parse()?), ready)?,
         ["sockets"] => sockets::supply()?,
         _ => {
             return Err("usage: lab-probe reflect|classify IP IP | follow IP | \
-                        tcp|accept|digest IP:PORT | pour IP:PORT N | sockets"
+                        tcp|accept|digest IP:PORT | pour IP:PORT N | delay NAME MS | sockets"
                 .into());
         }
     }

@@ -9,6 +9,7 @@ use homing_lab::topology::Place::{self, Behind};
 use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};
+use crate::workload::{PAUSE_LIMIT, Workload};
 use crate::world::{Machine, Pings, World, introduce, ms, path_kind, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -42,6 +43,7 @@ const UNNOTICED_LIMIT: Duration = Duration::from_millis(500);
 fn relay_restarts(notes: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(1)?;
     let (a, b) = world.pair(Behind(Symmetric), Behind(Symmetric))?;
+    let work = Workload::start(&a, &b)?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     let killed = Instant::now();
     world.relays[0].kill();
@@ -53,7 +55,7 @@ fn relay_restarts(notes: &mut Notes) -> Result<()> {
     let gap = pings.gap_since(killed);
     notes.add(format!("down for 2 s: answers {} after the start, gap {}", ms(answered), ms(gap)));
     ensure!(answered < Duration::from_secs(3), "took {}", ms(answered));
-    Ok(())
+    work.finish_within(notes, back - killed + PAUSE_LIMIT)
 }
 
 fn both_relays_die(notes: &mut Notes) -> Result<()> {
@@ -64,8 +66,9 @@ fn both_relays_die(notes: &mut Notes) -> Result<()> {
         until_direct(&a.agent, "agent-b")?;
         Ok((Pings::start(&a.agent, "agent-b")?, a, b))
     };
-    let (mut pings, _a, b) = direct_pair(&world)?;
+    let (mut pings, a, b) = direct_pair(&world)?;
     let (mut control_pings, _c, _d) = direct_pair(&control)?;
+    let work = Workload::start(&a, &b)?;
     let killed = Instant::now();
     world.relays.iter_mut().for_each(|relay| relay.kill());
     // Longer than QUIC keeps an idle path.
@@ -81,7 +84,7 @@ fn both_relays_die(notes: &mut Notes) -> Result<()> {
     ensure!(before < UNNOTICED_LIMIT, "gap {} with both relays, lost {lost_before}", ms(before));
     ensure!(gap < UNNOTICED_LIMIT, "gap {} without relays, lost {lost}", ms(gap));
     ensure!(path_kind(&b.agent, "agent-a")? == "direct", "no longer direct");
-    Ok(())
+    work.finish_within(notes, UNNOTICED_LIMIT)
 }
 
 /// One pair whose far end's cable will be cut.
@@ -91,6 +94,7 @@ struct Cut {
     far: Machine,
     near: Machine,
     pings: Pings,
+    work: Workload,
 }
 
 impl Cut {
@@ -101,9 +105,10 @@ impl Cut {
         if kind == "direct" {
             until_direct(&near.agent, far.agent.name())?;
         }
+        let work = Workload::start(&near, &far)?;
         let pings = Pings::start(&near.agent, far.agent.name())?;
         let what = format!("{kind} pair cut for {seconds} s");
-        Ok(Self { what, time: Duration::from_secs(seconds), far, near, pings })
+        Ok(Self { what, time: Duration::from_secs(seconds), far, near, pings, work })
     }
 
     fn repair(&mut self, notes: &mut Notes) -> Result<Duration> {
@@ -134,6 +139,9 @@ fn long_cuts(notes: &mut Notes) -> Result<()> {
         let limit = if cut.time.as_secs() > 10 { LONG_CUT_LIMIT } else { HEAL_LIMIT };
         ensure!(took < limit, "{}: took {}", cut.what, ms(took));
     }
+    for cut in cuts {
+        cut.work.finish_within(notes, cut.time + LONG_CUT_LIMIT + PAUSE_LIMIT).context(cut.what)?;
+    }
     Ok(())
 }
 
@@ -141,6 +149,7 @@ fn suspend(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
     until_direct(&a.agent, "agent-b")?;
+    let work = Workload::start(&a, &b)?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     for seconds in [1, 5, 35] {
         b.agent.suspend(true)?;
@@ -150,6 +159,7 @@ fn suspend(notes: &mut Notes) -> Result<()> {
         let answered = pings.answered_after(awake, WAIT_LIMIT).with_context(|| logs(&a, &b))?;
         notes.add(format!("asleep for {seconds} s: answers {} after waking", ms(answered)));
         ensure!(answered < HEAL_LIMIT, "asleep for {seconds} s: took {}", ms(answered));
+        work.pauses_since(awake)?;
         until_direct(&a.agent, "agent-b")?;
         let direct = awake.elapsed() - answered;
         ensure!(
@@ -158,7 +168,7 @@ fn suspend(notes: &mut Notes) -> Result<()> {
             ms(direct)
         );
     }
-    Ok(())
+    work.finish(notes)
 }
 
 fn logs(a: &Machine, b: &Machine) -> String {

@@ -13,6 +13,7 @@ use homing_testing::{WAIT_LIMIT, within};
 use serde_json::Value;
 
 use crate::harness::{Notes, Scenario};
+use crate::workload::{PAUSE_LIMIT, Workload};
 use crate::world::{Machine, World, ms, status, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -55,7 +56,7 @@ struct Fleet {
     callers: Vec<Machine>,
     servers: Vec<Machine>,
     admin: Machine,
-    _routers: [Router; 2],
+    routers: [Router; 2],
 }
 
 impl Fleet {
@@ -82,7 +83,7 @@ impl Fleet {
             let listed = admin.agent.json(&["fleet", "members"])?;
             Ok(listed["members"].as_array().context("members")?.len() > 2 * SIDE)
         })?;
-        Ok(Self { callers, servers, admin, _routers: routers })
+        Ok(Self { callers, servers, admin, routers })
     }
 
     /// Connects each caller to the server `shift` places further on, all at once. Each shift gives
@@ -98,6 +99,14 @@ impl Fleet {
             calls.into_iter().try_for_each(|call| call.join().unwrap())
         })?;
         Ok(started.elapsed())
+    }
+
+    /// Starts a workload between two members that no scenario pairs otherwise.
+    fn workload(&self) -> Result<Workload> {
+        let caller = &self.callers[1];
+        let server = &self.servers[0];
+        reach(&caller.agent, &server.agent)?;
+        Workload::start_behind(caller, server, &self.routers[1..])
     }
 
     /// Sends 5 MB/s from the first caller to the first server until the result is dropped.
@@ -138,6 +147,7 @@ fn one_relay_frozen(notes: &mut Notes) -> Result<()> {
 fn one_relay_dies(notes: &mut Notes, end: fn(&mut Relay) -> Result<()>) -> Result<()> {
     let mut world = World::with_relays(2)?;
     let fleet = Fleet::start(&world)?;
+    let work = fleet.workload()?;
     let _stream = fleet.bulk_stream()?;
     let seen = status(&fleet.callers[0].agent, &fleet.servers[0].agent.node_id()?)?;
     let remote = text(&seen["path"], "remote")?;
@@ -148,16 +158,18 @@ fn one_relay_dies(notes: &mut Notes, end: fn(&mut Relay) -> Result<()>) -> Resul
         thread::sleep(wave.saturating_sub(ended.elapsed()));
         check(notes, &format!("new pairs after {wave:?}"), fleet.connect_pairs(shift)?)?;
     }
-    Ok(())
+    work.finish_within(notes, PAUSE_LIMIT)
 }
 
 fn only_relay_returns(notes: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(1)?;
     let fleet = Fleet::start(&world)?;
+    let work = fleet.workload()?;
     world.relays[0].kill();
     thread::sleep(OUTAGE);
     world.relays[0].restart()?;
-    check(notes, "new pairs after the relay's start", fleet.connect_pairs(0)?)
+    check(notes, "new pairs after the relay's start", fleet.connect_pairs(0)?)?;
+    work.finish_within(notes, OUTAGE + CONNECT_LIMIT)
 }
 
 fn lockout(notes: &mut Notes) -> Result<()> {
@@ -170,6 +182,7 @@ fn lockout(notes: &mut Notes) -> Result<()> {
     admin.agent.stop()?;
     admin.agent.start(&world.all_relays(), &[])?;
     let fleet = Fleet::join(&world, admin)?;
+    let work = fleet.workload()?;
     let admin = &fleet.admin.agent;
 
     // Revoking an invitation ends a membership without the race that a short lifetime would add.
@@ -190,7 +203,8 @@ fn lockout(notes: &mut Notes) -> Result<()> {
     outcast.agent.json(&["fleet", "join", &token])?;
     reach(&fleet.callers[0].agent, &outcast.agent)?;
     reach(&outcast.agent, &fleet.servers[0].agent)?;
-    check(notes, "calls in both directions after the new token", started.elapsed())
+    check(notes, "calls in both directions after the new token", started.elapsed())?;
+    work.finish_within(notes, PAUSE_LIMIT)
 }
 
 fn invite(admin: &Agent) -> Result<Value> {

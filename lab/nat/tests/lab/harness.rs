@@ -8,7 +8,7 @@ use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use homing_lab::{agent, capability, namespace};
 use homing_testing::logs;
 
@@ -28,6 +28,9 @@ pub(crate) struct Scenario {
     /// The test body.
     pub(crate) run: fn(&mut Notes) -> Result<()>,
 }
+
+/// The body of a scenario, or of one of its cases.
+pub(crate) type Body<'a> = &'a (dyn Fn(&mut Notes) -> Result<()> + Sync);
 
 /// An error that marks a scenario as skipped, with the missing requirement.
 #[derive(Debug)]
@@ -49,9 +52,13 @@ pub(crate) struct Notes {
 }
 
 impl Notes {
+    fn new(scenario: &'static str) -> Self {
+        Self { scenario, lines: Vec::new(), skipped: Vec::new() }
+    }
+
     /// Writes one line.
     pub(crate) fn add(&mut self, line: impl Into<String>) {
-        self.lines.push(format!("{:<44} {}", self.scenario, line.into()));
+        self.lines.push(line.into());
     }
 
     /// Reports part of a scenario as skipped.
@@ -131,7 +138,7 @@ pub(crate) fn run(groups: &[&[Scenario]]) -> ExitCode {
         let obstacle = machine.clone().err();
         let obstacle = obstacle.or_else(|| binary.clone().err().filter(|_| scenario.needs_binary));
         let started = Instant::now();
-        let mut notes = Notes { scenario: scenario.name, lines: Vec::new(), skipped: Vec::new() };
+        let mut notes = Notes::new(scenario.name);
         let outcome = obstacle.map_or_else(|| bounded(scenario, &mut notes), Outcome::Skipped);
         tally.lock().unwrap().add(notes, outcome, started.elapsed());
     };
@@ -165,7 +172,7 @@ struct Tally {
 impl Tally {
     fn add(&mut self, mut notes: Notes, outcome: Outcome, took: Duration) {
         let (name, seconds) = (notes.scenario, took.as_secs_f32());
-        self.lines.append(&mut notes.lines);
+        self.lines.extend(notes.lines.iter().map(|line| format!("{name:<44} {line}")));
         self.skipped.append(&mut notes.skipped);
         match outcome {
             Outcome::Passed => {
@@ -221,7 +228,7 @@ fn bounded(scenario: &Scenario, notes: &mut Notes) -> Outcome {
     // As in libtest, each test has a thread with its name, under which its logs are kept.
     let result = thread::scope(|scope| {
         let named = thread::Builder::new().name(name.into());
-        named.spawn_scoped(scope, || run_and_keep_logs(scenario, notes)).unwrap().join()
+        named.spawn_scoped(scope, || run_and_keep_logs(&scenario.run, notes)).unwrap().join()
     });
     drop(done);
     watchdog.join().unwrap();
@@ -234,9 +241,34 @@ fn bounded(scenario: &Scenario, notes: &mut Notes) -> Outcome {
     }
 }
 
+/// Runs the named cases of a scenario at once, which suits cases that mostly wait.
+pub(crate) fn side_by_side(notes: &mut Notes, cases: &[(&str, Body<'_>)]) -> Result<()> {
+    let scenario = notes.scenario;
+    let mut failures = Vec::new();
+    thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for &(case, body) in cases {
+            let name = format!("{scenario}::{}", case.replace(' ', "_"));
+            let thread = thread::Builder::new().name(name).spawn_scoped(scope, move || {
+                let mut own = Notes::new(scenario);
+                (run_and_keep_logs(body, &mut own), own)
+            });
+            threads.push((case, thread.unwrap()));
+        }
+        for (case, thread) in threads {
+            let (result, own) = thread.join().unwrap();
+            notes.lines.extend(own.lines.iter().map(|line| format!("{case}: {line}")));
+            notes.skipped.extend(own.skipped);
+            failures.extend(result.err().map(|error| format!("{case}: {error:#}")));
+        }
+    });
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
 /// Keeps the daemons' logs if the scenario fails, or if `HOMING_LAB_LOGS` names a folder for them.
-fn run_and_keep_logs(scenario: &Scenario, notes: &mut Notes) -> Result<()> {
-    let result = (scenario.run)(notes);
+fn run_and_keep_logs(body: Body<'_>, notes: &mut Notes) -> Result<()> {
+    let result = body(notes);
     if let Some(folder) = env::var_os("HOMING_LAB_LOGS") {
         logs::keep_in(Path::new(&folder));
     } else if result.as_ref().is_err_and(|error| !error.is::<Skip>()) {

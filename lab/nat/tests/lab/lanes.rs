@@ -19,6 +19,7 @@ use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};
 use crate::members::sockets;
+use crate::workload::Workload;
 use crate::world::{Machine, World, metric, path_kind, until, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -138,6 +139,7 @@ fn events(notes: &mut Notes) -> Result<()> {
     let listener = expose(&b)?;
     let transfer = raising(&a.agent, "opened", || Transfer::start(&a, &listener))?;
     transfer.goes_on("on a lane")?;
+    let work = Workload::start(&a, &b)?;
     raising(&a.agent, "opened", || a.host.readdress())?;
     transfer.goes_on("after the address has changed")?;
     world.relays[0].kill();
@@ -146,6 +148,7 @@ fn events(notes: &mut Notes) -> Result<()> {
         iif != lo meta l4proto tcp drop; }\n}\n";
     raising(&a.agent, "failed", || b.host.namespace().nft(firewall))?;
     transfer.goes_on("while TCP is dropped")?;
+    work.finish(notes)?;
     transfer.finish(notes)
 }
 

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
 mod containers;
+mod detours;
 mod families;
 mod faults;
 mod flavours;
@@ -14,16 +15,20 @@ mod matrix;
 mod members;
 mod moves;
 mod names;
+mod outages;
 mod pairs;
 mod ports;
 mod programs;
+mod random;
 mod references;
 mod relays;
 mod sessions;
 mod sixty_days;
 mod strangers;
 mod subnet;
+mod testbed;
 mod tun;
+mod workload;
 mod world;
 
 use std::process::ExitCode;
@@ -32,6 +37,7 @@ fn main() -> ExitCode {
     harness::run(&[
         // The longest scenario starts first.
         sixty_days::SCENARIOS,
+        outages::SCENARIOS,
         flavours::SCENARIOS,
         pairs::SCENARIOS,
         matrix::SCENARIOS,
@@ -42,6 +48,8 @@ fn main() -> ExitCode {
         moves::SCENARIOS,
         relays::SCENARIOS,
         faults::SCENARIOS,
+        detours::SCENARIOS,
+        random::SCENARIOS,
         fleets::SCENARIOS,
         names::SCENARIOS,
         strangers::SCENARIOS,

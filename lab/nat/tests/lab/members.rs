@@ -13,7 +13,7 @@ use crate::world::Machine;
 
 /// Each host has a loopback interface of its own, so all use the same ports.
 const SERVER: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 8080));
-const GATEWAY: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 7420));
+pub(crate) const GATEWAY: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 7420));
 
 /// The flags that declare the web server.
 pub(crate) const EXPOSE_WEB: [&str; 2] = ["--expose", "web=8080"];

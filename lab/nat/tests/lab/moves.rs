@@ -1,7 +1,7 @@
 //! Tests that a peer sees only a short gap when an agent restarts, moves or changes networks.
 
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{mem, thread};
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::agent::Agent;
@@ -9,6 +9,7 @@ use homing_lab::nat::Nat::{FullCone, PortRestricted, Symmetric};
 use homing_lab::topology::{Host, Place, Place::*, Router};
 
 use crate::harness::{Notes, Scenario};
+use crate::workload::{PAUSE_LIMIT, Workload};
 use crate::world::{Machine, Pings, World, ms, trust, until, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -51,19 +52,25 @@ fn eleven_moves(notes: &mut Notes) -> Result<()> {
     let stations: Vec<(Host, Vec<Router>)> =
         STATIONS.iter().map(|place| world.lab.host_at(*place)).collect::<Result<_>>()?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
-    let Machine { agent: mut wanderer, .. } = b;
+    let mut wanderer = b;
+    // Only the daemon goes away; its old network stays.
+    let mut vacated = Vec::new();
     let mut times = Vec::new();
-    for (turn, (host, _)) in stations.iter().enumerate() {
-        let mut next = wanderer.copied_to(host)?;
-        wanderer.kill()?;
+    for (turn, (host, routers)) in stations.into_iter().enumerate() {
+        let work = Workload::start(&a, &wanderer)?;
+        let mut next = wanderer.agent.copied_to(&host)?;
+        wanderer.agent.kill()?;
         thread::sleep(PAUSES[turn % PAUSES.len()]);
         let born = Instant::now();
         next.spawn(&world.all_relays(), &[])?;
         let answered = pings.answered_after(born, Duration::from_secs(15));
         times.push(answered.with_context(|| context(&a.agent, &next))?);
-        wanderer = next;
+        work.until_reset()?;
+        let reset = born.elapsed();
+        ensure!(reset < MOVE_LIMIT, "streams to the old instance lasted another {}", ms(reset));
+        vacated.push(mem::replace(&mut wanderer, Machine { agent: next, host, routers }));
     }
-    let states = (trust(&a.agent, &wanderer)?, trust(&wanderer, &a.agent)?);
+    let states = (trust(&a.agent, &wanderer.agent)?, trust(&wanderer.agent, &a.agent)?);
     ensure!(states == ("mutual".into(), "mutual".into()), "trust after the moves: {states:?}");
     let each: Vec<String> = times.iter().map(|time| time.as_millis().to_string()).collect();
     times.sort();
@@ -81,6 +88,7 @@ fn address_change(notes: &mut Notes) -> Result<()> {
     let other = world.lab.router(PortRestricted, world.lab.public())?;
     let (a, mut b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
     until_direct(&a.agent, "agent-b")?;
+    let work = Workload::start(&a, &b)?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     let bound = Duration::from_secs(1);
     gap(notes, &mut pings, "new address in the same network", bound, || b.host.readdress())?;
@@ -91,7 +99,8 @@ fn address_change(notes: &mut Notes) -> Result<()> {
     gap(notes, &mut pings, "back", bound, || b.host.move_to(router.lan()))?;
     // The host can only detect this by timeout, and it loses its relay connections too.
     let silence = Duration::from_secs(6);
-    gap(notes, &mut pings, "NAT rebinding, nobody is told", silence, || router.rebind())
+    gap(notes, &mut pings, "NAT rebinding, nobody is told", silence, || router.rebind())?;
+    work.finish_within(notes, silence)
 }
 
 /// Applies a change while pinging and measures the longest gap between replies.
@@ -116,14 +125,16 @@ fn cut_cable(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
     until_direct(&a.agent, "agent-b")?;
+    let work = Workload::start(&a, &b)?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
+    let cut = Duration::from_secs(5);
     b.host.cable(false)?;
-    pings.run_for(Duration::from_secs(5));
+    pings.run_for(cut);
     b.host.cable(true)?;
     let answered = pings.answered_after(Instant::now(), Duration::from_secs(15))?;
     notes.add(format!("cut for 5 s: answers {} after the repair", ms(answered)));
     ensure!(answered < Duration::from_secs(3), "took {}", ms(answered));
-    Ok(())
+    work.finish_within(notes, cut + PAUSE_LIMIT)
 }
 
 fn takeover(notes: &mut Notes) -> Result<()> {
@@ -131,6 +142,7 @@ fn takeover(notes: &mut Notes) -> Result<()> {
     let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
     let (host, _router) = world.lab.host_at(Behind(PortRestricted))?;
     until_direct(&a.agent, "agent-b")?;
+    let work = Workload::start(&a, &b)?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     let (lost, before) = (pings.lost(), Instant::now());
     let mut next = b.agent.copied_to(&host)?;
@@ -150,7 +162,7 @@ fn takeover(notes: &mut Notes) -> Result<()> {
     ensure!(noticed < Duration::from_secs(5), "the old daemon noticed after {}", ms(noticed));
     ensure!(lost == 0, "{lost} pings lost");
     ensure!(gap < Duration::from_millis(500), "silent for {}", ms(gap));
-    Ok(())
+    work.finish_within(notes, PAUSE_LIMIT)
 }
 
 fn silent_death(notes: &mut Notes) -> Result<()> {

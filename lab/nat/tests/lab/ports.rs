@@ -14,6 +14,7 @@ use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{both_say, explained, goes_direct};
+use crate::workload::Workload;
 use crate::world::{Machine, Pings, World, introduce, metric, ms, path_kind, status};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -144,6 +145,7 @@ fn falls_back(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, mut b) = world.strangers(Behind(PortRestricted), Behind(Symmetric))?;
     goes_direct(&a, &b, CODE)?;
+    let work = Workload::start(&a, &b)?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     for (what, limit) in [("NAT rebinding", FALL_BACK_LIMIT), ("new address", FALL_BACK_LIMIT)] {
         let changed = Instant::now();
@@ -160,7 +162,7 @@ fn falls_back(notes: &mut Notes) -> Result<()> {
         notes.add(format!("{what}: direct again {} after it", ms(took)));
         ensure!(took < RETURN_LIMIT, "{what}: took {}", ms(took));
     }
-    Ok(())
+    work.finish_within(notes, FALL_BACK_LIMIT)
 }
 
 fn until_predicted(a: &Machine, b: &Machine) -> Result<()> {

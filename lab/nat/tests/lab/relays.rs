@@ -10,6 +10,7 @@ use homing_lab::topology::Place::{Behind, Public};
 use serde_json::Value;
 
 use crate::harness::{Notes, Scenario};
+use crate::workload::Workload;
 use crate::world::{
     Pings, World, approve, introduce, ms, path_kind, status, trust, until, until_direct,
 };
@@ -41,6 +42,7 @@ fn home_relay_killed(notes: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(2)?;
     let (a, b) = world.pair(Behind(Symmetric), Behind(Symmetric))?;
     thread::sleep(Duration::from_secs(1));
+    let work = Workload::start(&a, &b)?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     let seen = status(&a.agent, "agent-b")?;
     let remote = seen["path"]["remote"].as_str().context("path.remote")?.to_owned();
@@ -56,7 +58,7 @@ fn home_relay_killed(notes: &mut Notes) -> Result<()> {
     notes.add(format!("relayed pair, its relay killed: gap {}", ms(gap)));
     ensure!(gap < RELAY_LOSS_LIMIT, "silent for {}", ms(gap));
     ensure!(path_kind(&a.agent, "agent-b")? == "relay", "symmetric pairs have no direct path");
-    Ok(())
+    work.finish_within(notes, RELAY_LOSS_LIMIT)
 }
 
 fn old_acquaintances(notes: &mut Notes) -> Result<()> {

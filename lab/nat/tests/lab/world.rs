@@ -24,7 +24,7 @@ const RELAY_NAME: &str = "relay.lab";
 /// A lab with relays on the public network. Fields drop in order: processes before their namespaces.
 pub(crate) struct World {
     pub(crate) relays: Vec<Relay>,
-    relay_hosts: Vec<Host>,
+    pub(crate) relay_hosts: Vec<Host>,
     pub(crate) lab: Lab,
 }
 
@@ -59,11 +59,16 @@ impl World {
 
     /// Starts a public agent with these IP versions that can resolve the relay's name.
     pub(crate) fn speaking(&self, families: Families, name: &str) -> Result<Machine> {
-        let host = self.lab.host_speaking(families)?;
-        host.namespace().hosts(&naming(&self.relay_hosts[0]))?;
-        let mut machine = Machine { agent: Agent::new(&host, name)?, host, routers: Vec::new() };
+        let mut machine = self.machine_speaking(families, name)?;
         machine.agent.start(&self.all_relays(), &[])?;
         Ok(machine)
+    }
+
+    /// Works like [`Self::speaking`] without starting the agent.
+    pub(crate) fn machine_speaking(&self, families: Families, name: &str) -> Result<Machine> {
+        let host = self.lab.host_speaking(families)?;
+        host.namespace().hosts(&naming(&self.relay_hosts[0]))?;
+        Ok(Machine { agent: Agent::new(&host, name)?, host, routers: Vec::new() })
     }
 
     /// Returns every relay, as `--relay` arguments.

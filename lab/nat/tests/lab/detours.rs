@@ -1,0 +1,97 @@
+//! Tests that open streams leave a bad direct path for the relay, and return when it heals.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use homing_lab::impair::{Effect, Packets};
+
+use crate::harness::{Notes, Scenario, side_by_side};
+use crate::testbed::Layout::{self, DualStack, TwoNats};
+use crate::testbed::Span::{self, AAndB, AToB, BToA};
+use crate::testbed::Testbed;
+use crate::workload::PAUSE_LIMIT;
+use crate::world::{ms, path_kind, until};
+
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "timed::streams_leave_a_direct_path_that_is_dead_or_throttled",
+        needs_binary: true,
+        run: dead_or_throttled,
+    },
+    Scenario {
+        name: "timed::streams_leave_a_direct_path_that_is_one_way_or_drops_full_packets",
+        needs_binary: true,
+        run: partly_dead,
+    },
+];
+
+/// A quarter of what the workload sends.
+pub(crate) const THROTTLED: Effect = Effect::Throttle(50);
+/// Probes and acknowledgements pass, but QUIC's smallest full packet of 1,200 bytes does not.
+pub(crate) const SMALL_PACKETS_ONLY: Effect = Effect::Mtu(1_000);
+
+/// From the fault until the streams have caught up on the relay.
+const LEAVE_LIMIT: Duration = Duration::from_secs(8);
+/// How long the fault lasts after that, which is enough for an attempt to return too early.
+const FAULT_TIME: Duration = Duration::from_secs(5);
+/// From the repair until the path is direct.
+const RETURN_LIMIT: Duration = Duration::from_secs(10);
+
+fn dead_or_throttled(notes: &mut Notes) -> Result<()> {
+    side_by_side(
+        notes,
+        &[
+            ("dead", &|notes| detour(notes, TwoNats, AAndB, Effect::Drop)),
+            ("dead beside a lane", &|notes| detour(notes, DualStack, AAndB, Effect::Drop)),
+            ("throttled", &|notes| detour(notes, TwoNats, AAndB, THROTTLED)),
+        ],
+    )
+}
+
+fn partly_dead(notes: &mut Notes) -> Result<()> {
+    side_by_side(
+        notes,
+        &[
+            ("dead towards the host", &|notes| detour(notes, TwoNats, AToB, Effect::Drop)),
+            ("dead towards the caller", &|notes| detour(notes, TwoNats, BToA, Effect::Drop)),
+            ("small packets only", &|notes| detour(notes, TwoNats, AAndB, SMALL_PACKETS_ONLY)),
+        ],
+    )
+}
+
+fn detour(notes: &mut Notes, layout: Layout, span: Span, effect: Effect) -> Result<()> {
+    let mut bed = Testbed::start(layout)?;
+    leave_and_return(notes, &mut bed, span, effect)?;
+    bed.work.finish_within(notes, PAUSE_LIMIT)
+}
+
+/// Impairs the direct path's UDP and heals it, and checks that the traffic follows in time.
+pub(crate) fn leave_and_return(
+    notes: &mut Notes,
+    bed: &mut Testbed,
+    span: Span,
+    effect: Effect,
+) -> Result<()> {
+    let fault = bed.impair(span, Packets::Udp, effect)?;
+    let left = until_carried_by(bed, "relay")?;
+    ensure!(left < LEAVE_LIMIT, "leaving the direct path took {}", ms(left));
+    thread::sleep(FAULT_TIME);
+    bed.heal(fault)?;
+    let returned = until_carried_by(bed, "direct")?;
+    ensure!(returned < RETURN_LIMIT, "returning to the direct path took {}", ms(returned));
+    notes.add(format!("relayed after {}, direct {} after the repair", ms(left), ms(returned)));
+    Ok(())
+}
+
+/// Waits until both ends report this kind of path, and the streams have caught up on it.
+fn until_carried_by(bed: &Testbed, kind: &str) -> Result<Duration> {
+    let started = Instant::now();
+    until(&format!("the path is {kind}"), || {
+        bed.work.pauses_since(started)?;
+        Ok(path_kind(&bed.a.agent, "agent-b")? == kind
+            && path_kind(&bed.b.agent, "agent-a")? == kind)
+    })?;
+    bed.work.pauses_since(started)?;
+    Ok(started.elapsed())
+}

@@ -1,0 +1,83 @@
+//! Tests that open streams outlast delay, a paused peer and long outages, as plain TCP does.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use homing_lab::impair::{Effect, Packets};
+
+use crate::detours::leave_and_return;
+use crate::harness::{Notes, Scenario, side_by_side};
+use crate::testbed::{Layout, Span, Testbed};
+use crate::workload::PAUSE_LIMIT;
+use crate::world::ms;
+
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    Scenario { name: "streams_outlast_a_paused_peer", needs_binary: true, run: paused_peer },
+    Scenario { name: "streams_outlast_delay_spikes", needs_binary: true, run: delay_spikes },
+    Scenario { name: "timed::streams_outlast_long_outages", needs_binary: true, run: long_outages },
+];
+
+/// More than the minute that a stream is promised.
+const OUTAGE: Duration = Duration::from_secs(65);
+/// Longer than QUIC keeps an unused path through a relay.
+const RELAY_OUTAGE: Duration = Duration::from_secs(40);
+/// The time within which agents are back at a relay that has returned.
+const RELAY_RETURN: Duration = Duration::from_secs(3);
+/// Longer than the silence after which a peer is reported as offline.
+const SPIKE: Duration = Duration::from_millis(2_500);
+
+fn paused_peer(notes: &mut Notes) -> Result<()> {
+    let bed = Testbed::start(Layout::OneNat)?;
+    bed.b.agent.suspend(true)?;
+    thread::sleep(OUTAGE);
+    bed.b.agent.suspend(false)?;
+    bed.work.finish(notes)
+}
+
+fn delay_spikes(notes: &mut Notes) -> Result<()> {
+    let mut bed = Testbed::start(Layout::OneNat)?;
+    for span in [Span::FromA, Span::AAndB, Span::FromA, Span::Everywhere] {
+        let began = Instant::now();
+        let spike = bed.impair(span, Packets::All, Effect::Delay(SPIKE))?;
+        thread::sleep(2 * SPIKE);
+        bed.heal(spike)?;
+        thread::sleep(SPIKE);
+        notes.add(format!("{span:?}: {}", bed.work.pauses_since(began)?));
+    }
+    bed.work.finish(notes)
+}
+
+fn long_outages(notes: &mut Notes) -> Result<()> {
+    side_by_side(
+        notes,
+        &[
+            ("total", &|notes| total_outage(notes, Layout::TwoNats)),
+            ("total with a lane", &|notes| total_outage(notes, Layout::OneNat)),
+            ("relay and then direct path", &relay_then_direct_path),
+        ],
+    )
+}
+
+fn total_outage(notes: &mut Notes, layout: Layout) -> Result<()> {
+    let mut bed = Testbed::start(layout)?;
+    let began = Instant::now();
+    let outage = bed.impair(Span::Everywhere, Packets::All, Effect::Drop)?;
+    thread::sleep(OUTAGE);
+    bed.heal(outage)?;
+    let lasted = began.elapsed();
+    let pause = bed.work.pauses_since(began)?.homing;
+    ensure!(pause > OUTAGE / 2, "the outage stopped the streams for only {}", ms(pause));
+    bed.work.finish_within(notes, lasted + PAUSE_LIMIT)
+}
+
+/// A relay that has been away for long must still be the fallback of connections that were open.
+fn relay_then_direct_path(notes: &mut Notes) -> Result<()> {
+    let mut bed = Testbed::start(Layout::TwoNats)?;
+    bed.world.relays[0].kill();
+    thread::sleep(RELAY_OUTAGE);
+    bed.world.relays[0].restart()?;
+    thread::sleep(RELAY_RETURN);
+    leave_and_return(notes, &mut bed, Span::AAndB, Effect::Drop)?;
+    bed.work.finish_within(notes, PAUSE_LIMIT)
+}
