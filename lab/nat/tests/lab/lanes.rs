@@ -27,6 +27,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "lanes_bypass_the_relay_without_udp", needs_binary: true, run: without_udp },
     Scenario { name: "lanes_are_emptied_by_a_drain", needs_binary: true, run: drain },
     Scenario { name: "lanes_reset_both_ends_after_a_crash", needs_binary: true, run: crash },
+    Scenario { name: "lanes_end_when_the_relay_sees_a_kill", needs_binary: true, run: kill },
 ];
 
 const BLOCK_BYTES: usize = 64 << 10;
@@ -114,6 +115,18 @@ impl Transfer {
         self.ends.map(|end| end.map(|thread| thread.join().unwrap()))
     }
 
+    fn ends_with_resets(self) -> Result<()> {
+        for end in self.outcome() {
+            // The kernel reports a reset once, to the reader or to the writer.
+            let mut errors = end.iter().filter_map(|result| result.as_ref().err());
+            ensure!(
+                errors.any(|e| e.kind() == io::ErrorKind::ConnectionReset),
+                "no reset: {end:?}"
+            );
+        }
+        Ok(())
+    }
+
     fn finish(self, notes: &mut Notes) -> Result<()> {
         self.stop.store(true, Relaxed);
         let [[sent, returned], [answered, received]] = self.outcome();
@@ -160,12 +173,18 @@ fn crash(_: &mut Notes) -> Result<()> {
     transfer.goes_on("on a lane")?;
     b.agent.kill()?;
     b.agent.spawn(&world.all_relays(), &[])?;
-    for end in transfer.outcome() {
-        // The kernel reports a reset once, to the reader or to the writer.
-        let mut errors = end.iter().filter_map(|result| result.as_ref().err());
-        ensure!(errors.any(|e| e.kind() == io::ErrorKind::ConnectionReset), "no reset: {end:?}");
-    }
-    Ok(())
+    transfer.ends_with_resets()
+}
+
+/// No successor appears, yet the stream does not wait as it would in an outage.
+fn kill(_: &mut Notes) -> Result<()> {
+    let world = World::with_relays(1)?;
+    let (a, mut b) = world.pair(Public, Behind(PortRestricted))?;
+    let listener = expose(&b)?;
+    let transfer = Transfer::start(&a, &listener)?;
+    transfer.goes_on("before the kill")?;
+    b.agent.kill()?;
+    transfer.ends_with_resets()
 }
 
 /// The host cannot be dialled, so it has to dial the opener.
