@@ -322,6 +322,7 @@ impl Resources {
         let Self { config, clock, home, health, store, mut fleets, .. } = self;
         let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), clock);
         let dialer = Dialer::new(agent.clone(), transport.clone(), health.clone());
+        dialer.streams.windows.get_or_init(|| transport.window_access());
         if self.layers.bool("transport.tcp") {
             dialer.streams.lanes.get_or_init(|| transport.lane_access());
         }

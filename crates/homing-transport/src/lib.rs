@@ -60,6 +60,7 @@ mod streams;
 mod tasks;
 mod types;
 mod whois;
+pub mod windows;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -153,6 +154,7 @@ impl Transport {
             lanes: lanes::table::Lanes::default(),
             links: Links::default(),
             streams: Streams::default(),
+            windows: windows::Windows::default(),
             ports: Ports::default(),
             facts: watch::Sender::new(facts::at_start(&doors, &relays, &config)),
             relays,

@@ -68,11 +68,11 @@ const _: () = assert!(STREAM_CREDIT - STREAM_CREDIT / 8 >= STREAMS_PER_CONNECTIO
 /// The unread bytes that any connection may buffer, including one from an untrusted node. A link
 /// uses one stream, whose window is 1.25 MB.
 pub const LINK_WINDOW_BYTES: u32 = 2 << 20;
-/// The unread bytes that all application streams of one connection may buffer. About 50 stalled
-/// streams fill it, after which the peer's other streams wait too.
+/// The unread bytes that all application streams of one connection may buffer at first. It
+/// grows with their windows and around stalled readers.
 pub const STREAMS_WINDOW_BYTES: u32 = 64 << 20;
 /// The application streams that a link shares its connection with. Their windows of 1.25 MB each
-/// leave it room in QUIC's send buffer of 10 MB.
+/// leave it room in an older peer's send buffer of 10 MB.
 pub(crate) const STREAMS_BESIDE_LINK_MAX: u64 = 7;
 /// How long streams survive their peer's silence: an outage of two minutes, and the reconnect after
 /// it. It is QUIC's idle timeout for their connections.

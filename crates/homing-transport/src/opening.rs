@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use crate::accept::CLOSE_NOT_ADMITTED;
-use crate::activity::{self, acknowledgements, packets_received};
+use crate::activity::{acknowledgements, packets_received};
 use crate::early::{self, EarlyWindow};
 use crate::pool::{Slot, alive};
 use crate::reset::ResetCause;
@@ -194,7 +194,7 @@ impl Opening<'_> {
                 return Ok(Some(output));
             }
             let acknowledged = self.prompt_acknowledgements();
-            activity::ping(connection, limits::STREAMS_WINDOW_BYTES);
+            self.shared.windows.ping(connection);
             if let Ok(output) = timeout(period * 4 / 5, &mut step).await {
                 return Ok(Some(output));
             }

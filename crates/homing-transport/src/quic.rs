@@ -14,6 +14,7 @@ use crate::limits::{
     STREAM_OUTAGE_MAX,
 };
 use crate::types::{ALPN_MESH, TransportConfig};
+use crate::windows::limits::{SEND_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 
 /// Returns the settings for `homing/mesh/1` at the main door.
 pub(crate) fn for_links(config: &TransportConfig) -> QuicTransportConfig {
@@ -41,6 +42,7 @@ pub(crate) fn for_streams(congestion: Congestion) -> QuicTransportConfig {
     common(congestion)
         .max_concurrent_bidi_streams(STREAM_CREDIT.into())
         .max_idle_timeout(STREAM_OUTAGE_MAX.try_into().ok())
+        .send_window(SEND_WINDOW_BYTES)
         .mtu_discovery_config(Some(search))
         .build()
 }
@@ -56,6 +58,7 @@ pub(crate) fn is_for_link(incoming: &Incoming) -> bool {
 fn common(congestion: Congestion) -> QuicTransportConfigBuilder {
     QuicTransportConfig::builder()
         .max_concurrent_uni_streams(0_u32.into())
+        .stream_receive_window(STREAM_WINDOW_BYTES.into())
         .receive_window(LINK_WINDOW_BYTES.into())
         .initial_rtt(RTT_FIRST_GUESS)
         .congestion_controller_factory(congestion.factory())

@@ -20,6 +20,7 @@ use crate::relay_book::RelayBook;
 use crate::relays::Relays;
 use crate::stream::IncomingStream;
 use crate::types::TransportEvent;
+use crate::windows::Windows;
 
 /// Shared by every task of one transport.
 pub(crate) type Shared = Opaque<State>;
@@ -37,6 +38,7 @@ pub(crate) struct State {
     pub(crate) lanes: Lanes,
     pub(crate) links: Links,
     pub(crate) streams: Streams,
+    pub(crate) windows: Windows,
     pub(crate) ports: Ports,
     pub(crate) relays: Arc<Relays>,
     /// Wakes address discovery when a link of the main door has no direct path.

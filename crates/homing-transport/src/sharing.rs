@@ -27,8 +27,14 @@ pub(crate) fn on_stream(
 ) {
     // QUIC sends the datagrams of a TUN device before any stream.
     let crowds = send.id().index() > STREAMS_BESIDE_LINK_MAX || service.as_str() == Service::TUN;
-    if crowds
-        && is_shared(connection)
+    if crowds {
+        on_crowded(shared, connection);
+    }
+}
+
+/// Tells the core that the link on this connection, if there is one, needs a connection to itself.
+pub(crate) fn on_crowded(shared: &Shared, connection: &Connection) {
+    if is_shared(connection)
         && let Some(link) = shared.links.mark_crowded(connection)
     {
         let events = shared.events.clone();

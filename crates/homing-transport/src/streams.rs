@@ -13,7 +13,7 @@ use crate::doors::remote_of;
 use crate::shared::Shared;
 use crate::stream::{CLOSE_SEVERED, IncomingStream, RESET_REFUSED, StreamHeader, read_frame};
 use crate::types::TransportEvent;
-use crate::{lanes, lifetime, limits, sharing, spans};
+use crate::{lanes, lifetime, limits, sharing, spans, windows};
 
 /// Accepts streams on an admitted peer's connection until it closes.
 pub(crate) async fn serve(
@@ -68,6 +68,8 @@ async fn read_header(
         }
     } else if let Some(offer) = lanes::Offer::decode(&bytes) {
         lanes::answer(shared, &connection, offer, (send, recv)).await;
+    } else if let Some(stripe) = windows::control::Header::decode(&bytes) {
+        windows::control::answer(shared, &connection, stripe, (send, recv)).await;
     } else {
         debug!(
             stream = spans::stream_id(&connection, send.id().into()),

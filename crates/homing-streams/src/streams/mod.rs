@@ -45,6 +45,7 @@ use homing_control::problem;
 use homing_system::opaque::Opaque;
 use homing_transport::lanes::{LaneAccess, Switch};
 use homing_transport::reset::ResetCause;
+use homing_transport::windows::WindowAccess;
 use homing_transport::{OpenedStream, spans};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use parking_lot::Mutex;
@@ -131,13 +132,15 @@ impl Stream {
         self.connection.clone()
     }
 
-    /// Lets the stream use a TCP lane while it is busy. No byte may ever pass through `send` or
-    /// `recv` directly, so an embedder's streams stay on QUIC.
+    /// Lets the stream use a TCP lane or stripes while it is busy. No byte may ever pass through
+    /// `send` or `recv` directly, so an embedder's streams have neither.
     #[doc(hidden)]
     pub fn allow_lanes(&self) {
-        if let Some(streams) = self.open.streams.upgrade()
-            && let Some(lanes) = streams.lanes.get()
-        {
+        let Some(streams) = self.open.streams.upgrade() else { return };
+        if let Some(windows) = streams.windows.get() {
+            windows.allow(&self.switch, &self.connection, &self.send);
+        }
+        if let Some(lanes) = streams.lanes.get() {
             let is_hosted = self.open.entry.incoming;
             lanes.allow(&self.switch, &self.connection, &self.send, is_hosted, self.span());
         }
@@ -250,6 +253,8 @@ pub struct Streams {
     pub calls: Arc<CallLog>,
     /// Set unless `transport.tcp` is off.
     pub lanes: OnceLock<LaneAccess>,
+    /// Lets the windows of streams grow.
+    pub windows: OnceLock<WindowAccess>,
     rates: Arc<Rates>,
     /// What is behind each exposed service.
     backends: Mutex<BTreeMap<Service, Backend>>,
@@ -272,6 +277,7 @@ impl Streams {
             counts: StreamCounts::default(),
             calls: Arc::default(),
             lanes: OnceLock::new(),
+            windows: OnceLock::new(),
             rates: Arc::default(),
             backends: Mutex::default(),
             permit_changes: AtomicU64::new(0),

@@ -7,7 +7,7 @@ use std::any::Any;
 use std::fmt;
 use std::future::poll_fn;
 use std::io::{ErrorKind, IoSlice};
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 
@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use super::flow::{Flow, Turn};
 use super::limits::{BUSY_BYTES, OPERATION_BYTES, RECORD_BYTES_MAX};
 use super::reasons::Fallback;
+use crate::windows::stream::{Origin, StreamWindow};
 
 /// The parts of records that one system call writes.
 const SLICES_MAX: usize = 12;
@@ -41,6 +42,7 @@ pub(super) trait LaneSource: Any + Send + Sync {
 #[derive(Default)]
 pub(super) struct State {
     pub lane: Option<Box<Lane>>,
+    window: StreamWindow,
     pub quic_sent: u64,
     quic_received: u64,
     /// Plaintext that did not fit the reader's buffer.
@@ -89,8 +91,17 @@ pub(super) struct Waiter(Option<Waker>);
 pub enum Received {
     /// This many bytes came from QUIC; none at the end of the stream.
     Quic(usize),
-    /// These bytes came from the TCP lane.
+    /// These bytes came from the TCP lane or from stripes.
     Lane(BytesMut),
+}
+
+impl Received {
+    pub(crate) fn count(&self) -> usize {
+        match self {
+            Self::Quic(count) => *count,
+            Self::Lane(bytes) => bytes.len(),
+        }
+    }
 }
 
 impl Switch {
@@ -107,11 +118,16 @@ impl Switch {
             if state.lost_input {
                 return Poll::Ready(Err(ReadError::ClosedStream.into()));
             }
-            if let Poll::Ready(count @ 1..) = read {
-                state.quic_received += count as u64;
-                self.count(state, count);
-                return Poll::Ready(Ok(Received::Quic(count)));
-            }
+            let read = match state.window.poll_read(cx, state.quic_received, read)? {
+                Poll::Ready(received) if received.count() > 0 => {
+                    state.quic_received += received.count() as u64;
+                    self.count(state, received.count());
+                    let Received::Lane(bytes) = received else { return Poll::Ready(Ok(received)) };
+                    state.unread = bytes;
+                    return Poll::Ready(Ok(state.take_unread(max)));
+                }
+                nothing => nothing,
+            };
             state.reader.set(cx);
             // The end of the stream can overtake the last records.
             let Some(lane) = state.lane.as_mut().filter(|lane| !lane.flow.is_read()) else {
@@ -123,11 +139,7 @@ impl Switch {
             }
             state.unread = ready!(record)?;
         }
-        Poll::Ready(Ok(Received::Lane(if state.unread.len() <= max {
-            std::mem::take(&mut state.unread)
-        } else {
-            state.unread.split_to(max)
-        })))
+        Poll::Ready(Ok(state.take_unread(max)))
     }
 
     /// Writes some of `bytes`, and returns how many.
@@ -176,7 +188,7 @@ impl Switch {
         send: &mut SendStream,
         bytes: &[u8],
     ) -> Poll<Result<usize, WriteError>> {
-        let count = ready!(SendStream::poll_write(Pin::new(send), cx, bytes))?;
+        let count = ready!(state.window.poll_write(cx, send, state.quic_sent, bytes))?;
         state.quic_sent += count as u64;
         self.count(state, count);
         Poll::Ready(Ok(count))
@@ -193,12 +205,24 @@ impl Switch {
         if state.phase == Phase::Open {
             state.enter(Phase::Finished);
         }
+        ready!(state.window.poll_finish(cx));
         state.poll_turn(cx).map_ok(drop)
     }
 
     /// Notes that the stream is being dropped. Unless it `is_reset`, its last bytes still arrive.
     pub fn close(&self, is_reset: bool) {
-        self.state.lock().enter(if is_reset { Phase::Reset } else { Phase::Dropped });
+        let mut state = self.state.lock();
+        state.window.close(is_reset);
+        state.enter(if is_reset { Phase::Reset } else { Phase::Dropped });
+    }
+
+    pub(crate) fn allow_growth(&self, origin: Origin) {
+        self.state.lock().window.allow_growth(origin);
+    }
+
+    /// Returns the size of the stream's receive window on QUIC.
+    pub fn window_bytes(&self) -> u64 {
+        self.state.lock().window.bytes()
     }
 
     /// Returns whether the stream has a lane now.
@@ -210,7 +234,8 @@ impl Switch {
     pub fn is_delivering(&self) -> bool {
         let state = self.state.lock();
         state.phase != Phase::Open
-            && state.lane.as_ref().is_some_and(|lane| lane.flow.turn() == Turn::Wait)
+            && (state.window.is_delivering
+                || state.lane.as_ref().is_some_and(|lane| lane.flow.turn() == Turn::Wait))
     }
 
     /// Asks for a lane once the stream is busy.
@@ -244,6 +269,14 @@ impl State {
     pub(super) fn wake(&mut self) {
         self.reader.wake();
         self.writer.wake();
+    }
+
+    fn take_unread(&mut self, max: usize) -> Received {
+        Received::Lane(if self.unread.len() <= max {
+            std::mem::take(&mut self.unread)
+        } else {
+            self.unread.split_to(max)
+        })
     }
 
     fn poll_turn(&mut self, cx: &Context<'_>) -> Poll<Result<Turn, WriteError>> {

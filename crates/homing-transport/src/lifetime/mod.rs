@@ -112,7 +112,7 @@ impl Monitor {
         });
         let expects_streams = self.retired.is_some() && shared.links.reaches(endpoint);
         match verdict {
-            Verdict::Doubtful => activity::ping(&connection, limits::STREAMS_WINDOW_BYTES),
+            Verdict::Doubtful => shared.windows.ping(&connection),
             // Its keep-alives would cost both sides and their relay for ever. Only the dialler
             // knows that no stream is on its way. The host can still read what it has received.
             Verdict::Delivered if connection.side().is_client() && !expects_streams => {

@@ -125,6 +125,31 @@ fn through_a_served_process() {
 }
 
 #[test]
+fn seventy_stalled_downloads_do_not_block_another_stream() {
+    with_bystander(|a, b, bystander| {
+        let target = narrow_listener();
+        b.json(&["expose", &target.local_addr().unwrap().to_string(), "--name", "raw", "--tcp"]);
+        let gateway = a.json(&["info"])["gateway"]["listen"].as_str().unwrap().to_owned();
+        let host = "raw.agent-b.agent.internal";
+        let window = vec![0; 1_250_000];
+        let mut stalled = Vec::new();
+        for _ in 0..70 {
+            let mut client = narrow_stream(&gateway);
+            write!(client, "CONNECT {host}:80 HTTP/1.1\r\nHost: {host}\r\n\r\n").unwrap();
+            expect_head(&mut client, "HTTP/1.1 200");
+            client.write_all(b"!").unwrap();
+            // The daemon's health checks connect too, and send nothing.
+            let mut callers = target.incoming().map(Result::unwrap);
+            let mut server = callers.find(|mut it| it.read_exact(&mut [0]).is_ok()).unwrap();
+            server.set_write_timeout(Some(homing_testing::WAIT_LIMIT)).unwrap();
+            server.write_all(&window).unwrap();
+            stalled.push((client, server));
+        }
+        echo(bystander);
+    });
+}
+
+#[test]
 fn through_the_gateway() {
     with_bystander(|a, b, bystander| {
         let target = narrow_listener();

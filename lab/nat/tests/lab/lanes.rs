@@ -72,13 +72,16 @@ fn read(socket: &TcpStream, count: &AtomicU64) -> io::Result<u64> {
     }
 }
 
-fn expose(host: &Machine) -> Result<TcpListener> {
+pub(crate) fn expose(host: &Machine) -> Result<TcpListener> {
     let listener = sockets(host)?.listen((Ipv4Addr::LOCALHOST, 9000).into())?;
     host.agent.json(&["expose", "9000", "--name", "bulk", "--tcp"])?;
     Ok(listener)
 }
 
-fn connect(from: &Machine, listener: &TcpListener) -> Result<(TcpStream, TcpStream, Lines)> {
+pub(crate) fn connect(
+    from: &Machine,
+    listener: &TcpListener,
+) -> Result<(TcpStream, TcpStream, Lines)> {
     let forward = from.agent.command(&["forward", "0", "agent-b:bulk", "-o", "name"])?;
     let forward = Lines::start(forward)?;
     let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;

@@ -25,6 +25,7 @@ mod relays;
 mod sessions;
 mod sixty_days;
 mod strangers;
+mod stripes;
 mod subnet;
 mod testbed;
 mod tun;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         strangers::SCENARIOS,
         tun::SCENARIOS,
         lanes::SCENARIOS,
+        stripes::SCENARIOS,
         sessions::SCENARIOS,
         programs::SCENARIOS,
         references::SCENARIOS,
