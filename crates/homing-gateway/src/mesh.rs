@@ -76,6 +76,16 @@ pub trait Host: Send + Sync + 'static {
     /// Notes that it does so, after which each request is reported with [`Host::record`].
     fn on_shared(&self);
 
+    /// Returns the size of the shared stream's receive window, which grows on a long path.
+    fn window_bytes(&self) -> u64;
+
+    /// Sets what the stream takes from the daemon's budget for larger HTTP/2 windows, and returns
+    /// how much of that it has got.
+    fn reserve_growth(&self, bytes: u64) -> u64;
+
+    /// Does the same for room beside stalled downloads.
+    fn reserve_for_stalls(&self, bytes: u64) -> u64;
+
     /// Begins the record of a request on the shared stream.
     fn record(&self, request: &Parts) -> Option<Arc<dyn RequestRecord>>;
 }

@@ -14,6 +14,7 @@ use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::Stream;
 use homing_streams::streams::shared::{SharedCall, SharedCalls};
+use homing_transport::windows::{Purpose, Share};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
 use iroh::endpoint::Connection;
@@ -44,6 +45,8 @@ struct StreamHost {
     watched: Arc<WatchedHost>,
     /// Present if the stream may be shared.
     calls: Option<SharedCalls>,
+    growth: Mutex<Share>,
+    stalls: Mutex<Share>,
 }
 
 struct Record(SharedCall);
@@ -53,6 +56,8 @@ impl Hosts {
         Arc::new(StreamHost {
             watched: self.watched(dialer, stream),
             calls: SharedCalls::of(stream),
+            growth: Mutex::new(dialer.transport.window_share(Purpose::Growth)),
+            stalls: Mutex::new(dialer.transport.window_share(Purpose::Stalls)),
         })
     }
 
@@ -169,6 +174,18 @@ impl Host for StreamHost {
         if let Some(calls) = &self.calls {
             calls.take_over();
         }
+    }
+
+    fn window_bytes(&self) -> u64 {
+        self.calls.as_ref().and_then(SharedCalls::window_bytes).unwrap_or(0)
+    }
+
+    fn reserve_growth(&self, bytes: u64) -> u64 {
+        self.growth.lock().resize(bytes)
+    }
+
+    fn reserve_for_stalls(&self, bytes: u64) -> u64 {
+        self.stalls.lock().resize(bytes)
     }
 
     fn record(&self, request: &Parts) -> Option<Arc<dyn RequestRecord>> {

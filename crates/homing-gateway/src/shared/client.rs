@@ -26,6 +26,7 @@ use super::limits::{
     FRAME_BYTES_MAX, RESPONSE_FIELDS_BYTES_MAX, RESPONSE_WINDOW_BYTES, RESPONSES_WINDOW_BYTES,
     SMALL_BODY_BYTES_MAX,
 };
+use super::windows::Windows;
 use super::wire::{Batching, End, Wire};
 use crate::connection::is_refusal;
 use crate::limits::STREAM_IDLE_MAX;
@@ -129,8 +130,19 @@ impl SharedStream {
 
     async fn drive(self: Arc<Self>, mut connection: Connection<Wire>) {
         let mut batching = Batching::default();
+        let mut windows = Windows::default();
         let mut running = poll_fn(|cx| {
-            let open_requests = self.state.lock().open_requests;
+            let State { open_requests, downloads, .. } = *self.state.lock();
+            if let Some(bytes) = windows.make_room(&*self.host, downloads) {
+                connection.set_target_window_size(bytes);
+            }
+            if downloads > 0
+                && let Some(bytes) = windows.widen(&*self.host, open_requests)
+            {
+                self.retire();
+                // This fails only if the host has ignored the first settings.
+                connection.set_initial_window_size(bytes).ok();
+            }
             ready!(batching.poll(cx, open_requests));
             Pin::new(&mut connection).poll(cx)
         });

@@ -18,9 +18,14 @@ pub(super) const FIELD_OVERHEAD_BYTES: usize = 32;
 /// The size in HTTP/2 of the largest response head that a host accepts from its program.
 pub(super) const RESPONSE_FIELDS_BYTES_MAX: usize =
     RESPONSE_HEAD_BYTES_MAX + FIELDS_MAX * FIELD_OVERHEAD_BYTES;
-/// The unread bytes of one response. With less, this would slow a download before QUIC does.
+/// The unread bytes of one response at first. With less, this would slow a download on a lane.
 pub(super) const RESPONSE_WINDOW_BYTES: u32 = 4 << 20;
-/// The unread bytes of all responses, which 64 stalled downloads fill.
+/// What the responses share on a long path. `h2` announces room when a third is read, so this
+/// matches the largest window of a stream.
+pub(super) const DOWNLOADS_WINDOW_BYTES: u64 = 18 << 20;
+/// The part of the window of all responses that is kept clear of stalled downloads.
+pub(super) const RESPONSES_RESERVE_BYTES: u64 = 64 << 20;
+/// The unread bytes of all responses at first.
 pub(super) const RESPONSES_WINDOW_BYTES: u32 = 64 * RESPONSE_WINDOW_BYTES;
 /// The unread bytes of all requests, as many as a QUIC connection holds.
 pub(super) const REQUESTS_WINDOW_BYTES: u32 = 64 << 20;

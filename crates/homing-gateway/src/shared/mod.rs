@@ -18,6 +18,7 @@ mod series;
 mod server;
 #[cfg(test)]
 mod tests;
+mod windows;
 mod wire;
 
 pub use body::SharedBody;

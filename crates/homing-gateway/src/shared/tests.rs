@@ -80,11 +80,62 @@ async fn cancelled_requests_and_a_stalled_reader_do_not_disturb_the_others() {
     assert!(stream.is_closing() && served.is_finished());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_download_on_a_long_path_gets_a_larger_window() {
+    let (first, host) = connect_with_window(u64::MAX);
+    let stream = first.stream().clone();
+    let bytes = 3 * limits::RESPONSE_WINDOW_BYTES as usize;
+    tokio::spawn(answer_all(host, bytes));
+    let mut unread = post(first).await.unwrap();
+    // A window grows only for a reader that makes progress.
+    let mut read = 0;
+    while read < bytes / 3 {
+        read += unread.frame().await.unwrap().unwrap().into_data().unwrap().len();
+    }
+    sleep(Duration::from_secs(1)).await;
+    assert!(stream.is_closing());
+    let arrived = tokio::task::unconstrained(unread.collect()).now_or_never();
+    assert_eq!(arrived.unwrap().unwrap().to_bytes().len(), bytes - read);
+}
+
+#[tokio::test(start_paused = true)]
+async fn seventy_stalled_downloads_leave_room_for_another() {
+    let (first, host) = connect();
+    tokio::spawn(answer_all(host, 2 * limits::RESPONSE_WINDOW_BYTES as usize));
+    let mut stalled = Vec::new();
+    for _ in 0..70 {
+        stalled.push(post(first.stream().channel().unwrap()).await.unwrap());
+    }
+    sleep(Duration::from_secs(1)).await;
+    let body = post(first).await.unwrap().collect();
+    tokio::time::timeout(Duration::from_secs(1), body).await.unwrap().unwrap();
+}
+
+async fn answer_all(host: DuplexStream, bytes: usize) {
+    let (mut server, mut requests) = accept(host).await;
+    tokio::spawn(async move { server.serve().await });
+    let body = Bytes::from(vec![0; bytes]);
+    while let Some(responder) = requests.recv().await {
+        tokio::spawn(responder.send(Response::new(Full::new(body.clone()))));
+    }
+}
+
 const SWITCHING: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\n\r\n";
 
 fn connect() -> (Channel, DuplexStream) {
+    connect_with_window(0)
+}
+
+fn connect_with_window(window_bytes: u64) -> (Channel, DuplexStream) {
     let (gateway, host) = duplex(1 << 20);
-    (SharedStream::upgrade(Box::new(gateway), Arc::new(Unwatched), Duration::ZERO), host)
+    (
+        SharedStream::upgrade(
+            Box::new(gateway),
+            Arc::new(Unwatched { window_bytes }),
+            Duration::ZERO,
+        ),
+        host,
+    )
 }
 
 async fn accept(mut host: DuplexStream) -> (SharedServer, UnboundedReceiver<Responder>) {
@@ -100,7 +151,9 @@ async fn post(channel: Channel) -> Result<Response<Received>, Lost> {
     channel.send(&head, Outgoing::default()).await
 }
 
-struct Unwatched;
+struct Unwatched {
+    window_bytes: u64,
+}
 
 #[async_trait]
 impl Host for Unwatched {
@@ -125,6 +178,18 @@ impl Host for Unwatched {
     }
 
     fn on_shared(&self) {}
+
+    fn window_bytes(&self) -> u64 {
+        self.window_bytes
+    }
+
+    fn reserve_growth(&self, bytes: u64) -> u64 {
+        bytes
+    }
+
+    fn reserve_for_stalls(&self, bytes: u64) -> u64 {
+        bytes
+    }
 
     fn record(&self, _: &Parts) -> Option<Arc<dyn RequestRecord>> {
         None

@@ -34,6 +34,11 @@ impl SharedCalls {
         }
     }
 
+    /// Returns the size of the stream's receive window, unless the stream has ended.
+    pub fn window_bytes(&self) -> Option<u64> {
+        Some(self.0.upgrade()?.switch.upgrade()?.window_bytes())
+    }
+
     /// Begins the record of a request, unless the stream has ended.
     pub fn begin(&self, request: &Parts) -> Option<SharedCall> {
         let entry = self.0.upgrade()?;
