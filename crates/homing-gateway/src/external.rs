@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::with_causes;
+use homing_http::dial::{self, Dial};
 use homing_http::{Authorities, Connection, Outbound, Proxy, Scheme, Stream};
 use hyper::body::Incoming;
 use hyper::header::PROXY_AUTHORIZATION;
@@ -48,9 +49,18 @@ impl<'a> ExternalHost<'a> {
         Ok(Self { host, port, proxy, authorities: outbound.authorities })
     }
 
+    /// Waits for DNS, which does not count towards [`CONNECT_MAX`]. Connecting reports a failure.
+    async fn look_up(&self) {
+        match &self.proxy {
+            Some(proxy) => Dial::keeping_addresses().look_up(proxy.host()).await.ok(),
+            None => dial::look_up(self.host).await.ok(),
+        };
+    }
+
     /// Opens a connection for raw bytes.
     pub(crate) async fn tunnel(&self) -> Result<Box<dyn MeshStream>, ApiError> {
         let Self { host, port, .. } = *self;
+        self.look_up().await;
         let connecting = homing_http::connect(self.proxy.as_ref(), &self.authorities, host, port);
         match timeout(CONNECT_MAX, connecting).await {
             Ok(Ok(Connection::Direct(stream))) => Ok(Box::new(stream)),
@@ -105,6 +115,7 @@ impl Server for WebServer<'_> {
 
     async fn connect(&self, _: Version) -> io::Result<Box<dyn Stream>> {
         let ExternalHost { host, port, proxy, authorities } = self.host;
+        self.host.look_up().await;
         let opened = match proxy {
             Some(proxy) => timeout(CONNECT_MAX, proxy.open(authorities)).await?,
             None => {

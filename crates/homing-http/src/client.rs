@@ -38,6 +38,14 @@ where
     handshake(stream).await?.send_request(request).await
 }
 
+/// Returns the stream that follows a response with status 101.
+///
+/// # Errors
+/// If the connection has failed or was not upgraded.
+pub async fn upgraded(response: Response<Incoming>) -> hyper::Result<Box<dyn Stream>> {
+    Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await?)))
+}
+
 /// Requests a path with HTTP/1.0 and half-closes the stream. Returns the response's head and body,
 /// cut off after `bytes_max`, or `None` if there is no such text.
 pub async fn fetch_text(

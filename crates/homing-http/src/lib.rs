@@ -1,5 +1,5 @@
-//! HTTP and TLS for the other crates: [`server`], [`client`], [`tls`] and the text of [`metrics`].
-//! Each caller brings its own limits and timeouts.
+//! HTTP and TLS for the other crates: [`server`], [`client`], [`dial`], [`tls`] and the text of
+//! [`metrics`]. Each caller brings its own limits and timeouts.
 //!
 //! This crate is internal: its public items may change in any release.
 //!
@@ -16,6 +16,7 @@
 pub mod address_range;
 mod authorities;
 pub mod client;
+pub mod dial;
 pub mod metrics;
 mod no_proxy;
 mod proxies;
@@ -102,7 +103,9 @@ impl Outbound {
     pub fn http_client(&self, service: &url::Url) -> Result<reqwest::ClientBuilder, UnusableProxy> {
         let scheme = if service.scheme() == "https" { Scheme::Https } else { Scheme::Http };
         let (host, port) = (service.host_str(), service.port_or_known_default());
+        let keeps_addresses = service.scheme() == "https";
         let builder = reqwest::Client::builder()
+            .dns_resolver(dial::Dial { keeps_addresses, ..dial::Dial::default() })
             .tls_backend_preconfigured(tls::client_config(self.authorities.clone(), &[]))
             .redirect(reqwest::redirect::Policy::none())
             .no_proxy();

@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use url::Url;
 
 use crate::authorities::Authorities;
+use crate::dial::{self, Dial, bare};
 use crate::{Stream, client, tls};
 
 /// An open connection.
@@ -105,8 +106,11 @@ pub async fn connect(
     port: u16,
 ) -> Result<Connection, ConnectError> {
     match proxy {
-        Some(proxy) => proxy.tunnel(authorities, bare(host), port).await.map(Connection::Tunnel),
-        None => dial(bare(host), port).await.map(Connection::Direct).map_err(ConnectError::Direct),
+        Some(proxy) => {
+            let tcp = proxy.dial(Dial::keeping_addresses()).await?;
+            proxy.tunnel(tcp, authorities, bare(host), port).await.map(Connection::Tunnel)
+        }
+        None => dial::tcp(host, port).await.map(Connection::Direct).map_err(ConnectError::Direct),
     }
 }
 
@@ -149,14 +153,37 @@ impl Proxy {
         self.variable.as_ref().map_or(self.to_string(), |name| format!("{self} (from {name})"))
     }
 
-    async fn tunnel(
+    fn unreachable(&self, error: io::Error) -> ConnectError {
+        ConnectError::Unreachable { proxy: self.describe(), error }
+    }
+
+    /// Returns the proxy's host name or IP address.
+    #[must_use]
+    pub fn host(&self) -> &str {
+        bare(self.address().0)
+    }
+
+    /// Opens a TCP connection to the proxy.
+    ///
+    /// # Errors
+    /// [`ConnectError::Unreachable`].
+    pub async fn dial(&self, dial: Dial) -> Result<TcpStream, ConnectError> {
+        let (host, port) = self.address();
+        dial.tcp(host, port).await.map_err(|error| self.unreachable(error))
+    }
+
+    /// Asks for a tunnel to a host, on a connection from [`Proxy::dial`].
+    ///
+    /// # Errors
+    /// See [`ConnectError`]. The caller sets the timeout.
+    pub async fn tunnel(
         &self,
+        tcp: TcpStream,
         authorities: &Arc<Authorities>,
         host: &str,
         port: u16,
     ) -> Result<TokioIo<Upgraded>, ConnectError> {
-        let failed = |error| ConnectError::Unreachable { proxy: self.describe(), error };
-        let broken = |error: hyper::Error| failed(io::Error::other(error));
+        let broken = |error: hyper::Error| self.unreachable(io::Error::other(error));
         let target =
             if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         let mut request = Request::connect(&target).header(HOST, &target);
@@ -165,7 +192,7 @@ impl Proxy {
         }
         let request = request.body(Empty::<Bytes>::new());
         let request = request.map_err(|error| ConnectError::Direct(io::Error::other(error)))?;
-        let stream = self.open(authorities).await?;
+        let stream = self.secure(tcp, authorities).await?;
         let answer = client::send(stream, request).await.map_err(broken)?;
         match answer.status() {
             status if status.is_success() => {
@@ -193,14 +220,20 @@ impl Proxy {
         &self,
         authorities: &Arc<Authorities>,
     ) -> Result<Box<dyn Stream>, ConnectError> {
-        let failed = |error| ConnectError::Unreachable { proxy: self.describe(), error };
-        let (host, port) = self.address();
-        let tcp = dial(bare(host), port).await.map_err(failed)?;
+        self.secure(self.dial(Dial::keeping_addresses()).await?, authorities).await
+    }
+
+    async fn secure(
+        &self,
+        tcp: TcpStream,
+        authorities: &Arc<Authorities>,
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         if self.url.scheme() == "http" {
             return Ok(Box::new(tcp));
         }
         let config = Arc::new(tls::client_config(authorities.clone(), &[]));
-        Ok(Box::new(tls::connect(config, bare(host), tcp).await.map_err(failed)?))
+        let secured = tls::connect(config, self.host(), tcp).await;
+        Ok(Box::new(secured.map_err(|error| self.unreachable(error))?))
     }
 }
 
@@ -216,18 +249,6 @@ impl fmt::Debug for Proxy {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "Proxy({self})")
     }
-}
-
-fn bare(host: &str) -> &str {
-    host.trim_matches(['[', ']'])
-}
-
-async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
-    let unknown = |_| io::Error::new(io::ErrorKind::NotFound, "its host name does not resolve");
-    let addresses: Vec<_> = tokio::net::lookup_host((host, port)).await.map_err(unknown)?.collect();
-    let tcp = TcpStream::connect(addresses.as_slice()).await?;
-    tcp.set_nodelay(true).ok();
-    Ok(tcp)
 }
 
 #[cfg(test)]

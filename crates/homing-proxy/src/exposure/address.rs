@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_base::NodeId;
+use homing_http::dial;
 use homing_streams::local::Local;
 use homing_system::sockets;
 use tokio::net::{TcpStream, UnixStream};
@@ -41,8 +42,13 @@ impl TargetAddress {
         is_full(host.parse().ok().filter(IpAddr::is_loopback)?)
     }
 
-    /// Connects within [`CONNECT_TIMEOUT`].
+    /// Connects within [`CONNECT_TIMEOUT`], not counting the time that DNS takes.
     pub(super) async fn connect(&self) -> io::Result<Local> {
+        if let TargetAddress::Tcp { host, .. } = self
+            && &**host != "localhost"
+        {
+            dial::look_up(host).await?;
+        }
         let connecting = async {
             match self {
                 TargetAddress::Tcp { host, port } => tcp(host, *port).await.map(Local::Tcp),
@@ -89,13 +95,12 @@ impl ProgramAddress {
 }
 
 async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
-    let stream = match host {
-        "localhost" => match TcpStream::connect(("127.0.0.1", port)).await {
-            Err(error) => TcpStream::connect(("::1", port)).await.map_err(|_| error)?,
-            Ok(stream) => stream,
-        },
-        host => TcpStream::connect((host, port)).await?,
-    };
-    stream.set_nodelay(true).ok();
-    Ok(stream)
+    if host != "localhost" {
+        return dial::tcp(host, port).await;
+    }
+    // These do not race: a server with a full queue must not lose to another program on `::1`.
+    match dial::tcp("127.0.0.1", port).await {
+        Err(error) => dial::tcp("::1", port).await.map_err(|_| error),
+        connected => connected,
+    }
 }

@@ -34,7 +34,7 @@ pub const HEADERS_MAX: usize = 64;
 /// The maximum length of a stored ETag or modification date.
 pub const VALIDATOR_BYTES_MAX: usize = 256;
 
-/// The timeout for DNS, TCP and TLS together.
+/// The timeout for TCP and TLS together. DNS counts only towards [`FETCH_TIMEOUT`].
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for the response headers.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(5);

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use homing_base::with_causes;
-use homing_http::{Outbound, Scheme, tls};
+use homing_http::{Outbound, Scheme, dial, tls};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
@@ -51,7 +51,7 @@ pub struct SystemResolver;
 #[async_trait]
 impl Resolve for SystemResolver {
     async fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        Ok(tokio::net::lookup_host((host, 0)).await?.map(|addr| addr.ip()).collect())
+        Ok(dial::look_up(host).await?.iter().map(SocketAddr::ip).collect())
     }
 }
 
@@ -117,13 +117,18 @@ impl Wire {
         validators: &Validators,
     ) -> Result<Answer, FetchError> {
         let within = |what| move |_| FetchError::Timeout { what };
-        let connected = timeout(CONNECT_TIMEOUT, self.connect(target)).await;
+        let addrs = self.checked(target).await?;
+        let connected = timeout(CONNECT_TIMEOUT, self.connect(target, &addrs)).await;
         let stream = connected.map_err(within("connecting"))??;
         exchange(stream, &target.authority(), &target.path(), validators).await
     }
 
-    async fn connect(&self, target: &Target) -> Result<Box<dyn Tunnel>, FetchError> {
-        let tcp = connect_any(target, &self.checked(target).await?).await?;
+    async fn connect(
+        &self,
+        target: &Target,
+        addrs: &[SocketAddr],
+    ) -> Result<Box<dyn Tunnel>, FetchError> {
+        let tcp = connect_any(target, addrs).await?;
         if !target.is_https() {
             return Ok(tcp);
         }
@@ -163,6 +168,10 @@ async fn connect_any(target: &Target, addrs: &[SocketAddr]) -> Result<Box<dyn Tu
     if target.is_https() {
         let route = outbound.route(Scheme::Https, &target.host(), target.port());
         proxy = route.map_err(|e| FetchError::Connect { why: e.to_string() })?;
+    }
+    if proxy.is_none() {
+        let tcp = dial::any(addrs, ADDRESSES_TRIED_MAX).await;
+        return Ok(Box::new(tcp.map_err(|e| FetchError::Connect { why: e.to_string() })?));
     }
     let mut last = "no address".to_owned();
     for addr in addrs.iter().take(ADDRESSES_TRIED_MAX) {

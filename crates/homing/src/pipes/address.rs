@@ -17,7 +17,7 @@ use std::str::FromStr;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_node::spelling::is_tag;
-use tokio::net::{TcpStream, UdpSocket, UnixListener, UnixStream};
+use tokio::net::{UdpSocket, UnixListener, UnixStream};
 
 use super::socket::Socket;
 
@@ -158,7 +158,9 @@ impl LocalAddress {
 
     pub(crate) async fn connect(&self) -> Result<Socket, ApiError> {
         let connected = match self {
-            LocalAddress::Tcp(host) => TcpStream::connect(host.pair()).await.map(Socket::tcp),
+            LocalAddress::Tcp(host) => {
+                homing_http::dial::tcp(&host.host, host.port).await.map(Socket::tcp)
+            }
             LocalAddress::Unix(path) => UnixStream::connect(path).await.map(Socket::Unix),
             LocalAddress::Udp(_) => Err(io::Error::from(io::ErrorKind::Unsupported)),
         };

@@ -63,8 +63,8 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
 /// Returns the error if a TCP connection to the server fails promptly.
 async fn connection_error(url: &str) -> Option<std::io::Error> {
     let url = url::Url::parse(url).ok()?;
-    let address = format!("{}:{}", url.host_str()?, url.port_or_known_default()?);
-    tokio::time::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(address)).await.ok()?.err()
+    let connecting = homing_http::dial::tcp(url.host_str()?, url.port_or_known_default()?);
+    tokio::time::timeout(PROBE_TIMEOUT, connecting).await.ok()?.err()
 }
 
 fn report(session: &Session, exposed: &Exposed) {
