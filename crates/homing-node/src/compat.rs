@@ -51,7 +51,10 @@ macro_rules! former_limits {
 }
 
 former_limits! {
+    PROBES_EAGER_DOWN: u32 = 60;
     PROBES_EAGER_MOVED: u32 = 8;
+    PROBES_STAGGERED: u32 = 3;
+    PROBE_STAGGER: Duration = Duration::from_millis(300);
     PROBE_CONNECTION_LIFE: Duration = Duration::from_secs(20);
     PROBE_DENIED_REPLACED: Duration = Duration::from_secs(600);
     SELF_CHECK_FIRST: Duration = Duration::from_millis(8);

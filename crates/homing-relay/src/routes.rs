@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use data_encoding::BASE64;
-use homing_transport::WELL_KNOWN_PATH;
+use homing_transport::{PADDING_HEADER, WELL_KNOWN_PATH};
 use hyper::header::{
     CONNECTION, CONTENT_TYPE, HeaderName, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
     SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
@@ -52,7 +52,11 @@ pub(crate) fn respond(
         }
         _ => status(StatusCode::NOT_FOUND).body("Not Found".into()),
     };
-    (response.expect("the headers are valid"), protocol)
+    let mut response = response.expect("the headers are valid");
+    if let Some(padding) = request.headers.get(PADDING_HEADER) {
+        response.headers_mut().insert(PADDING_HEADER, padding.clone());
+    }
+    (response, protocol)
 }
 
 /// Checks an upgrade request, and returns the protocol and the value of `Sec-WebSocket-Accept`.

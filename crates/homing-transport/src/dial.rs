@@ -16,7 +16,7 @@ use crate::links::NewLink;
 use crate::relays::loopback;
 use crate::shared::Shared;
 use crate::types::{ALPN_MESH, ALPN_SHARED, TransportEvent};
-use crate::{detour, https, limits, whois};
+use crate::{detour, limits, whois};
 
 /// Performs one dial and reports the result.
 pub(crate) async fn run(
@@ -109,7 +109,7 @@ pub(crate) async fn reach(
 }
 
 async fn behind(shared: &Arc<Shared>, relay: &RelayRef) -> Result<(Connection, Door), DialError> {
-    let (record, mut direct) = https::well_known(&shared.book, relay).await?;
+    let (record, mut direct) = shared.relays.fetch_node(relay).await?;
     direct.extend(record.direct.iter().copied());
     direct.truncate(homing_base::limits::DIRECT_ADDRESSES_MAX);
     let mut relays = record.relays.clone();

@@ -1,24 +1,28 @@
 //! A minimal HTTP/1.1 client for checking relays and fetching their node's record.
 //!
-//! TLS is verified by the [`RelayBook`]. Requests are sequential and response sizes are limited.
+//! Requests are sequential and response sizes are limited. They are short, so they use the smallest
+//! TCP segments, which no MTU black hole stops. Errors are messages for the user.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
-use data_encoding::BASE64;
-use homing_base::{Mono, Now, Record, RelayRef, UnverifiedRecord};
+use homing_base::{Mono, Now, Record, UnverifiedRecord};
 use homing_core::io::DialError;
-use homing_http::{UnknownAuthority, client, tls};
+use homing_http::dial::Dial;
+use homing_http::{Stream, client};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Bytes;
+use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::SendRequest;
-use hyper::{Request, StatusCode, header};
-use iroh_relay::http::{ProtocolVersion, RELAY_PATH};
+use hyper::http::request::Builder;
+use hyper::{Request, Response, StatusCode, header};
 use minicbor::{Decode, Encode};
 
-use crate::relay_book::{RelayBook, bare_host};
-use crate::{limits, proxy};
+use crate::choice::uplink::Segments;
+use crate::limits;
+use crate::relay_server::{RelayServer, Socket};
 
+/// The header that makes a request fill a packet. A Homing relay returns it, which tests both ways.
+pub const PADDING_HEADER: &str = "homing-padding";
+const PADDING_BYTES: usize = 1_500;
 /// The path at which a Homing relay serves its node's record.
 pub const WELL_KNOWN_PATH: &str = "/.well-known/homing";
 /// The health check path, which every relay serves.
@@ -31,116 +35,88 @@ pub(crate) struct Http {
 }
 
 impl Http {
-    /// Connects to a relay. Errors are messages for the user.
-    pub(crate) async fn connect(book: &Arc<RelayBook>, relay: &RelayRef) -> Result<Self, String> {
-        let url = book.url_to_connect(relay).ok_or("its URL is invalid")?;
-        let port = url.port_or_known_default().ok_or("its URL has no port")?;
-        let host = url.host().map(|h| bare_host(&h)).unwrap_or_default();
-        let mut stream = proxy::reach(book, &host, port).await?;
-        if url.scheme() == "https" {
-            let secured = tls::connect(Arc::new(book.client_config()), &host, stream).await;
-            stream = Box::new(secured.map_err(|e| explain_tls(&e))?);
-        }
+    /// Starts TLS, if the relay uses it, and HTTP.
+    pub(crate) async fn start(server: &RelayServer, socket: Socket) -> Result<Self, String> {
+        let (socket, _) = server.secure(socket, &[]).await?;
+        Self::over(server, socket.stream).await
+    }
+
+    pub(crate) async fn over(
+        server: &RelayServer,
+        stream: Box<dyn Stream>,
+    ) -> Result<Self, String> {
         let sender = client::handshake(stream).await.map_err(|e| e.to_string())?;
-        Ok(Self { sender, authority: book.as_configured(relay).authority().to_owned() })
+        Ok(Self { sender, authority: server.authority().to_owned() })
     }
 
-    /// Fetches a path, with a body of at most `bytes_max`. Errors are messages for the user.
-    pub(crate) async fn get(
-        &mut self,
-        path: &str,
-        bytes_max: usize,
-    ) -> Result<(StatusCode, Bytes), String> {
-        self.send(Request::get(path), Vec::new(), bytes_max).await
-    }
-
-    /// Works like [`Http::get`] for any request.
+    /// Sends a request, and reads a body of at most `bytes_max`.
     pub(crate) async fn send(
         &mut self,
-        request: hyper::http::request::Builder,
+        request: Builder,
         body: Vec<u8>,
         bytes_max: usize,
     ) -> Result<(StatusCode, Bytes), String> {
-        let request = request
-            .header(header::HOST, &self.authority)
-            .body(Full::from(body))
-            .map_err(|e| e.to_string())?;
-        self.sender.ready().await.map_err(|e| e.to_string())?;
-        let answer = self.sender.send_request(request).await.map_err(|e| match e.is_parse() {
-            true => "its reply is not HTTP; check the URL's scheme and port".to_owned(),
-            false => e.to_string(),
-        })?;
+        let answer = self.request(request, body).await?;
         let status = answer.status();
         let body = Limited::new(answer.into_body(), bytes_max).collect().await;
         let body = body.map_err(|e| format!("its response is too long or incomplete: {e}"))?;
         Ok((status, body.to_bytes()))
     }
 
-    /// Asks for a WebSocket, as iroh does, and abandons it. Returns the status of the answer.
-    pub(crate) async fn upgrade(mut self) -> Result<StatusCode, hyper::Error> {
-        let protocols = [ProtocolVersion::V2, ProtocolVersion::V1].map(|version| version.to_str());
-        let request = Request::get(RELAY_PATH)
+    /// Sends a request, and waits for the response's headers.
+    pub(crate) async fn request(
+        &mut self,
+        request: Builder,
+        body: Vec<u8>,
+    ) -> Result<Response<Incoming>, String> {
+        let request = request
             .header(header::HOST, &self.authority)
-            .header(header::CONNECTION, "Upgrade")
-            .header(header::UPGRADE, "websocket")
-            .header(header::SEC_WEBSOCKET_VERSION, "13")
-            .header(header::SEC_WEBSOCKET_KEY, BASE64.encode(&[0; 16]))
-            .header(header::SEC_WEBSOCKET_PROTOCOL, protocols.join(", "))
-            .body(Full::default())
-            .expect("an earlier request has used the same host");
-        self.sender.ready().await?;
-        Ok(self.sender.send_request(request).await?.status())
+            .body(Full::from(body))
+            .map_err(|e| e.to_string())?;
+        self.sender.ready().await.map_err(|e| e.to_string())?;
+        self.sender.send_request(request).await.map_err(|error| {
+            if error.is_parse() {
+                "its reply is not HTTP; check the URL's scheme and port".to_owned()
+            } else {
+                error.to_string()
+            }
+        })
     }
 }
 
-/// Explains a failed TLS handshake with a relay and how to fix it.
-fn explain_tls(error: &std::io::Error) -> String {
-    use rustls::CertificateError as Certificate;
-    use rustls::Error::{General, InvalidCertificate, InvalidMessage, Other};
-    const SELF_SIGNED: &str = "its certificate is self-signed and the URL has no pin; use the full \
-        URL that `homing relay serve` prints, including #sha256=…, or set SSL_CERT_FILE to the \
-        certificate; behind a proxy, the pin is the SHA-256 of the proxy's certificate in DER";
-    let text = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(Other(other)) => match other.0.downcast_ref() {
-            Some(UnknownAuthority { self_signed: true }) => SELF_SIGNED,
-            _ => return other.to_string(),
-        },
-        Some(InvalidCertificate(Certificate::Other(_))) => {
-            "its certificate cannot be verified, for example because it is an authority's own; give \
-             the relay one that an authority in SSL_CERT_FILE issued, or add its #sha256=… pin to the URL"
-        }
-        Some(InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. })) => {
-            "its certificate has expired; renew it, or check this machine's clock"
-        }
-        Some(InvalidCertificate(
-            Certificate::NotValidYet | Certificate::NotValidYetContext { .. },
-        )) => "its certificate is not valid yet; check this machine's clock",
-        Some(InvalidCertificate(
-            Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
-        )) => "its certificate is for a different host name; check the host in the relay URL",
-        Some(InvalidMessage(_)) => "the server does not use TLS; check the URL's scheme and port",
-        Some(General(reason)) => reason.as_str(),
-        _ => return format!("the TLS handshake failed: {error}"),
+/// Connects to a relay's port for a few requests.
+pub(crate) async fn connect(server: &RelayServer, segments: Segments) -> Result<Socket, String> {
+    let dial = Dial {
+        segment_bytes: segments.bytes(),
+        timeout: Some(limits::WELL_KNOWN_TIMEOUT),
+        ..Dial::keeping_addresses()
     };
-    text.to_owned()
+    server.connect(dial, None).await
+}
+
+/// Starts a `GET` request with [`PADDING_HEADER`].
+pub(crate) fn padded(path: &str) -> Builder {
+    Request::get(path).header(PADDING_HEADER, "0".repeat(PADDING_BYTES))
 }
 
 /// Fetches the verified record and direct addresses of the node that runs a relay.
 pub(crate) async fn well_known(
-    book: &Arc<RelayBook>,
-    relay: &RelayRef,
+    server: &RelayServer,
 ) -> Result<(Record, Vec<SocketAddr>), DialError> {
+    let socket = connect(server, Segments::Smallest).await.map_err(DialError::Relay)?;
+    let allowed = limits::WELL_KNOWN_TIMEOUT + socket.took * 3;
     let fetched = async {
-        let mut http = Http::connect(book, relay).await?;
-        match http.get(WELL_KNOWN_PATH, limits::WELL_KNOWN_BYTES_MAX).await? {
+        let mut http = Http::start(server, socket).await?;
+        let request = Request::get(WELL_KNOWN_PATH);
+        match http.send(request, Vec::new(), limits::WELL_KNOWN_BYTES_MAX).await? {
             (StatusCode::OK, body) => read_well_known(&body),
             (StatusCode::NOT_FOUND, _) => Err("no homing node behind it".into()),
             (status, _) => Err(format!("it returned HTTP {status}")),
         }
     };
-    let (record, direct) = tokio::time::timeout(limits::WELL_KNOWN_TIMEOUT, fetched)
+    let (record, direct) = tokio::time::timeout(allowed, fetched)
         .await
-        .unwrap_or_else(|_| Err("no answer within 3 s".into()))
+        .unwrap_or_else(|_| Err(server.silence()))
         .map_err(DialError::Relay)?;
     match record.check_lifetime(Now { mono: Mono::default(), wall: homing_system::clock::wall() }) {
         Ok(()) => Ok((record, direct)),

@@ -50,6 +50,7 @@ mod quic;
 pub mod relay_book;
 pub mod relay_node;
 pub mod relay_pass;
+mod relay_server;
 mod relays;
 pub mod reset;
 mod shared;
@@ -92,8 +93,7 @@ pub use detour::is_direct;
 pub use detour::wire::read_detour_frame;
 pub use error::TransportError;
 pub use homing_congestion::Congestion;
-pub use https::WELL_KNOWN_PATH;
-pub use https::WellKnown;
+pub use https::{PADDING_HEADER, WELL_KNOWN_PATH, WellKnown};
 pub use links::MessageBytes;
 pub use network_watch::own_v4;
 pub use path::{PathView, Via};
@@ -169,7 +169,7 @@ impl Transport {
         facts::spawn(&shared, &config, &tasks);
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
-        carriers.spawn(shared.relays.clone().connect(loopback.tunnel(), changes.clone()));
+        carriers.spawn(shared.relays.clone().connect(changes.clone()));
         relays::report::spawn(&shared, &tasks);
         tasks.spawn(discovery::run(shared.clone(), changes));
         if config.public {

@@ -39,8 +39,10 @@ pub const WHOIS_ADDRESSES_MAX: usize = 16;
 pub const WELL_KNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum size of `/.well-known/homing`.
 pub const WELL_KNOWN_BYTES_MAX: usize = 4_096;
-/// The total timeout for connecting to a relay through a proxy.
+/// The time that a proxy has to open a tunnel to a relay, beyond what its last one took.
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(5);
+/// What is assumed of the last one if there was none. The proxy's own DNS may be slow.
+pub(crate) const PROXY_FIRST_TUNNEL: Duration = Duration::from_secs(7);
 /// The maximum request header size at the local relay.
 pub const PROXY_HEAD_BYTES_MAX: usize = 4_096;
 /// Connections to the local relay that have not shown its password. The oldest is closed.
@@ -115,7 +117,13 @@ pub(crate) const UPLINK_QUEUE_RESERVE: usize = 8;
 pub(crate) const INBOUND_QUEUE_MAX: usize = 1_024;
 /// The frames that are written at once.
 pub(crate) const UPLINK_BATCH_MAX: usize = 32;
-/// The timeout for connecting to a relay.
+/// The timeout for TCP to a relay. It ends before the kernel's SYNs are more than 2 s apart.
+pub(crate) const RELAY_TCP_TIMEOUT: Duration = Duration::from_millis(3_900);
+/// The same while the other door is trying too. It ends before the SYN is repeated.
+pub(crate) const RELAY_TCP_TIMEOUT_BRIEF: Duration = Duration::from_millis(900);
+/// How long a throttled uplink stays disconnected, so that its peers move to another relay.
+pub(crate) const UPLINK_ABSENCE: Duration = Duration::from_millis(700);
+/// The timeout for the handshake with a relay.
 pub(crate) const UPLINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the first connection to a relay may take before the relay counts as down. It also applies
 /// to a second connection beside a silent one, if there is no other relay.
@@ -139,19 +147,15 @@ pub(crate) const ROUTE_SWITCH_AFTER: Duration = Duration::from_millis(100);
 /// The parsed endpoint keys that the local relay keeps for each door, and an uplink to this node's
 /// own relay.
 pub(crate) const KEYS_CACHED: usize = 1_024;
-/// The longest pause before a relay is tried again while no other works. It is twice as long for a
+/// The same for an uplink to another node's relay.
+pub(crate) const KEYS_CACHED_REMOTE: usize = 128;
+/// The usual pause before a relay is tried again while no other works. It is twice as long for a
 /// server that answers but does not let us in.
 pub const PROBE_PERIOD: Duration = Duration::from_secs(1);
 /// The longest pause before a relay is tried again while another one works.
 pub const PROBE_PERIOD_IDLE: Duration = Duration::from_secs(5);
 /// The shortest time that a relay has to answer a ping, and then to accept a new connection.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// The TCP connections to a silent relay that are tried at once while another relay works.
-pub const PROBES_STAGGERED: u32 = 3;
-/// The delay between those connections.
-pub const PROBE_STAGGER: Duration = Duration::from_millis(300);
-/// The quick attempts to reach a relay while no other works.
-pub const PROBES_EAGER_DOWN: u32 = 60;
 /// The first pause before a relay is tried again. It doubles with each failure.
 pub const PROBE_AGAIN: Duration = Duration::from_millis(250);
 /// The delay between a network change notification and reading the new state.

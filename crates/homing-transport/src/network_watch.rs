@@ -57,6 +57,7 @@ pub(crate) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
                 sleep(NETWORK_DEBOUNCE).await;
                 let now = NetworkState::read();
                 if now.differ_from(&before) {
+                    homing_http::dial::expire_names();
                     notifier.send_replace(Some(Change::Network));
                     moved.set(sleep(REBIND_DELAY));
                     moving = true;

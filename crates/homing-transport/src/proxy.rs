@@ -4,13 +4,11 @@
 //! Not here: the variables and the tunnel itself ([`homing_http`]).
 
 use std::fmt;
-use std::sync::Arc;
 
 use homing_base::RelayRef;
-use homing_http::{NoProxy, Proxies, Scheme, Stream};
+use homing_http::{NoProxy, Proxies, Scheme};
 
 use crate::error::TransportError;
-use crate::limits;
 use crate::relay_book::RelayBook;
 
 /// An HTTP proxy and the hosts that bypass it.
@@ -60,19 +58,4 @@ pub(crate) fn route<'b>(
 ) -> Option<&'b homing_http::Proxy> {
     let proxy = book.proxy.as_ref().filter(|_| !book.is_own_listener(host, port))?;
     proxy.0.route(Scheme::Https, host, port).ok()?
-}
-
-/// Connects to a host or alias, through the proxy if one applies. Errors are messages for the user.
-pub(crate) async fn reach(
-    book: &Arc<RelayBook>,
-    name: &str,
-    port: u16,
-) -> Result<Box<dyn Stream>, String> {
-    let host = book.real_host(name);
-    let reached = homing_http::connect(route(book, &host, port), &book.roots, &host, port);
-    match tokio::time::timeout(limits::PROXY_TIMEOUT, reached).await {
-        Ok(Ok(connection)) => Ok(connection.into_stream()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no connection within {:?}", limits::PROXY_TIMEOUT)),
-    }
 }

@@ -5,6 +5,7 @@
 //! authority and pin. The resolver maps that name to the real host and the verifier maps it to the
 //! pin, so a pin never applies to another port or relay. An unpinned relay keeps its name and is
 //! verified against the usual [`Authorities`]. Verification is never disabled.
+//! Only address discovery by UDP needs the alias: a TCP connection has a verifier for its one relay.
 //!
 //! A configured relay is always used as configured, whatever pin another node's record claims for
 //! the same `host:port`. Learnt relays are bounded ([`crate::limits::LEARNT_RELAYS_MAX`], oldest first).
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
 use homing_base::RelayRef;
+use homing_http::dial::Dial;
 use homing_http::{Authorities, Outbound};
 use homing_system::boxed;
 use iroh::RelayUrl;
@@ -108,11 +110,11 @@ impl RelayBook {
         self.url_as_given(self.as_configured(relay))
     }
 
-    /// Returns the URL to open a TCP connection to, which for this node's own relay is its listener.
-    pub(crate) fn url_to_connect(&self, relay: &RelayRef) -> Option<RelayUrl> {
+    /// Returns where to open a TCP connection, which for this node's own relay is its listener.
+    pub(crate) fn to_connect(&self, relay: &RelayRef) -> RelayRef {
         match self.own.as_ref().filter(|own| own.public.is_same_relay(relay)) {
-            Some(own) => self.url_as_given(own.local.clone()),
-            None => self.url(relay),
+            Some(own) => own.local.clone(),
+            None => self.as_configured(relay),
         }
     }
 
@@ -182,11 +184,6 @@ impl RelayBook {
         url.and_then(|u| u.host().map(|h| bare_host(&h))).unwrap_or_else(|| host.to_owned())
     }
 
-    /// Returns whether a host or alias and port belong to a known relay.
-    pub(crate) fn knows(&self, host: &str, port: u16) -> bool {
-        self.table().known.keys().any(|url| is_at(url, host, port))
-    }
-
     /// Resolves a relay's host and combines each address with `port`.
     #[boxed]
     pub async fn addresses(&self, relay: &RelayRef, port: u16) -> Vec<SocketAddr> {
@@ -205,7 +202,18 @@ impl RelayBook {
     /// Returns the certificate verifier.
     #[must_use]
     pub fn verifier(self: &Arc<Self>) -> Arc<dyn ServerCertVerifier> {
-        Arc::new(RelayVerifier(self.clone()))
+        Arc::new(RelayVerifier { book: self.clone(), pin: None })
+    }
+
+    /// Returns the verifier for a connection to one relay, which has this pin or none.
+    pub(crate) fn verifier_for(
+        self: &Arc<Self>,
+        pin: Option<[u8; 32]>,
+    ) -> Arc<dyn ServerCertVerifier> {
+        match pin {
+            Some(_) => Arc::new(RelayVerifier { book: self.clone(), pin }),
+            None => self.roots.clone(),
+        }
     }
 
     fn remember(&self, table: &mut Table, relay: &RelayRef) {
@@ -240,7 +248,7 @@ fn is_at(url: &str, host: &str, port: u16) -> bool {
     })
 }
 
-fn alias_host(authority: &str, pin: &[u8; 32]) -> String {
+pub(crate) fn alias_host(authority: &str, pin: &[u8; 32]) -> String {
     let mut hash = Sha256::new();
     hash.update(pin);
     hash.update(authority.as_bytes());
@@ -256,13 +264,9 @@ pub(crate) fn bare_host<S: AsRef<str>>(host: &url::Host<S>) -> String {
     }
 }
 
-/// Resolves a host name with the system resolver only.
-pub(crate) async fn lookup(host: String) -> Vec<IpAddr> {
-    if let Ok(ip) = host.parse::<IpAddr>() {
-        return vec![ip];
-    }
-    match tokio::net::lookup_host((host.as_str(), 0)).await {
-        Ok(found) => found.map(|a| a.ip()).collect(),
+async fn lookup(host: String) -> Vec<IpAddr> {
+    match Dial::keeping_addresses().look_up(&host).await {
+        Ok(found) => found.iter().map(SocketAddr::ip).collect(),
         Err(error) => {
             tracing::debug!(%error, "a relay's host name does not resolve");
             Vec::new()
@@ -307,12 +311,16 @@ impl Resolver for BookResolver {
 }
 
 #[derive(Debug)]
-struct RelayVerifier(Arc<RelayBook>);
+struct RelayVerifier {
+    book: Arc<RelayBook>,
+    /// The pin that applies whatever the name. Without it, an alias leads to its pin.
+    pin: Option<[u8; 32]>,
+}
 
 impl RelayVerifier {
     fn pin_of(&self, name: &ServerName<'_>) -> Option<[u8; 32]> {
         let ServerName::DnsName(host) = name else { return None };
-        self.0.table().aliases.get(host.as_ref()).and_then(|relay| relay.pin)
+        self.book.table().aliases.get(host.as_ref()).and_then(|relay| relay.pin)
     }
 }
 
@@ -325,10 +333,10 @@ impl ServerCertVerifier for RelayVerifier {
         ocsp: &[u8],
         now: rustls::pki_types::UnixTime,
     ) -> Result<rustls::client::danger::ServerCertVerified, rustls::Error> {
-        let Some(pin) = self.pin_of(server_name) else {
-            let real = ServerName::try_from(self.0.real_host(&server_name.to_str()));
+        let Some(pin) = self.pin.or_else(|| self.pin_of(server_name)) else {
+            let real = ServerName::try_from(self.book.real_host(&server_name.to_str()));
             let name = real.as_ref().unwrap_or(server_name);
-            return self.0.roots.verify_server_cert(end_entity, intermediates, name, ocsp, now);
+            return self.book.roots.verify_server_cert(end_entity, intermediates, name, ocsp, now);
         };
         if <[u8; 32]>::from(Sha256::digest(end_entity)) == pin {
             return Ok(rustls::client::danger::ServerCertVerified::assertion());
@@ -350,7 +358,7 @@ impl ServerCertVerifier for RelayVerifier {
         cert: &CertificateDer<'_>,
         dss: &rustls::DigitallySignedStruct,
     ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        self.0.roots.verify_tls12_signature(message, cert, dss)
+        self.book.roots.verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -359,11 +367,11 @@ impl ServerCertVerifier for RelayVerifier {
         cert: &CertificateDer<'_>,
         dss: &rustls::DigitallySignedStruct,
     ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        self.0.roots.verify_tls13_signature(message, cert, dss)
+        self.book.roots.verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-        self.0.roots.supported_verify_schemes()
+        self.book.roots.supported_verify_schemes()
     }
 }
 

@@ -10,15 +10,17 @@ use homing_system::boxed;
 use hyper::header::CONTENT_TYPE;
 use hyper::{Request, StatusCode};
 
+use crate::choice::uplink::Segments;
 use crate::https::{self, Http};
 use crate::proxy::Proxy;
 use crate::relay_book::RelayBook;
+use crate::relay_server::RelayServer;
 use crate::types::OwnRelay;
 
 /// Fetches the ID of a relay's node.
 #[boxed]
 pub async fn fetch(relay: &RelayRef) -> Result<NodeId, String> {
-    match https::well_known(&book(relay, None)?, relay).await {
+    match https::well_known(&server(relay, None)?).await {
         Ok((record, _)) => Ok(record.node_id()),
         Err(DialError::Relay(cause) | DialError::Unreachable(cause)) => Err(cause),
         Err(_) => Err("its record is out of date; check its clock and this machine's".to_owned()),
@@ -35,13 +37,15 @@ pub async fn post(
     bytes_max: usize,
 ) -> Result<(StatusCode, Bytes), String> {
     let request = Request::post(path).header(CONTENT_TYPE, "application/cbor");
-    Http::connect(&book(relay, own)?, relay).await?.send(request, body, bytes_max).await
+    let server = server(relay, own)?;
+    let socket = https::connect(&server, Segments::Smallest).await?;
+    Http::start(&server, socket).await?.send(request, body, bytes_max).await
 }
 
-fn book(relay: &RelayRef, own: Option<OwnRelay>) -> Result<Arc<RelayBook>, String> {
+fn server(relay: &RelayRef, own: Option<OwnRelay>) -> Result<RelayServer, String> {
     let (outbound, relays) = (Outbound::current(), std::slice::from_ref(relay));
     let mut book = RelayBook::trusting(relays, outbound.authorities).map_err(|e| e.to_string())?;
     book.proxy = Proxy::for_relays(&outbound.proxies, relays).map_err(|e| e.to_string())?;
     book.own = own;
-    Ok(Arc::new(book))
+    RelayServer::new(&Arc::new(book), relay)
 }

@@ -253,7 +253,7 @@ async fn the_only_relay_is_kept_while_it_is_slow_and_turns_new_connections_away(
         let (at_a, _) = connect(&mut a, &mut b, 1, target).await;
         freeze.send_replace(true);
         a.transport.send(at_a.link, &Message::Ping(7));
-        // Each attempt is a knock and a handshake.
+        // Each attempt tries the relay's name and then its alias.
         refused.wait_for(|count| *count >= 4).await.unwrap();
         assert!(a.transport.facts().online);
     };

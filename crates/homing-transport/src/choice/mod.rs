@@ -6,6 +6,7 @@
 
 pub(crate) mod direct;
 pub(crate) mod gauge;
+pub(crate) mod uplink;
 
 /// Why a path was left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

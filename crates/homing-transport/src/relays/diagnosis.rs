@@ -1,70 +1,100 @@
 //! Finds out why a relay cannot be used, in words that tell the user what to do.
 
-use std::sync::Arc;
+use std::time::Duration;
 
-use homing_base::RelayRef;
 use homing_core::io::DialError;
+use homing_system::clock;
 use hyper::StatusCode;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use super::client::Failure;
+use crate::choice::uplink::Segments;
+use crate::health::RelayFault;
 use crate::https::{self, Http, PING_PATH};
-use crate::limits::WELL_KNOWN_TIMEOUT;
-use crate::proxy;
-use crate::relay_book::{RelayBook, bare_host};
+use crate::limits::{UPLINK_CONNECT_TIMEOUT, WELL_KNOWN_TIMEOUT};
+use crate::relay_server::{RelayServer, Socket};
 
 /// The size limit for the response to a ping, which normally has a few bytes.
 const PING_BYTES_MAX: usize = 4_096;
+/// The lead that full segments get over small ones, both before and after those are tried. It
+/// outlasts one lost packet.
+const HEAD_START: Duration = Duration::from_millis(400);
 
-/// Repeats the steps of a failed connection one by one, and describes the first that fails.
-pub(super) async fn find_fault(book: &Arc<RelayBook>, relay: &RelayRef) -> Option<String> {
-    let http = match timeout(WELL_KNOWN_TIMEOUT, ping(book, relay)).await {
-        Ok(Ok(http)) => http,
-        Ok(Err(error)) => return Some(error),
-        Err(_) => return Some(silence(book, relay)),
-    };
-    let refusal = match timeout(WELL_KNOWN_TIMEOUT, http.upgrade()).await {
-        Ok(Ok(StatusCode::SWITCHING_PROTOCOLS)) => return None,
-        Ok(Ok(status)) => format!("is refused with HTTP {status}"),
-        Ok(Err(error)) => format!("fails ({error})"),
-        Err(_) => "gets no answer".to_owned(),
-    };
-    Some(format!(
-        "it answers plain requests, but the WebSocket upgrade {refusal}; every proxy or load \
-         balancer on the way must pass WebSockets to /relay"
-    ))
-}
-
-async fn ping(book: &Arc<RelayBook>, relay: &RelayRef) -> Result<Http, String> {
-    let mut http = Http::connect(book, relay).await?;
-    match http.get(PING_PATH, PING_BYTES_MAX).await? {
-        (status, _) if status.is_success() => Ok(http),
-        (StatusCode::NOT_FOUND, _) => {
-            Err("the server is not a relay (HTTP 404); check the URL's host and port".into())
-        }
-        (status, _) => Err(format!("it returned HTTP {status}")),
+/// Describes a failure, asking the server further if that tells more.
+pub(super) async fn explain(server: &RelayServer, failure: &Failure) -> String {
+    match failure {
+        Failure::Unreachable(error) | Failure::Handshake(error) => error.clone(),
+        Failure::Stalled => explain_upgrade(server, "gets no answer").await,
+        Failure::Upgrade(outcome) => explain_upgrade(server, outcome).await,
+        Failure::Denied(reason) => explain_denial(server, reason).await,
     }
 }
 
-/// Describes a relay that does not answer, which may be the proxy's fault.
-pub(super) fn silence(book: &RelayBook, relay: &RelayRef) -> String {
-    let url: Option<url::Url> = relay.url.parse().ok();
-    let proxy = url
-        .and_then(|url| proxy::route(book, &bare_host(&url.host()?), url.port_or_known_default()?));
-    let through = proxy.map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
-    format!("no answer within a second{through}")
+/// Returns what is wrong with the name that leads to a relay, and with its addresses.
+pub(super) fn name_faults(server: &RelayServer) -> impl Iterator<Item = RelayFault> + use<> {
+    let report = server.report().unwrap_or_default();
+    let dns = match (report.is_failing, report.is_slow) {
+        (false, false) => None,
+        _ if report.addresses == 0 => Some(RelayFault::Dns),
+        (true, _) => Some(RelayFault::DnsStale),
+        (false, true) => Some(RelayFault::DnsSlow),
+    };
+    dns.into_iter().chain(report.is_ipv6_silent.then_some(RelayFault::Ipv6))
+}
+
+/// Returns whether a padded request hangs with full segments while it passes with `small` ones.
+pub(super) async fn loses_full_packets(server: &RelayServer, small: Segments) -> bool {
+    if server.is_own() {
+        return false;
+    }
+    let Ok(socket) = https::connect(server, Segments::Full).await else { return false };
+    let lead = HEAD_START + socket.took * 3;
+    let control = async {
+        sleep(lead).await;
+        let began = clock::since_boot();
+        let passes =
+            matches!(timeout(UPLINK_CONNECT_TIMEOUT, ping(server, small)).await, Ok(Ok(_)));
+        sleep(HEAD_START + clock::since_boot().since(began) * 2).await;
+        passes
+    };
+    tokio::select! {
+        biased;
+        _ = ping_over(server, socket) => false,
+        passes = control => passes,
+    }
+}
+
+async fn explain_upgrade(server: &RelayServer, outcome: &str) -> String {
+    match timeout(WELL_KNOWN_TIMEOUT, ping(server, Segments::Smallest)).await {
+        Ok(Ok(status)) if status.is_success() => format!(
+            "it answers plain requests, but the WebSocket upgrade {outcome}; every proxy or load \
+             balancer on the way must pass WebSockets to /relay"
+        ),
+        Ok(Ok(StatusCode::NOT_FOUND)) => {
+            "the server is not a relay (HTTP 404); check the URL's host and port".to_owned()
+        }
+        Ok(Ok(status)) => format!("it returned HTTP {status}"),
+        Ok(Err(error)) => error,
+        Err(_) => server.silence(),
+    }
 }
 
 /// Describes a denial. A wrong clock causes one by making the membership invalid.
-pub(super) async fn explain_denial(
-    book: &Arc<RelayBook>,
-    relay: &RelayRef,
-    reason: &str,
-) -> String {
-    let clock = match https::well_known(book, relay).await {
+async fn explain_denial(server: &RelayServer, reason: &str) -> String {
+    let clock = match https::well_known(server).await {
         Err(DialError::ClockSkew { issued, .. }) => format!(
             "; this machine's clock or the relay's is wrong: the relay's current record is dated {issued}"
         ),
         _ => String::new(),
     };
     format!("it denies access: {reason}{clock}")
+}
+
+async fn ping(server: &RelayServer, segments: Segments) -> Result<StatusCode, String> {
+    ping_over(server, https::connect(server, segments).await?).await
+}
+
+async fn ping_over(server: &RelayServer, socket: Socket) -> Result<StatusCode, String> {
+    let mut http = Http::start(server, socket).await?;
+    Ok(http.send(https::padded(PING_PATH), Vec::new(), PING_BYTES_MAX).await?.0)
 }

@@ -2,7 +2,6 @@
 //!
 //! iroh uses the port as an HTTP proxy, with a random password and the door as the user name. That
 //! leaves the relay's host name free to resolve to a real relay, for address discovery by UDP.
-//! The uplinks use the same port to reach `HTTPS_PROXY`, which could not resolve a pinned relay's alias.
 
 use std::collections::VecDeque;
 use std::future::{poll_fn, ready};
@@ -24,7 +23,7 @@ use iroh_relay::protos::common::FrameType;
 use iroh_relay::protos::relay::{ClientToRelayMsg, RelayToClientMsg};
 use iroh_relay::protos::streams::StreamError;
 use iroh_relay::server::streams::RelayedStream;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -33,8 +32,8 @@ use tokio_websockets::{Config, Message, ServerBuilder};
 use super::Relays;
 use super::switch::Switch;
 use crate::error::TransportError;
+use crate::limits;
 use crate::relay_book::LOCAL_RELAY_HOST;
-use crate::{limits, proxy};
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
 const PONG: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
@@ -67,11 +66,6 @@ impl Loopback {
     pub(crate) fn proxy(&self, door: Door) -> url::Url {
         let url = format!("http://{}@{}", self.credentials(door), self.addr);
         url.parse().expect("an IP, a port and hexadecimal digits")
-    }
-
-    /// Returns the proxy URL for uplinks.
-    pub(crate) fn tunnel(&self) -> url::Url {
-        self.proxy(Door::Main)
     }
 
     fn credentials(&self, door: Door) -> String {
@@ -143,19 +137,11 @@ impl Loopback {
             // iroh measures its relay now and then.
             return client.write_all(PONG).await.map_err(|e| e.to_string());
         };
-        if host == LOCAL_RELAY_HOST {
-            client.write_all(OK).await.map_err(|e| e.to_string())?;
-            return carry(client, relays.switch(door)).await.map_err(|e| e.to_string());
+        if host != LOCAL_RELAY_HOST {
+            return Err(format!("{host}:{port} is not the local relay"));
         }
-        if !relays.book.knows(host, port) {
-            return Err(format!("{host}:{port} is not a known relay"));
-        }
-        let mut relay = proxy::reach(&relays.book, host, port).await?;
-        if client.write_all(OK).await.is_ok() {
-            // Both sides notice an error when their connection closes.
-            copy_bidirectional(&mut client, &mut relay).await.ok();
-        }
-        Ok(())
+        client.write_all(OK).await.map_err(|e| e.to_string())?;
+        carry(client, relays.switch(door)).await.map_err(|e| e.to_string())
     }
 
     /// Returns the door whose password a request carries.

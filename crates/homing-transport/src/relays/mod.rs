@@ -7,11 +7,14 @@
 //! ```
 //! iroh sees a single relay that never fails ([`loopback`]). Each door's [`switch`] passes its packets
 //! to an [`uplink`] on which the peer was last heard ([`routes`]), so QUIC does not notice when a relay
-//! is lost. [`connection`] keeps an uplink connected, and [`report`] tells the node about it.
+//! is lost. [`connector`] connects an uplink as a [`client`], [`connection`] carries its frames, and
+//! [`report`] tells the node about it.
 //! The reasons are in `docs/decisions/019-own-relay-connections.md`.
 
 mod choice;
+mod client;
 mod connection;
+mod connector;
 mod diagnosis;
 pub(crate) mod loopback;
 pub(crate) mod report;
@@ -19,23 +22,31 @@ mod routes;
 mod switch;
 mod uplink;
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use homing_base::{Mono, RelayRef};
-use homing_core::io::Door;
+use homing_base::{Mono, Record, RelayRef};
+use homing_core::io::{DialError, Door};
 use iroh::EndpointId;
 use iroh_relay::protos::relay::Datagrams;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
+use tracing::debug;
 
 use self::connection::Connection;
+use self::connector::Attempts;
 use self::switch::{NewUplink, PacketTaker, Switch};
+use self::uplink::{State, Uplink};
+use crate::choice::uplink::Segments;
 use crate::door_key::DoorKey;
 use crate::fleet_passes::FleetPasses;
-use crate::health::RelayHealth;
+use crate::health::{RelayFault, RelayHealth};
+use crate::https;
 use crate::relay_book::RelayBook;
+use crate::relay_server::RelayServer;
 use crate::tasks::Tasks;
 use crate::types::Change;
 
@@ -80,17 +91,30 @@ impl Relays {
     }
 
     /// Connects to the relays in use, and to others as packets need them, until it is dropped.
-    pub(crate) async fn connect(
-        self: Arc<Self>,
-        tunnel: url::Url,
-        changes: watch::Receiver<Option<Change>>,
-    ) {
+    pub(crate) async fn connect(self: Arc<Self>, changes: watch::Receiver<Option<Change>>) {
         let Some(mut new_uplinks) = self.new_uplinks.lock().take() else { return };
         let connections = Tasks::default();
+        let mut attempts = BTreeMap::<RelayRef, Arc<Attempts>>::new();
         while let Some(NewUplink { door, uplink, queue }) = new_uplinks.recv().await {
             let switch = self.switch(door).clone();
-            let connection =
-                Connection::new(self.clone(), switch, uplink, tunnel.clone(), changes.clone());
+            let server = match RelayServer::new(&self.book, &uplink.relay) {
+                Ok(server) => server,
+                Err(error) => {
+                    self.set_state(&switch, &uplink, State::Down(error));
+                    switch.release(&uplink);
+                    continue;
+                }
+            };
+            attempts.retain(|_, shared| Arc::strong_count(shared) > 1);
+            let connection = Connection {
+                attempts: attempts.entry(uplink.relay.clone()).or_default().clone(),
+                relays: self.clone(),
+                switch,
+                uplink,
+                server,
+                changes: changes.clone(),
+                heard: Notify::new(),
+            };
             connections.spawn(connection.run(queue));
         }
     }
@@ -121,6 +145,43 @@ impl Relays {
     pub(crate) fn health(&self) -> Vec<RelayHealth> {
         let health = |relay| RelayHealth { error: self.error(&relay), relay };
         self.book.in_use().into_iter().map(health).collect()
+    }
+
+    /// Returns what is wrong on the way to each relay in use, even if it is connected.
+    pub(crate) fn faults(&self) -> Vec<(RelayRef, RelayFault)> {
+        let mut faults = Vec::new();
+        for relay in self.book.in_use() {
+            let Ok(server) = RelayServer::new(&self.book, &relay) else { continue };
+            let is_small = self.uplinks_to(&relay).iter().any(|it| it.segments() != Segments::Full);
+            let found = diagnosis::name_faults(&server).chain(is_small.then_some(RelayFault::Mtu));
+            faults.extend(found.map(|fault| (relay.clone(), fault)));
+        }
+        faults
+    }
+
+    /// Fetches the record and addresses of a relay's node. While the relay is in doubt or out of
+    /// reach, only its uplinks try it.
+    pub(crate) async fn fetch_node(
+        &self,
+        relay: &RelayRef,
+    ) -> Result<(Record, Vec<SocketAddr>), DialError> {
+        let mut changed = self.changed.subscribe();
+        loop {
+            let mut uplinks = self.uplinks_to(relay);
+            uplinks.retain(|uplink| uplink.is_kept());
+            // A relay that denies access still serves its record.
+            if uplinks.iter().any(|uplink| uplink.is_denied()) {
+                break;
+            }
+            if let Some(error) = uplinks.iter().find_map(|uplink| uplink.state().error()) {
+                return Err(DialError::Relay(error));
+            }
+            let is_doubted = uplinks.iter().any(|uplink| uplink.state() == State::Doubted);
+            if !is_doubted || changed.changed().await.is_err() {
+                break;
+            }
+        }
+        https::well_known(&RelayServer::new(&self.book, relay).map_err(DialError::Relay)?).await
     }
 
     /// Returns the relays in use that are not down, or all of them if all are.
@@ -174,6 +235,35 @@ impl Relays {
 
     fn switch(&self, door: Door) -> &Arc<Switch> {
         self.switches.iter().find(|switch| switch.key.door == door).unwrap_or(&self.switches[0])
+    }
+
+    /// Returns each door's uplink to a relay.
+    fn uplinks_to(&self, relay: &RelayRef) -> Vec<Arc<Uplink>> {
+        self.switches.iter().filter_map(|switch| switch.uplink(relay)).collect()
+    }
+
+    fn has_other_than(&self, relay: &RelayRef) -> bool {
+        self.connected().iter().any(|other| other != relay)
+    }
+
+    /// Changes an uplink's state, and tells whatever depends on it.
+    fn set_state(&self, switch: &Switch, uplink: &Arc<Uplink>, state: State) {
+        let before = uplink.replace_state(state.clone());
+        if before == state {
+            return;
+        }
+        debug!(relay = uplink.relay.authority(), door = ?switch.key.door, ?state, "uplink changed");
+        // A late answer from the only relay is not a reason to replace the links through it.
+        let is_lost = before.is_connected() && !state.is_connected();
+        if is_lost || (state == State::Doubted && self.has_other_than(&uplink.relay)) {
+            self.doubt(switch.through(uplink));
+        }
+        if uplink.is_kept() {
+            if before == State::Up {
+                self.lost.send_replace(());
+            }
+            self.review();
+        }
     }
 
     fn error(&self, relay: &RelayRef) -> Option<String> {

@@ -72,6 +72,13 @@ impl Switch {
         self.uplinks.lock().iter().find(|uplink| uplink.relay == *relay).cloned()
     }
 
+    /// Returns the working uplinks that could take over from one. A peer's own relay has none.
+    pub(super) fn rivals(&self, uplink: &Uplink) -> Vec<Arc<Uplink>> {
+        let mut all = self.uplinks.lock().clone();
+        all.retain(|it| uplink.is_kept() && it.is_kept() && it.is_up() && it.relay != uplink.relay);
+        all
+    }
+
     /// Removes an uplink and returns `true`, unless its relay is in use.
     pub(super) fn release(&self, uplink: &Arc<Uplink>) -> bool {
         let mut uplinks = self.uplinks.lock();

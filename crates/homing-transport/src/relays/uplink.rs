@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_base::{Mono, RelayRef};
-use iroh_relay::protos::relay::ClientToRelayMsg;
-use parking_lot::Mutex;
+use iroh_relay::protos::relay::{ClientToRelayMsg, RelayToClientMsg};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 
+use crate::choice::uplink::{Judge, Segments, Verdict};
 use crate::lifetime::evidence::Departures;
 use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_MAX, UPLINK_QUEUE_RESERVE};
 
@@ -37,8 +38,8 @@ impl State {
 /// The handle of a [`Connection`](super::connection::Connection).
 pub(super) struct Uplink {
     pub(super) relay: RelayRef,
-    /// Asks the connection to ping the relay.
-    pub(super) check: Notify,
+    /// Fires when the judge may have a new verdict.
+    pub(super) news: Notify,
     pub(super) departures: Departures,
     queue: mpsc::Sender<ClientToRelayMsg>,
     /// Whether the relay is in use. Otherwise the uplink lasts only while it carries packets.
@@ -50,20 +51,37 @@ struct Status {
     state: State,
     /// Whether a connection takes packets from the queue.
     is_open: bool,
-    /// When the relay last sent anything.
-    heard: Mono,
+    /// Whether the latest attempt since the last connection was denied.
+    is_denied: bool,
     /// When a packet last passed in either direction.
     used: Mono,
-    rtt: Option<Duration>,
+    /// The size that the path is known to need.
+    segments: Segments,
+    judge: Judge,
 }
 
 impl Uplink {
     pub(super) fn new(relay: RelayRef, now: Mono) -> (Self, mpsc::Receiver<ClientToRelayMsg>) {
         let (queue, queued) = mpsc::channel(UPLINK_QUEUE_MAX + UPLINK_QUEUE_RESERVE);
-        let status =
-            Status { state: State::Connecting, is_open: false, heard: now, used: now, rtt: None };
-        let (check, kept, status) = (Notify::new(), AtomicBool::new(false), Mutex::new(status));
-        (Self { relay, check, departures: Departures::default(), queue, kept, status }, queued)
+        let status = Mutex::new(Status {
+            state: State::Connecting,
+            is_open: false,
+            is_denied: false,
+            used: now,
+            segments: Segments::Full,
+            judge: Judge::default(),
+        });
+        (
+            Self {
+                relay,
+                news: Notify::new(),
+                departures: Departures::default(),
+                queue,
+                kept: AtomicBool::new(false),
+                status,
+            },
+            queued,
+        )
     }
 
     /// Queues a packet, or drops it as a router would. A slow relay thus delays no other.
@@ -72,6 +90,11 @@ impl Uplink {
         status.used = now;
         let may_arrive = status.is_open || !matches!(status.state, State::Down(_));
         if may_arrive && self.queue.capacity() > UPLINK_QUEUE_RESERVE {
+            if let ClientToRelayMsg::Datagrams { datagrams, .. } = &packet
+                && status.judge.on_packet(now, datagrams.contents.len())
+            {
+                self.news.notify_one();
+            }
             self.enqueue(packet);
         }
     }
@@ -83,21 +106,47 @@ impl Uplink {
 
     /// Has the relay pinged, unless it has just shown that it works.
     pub(super) fn check_if_silent(&self, now: Mono) {
-        if self.is_up() && self.silence(now) >= ROUTE_PATIENCE {
-            self.check.notify_waiters();
+        if self.is_up() && self.judge().silence(now) >= ROUTE_PATIENCE {
+            self.check(now);
         }
     }
 
-    pub(super) fn on_frame(&self, now: Mono, is_packet: bool) {
+    /// Has the relay pinged.
+    pub(super) fn check(&self, now: Mono) {
+        self.judge().ask(now);
+        self.news.notify_one();
+    }
+
+    pub(super) fn on_frame(&self, now: Mono, frame: &RelayToClientMsg) {
         let mut status = self.status.lock();
-        status.heard = now;
-        if is_packet {
-            status.used = now;
+        status.judge.on_frame(now);
+        let is_news = match frame {
+            RelayToClientMsg::Datagrams { datagrams, .. } => {
+                status.used = now;
+                status.judge.on_packet(now, datagrams.contents.len())
+            }
+            RelayToClientMsg::Pong(_) => {
+                status.judge.on_pong(now);
+                true
+            }
+            _ => false,
+        };
+        if is_news {
+            self.news.notify_one();
         }
     }
 
-    pub(super) fn silence(&self, now: Mono) -> Duration {
-        now.since(self.status.lock().heard)
+    /// Returns the judge's verdict, and queues the ping if it asks for one.
+    pub(super) fn verdict(&self, now: Mono) -> Verdict {
+        let verdict = self.judge().poll(now);
+        if verdict == Verdict::Ping {
+            self.enqueue(ClientToRelayMsg::Ping([0; 8]));
+        }
+        verdict
+    }
+
+    pub(super) fn judge(&self) -> MappedMutexGuard<'_, Judge> {
+        MutexGuard::map(self.status.lock(), |status| &mut status.judge)
     }
 
     pub(super) fn unused_for(&self, now: Mono) -> Duration {
@@ -117,17 +166,39 @@ impl Uplink {
         std::mem::replace(&mut self.status.lock().state, state)
     }
 
+    /// Takes over the other door's reason for being down, unless this one is connected.
+    pub(super) fn explain_absence(&self, cause: &str) {
+        let mut status = self.status.lock();
+        if !status.state.is_connected() {
+            status.state = State::Down(cause.to_owned());
+        }
+    }
+
     pub(super) fn set_open(&self, is_open: bool) {
-        self.status.lock().is_open = is_open;
         self.departures.clear();
+        let mut status = self.status.lock();
+        status.is_open = is_open;
+        status.is_denied = false;
+    }
+
+    pub(super) fn is_denied(&self) -> bool {
+        self.status.lock().is_denied
+    }
+
+    pub(super) fn set_denied(&self, is_denied: bool) {
+        self.status.lock().is_denied = is_denied;
     }
 
     pub(super) fn rtt(&self) -> Option<Duration> {
-        self.status.lock().rtt
+        self.judge().rtt()
     }
 
-    pub(super) fn set_rtt(&self, rtt: Duration) {
-        self.status.lock().rtt = Some(rtt);
+    pub(super) fn segments(&self) -> Segments {
+        self.status.lock().segments
+    }
+
+    pub(super) fn replace_segments(&self, segments: Segments) -> Segments {
+        std::mem::replace(&mut self.status.lock().segments, segments)
     }
 
     pub(super) fn is_kept(&self) -> bool {

@@ -1,0 +1,264 @@
+//! Judges a connection to a relay by its traffic, and decides how and when the next one is made.
+//!
+//! TCP hides loss, so large packets are followed by a ping on the same connection. Its answer waits
+//! behind the traffic of both directions: it is late on a throttled path, and never comes on one
+//! that is one-way or loses full packets.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use homing_base::Mono;
+
+use crate::limits::{
+    PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_TIMEOUT,
+    UPLINK_CONNECT_TIMEOUT,
+};
+
+/// The size from which a packet is followed by a ping. Those of an idle link are smaller.
+const LARGE_PACKET_BYTES: usize = 400;
+/// The shortest time between such pings.
+const PING_PERIOD: Duration = Duration::from_millis(400);
+/// How long a ping may go unanswered although other frames arrive.
+const ONE_WAY_AFTER: Duration = Duration::from_secs(10);
+/// The delay, beyond the fastest answer and half of it again, from which an answer is late.
+const LATE: Duration = Duration::from_millis(50);
+/// The time over which delay and rate are measured.
+const SPAN: Duration = Duration::from_secs(2);
+/// The bytes in a span that count as throttled. Fewer explain no delay, and 12 Mbit/s are enough.
+const THROTTLED_BYTES: std::ops::Range<usize> = 32_000..3_000_000;
+/// How long a relay that has lost to another is not judged again. It doubles each time, because the
+/// traffic may have no other way.
+const RESPITE: Duration = Duration::from_secs(10);
+const RESPITE_MAX: Duration = Duration::from_secs(600);
+/// How long a handshake may take before full segments are suspected.
+const FULL_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// The longest pause for each connection attempt. Less its jitter, it allows under two a second.
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(750);
+
+/// What to do about a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Nothing, until this time or the next event.
+    Wait(Option<Mono>),
+    Ping,
+    /// Race it against a new connection with small segments.
+    Stalled,
+    /// Give way to another relay, if one answers a ping within this time.
+    Throttled(Duration),
+}
+
+/// The recent history of an uplink.
+#[derive(Debug, Default)]
+pub(crate) struct Judge {
+    heard: Mono,
+    /// When the next ping may be sent, and whether there is a reason for it.
+    next_ping: Mono,
+    needs_ping: bool,
+    /// When the ping was sent that has no answer yet.
+    pinged: Option<Mono>,
+    rtt: Option<Duration>,
+    rtt_min: Option<Duration>,
+    span: Option<Span>,
+    respite: Duration,
+    respite_ends: Mono,
+}
+
+#[derive(Debug, Default)]
+struct Span {
+    began: Mono,
+    bytes: usize,
+    prompt_answers: u32,
+    late_answers: u32,
+    /// The sum of the late answers' round trips.
+    delay: Duration,
+}
+
+impl Judge {
+    /// Starts over with a new connection.
+    pub(crate) fn on_connected(&mut self, now: Mono) {
+        self.heard = now;
+        self.pinged = None;
+        self.rtt_min = None;
+        self.span = None;
+        self.ask(now);
+    }
+
+    /// Has the relay pinged at once, unless a ping is on its way.
+    pub(crate) fn ask(&mut self, now: Mono) {
+        if self.pinged.is_none() {
+            self.needs_ping = true;
+            self.next_ping = now;
+        }
+    }
+
+    /// Notes a packet in either direction, and returns whether to poll again.
+    pub(crate) fn on_packet(&mut self, now: Mono, bytes: usize) -> bool {
+        if bytes < LARGE_PACKET_BYTES {
+            return false;
+        }
+        let span = self.span.get_or_insert(Span { began: now, ..Span::default() });
+        span.bytes = span.bytes.saturating_add(bytes);
+        !std::mem::replace(&mut self.needs_ping, true)
+    }
+
+    pub(crate) fn on_frame(&mut self, now: Mono) {
+        self.heard = now;
+    }
+
+    pub(crate) fn on_pong(&mut self, now: Mono) {
+        let Some(rtt) = self.pinged.take().map(|sent| now.since(sent)) else { return };
+        self.rtt = Some(rtt);
+        self.rtt_min = Some(self.rtt_min.map_or(rtt, |min| min.min(rtt)));
+        self.count(rtt);
+    }
+
+    /// Notes that the connection has given way to another relay.
+    pub(crate) fn on_outrun(&mut self, now: Mono) {
+        let is_repeated = now.since(self.respite_ends) < RESPITE_MAX;
+        let doubled = if is_repeated { self.respite * 2 } else { Duration::ZERO };
+        self.respite = doubled.clamp(RESPITE, RESPITE_MAX);
+        self.respite_ends = now.after(self.respite);
+    }
+
+    pub(crate) fn poll(&mut self, now: Mono) -> Verdict {
+        if self.is_stalled(now) {
+            return Verdict::Stalled;
+        }
+        if let Some(delay) = self.end_span(now) {
+            return Verdict::Throttled(delay.min(PROBE_TIMEOUT) / 2);
+        }
+        if self.pinged.is_some() {
+            let span_ends = self.span.as_ref().map(|span| span.began.after(SPAN));
+            return Verdict::Wait(self.stalls_at().into_iter().chain(span_ends).min());
+        }
+        if !self.needs_ping || now < self.next_ping {
+            return Verdict::Wait(self.needs_ping.then_some(self.next_ping));
+        }
+        self.needs_ping = false;
+        self.pinged = Some(now);
+        self.next_ping = now.after(PING_PERIOD);
+        Verdict::Ping
+    }
+
+    pub(crate) fn is_stalled(&self, now: Mono) -> bool {
+        self.stalls_at().is_some_and(|at| now >= at)
+    }
+
+    /// Returns whether the relay has answered every ping, and the last one within `time`.
+    pub(crate) fn answers_within(&self, time: Duration) -> bool {
+        self.pinged.is_none() && self.rtt.is_some_and(|rtt| rtt <= time)
+    }
+
+    pub(crate) fn silence(&self, now: Mono) -> Duration {
+        now.since(self.heard)
+    }
+
+    pub(crate) fn rtt(&self) -> Option<Duration> {
+        self.rtt
+    }
+
+    fn stalls_at(&self) -> Option<Mono> {
+        let pinged = self.pinged?;
+        // A busy relay is not helped by new handshakes.
+        let slow = self.rtt.unwrap_or_default() * 3;
+        let patience = slow.clamp(PROBE_TIMEOUT, UPLINK_CONNECT_TIMEOUT);
+        Some(pinged.max(self.heard).after(patience).min(pinged.after(ONE_WAY_AFTER + slow)))
+    }
+
+    fn is_late(&self, rtt: Duration) -> bool {
+        rtt >= self.rtt_min.unwrap_or_default() * 3 / 2 + LATE
+    }
+
+    fn count(&mut self, rtt: Duration) {
+        let is_late = self.is_late(rtt);
+        let Some(span) = &mut self.span else { return };
+        if is_late {
+            span.late_answers += 1;
+            span.delay += rtt;
+        } else {
+            span.prompt_answers += 1;
+        }
+    }
+
+    /// Ends a span that is due, and returns its usual delay if it shows throttling.
+    fn end_span(&mut self, now: Mono) -> Option<Duration> {
+        let length = now.since(self.span.as_ref()?.began);
+        if length < SPAN {
+            return None;
+        }
+        if let Some(wait) = self.pinged.map(|at| now.since(at)).filter(|it| self.is_late(*it)) {
+            self.count(wait);
+        }
+        let span = self.span.take()?;
+        let is_mostly_late = span.late_answers >= span.prompt_answers.max(3);
+        // A longer span has ended in a rest.
+        let is_current = length < SPAN + 2 * PING_PERIOD && now >= self.respite_ends;
+        let is_delayed = is_mostly_late || span.delay >= SPAN / 2;
+        (is_current && is_delayed && THROTTLED_BYTES.contains(&span.bytes))
+            .then(|| span.delay / span.late_answers)
+    }
+}
+
+/// The size of a connection's TCP segments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Segments {
+    Full,
+    /// Fits several nested tunnels, and costs 2% more than full segments.
+    Small,
+    /// Fits every path (RFC 9293 §3.7.1).
+    Smallest,
+}
+
+impl Segments {
+    pub(crate) fn bytes(self) -> Option<u32> {
+        match self {
+            Self::Full => None,
+            Self::Small => Some(900),
+            Self::Smallest => Some(536),
+        }
+    }
+
+    /// Returns the size to try after a handshake has stalled.
+    pub(crate) fn next(self) -> Self {
+        if self == Self::Small { Self::Smallest } else { Self::Small }
+    }
+
+    /// Returns the time allowed for a handshake, given how long TCP took to connect.
+    pub(crate) fn handshake_timeout(self, rtt: Duration) -> Duration {
+        let base = if self == Self::Full { FULL_HANDSHAKE_TIMEOUT } else { UPLINK_CONNECT_TIMEOUT };
+        base + rtt * 4
+    }
+}
+
+/// What a failed attempt to connect has met.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Setback {
+    /// No connection to any of so many addresses, after this long.
+    Unreachable {
+        addresses: usize,
+        took: Duration,
+    },
+    /// A server that answers, but not as a working relay.
+    Handshake,
+    Denied,
+}
+
+impl Setback {
+    /// Returns the pause before the next attempt. `jitter` takes up to a quarter off, so that a
+    /// fleet does not return all at once.
+    pub(crate) fn pause(self, failures: u32, has_other_relay: bool, jitter: u8) -> Duration {
+        let longest = match self {
+            Self::Denied => PROBE_DENIED,
+            _ if has_other_relay => PROBE_PERIOD_IDLE,
+            Self::Handshake => PROBE_PERIOD * 2,
+            Self::Unreachable { addresses: 2.., took } => {
+                (ATTEMPT_PAUSE * 2).saturating_sub(took).max(PROBE_PERIOD)
+            }
+            Self::Unreachable { .. } => ATTEMPT_PAUSE,
+        };
+        let pause = (PROBE_AGAIN * 2_u32.pow(failures.min(8))).min(longest);
+        pause * (1_024 - u32::from(jitter)) / 1_024
+    }
+}

@@ -1,0 +1,185 @@
+//! Opens connections to a relay: TCP, a proxy's tunnel, and TLS. Errors are messages for the user.
+
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_base::RelayRef;
+use homing_http::dial::{self, Dial, HostReport};
+use homing_http::{Proxy, Stream, UnknownAuthority, tls};
+use homing_system::{boxed, clock};
+use tokio::time::timeout;
+
+use crate::limits::{PROXY_FIRST_TUNNEL, PROXY_TIMEOUT};
+use crate::proxy;
+use crate::relay_book::{RelayBook, alias_host, bare_host};
+
+/// The label under which the relay protocol exports a secret from TLS (RFC 5705).
+const EXPORT_LABEL: &[u8] = b"iroh-relay handshake v1";
+
+/// A relay, and the way to it.
+pub(crate) struct RelayServer {
+    book: Arc<RelayBook>,
+    /// The relay as configured, or the listener of this node's own.
+    relay: RelayRef,
+    host: String,
+    port: u16,
+}
+
+/// A connection to a relay.
+pub(crate) struct Socket {
+    pub(crate) stream: Box<dyn Stream>,
+    pub(crate) tcp: TcpHandle,
+    /// How long it took to connect, which is at least a round trip.
+    pub(crate) took: Duration,
+    dial: Dial,
+}
+
+/// The TCP socket beneath a connection's layers.
+pub(crate) struct TcpHandle(OwnedFd);
+
+impl TcpHandle {
+    /// Makes closing discard what is unsent. Otherwise the kernel would go on sending stale packets.
+    pub(crate) fn abort(self) {
+        rustix::net::sockopt::set_socket_linger(&self.0, Some(Duration::ZERO)).ok();
+    }
+}
+
+impl RelayServer {
+    pub(crate) fn new(book: &Arc<RelayBook>, relay: &RelayRef) -> Result<Self, String> {
+        let relay = book.to_connect(relay);
+        let url: url::Url = relay.url.parse().map_err(|_| "its URL is invalid")?;
+        let host = url.host().map(|host| bare_host(&host)).ok_or("its URL has no host")?;
+        let port = url.port_or_known_default().ok_or("its URL has no port")?;
+        Ok(Self { book: book.clone(), relay, host, port })
+    }
+
+    pub(crate) fn authority(&self) -> &str {
+        self.relay.authority()
+    }
+
+    /// Returns whether this node serves the relay.
+    pub(crate) fn is_own(&self) -> bool {
+        self.book.is_own_listener(&self.host, self.port)
+    }
+
+    pub(crate) fn proxy(&self) -> Option<&Proxy> {
+        proxy::route(&self.book, &self.host, self.port)
+    }
+
+    /// Reports on the name that this node resolves: the proxy's, or else the relay's.
+    pub(crate) fn report(&self) -> Option<HostReport> {
+        dial::report(self.first_hop())
+    }
+
+    /// Waits for that name's look-up, so that a later timeout does not cut it short.
+    pub(crate) async fn look_up(&self) {
+        Dial::keeping_addresses().look_up(self.first_hop()).await.ok();
+    }
+
+    /// Describes a relay that does not answer, which may be the fault of DNS or of the proxy.
+    pub(crate) fn silence(&self) -> String {
+        if self.report().is_some_and(|report| report.addresses == 0) {
+            return format!("DNS has not answered for {} yet", self.first_hop());
+        }
+        let through = self.proxy().map(|proxy| format!(" through the proxy {proxy}"));
+        format!("no answer{}", through.unwrap_or_default())
+    }
+
+    /// Connects to the relay's port. A proxy is allowed more time by what it `took_before`.
+    #[boxed]
+    pub(crate) async fn connect(
+        &self,
+        dial: Dial,
+        took_before: Option<Duration>,
+    ) -> Result<Socket, String> {
+        self.look_up().await;
+        let began = clock::since_boot();
+        let stream = match self.proxy() {
+            Some(proxy) => proxy.dial(dial).await.map_err(|e| e.to_string())?,
+            None => dial.tcp(&self.host, self.port).await.map_err(|e| e.to_string())?,
+        };
+        let tcp = TcpHandle(stream.as_fd().try_clone_to_owned().map_err(|e| e.to_string())?);
+        let stream: Box<dyn Stream> = match self.proxy() {
+            Some(proxy) => {
+                let allowed = PROXY_TIMEOUT + took_before.unwrap_or(PROXY_FIRST_TUNNEL);
+                let tunnel = proxy.tunnel(stream, &self.book.roots, &self.host, self.port);
+                let tunnel = timeout(allowed, tunnel).await.map_err(|_| self.silence())?;
+                Box::new(tunnel.map_err(|e| e.to_string())?)
+            }
+            None => Box::new(stream),
+        };
+        Ok(Socket { stream, tcp, took: clock::since_boot().since(began), dial })
+    }
+
+    /// Adds TLS if the relay's URL asks for it, and returns the secret that it exports for `context`.
+    #[boxed]
+    pub(crate) async fn secure(
+        &self,
+        socket: Socket,
+        context: &[u8],
+    ) -> Result<(Socket, Option<[u8; 32]>), String> {
+        if !self.relay.url.starts_with("https:") {
+            return Ok((socket, None));
+        }
+        let Socket { dial, took, .. } = socket;
+        let error = match self.secure_as(&self.host, socket, context).await {
+            Ok(secured) => return Ok(secured),
+            Err(error) => explain_tls(&error),
+        };
+        // Earlier versions sent the alias, and a balancer may pass only that on to the relay.
+        let Some(pin) = self.relay.pin else { return Err(error) };
+        let Ok(socket) = self.connect(dial, Some(took)).await else { return Err(error) };
+        self.secure_as(&alias_host(self.authority(), &pin), socket, context).await.or(Err(error))
+    }
+
+    async fn secure_as(
+        &self,
+        name: &str,
+        mut socket: Socket,
+        context: &[u8],
+    ) -> std::io::Result<(Socket, Option<[u8; 32]>)> {
+        let config = tls::client_config(self.book.verifier_for(self.relay.pin), &[]);
+        let stream = tls::connect(Arc::new(config), name, socket.stream).await?;
+        let session = stream.get_ref().1;
+        let secret = session.export_keying_material([0; 32], EXPORT_LABEL, Some(context)).ok();
+        socket.stream = Box::new(stream);
+        Ok((socket, secret))
+    }
+
+    fn first_hop(&self) -> &str {
+        self.proxy().map_or(self.host.as_str(), Proxy::host)
+    }
+}
+
+/// Explains a failed TLS handshake with a relay and how to fix it.
+fn explain_tls(error: &std::io::Error) -> String {
+    use rustls::CertificateError as Certificate;
+    use rustls::Error::{General, InvalidCertificate, InvalidMessage, Other};
+    const SELF_SIGNED: &str = "its certificate is self-signed and the URL has no pin; use the full \
+        URL that `homing relay serve` prints, including #sha256=…, or set SSL_CERT_FILE to the \
+        certificate; behind a proxy, the pin is the SHA-256 of the proxy's certificate in DER";
+    let text = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Other(other)) => match other.0.downcast_ref() {
+            Some(UnknownAuthority { self_signed: true }) => SELF_SIGNED,
+            _ => return other.to_string(),
+        },
+        Some(InvalidCertificate(Certificate::Other(_))) => {
+            "its certificate cannot be verified, for example because it is an authority's own; give \
+             the relay one that an authority in SSL_CERT_FILE issued, or add its #sha256=… pin to the URL"
+        }
+        Some(InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. })) => {
+            "its certificate has expired; renew it, or check this machine's clock"
+        }
+        Some(InvalidCertificate(
+            Certificate::NotValidYet | Certificate::NotValidYetContext { .. },
+        )) => "its certificate is not valid yet; check this machine's clock",
+        Some(InvalidCertificate(
+            Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
+        )) => "its certificate is for a different host name; check the host in the relay URL",
+        Some(InvalidMessage(_)) => "the server does not use TLS; check the URL's scheme and port",
+        Some(General(reason)) => reason.as_str(),
+        _ => return format!("the TLS handshake failed: {error}"),
+    };
+    text.to_owned()
+}

@@ -1,0 +1,211 @@
+//! The client's side of iroh's relay protocol, versions 1 and 2.
+//!
+//! iroh's own client opens its socket itself, so it can neither share look-ups nor limit segments.
+//! Each frame is a binary WebSocket message:
+//!
+//! ```text
+//! type u8 | endpoint [32] | ECN u8 | segment size u16, in a batch | contents      datagrams
+//! type u8 | token [8]                                                             ping, pong
+//! ```
+
+use std::num::NonZeroU16;
+
+use bao_tree::blake3;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use data_encoding::{BASE64, BASE64URL_NOPAD};
+use futures_util::{SinkExt, StreamExt};
+use homing_http::Stream;
+use hyper::{StatusCode, header};
+use iroh::{EndpointId, SecretKey};
+use iroh_relay::KeyCache;
+use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion, RELAY_PATH};
+use iroh_relay::protos::common::FrameType;
+use iroh_relay::protos::relay::{
+    ClientToRelayMsg, Datagrams, MAX_PACKET_SIZE, RelayToClientMsg, Status,
+};
+use tokio_websockets::{ClientBuilder, Config, Limits, Message, WebSocketStream};
+
+use crate::https::{self, Http};
+use crate::relay_server::{RelayServer, Socket, TcpHandle};
+
+const PROTOCOLS: [ProtocolVersion; 2] = [ProtocolVersion::V2, ProtocolVersion::V1];
+const CHALLENGE_CONTEXT: &str = "iroh-relay handshake v1 challenge signature";
+
+const CHALLENGE: u8 = FrameType::ServerChallenge as u8;
+const CONFIRMED: u8 = FrameType::ServerConfirmsAuth as u8;
+const DENIED: u8 = FrameType::ServerDeniesAuth as u8;
+const DATAGRAM: u8 = FrameType::RelayToClientDatagram as u8;
+const BATCH: u8 = FrameType::RelayToClientDatagramBatch as u8;
+const GONE: u8 = FrameType::EndpointGone as u8;
+const PING: u8 = FrameType::Ping as u8;
+const PONG: u8 = FrameType::Pong as u8;
+const STATUS: u8 = FrameType::Status as u8;
+const RATE_LIMITED: u8 = 2;
+
+pub(super) type Frames = WebSocketStream<Box<dyn Stream>>;
+
+/// An authenticated connection.
+pub(super) struct Client {
+    pub(super) frames: Frames,
+    pub(super) tcp: TcpHandle,
+}
+
+/// Why an attempt to connect failed.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Failure {
+    /// There is no TCP connection.
+    Unreachable(String),
+    /// The handshake did not finish.
+    Stalled,
+    /// TLS or the relay protocol failed.
+    Handshake(String),
+    /// The WebSocket upgrade did this instead of succeeding.
+    Upgrade(String),
+    Denied(String),
+}
+
+/// Takes a new connection through TLS, the upgrade and authentication.
+pub(super) async fn handshake(
+    server: &RelayServer,
+    socket: Socket,
+    key: &SecretKey,
+    pass: Option<&str>,
+) -> Result<Box<Client>, Failure> {
+    let id = key.public();
+    let (socket, secret) =
+        server.secure(socket, id.as_bytes()).await.map_err(Failure::Handshake)?;
+    let mut request = https::padded(RELAY_PATH)
+        .header(header::CONNECTION, "Upgrade")
+        .header(header::UPGRADE, "websocket")
+        .header(header::SEC_WEBSOCKET_VERSION, "13")
+        .header(header::SEC_WEBSOCKET_KEY, BASE64.encode(&SecretKey::generate().to_bytes()[..16]))
+        .header(header::SEC_WEBSOCKET_PROTOCOL, PROTOCOLS.map(|it| it.to_str()).join(", "));
+    if let Some(pass) = pass {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {pass}"));
+    }
+    // This saves the challenge's round trip, unless a proxy ends TLS.
+    if let Some(secret) = secret {
+        let proof = [&signed(key, &secret[..16])[..], &secret[16..]].concat();
+        request = request.header(CLIENT_AUTH_HEADER, BASE64URL_NOPAD.encode(&proof));
+    }
+    let fails = |error: String| Failure::Upgrade(format!("fails ({error})"));
+    let mut http = Http::over(server, socket.stream).await.map_err(fails)?;
+    let response = http.request(request, Vec::new()).await.map_err(fails)?;
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return Err(Failure::Upgrade(format!("is refused with HTTP {}", response.status())));
+    }
+    let chosen = response.headers().get(header::SEC_WEBSOCKET_PROTOCOL);
+    if !chosen.is_some_and(|chosen| PROTOCOLS.iter().any(|known| chosen == known.to_str())) {
+        return Err(Failure::Upgrade("names no known relay protocol".to_owned()));
+    }
+    let stream = homing_http::client::upgraded(response).await.map_err(|e| fails(e.to_string()))?;
+    let mut frames = ClientBuilder::new()
+        .limits(Limits::default().max_payload_len(Some(1 + MAX_PACKET_SIZE)))
+        .config(Config::default().flush_threshold(usize::MAX))
+        .take_over(stream);
+    authenticate(&mut frames, key).await?;
+    Ok(Box::new(Client { frames, tcp: socket.tcp }))
+}
+
+async fn authenticate(frames: &mut Frames, key: &SecretKey) -> Result<(), Failure> {
+    let broken = || Failure::Handshake("it broke off the relay handshake".to_owned());
+    loop {
+        let message = frames.next().await.and_then(Result::ok).ok_or_else(broken)?;
+        if !message.is_binary() {
+            continue;
+        }
+        match &Bytes::from(message.into_payload())[..] {
+            [CONFIRMED, ..] => return Ok(()),
+            [CHALLENGE, challenge @ ..] => {
+                let mut answer = vec![FrameType::ClientAuth as u8];
+                answer.extend(signed(key, &blake3::derive_key(CHALLENGE_CONTEXT, challenge)));
+                frames.send(Message::binary(Bytes::from(answer))).await.map_err(|_| broken())?;
+            }
+            [DENIED, rest @ ..] => {
+                // The reason follows its length, whose last byte has the top bit clear.
+                let reason = rest.splitn(2, u8::is_ascii).nth(1).unwrap_or_default();
+                return Err(Failure::Denied(String::from_utf8_lossy(reason).into_owned()));
+            }
+            _ => return Err(broken()),
+        }
+    }
+}
+
+/// Returns the public key, the signature's length and the signature.
+fn signed(key: &SecretKey, message: &[u8]) -> Vec<u8> {
+    [&key.public().as_bytes()[..], &[64], &key.sign(message).to_bytes()].concat()
+}
+
+/// Encodes a frame. Returns `None` for one over which the relay would end the connection.
+pub(super) fn encode(frame: ClientToRelayMsg) -> Option<Message> {
+    let mut bytes = BytesMut::new();
+    match frame {
+        ClientToRelayMsg::Datagrams { dst_endpoint_id, datagrams }
+            if !datagrams.contents.is_empty() =>
+        {
+            bytes.reserve(4 + EndpointId::LENGTH + datagrams.contents.len());
+            bytes.put_u8(match datagrams.segment_size {
+                Some(_) => FrameType::ClientToRelayDatagramBatch as u8,
+                None => FrameType::ClientToRelayDatagram as u8,
+            });
+            bytes.put_slice(dst_endpoint_id.as_bytes());
+            bytes.put_u8(datagrams.ecn.map_or(0, |ecn| ecn as u8));
+            if let Some(size) = datagrams.segment_size {
+                bytes.put_u16(size.get());
+            }
+            bytes.put_slice(&datagrams.contents);
+        }
+        ClientToRelayMsg::Ping(token) => bytes.extend([PING].into_iter().chain(token)),
+        ClientToRelayMsg::Pong(token) => bytes.extend([PONG].into_iter().chain(token)),
+        _ => return None,
+    }
+    (bytes.len() <= MAX_PACKET_SIZE).then(|| Message::binary(bytes))
+}
+
+/// Decodes a frame. Returns `None` for one that is malformed or of no use to an uplink.
+pub(super) fn decode(message: Message, keys: &KeyCache) -> Option<RelayToClientMsg> {
+    let mut bytes = message.is_binary().then(|| Bytes::from(message.into_payload()))?;
+    let endpoint = |bytes: &[u8]| keys.key_from_slice(bytes.get(..EndpointId::LENGTH)?).ok();
+    Some(match bytes.try_get_u8().ok()? {
+        kind @ (DATAGRAM | BATCH) => {
+            let remote_endpoint_id = endpoint(&bytes)?;
+            bytes.advance(EndpointId::LENGTH);
+            let ecn = noq::EcnCodepoint::from_bits(bytes.try_get_u8().ok()?);
+            let size = if kind == BATCH { bytes.try_get_u16().ok()? } else { 0 };
+            let datagrams = Datagrams { ecn, segment_size: NonZeroU16::new(size), contents: bytes };
+            RelayToClientMsg::Datagrams { remote_endpoint_id, datagrams }
+        }
+        GONE => RelayToClientMsg::EndpointGone(endpoint(&bytes)?),
+        PING => RelayToClientMsg::Ping(*bytes.first_chunk()?),
+        PONG => RelayToClientMsg::Pong(*bytes.first_chunk()?),
+        STATUS if bytes[..] == [RATE_LIMITED] => RelayToClientMsg::Status(Status::RateLimited),
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forwarded_batch_is_read_back_and_no_cut_or_other_type_panics() {
+        let id = SecretKey::from_bytes(&[1; 32]).public();
+        let contents = Bytes::from_static(b"abcd");
+        let datagrams = Datagrams { ecn: None, segment_size: NonZeroU16::new(2), contents };
+        let frame =
+            ClientToRelayMsg::Datagrams { dst_endpoint_id: id, datagrams: datagrams.clone() };
+        let sent = Bytes::from(encode(frame).unwrap().into_payload());
+        assert_eq!(sent, [&[5][..], id.as_bytes(), b"\0\0\x02abcd"].concat());
+        let read = |kind: u8, length: usize| {
+            let frame = Bytes::from([&[kind][..], &sent[1..length]].concat());
+            decode(Message::binary(frame), &KeyCache::new(0))
+        };
+        let forwarded = RelayToClientMsg::Datagrams { remote_endpoint_id: id, datagrams };
+        assert_eq!(read(BATCH, sent.len()), Some(forwarded));
+        for kind in 0..16 {
+            for length in 1..sent.len() {
+                read(kind, length);
+            }
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! Tries to connect an uplink until it succeeds, and says meanwhile why its relay is down.
+//!
+//! Both doors try at once the first time. After that one of them tries for both, so that an outage
+//! costs the same with one door or two.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use homing_base::Mono;
+use homing_http::dial::Dial;
+use homing_system::clock;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::client::{self, Client, Failure};
+use super::connection::Connection;
+use super::diagnosis;
+use super::uplink::State;
+use crate::choice::uplink::{Segments, Setback};
+use crate::limits::{
+    PROBE_TIMEOUT, RELAY_TCP_TIMEOUT, RELAY_TCP_TIMEOUT_BRIEF, UPLINK_BUSY_MAX, UPLINK_SLOW,
+};
+
+/// How often the same failure is repeated before its cause is looked for again.
+const DIAGNOSE_EVERY: u32 = 6;
+
+/// What the doors' attempts at one relay share.
+#[derive(Default)]
+pub(super) struct Attempts {
+    /// Held by the door that keeps trying.
+    turn: tokio::sync::Mutex<()>,
+    /// When the relay's port last accepted a connection, and how long that took.
+    accepted: Mutex<Option<(Mono, Duration)>>,
+}
+
+/// A new connection.
+pub(super) struct Connected {
+    pub(super) client: Box<Client>,
+    pub(super) segments: Segments,
+}
+
+/// One effort to connect.
+pub(super) struct Connector<'a> {
+    task: &'a Connection,
+    began: Mono,
+    is_first: bool,
+    /// The size to begin with.
+    segments: Segments,
+}
+
+impl<'a> Connector<'a> {
+    pub(super) fn first(task: &'a Connection) -> Self {
+        Self { is_first: true, ..Self::again(task, Segments::Full) }
+    }
+
+    /// Prepares to replace a connection. Segments stay as small as the path is known to need.
+    pub(super) fn again(task: &'a Connection, segments: Segments) -> Self {
+        let segments = segments.max(task.uplink.segments());
+        Self { task, began: clock::since_boot(), is_first: false, segments }
+    }
+
+    /// Returns the connection, or `None` if a relay that is not in use has failed.
+    pub(super) fn run(self) -> BoxFuture<'a, Option<Connected>> {
+        Box::pin(async move {
+            let mut changes = self.task.changes.clone();
+            changes.mark_unchanged();
+            let connected = loop {
+                tokio::select! {
+                    connected = self.keep_trying() => break connected?,
+                    never = self.go_down_if_slow() => match never {},
+                    // The attempt may be waiting on a network that is gone.
+                    Ok(()) = changes.changed() => {}
+                }
+            };
+            // Whatever broke this door's connection may have broken the other's, which is idle.
+            for uplink in self.task.relays.uplinks_to(&self.task.uplink.relay) {
+                uplink.check_if_silent(clock::since_boot());
+            }
+            Some(connected)
+        })
+    }
+
+    async fn keep_trying(&self) -> Option<Connected> {
+        let Connection { relays, switch, uplink, attempts, .. } = self.task;
+        let mut lost = relays.lost.subscribe();
+        let mut turn = attempts.turn.try_lock().ok();
+        let mut segments = self.segments;
+        let mut failures = 0;
+        let mut last = None;
+        loop {
+            let began = clock::since_boot();
+            let pass = self.pass();
+            let allowed = if turn.is_some() { RELAY_TCP_TIMEOUT } else { RELAY_TCP_TIMEOUT_BRIEF };
+            let failure = match self.attempt(segments, failures, allowed, pass.as_deref()).await {
+                Ok(client) => return Some(Connected { client, segments }),
+                Err(failure) => failure,
+            };
+            let tried = segments;
+            segments = self.segments_after(&failure, tried);
+            let suspects_size = failure == Failure::Stalled && tried == Segments::Full;
+            if suspects_size || self.has_better_pass(&failure, pass.as_deref()) {
+                continue;
+            }
+            if turn.is_none() {
+                turn = Some(attempts.turn.lock().await);
+                continue;
+            }
+            let setback = self.setback(&failure, began);
+            // An overloaded relay turns new connections away in order to serve the old ones.
+            if setback == Setback::Handshake && !self.time_to_catch_up().is_zero() {
+                sleep(UPLINK_SLOW).await;
+                continue;
+            }
+            // The same failure may have another cause by now.
+            if last.as_ref() != Some(&failure) || failures % DIAGNOSE_EVERY == 0 {
+                self.go_down(&failure).await;
+            }
+            failures += 1;
+            let jitter = switch.key.secret.public().as_bytes()[failures as usize % 32];
+            let has_other = relays.has_other_than(&uplink.relay);
+            tokio::select! {
+                () = sleep(setback.pause(failures, has_other, jitter)) => {}
+                () = self.better_pass(&failure, pass.as_deref()) => {}
+                Ok(()) = lost.changed(), if has_other => {}
+            }
+            last = Some(failure);
+            if switch.release(uplink) {
+                return None;
+            }
+        }
+    }
+
+    async fn attempt(
+        &self,
+        segments: Segments,
+        round: u32,
+        allowed: Duration,
+        pass: Option<&str>,
+    ) -> Result<Box<Client>, Failure> {
+        let Connection { server, switch, attempts, .. } = self.task;
+        let dial = Dial {
+            keeps_addresses: true,
+            segment_bytes: segments.bytes().filter(|_| !server.is_own()),
+            timeout: Some(allowed),
+            round: Some(round),
+        };
+        let took_before = attempts.accepted.lock().map(|(_, took)| took);
+        let socket = server.connect(dial, took_before).await.map_err(Failure::Unreachable)?;
+        *attempts.accepted.lock() = Some((clock::since_boot(), socket.took));
+        let allowed = segments.handshake_timeout(socket.took);
+        let handshake = client::handshake(server, socket, &switch.key.secret, pass);
+        timeout(allowed, handshake).await.unwrap_or(Err(Failure::Stalled))
+    }
+
+    fn segments_after(&self, failure: &Failure, tried: Segments) -> Segments {
+        match failure {
+            Failure::Stalled => tried.next(),
+            // The handshake with the proxy may be what stalled.
+            Failure::Unreachable(_) if self.task.server.proxy().is_some() => Segments::Small,
+            // A SYN is small, so this is an outage.
+            Failure::Unreachable(_) => self.task.uplink.segments(),
+            _ => tried,
+        }
+    }
+
+    fn setback(&self, failure: &Failure, began: Mono) -> Setback {
+        match failure {
+            Failure::Unreachable(_) => Setback::Unreachable {
+                addresses: self.task.server.report().map_or(1, |report| report.addresses),
+                took: clock::since_boot().since(began),
+            },
+            Failure::Denied(_) => Setback::Denied,
+            _ => Setback::Handshake,
+        }
+    }
+
+    /// Marks the relay as down, also for a door that waits for its turn.
+    async fn go_down(&self, failure: &Failure) {
+        let Connection { relays, uplink, server, .. } = self.task;
+        let cause = diagnosis::explain(server, failure).await;
+        uplink.set_denied(matches!(failure, Failure::Denied(_)));
+        for other in relays.uplinks_to(&uplink.relay) {
+            if !Arc::ptr_eq(&other, uplink) {
+                other.explain_absence(&cause);
+            }
+        }
+        self.task.set(State::Down(cause));
+    }
+
+    /// Lets another relay take over while the attempts go on.
+    async fn go_down_if_slow(&self) -> Infallible {
+        let Connection { uplink, server, .. } = self.task;
+        let after = if self.is_first || self.may_be_busy() { UPLINK_SLOW } else { PROBE_TIMEOUT };
+        sleep(after + uplink.rtt().unwrap_or_default().min(PROBE_TIMEOUT) * 5).await;
+        sleep(self.time_to_catch_up()).await;
+        if uplink.state().error().is_none() {
+            let known = self.task.relays.error(&uplink.relay);
+            self.task.set(State::Down(known.unwrap_or_else(|| server.silence())));
+        }
+        std::future::pending().await
+    }
+
+    /// Returns how much longer a silent relay counts as busy. Giving up the only one gains nothing,
+    /// and all its members would then replace their links and records at once.
+    fn time_to_catch_up(&self) -> Duration {
+        let accepts = self.task.attempts.accepted.lock().is_some_and(|(at, _)| at >= self.began);
+        if accepts && self.may_be_busy() {
+            self.began.after(UPLINK_BUSY_MAX).since(clock::since_boot())
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    fn may_be_busy(&self) -> bool {
+        let Connection { relays, uplink, .. } = self.task;
+        uplink.state() == State::Doubted && !relays.has_other_than(&uplink.relay)
+    }
+
+    fn pass(&self) -> Option<String> {
+        let Connection { relays, switch, uplink, .. } = self.task;
+        relays.passes.extend(&uplink.relay, switch.key.pass.as_deref())
+    }
+
+    /// Returns whether a denial names a fleet for which there is another proof than the one `used`.
+    fn has_better_pass(&self, failure: &Failure, used: Option<&str>) -> bool {
+        let Failure::Denied(reason) = failure else { return false };
+        self.task.relays.passes.choose(&self.task.uplink.relay, reason);
+        self.pass().as_deref() != used
+    }
+
+    async fn better_pass(&self, failure: &Failure, used: Option<&str>) {
+        let mut available = self.task.relays.passes.changes();
+        while !self.has_better_pass(failure, used) && available.changed().await.is_ok() {}
+    }
+}
