@@ -29,6 +29,7 @@ mod stripes;
 mod subnet;
 mod testbed;
 mod tun;
+mod uplinks;
 mod workload;
 mod world;
 
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         families::SCENARIOS,
         moves::SCENARIOS,
         relays::SCENARIOS,
+        uplinks::SCENARIOS,
         faults::SCENARIOS,
         detours::SCENARIOS,
         random::SCENARIOS,
