@@ -260,6 +260,7 @@ impl Transport {
     /// Allows an endpoint to use the main door.
     pub fn admit(&self, endpoint: InstanceId, peer: NodeId) {
         self.shared.admission.admit(endpoint, peer);
+        self.shared.relays.expect_caller();
     }
 
     /// Removes an endpoint from the main door's allow-list. Its streams end at once; a link that

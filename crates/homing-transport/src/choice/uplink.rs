@@ -85,11 +85,11 @@ impl Judge {
         self.ask(now);
     }
 
-    /// Has the relay pinged at once, unless a ping is on its way.
-    pub(crate) fn ask(&mut self, now: Mono) {
+    /// Has the relay pinged by a given time, unless a ping is on its way.
+    pub(crate) fn ask(&mut self, by: Mono) {
         if self.pinged.is_none() {
+            self.next_ping = if self.needs_ping { self.next_ping.min(by) } else { by };
             self.needs_ping = true;
-            self.next_ping = now;
         }
     }
 

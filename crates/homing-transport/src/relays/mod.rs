@@ -218,6 +218,11 @@ impl Relays {
         self.switch(from).expect(endpoint, relays);
     }
 
+    /// Checks the main door's uplinks, which would not notice that a caller's packets are stuck.
+    pub(crate) fn expect_caller(&self) {
+        self.switch(Door::Main).expect_caller();
+    }
+
     /// Returns the relay that carries the packets for an endpoint.
     pub(crate) fn carrying(&self, endpoint: EndpointId) -> Option<RelayRef> {
         self.switches.iter().find_map(|switch| switch.carrying(endpoint))

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use super::routes::{Routes, Way};
 use super::uplink::Uplink;
 use crate::door_key::DoorKey;
-use crate::limits::{INBOUND_QUEUE_MAX, UPLINKS_MAX};
+use crate::limits::{INBOUND_QUEUE_MAX, ROUTE_PATIENCE, UPLINKS_MAX};
 
 /// Returns whether it has taken a packet, which iroh then does not get.
 pub(crate) type PacketTaker = Box<dyn Fn(EndpointId, &[u8]) -> bool + Send + Sync>;
@@ -77,6 +77,14 @@ impl Switch {
         let mut all = self.uplinks.lock().clone();
         all.retain(|it| uplink.is_kept() && it.is_kept() && it.is_up() && it.relay != uplink.relay);
         all
+    }
+
+    /// Has every relay pinged once a caller's first packets should have arrived.
+    pub(super) fn expect_caller(&self) {
+        let by = clock::since_boot().after(ROUTE_PATIENCE);
+        for uplink in self.uplinks.lock().iter() {
+            uplink.check(by);
+        }
     }
 
     /// Removes an uplink and returns `true`, unless its relay is in use.

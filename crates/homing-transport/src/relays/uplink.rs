@@ -111,9 +111,9 @@ impl Uplink {
         }
     }
 
-    /// Has the relay pinged.
-    pub(super) fn check(&self, now: Mono) {
-        self.judge().ask(now);
+    /// Has the relay pinged by a given time.
+    pub(super) fn check(&self, by: Mono) {
+        self.judge().ask(by);
         self.news.notify_one();
     }
 
