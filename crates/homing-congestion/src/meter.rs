@@ -11,8 +11,12 @@ use noq::congestion::{Controller, ControllerFactory, ControllerMetrics};
 use noq_proto::RttEstimator;
 use parking_lot::Mutex;
 
-/// How long a path may be silent or busy before its meter rings.
-const RING_AFTER: Duration = Duration::from_millis(150);
+/// How long a path may be busy before its meter rings.
+const BUSY_MAX: Duration = Duration::from_millis(150);
+/// The same for silence, with a round trip on top. A peer may hold an acknowledgement for 25 ms.
+const SILENCE_MAX: Duration = Duration::from_millis(40);
+/// The window of a path that is held: one packet.
+const HELD_WINDOW_BYTES: u64 = 1_500;
 
 /// What a path has done since its meter was last read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +42,8 @@ struct Readings {
     first_unanswered: Option<Instant>,
     busy_since: Option<Instant>,
     shortest_round_trip: Option<Duration>,
+    round_trip: Duration,
+    is_held: bool,
     bell: Option<Waker>,
 }
 
@@ -58,13 +64,18 @@ impl Meter {
         std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
     }
 
+    /// Keeps new data off the path until its next acknowledgement, if one is outstanding.
+    pub fn hold(&self) {
+        self.update(|readings| readings.is_held = readings.first_unanswered.is_some());
+    }
+
     fn update(&self, change: impl FnOnce(&mut Readings)) {
         let mut readings = self.0.lock();
         change(&mut readings);
         let Traffic { lost, busy, unanswered, .. } = readings.traffic;
-        if let Some(bell) =
-            readings.bell.take_if(|_| lost > 0 || busy.max(unanswered) >= RING_AFTER)
-        {
+        let needs_look =
+            lost > 0 || busy >= BUSY_MAX || unanswered >= SILENCE_MAX + readings.round_trip;
+        if let Some(bell) = readings.bell.take_if(|_| needs_look) {
             bell.wake();
         }
     }
@@ -111,6 +122,8 @@ impl Controller for Metered {
     ) {
         self.meter.update(|readings| {
             readings.first_unanswered = None;
+            readings.is_held = false;
+            readings.round_trip = rtt.get();
             readings.traffic.unanswered = Duration::ZERO;
             readings.traffic.delivered += bytes;
             readings.shortest_round_trip = Some(rtt.min());
@@ -170,7 +183,7 @@ impl Controller for Metered {
     }
 
     fn window(&self) -> u64 {
-        self.inner.window()
+        if self.meter.0.lock().is_held { HELD_WINDOW_BYTES } else { self.inner.window() }
     }
 
     fn metrics(&self) -> ControllerMetrics {

@@ -20,15 +20,15 @@ use super::gauge::Gauge;
 /// The pauses between questions through the relay. They grow with the age of the doubt.
 const ASK_PAUSE_MIN: Duration = Duration::from_millis(400);
 const ASK_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// By how much the relay's answer must beat the direct path's, with its round trip on top.
-const LEAD_MIN: Duration = Duration::from_millis(100);
+/// By how much the relay's answer must beat the direct path's.
+const LEAD_MIN: Duration = Duration::from_millis(25);
 /// How long a silent path is doubted before another direct one is sought.
 const OTHER_PATH_AFTER: Duration = Duration::from_millis(1_500);
 /// The time for moving to the detour, with eight of its round trips on top.
 const MOVE_TIME: Duration = Duration::from_secs(1);
-/// The shortest stay after a silent or lossy path. A punch only passes such a path once it has healed.
+/// The shortest stay after a silent path. A punch only passes it once it has healed.
 const STAY_MIN: Duration = Duration::from_secs(1);
-/// The same after a slow path, which has to carry the traffic again to show that.
+/// The same after a slow or lossy path, which has to carry the traffic again to show that.
 const STAY_SLOW_MIN: Duration = Duration::from_secs(8);
 /// The longest stay.
 const STAY_MAX: Duration = Duration::from_secs(32);
@@ -122,7 +122,7 @@ impl Choice {
         self.stay.take_if(|stay| now >= stay.until);
         let fault = self.gauge.sample(now, traffic, rtt);
         match route {
-            Route::Direct(_) => self.review_direct(now, fault),
+            Route::Direct(_) => self.review_direct(now, fault, rtt),
             Route::Detour | Route::Relay => self.review_relayed(now, fault),
         }
         std::mem::take(&mut self.actions)
@@ -200,7 +200,7 @@ impl Choice {
         self.doubt = None;
     }
 
-    fn review_direct(&mut self, now: Mono, fault: Option<PathFault>) {
+    fn review_direct(&mut self, now: Mono, fault: Option<PathFault>, direct_rtt: Duration) {
         let is_known = |it: &PathFault| {
             now < self.moving_until || (*it == PathFault::Slow && now < self.next_trial)
         };
@@ -217,7 +217,8 @@ impl Choice {
         });
         let age = now.since(doubt.since);
         if let Some((answered, rtt)) = doubt.answer {
-            if now.since(answered) >= LEAD_MIN + rtt {
+            // What has delayed this answer, such as a busy peer, may be delaying the other too.
+            if now.since(answered) >= LEAD_MIN + rtt.saturating_sub(2 * direct_rtt) {
                 self.leave(now, fault, rtt);
             }
             return;
@@ -234,7 +235,7 @@ impl Choice {
     }
 
     fn leave(&mut self, now: Mono, fault: PathFault, rtt: Duration) {
-        let least = if fault == PathFault::Slow { STAY_SLOW_MIN } else { STAY_MIN };
+        let least = if fault == PathFault::Silent { STAY_MIN } else { STAY_SLOW_MIN };
         let is_relapse = now.since(self.since) < RELAPSE + 16 * rtt;
         self.last_stay =
             if is_relapse { (2 * self.last_stay).clamp(least, STAY_MAX) } else { least };

@@ -9,8 +9,11 @@ use super::PathFault;
 
 /// How often a path is sampled while it needs a look.
 pub(crate) const SAMPLE_PERIOD: Duration = Duration::from_millis(200);
-/// The silence that is a fault, with three round trips on top. QUIC has tried three times by then.
-const SILENCE_MAX: Duration = Duration::from_millis(500);
+/// The same during the first second of a silence.
+const SAMPLE_PERIOD_SILENT: Duration = Duration::from_millis(50);
+/// The silence that is a fault, with two round trips on top. It is short because it can count four
+/// times: QUIC takes it for a round trip, and waits three of those before it repeats the last bytes.
+const SILENCE_MAX: Duration = Duration::from_millis(250);
 /// The time over which loss and rate are measured, with two round trips on top.
 const SPAN: Duration = Duration::from_millis(800);
 /// The lost bytes below which a span proves nothing: two full packets.
@@ -39,16 +42,17 @@ impl Gauge {
         traffic: Traffic,
         rtt: Duration,
     ) -> Option<PathFault> {
-        let is_unanswered = !traffic.unanswered.is_zero();
+        let is_unanswered = traffic.unanswered > rtt;
         if traffic.delivered > 0 || !is_unanswered {
             self.silent_since = None;
         }
         if is_unanswered {
-            self.silent_since.get_or_insert(now);
+            let first_packet = Mono(now.0.saturating_sub(traffic.unanswered.as_micros() as u64));
+            self.silent_since.get_or_insert(first_packet.max(self.sampled));
         }
         self.measure(now, traffic, rtt);
         self.sampled = now;
-        let is_silent = self.silent_since.is_some_and(|it| now.since(it) >= SILENCE_MAX + 3 * rtt);
+        let is_silent = self.silent_since.is_some_and(|it| now.since(it) >= SILENCE_MAX + 2 * rtt);
         if is_silent { Some(PathFault::Silent) } else { self.fault }
     }
 
@@ -59,8 +63,13 @@ impl Gauge {
 
     /// Returns when the next sample is due, unless the path is at rest.
     pub(crate) fn due(&self) -> Option<Mono> {
-        (self.silent_since.is_some() || self.span.is_some())
-            .then(|| self.sampled.after(SAMPLE_PERIOD))
+        match self.silent_since {
+            Some(since) if self.sampled.since(since) < Duration::from_secs(1) => {
+                Some(self.sampled.after(SAMPLE_PERIOD_SILENT))
+            }
+            None if self.span.is_none() => None,
+            _ => Some(self.sampled.after(SAMPLE_PERIOD)),
+        }
     }
 
     fn measure(&mut self, now: Mono, traffic: Traffic, rtt: Duration) {

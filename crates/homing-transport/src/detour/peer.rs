@@ -114,9 +114,8 @@ impl Watcher {
         self.arrange_paths(&open);
         // A stranger's link carries no stream, and is simply dialled again.
         if self.shared.admission.holds(instance_of(self.endpoint)) {
-            let is_dialler = open.iter().any(|it| it.side().is_client());
             for action in actions {
-                self.perform(now, action, is_dialler);
+                self.perform(now, action, &open);
             }
         }
     }
@@ -126,18 +125,13 @@ impl Watcher {
         let bell = Waker::from(self.bell.clone());
         let mut sum = Traffic::default();
         let mut rtt = Duration::ZERO;
-        for connection in open {
-            let paths = connection.paths();
-            let Some(used) = paths.iter().find(Path::is_selected) else { continue };
-            let Some(meter) = connection.congestion_state(used.id()).and_then(Meter::of) else {
-                continue;
-            };
+        for (meter, round_trip) in open.iter().filter_map(meter_of) {
             let traffic = meter.read(&bell);
             sum.delivered += traffic.delivered;
             sum.lost += traffic.lost;
             sum.busy = sum.busy.max(traffic.busy);
             sum.unanswered = sum.unanswered.max(traffic.unanswered);
-            rtt = rtt.max(used.rtt());
+            rtt = rtt.max(round_trip);
         }
         (sum, rtt)
     }
@@ -200,10 +194,15 @@ impl Watcher {
         self.ranks = ranks;
     }
 
-    fn perform(&self, now: Mono, action: Action, is_dialler: bool) {
+    fn perform(&self, now: Mono, action: Action, open: &[Connection]) {
         debug!(endpoint = %self.endpoint.fmt_short(), route = ?self.route, ?action, "choosing a path");
         let signal = |signal| send(&self.shared, self.endpoint, Frame::Signal(signal));
         let punches = &self.shared.detours.punches;
+        let is_dialler = open.iter().any(|it| it.side().is_client());
+        if action == Action::Move {
+            // QUIC learns from the punch's probes what was lost before them, but not after.
+            open.iter().filter_map(meter_of).for_each(|(meter, _)| meter.hold());
+        }
         match action {
             Action::Ask => signal(Signal::Ask(now.0)),
             Action::Tell(fault, length) => signal(Signal::Stay(fault, length)),
@@ -224,4 +223,11 @@ fn route_of(connection: &Connection) -> Option<Route> {
         TransportAddr::Ip(_) => Route::Detour,
         _ => Route::Relay,
     })
+}
+
+/// Returns the meter and the round trip of the path that a connection uses.
+fn meter_of(connection: &Connection) -> Option<(Meter, Duration)> {
+    let paths = connection.paths();
+    let used = paths.iter().find(Path::is_selected)?;
+    Some((Meter::of(connection.congestion_state(used.id())?)?, used.rtt()))
 }
