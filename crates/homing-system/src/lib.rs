@@ -8,6 +8,7 @@ pub mod child;
 pub mod clock;
 pub mod disk;
 pub mod jsonc;
+pub mod linger;
 pub mod logs;
 pub mod opaque;
 pub mod printable;

@@ -1,4 +1,4 @@
-//! Asks the kernel about the TCP sockets of other programs on this machine.
+//! Asks the kernel about the TCP sockets on this machine.
 
 #[cfg(target_os = "linux")]
 mod query;
@@ -29,9 +29,19 @@ pub fn is_backlog_full(address: SocketAddr) -> Option<bool> {
 #[must_use]
 #[cfg(target_os = "linux")]
 pub fn has_closed(client: SocketAddr, server: SocketAddr) -> bool {
-    // A socket of the IPv6 family can have an IPv4 connection.
-    let plain = |end: SocketAddr| SocketAddr::new(end.ip().to_canonical(), end.port());
     shared_query().is_some_and(|query| query.is_orphan(plain(client), plain(server)))
+}
+
+/// Returns the bytes in a socket's send queue, or `None` if the kernel does not say.
+#[cfg(target_os = "linux")]
+pub(crate) fn unacknowledged(local: SocketAddr, remote: SocketAddr) -> Option<u32> {
+    shared_query()?.unacknowledged(plain(local), plain(remote))
+}
+
+/// Unmaps an address, because a socket of the IPv6 family can have an IPv4 connection.
+#[cfg(target_os = "linux")]
+fn plain(end: SocketAddr) -> SocketAddr {
+    SocketAddr::new(end.ip().to_canonical(), end.port())
 }
 
 #[cfg(target_os = "linux")]
@@ -63,4 +73,10 @@ pub fn is_backlog_full(_: SocketAddr) -> Option<bool> {
 #[cfg(not(target_os = "linux"))]
 pub fn has_closed(_: SocketAddr, _: SocketAddr) -> bool {
     false
+}
+
+/// Returns `None`, because only Linux says how much a socket has yet to deliver.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn unacknowledged(_: SocketAddr, _: SocketAddr) -> Option<u32> {
+    None
 }

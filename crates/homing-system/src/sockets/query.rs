@@ -30,7 +30,7 @@ struct Reply {
     state: u8,
     /// For a listener, the connections that it has not accepted yet.
     queued: u32,
-    /// For a listener, its backlog.
+    /// For a listener, its backlog. For a connection, the bytes in its send queue.
     room: u32,
     user: u32,
     inode: u32,
@@ -73,6 +73,11 @@ impl Query {
     /// Returns whether the client's socket exists, but no process has it open.
     pub(super) fn is_orphan(&self, client: SocketAddr, server: SocketAddr) -> bool {
         self.ask(client, server).is_some_and(|reply| reply.state != TCP_LISTEN && reply.inode == 0)
+    }
+
+    /// Returns the bytes that a connected socket has taken, and its peer has not acknowledged.
+    pub(super) fn unacknowledged(&self, local: SocketAddr, remote: SocketAddr) -> Option<u32> {
+        self.ask(local, remote).filter(|reply| reply.state != TCP_LISTEN).map(|reply| reply.room)
     }
 
     /// Never waits, because the kernel has queued its reply when `send` returns.
