@@ -46,6 +46,7 @@ mod pool;
 mod ports;
 mod problem;
 mod proxy;
+pub mod queries;
 mod quic;
 pub mod relay_book;
 pub mod relay_node;
@@ -156,6 +157,7 @@ impl Transport {
             streams: Streams::default(),
             windows: windows::Windows::default(),
             ports: Ports::default(),
+            readers: queries::receipts::Readers::default(),
             facts: watch::Sender::new(facts::at_start(&doors, &relays, &config)),
             relays,
             main_used: Notify::new(),
@@ -255,6 +257,12 @@ impl Transport {
     #[doc(hidden)]
     pub fn lane_access(&self) -> lanes::LaneAccess {
         lanes::LaneAccess(Arc::downgrade(&self.shared))
+    }
+
+    /// Returns what streams need to give receipts.
+    #[doc(hidden)]
+    pub fn receipts(&self) -> queries::receipts::Receipts {
+        queries::receipts::Receipts(Arc::downgrade(&self.shared))
     }
 
     /// Allows an endpoint to use the main door.

@@ -16,6 +16,7 @@ use crate::lanes::table::Lanes;
 use crate::links::Links;
 use crate::pool::Streams;
 use crate::ports::Ports;
+use crate::queries::receipts::Readers;
 use crate::relay_book::RelayBook;
 use crate::relays::Relays;
 use crate::stream::IncomingStream;
@@ -40,6 +41,7 @@ pub(crate) struct State {
     pub(crate) streams: Streams,
     pub(crate) windows: Windows,
     pub(crate) ports: Ports,
+    pub(crate) readers: Readers,
     pub(crate) relays: Arc<Relays>,
     /// Wakes address discovery when a link of the main door has no direct path.
     pub(crate) main_used: Notify,

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use crate::doors::remote_of;
+use crate::queries::Query;
 use crate::shared::Shared;
 use crate::stream::{CLOSE_SEVERED, IncomingStream, RESET_REFUSED, StreamHeader, read_frame};
 use crate::types::TransportEvent;
@@ -66,6 +67,8 @@ async fn read_header(
         if let Some(stream) = left {
             shared.emit(TransportEvent::Stream(stream)).await;
         }
+    } else if let Some(query) = Query::decode(&bytes) {
+        query.answer(shared, &connection, send).await;
     } else if let Some(offer) = lanes::Offer::decode(&bytes) {
         lanes::answer(shared, &connection, offer, (send, recv)).await;
     } else if let Some(stripe) = windows::control::Header::decode(&bytes) {

@@ -2,10 +2,11 @@
 //! no clock.
 //!
 //! [`gauge`] says what is wrong with a path, and [`direct`] when a direct path is left and sought
-//! again. `docs/design/paths.md` has the rules in words.
+//! again. [`lane`] does the same for TCP lanes. `docs/design/paths.md` has the rules in words.
 
 pub(crate) mod direct;
 pub(crate) mod gauge;
+pub(crate) mod lane;
 pub(crate) mod uplink;
 
 /// Why a path was left.

@@ -17,6 +17,7 @@ use super::limits::{REASON_TIMEOUT, TICK};
 use super::reasons::Fallback;
 use super::switch::{Lane, Phase, Switch};
 use super::wire::{FRAME_BYTES, Kind};
+use crate::choice::lane::Arrivals;
 
 /// A stream's lane, which ends when this is dropped.
 pub(super) struct Control(Arc<Switch>);
@@ -34,12 +35,14 @@ impl Control {
     }
 
     /// Runs the lane to its end, and returns whether TCP failed to connect or to deliver.
+    /// `should_leave` judges each sample.
     pub(super) async fn run(
         self,
         (mut send, mut recv): (SendStream, RecvStream),
         connecting: impl Future<Output = Option<TcpStream>>,
         stopped: Stopped,
         stall_max: Duration,
+        should_leave: impl FnMut(Arrivals) -> bool,
     ) -> bool {
         let watch_stream = async {
             if !matches!(stopped.await, Ok(None)) {
@@ -61,7 +64,7 @@ impl Control {
         tokio::select! {
             biased;
             () = watch_stream => {}
-            () = self.watch_tcp(connecting, stall_max) => {}
+            () = self.watch_tcp(connecting, stall_max, should_leave) => {}
             () = read_frames => {}
             // This comes last, so that it sees what the others have changed.
             () = self.write_frames(&mut send) => {}
@@ -123,14 +126,19 @@ impl Control {
         &self,
         connecting: impl Future<Output = Option<TcpStream>>,
         stall_max: Duration,
+        mut should_leave: impl FnMut(Arrivals) -> bool,
     ) {
         self.on_connected(connecting.await);
         loop {
             sleep(TICK).await;
-            self.change(|lane| {
+            let arrivals = self.change(|lane| {
                 let has_input = lane.tcp().is_some_and(has_input);
-                lane.flow.tick(has_input, stall_max);
+                let arrivals = lane.flow.tick(has_input, stall_max);
+                lane.flow.uses_tcp().then_some(arrivals)
             });
+            if arrivals.is_some_and(&mut should_leave) {
+                self.change(|lane| lane.flow.leave_tcp(Fallback::Slow));
+            }
         }
     }
 

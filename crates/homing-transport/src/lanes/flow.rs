@@ -15,6 +15,7 @@ use super::limits::{ACK_BYTES, IDLE, TICK, WINDOW_BYTES};
 use super::reasons::Fallback;
 use super::records::{Cipher, HEAD_BYTES, Invalid, Record, SEALED_BYTES_MAX};
 use super::wire::Kind;
+use crate::choice::lane::Arrivals;
 
 /// How much to read while the size of the next record is unknown.
 const FIRST_READ_BYTES: usize = 4 << 10;
@@ -283,12 +284,12 @@ impl Flow {
     }
 
     /// Checks the progress once per [`TICK`]. `has_input` says whether TCP has unread bytes, which
-    /// tells a paused reader from a dead connection.
-    pub(super) fn tick(&mut self, has_input: bool, stall_max: Duration) {
+    /// tells a slow reader from a slow or dead connection.
+    pub(super) fn tick(&mut self, has_input: bool, stall_max: Duration) -> Arrivals {
         let progress = [self.sealed, self.theirs.ack, self.opened + self.inbox.len() as u64];
-        let before @ [_, acked, received] = std::mem::replace(&mut self.progress, progress);
+        let before @ [.., received] = std::mem::replace(&mut self.progress, progress);
         self.ours.ack = self.opened;
-        if acked == self.theirs.ack && !self.records.is_empty() {
+        if !self.records.is_empty() {
             self.ours.written = self.sealed;
         }
         // A changed length also ends here: its record never becomes whole.
@@ -302,6 +303,10 @@ impl Flow {
             self.leave_tcp(Fallback::Stalled);
         } else if self.idle >= IDLE {
             self.leave_tcp(Fallback::Idle);
+        }
+        Arrivals {
+            bytes: progress[2].saturating_sub(received),
+            is_behind: !has_input && !is_whole && progress[2] < self.theirs.written,
         }
     }
 

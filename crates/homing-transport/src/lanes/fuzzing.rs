@@ -9,8 +9,9 @@ use super::flow::{Flow, Turn};
 use super::limits::STALL;
 use super::records::Cipher;
 use super::wire::{Kind, Offer};
+use crate::queries::Query;
 
-/// Reads `bytes` as an offer, and as the frames of a peer that has been sent a record.
+/// Reads `bytes` as an offer, as a query, and as the frames of a peer that has been sent a record.
 ///
 /// Between frames, a letter and a size stand for a local event or for bytes that arrive.
 ///
@@ -20,6 +21,9 @@ use super::wire::{Kind, Offer};
 pub fn read_lane(mut bytes: &[u8]) {
     if let Some(offer) = Offer::decode(bytes) {
         assert_eq!(Offer::decode(&cbor::encode(&offer)), Some(offer));
+    }
+    if let Some(query) = Query::decode(bytes) {
+        assert_eq!(Query::decode(&cbor::encode(&query)), Some(query));
     }
     let mut flow = Flow::new(Cipher::new(&[1; 32]), Cipher::new(&[2; 32]));
     flow.start(0);
@@ -54,7 +58,7 @@ fn feed_event<'a>(flow: &mut Flow, bytes: &'a [u8], records: &[Vec<u8>]) -> Opti
         b'r' if flow.uses_tcp() => flow.space().0.extend_from_slice(record),
         b'r' => flow.on_frame(Kind::Data, record.len() as u64, record).ok()?,
         b's' if flow.uses_tcp() => flow.on_sent(flow.unsent().flatten().take(size).count()),
-        b't' => flow.tick(size % 2 == 1, STALL),
+        b't' => _ = flow.tick(size % 2 == 1, STALL),
         b'w' if flow.turn() == Turn::Lane => flow.write(BytesMut::zeroed(size + 1)),
         _ => return None,
     }

@@ -34,7 +34,7 @@ pub(super) const STALL: Duration = Duration::from_millis(200);
 pub(super) const IDLE: Duration = Duration::from_secs(5);
 /// How long a lane that its peer has left waits for QUIC to bring the reason.
 pub(super) const REASON_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a lane to a peer has failed. It grows fourfold with each further failure.
-pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(100);
-/// The longest such pause.
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// A lane that has lasted so many ticks works, since a faulty one is left sooner.
+pub(super) const TICKS_TO_SUCCESS: u64 = 40;
+/// How long a stream waits after the peer has refused its offer.
+pub(super) const REFUSAL_PAUSE: Duration = Duration::from_secs(2);

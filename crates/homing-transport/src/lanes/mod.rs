@@ -8,13 +8,14 @@
 //! ```
 //! The kernel handles TCP in pieces of 64 KiB, where QUIC costs something for each packet. A lane
 //! is never required, and the stream outlives it: see `flow`, `spec/27-lanes.md` and decision 022.
-//! This file decides when to open one.
+//! This file opens one, and `choice::lane` says when to leave it and when to try again.
 
 mod addresses;
 mod control;
 mod flow;
 pub mod fuzzing;
 pub mod limits;
+pub(crate) mod race;
 mod reasons;
 mod records;
 mod sockets;
@@ -26,35 +27,37 @@ mod wire;
 
 use std::any::Any;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{self, BoxFuture};
+use homing_base::cbor;
 use homing_base::limits::DIRECT_ADDRESSES_MAX;
-use homing_base::{Mono, cbor};
 use homing_congestion::shortest_round_trip;
 use homing_system::{clock, task};
 use iroh::endpoint::{
     Connection, ConnectionError, Path, RecvStream, SendStream, StoppedError, VarInt,
 };
 use parking_lot::Mutex;
+use tokio::time::sleep;
 use tracing::{Span, debug};
 
+use crate::choice::lane::{Arrivals, Verdict};
 use crate::doors::remote_of;
+use crate::health::LaneFault;
 use crate::path::{self, Via};
 use crate::shared::Shared;
 use crate::spans;
 use crate::stream::{read_frame, write_frame};
 use control::Control;
 use flow::Flow;
-use limits::{LANES_MAX, PACKETS_PER_LOSS_MIN, PAUSE_FIRST, PAUSE_MAX, RTT_MAX, STALL};
+use limits::{LANES_MAX, PACKETS_PER_LOSS_MIN, REFUSAL_PAUSE, RTT_MAX, STALL, TICKS_TO_SUCCESS};
 use reasons::NoLane;
 use records::{Cipher, Token};
 use sockets::{Listeners, Meeting};
 use switch::LaneSource;
-use table::Setback;
 
 pub use switch::Received;
 pub use switch::Switch;
@@ -121,19 +124,24 @@ impl Drop for Candidate {
 impl LaneSource for Candidate {
     fn ask(&self, switch: &Arc<Switch>) -> bool {
         let Some(shared) = self.shared.upgrade().filter(|_| !self.is_hosted) else { return false };
-        let Setback { is_reversed, until, .. } = shared.lanes.setback(remote_of(&self.connection));
-        if let Err(reason) = self.check(&shared, until) {
+        if let Err(reason) = self.check(&shared) {
             self.log_obstacle(reason);
             return false;
         }
         let switch = switch.clone();
         task::spawn_in(self.span.clone(), async move {
             let stream = Candidate::of(&switch).expect("the switch has asked this candidate");
-            let offered = offer(&shared, stream, &switch, is_reversed).await;
+            let offered = offer(&shared, stream, &switch).await;
             let is_refused = offered.inspect_err(|reason| stream.log_obstacle(*reason)).is_err();
-            let mut state = switch.state.lock();
-            state.is_asking = false;
-            state.refusals += u32::from(is_refused);
+            // The pause must keep neither the stream's connection nor the transport.
+            let asker = Arc::downgrade(&switch);
+            drop((shared, switch));
+            if is_refused {
+                sleep(REFUSAL_PAUSE).await;
+            }
+            if let Some(switch) = asker.upgrade() {
+                switch.state.lock().is_asking = false;
+            }
         });
         true
     }
@@ -145,8 +153,8 @@ impl Candidate {
     }
 
     /// Checks that a lane is worth offering.
-    fn check(&self, shared: &Shared, paused_until: Mono) -> Result<(), NoLane> {
-        if paused_until > clock::since_boot() {
+    fn check(&self, shared: &Shared) -> Result<(), NoLane> {
+        if shared.lanes.pause(remote_of(&self.connection)).is_some() {
             Err(NoLane::Paused)
         } else if shared.lanes.count() == LANES_MAX {
             Err(NoLane::NodeLimit)
@@ -211,55 +219,72 @@ impl Candidate {
         meeting: Meeting,
         [ours, theirs]: [Token; 2],
     ) {
-        let (lanes, endpoint) = (&shared.lanes, remote_of(&self.connection));
-        let (listens, is_connected) =
-            (matches!(meeting, Meeting::Accept(..)), AtomicBool::new(false));
+        let lanes = &shared.lanes;
+        let endpoint = remote_of(&self.connection);
+        let listens = matches!(meeting, Meeting::Accept(..));
+        let open = OnceLock::new();
         let connecting = async {
             let socket = meeting.connect(ours, theirs).await?;
-            is_connected.store(true, Ordering::Relaxed);
+            open.get_or_init(|| lanes.peer(endpoint).open.clone());
             lanes.opened.fetch_add(1, Ordering::Relaxed);
             Some(socket)
         };
         let rtt = path::view(&self.connection, shared).map(|view| view.rtt).unwrap_or_default();
+        let mut ticks = 0;
+        let should_leave = |arrivals| {
+            ticks += 1;
+            if ticks == TICKS_TO_SUCCESS {
+                lanes.peer(endpoint).choice.on_success(clock::since_boot());
+            }
+            self.should_leave(arrivals, rtt)
+        };
+        let running =
+            control.run(halves, connecting, self.stopped.clone(), STALL + 2 * rtt, should_leave);
         let has_failed = tokio::select! {
             biased;
-            has_failed = control.run(halves, connecting, self.stopped.clone(), STALL + 2 * rtt) => has_failed,
+            has_failed = running => has_failed,
             // When trust ends, not even the last records of a closed stream may pass.
             ConnectionError::LocallyClosed = self.connection.closed() => false,
         };
-        let (is_connected, now) = (is_connected.into_inner(), clock::since_boot());
+        let is_connected = open.into_inner().is_some();
         debug!(is_connected, has_failed, "a TCP lane has ended");
         lanes.failed.fetch_add(has_failed.into(), Ordering::Relaxed);
-        // A host pauses only its dialling, so that a peer cannot use it to scan ports.
-        if self.is_hosted && (listens || is_connected) {
-            return;
+        let now = clock::since_boot();
+        // The opener turns to the other direction next, which a host's pause would hold up.
+        let is_for_opener = self.is_hosted && listens && !is_connected;
+        if has_failed && !is_for_opener {
+            let fault = if is_connected { LaneFault::Broken } else { LaneFault::Unconnected };
+            lanes.peer(endpoint).choice.on_failure(now, fault, listens);
+        } else if is_connected {
+            lanes.peer(endpoint).choice.on_success(now);
         }
-        let mut setbacks = lanes.setbacks.lock();
-        setbacks.retain(|endpoint, _| shared.admission.holds(*endpoint));
-        let setback = setbacks.entry(endpoint).or_default();
-        if has_failed && setback.until <= now {
-            let pause = (4 * setback.pause).clamp(PAUSE_FIRST, PAUSE_MAX);
-            let is_reversed = if is_connected { listens } else { !listens };
-            *setback = Setback { is_reversed, pause, until: now.after(pause) };
-        } else if is_connected && !has_failed {
-            setback.pause = Duration::ZERO;
+        lanes.peers.lock().retain(|endpoint, _| shared.admission.holds(*endpoint));
+    }
+
+    /// Has a sample of the lane judged, and starts a race if that is the verdict.
+    fn should_leave(&self, arrivals: Arrivals, rtt: Duration) -> bool {
+        let Some(shared) = self.shared.upgrade() else { return false };
+        let endpoint = remote_of(&self.connection);
+        let verdict = shared.lanes.peer(endpoint).choice.sample(clock::since_boot(), arrivals, rtt);
+        if let Verdict::Race(bytes, time) = verdict {
+            task::spawn_in(
+                self.span.clone(),
+                race::run(shared, self.connection.clone(), bytes, time),
+            );
         }
+        verdict == Verdict::Leave
     }
 }
 
 /// Offers a lane for an outgoing stream and runs it.
-async fn offer(
-    shared: &Shared,
-    stream: &Candidate,
-    switch: &Arc<Switch>,
-    is_reversed: bool,
-) -> Result<(), NoLane> {
+async fn offer(shared: &Shared, stream: &Candidate, switch: &Arc<Switch>) -> Result<(), NoLane> {
     let _place = shared.lanes.room.try_acquire().map_err(|_| NoLane::NodeLimit)?;
     let opened = stream.connection.open_bi().now_or_never().ok_or(NoLane::StreamLimit)?;
     let (mut send, mut recv) = opened.map_err(|_| NoLane::ControlLost)?;
     let [ours, theirs] =
         Cipher::pair(&stream.connection, send.id().into()).ok_or(NoLane::NoKeys)?;
     let tokens = [ours.token(), theirs.token()];
+    let is_reversed = shared.lanes.is_reversed(remote_of(&stream.connection));
     let (meeting, addresses) = is_reversed.then(|| listen(shared, tokens[1])).flatten().unzip();
     let offer = Offer { stream: stream.id, addresses: addresses.unwrap_or_default() };
     write_frame(&mut send, &cbor::encode(&offer)).await.map_err(|_| NoLane::ControlLost)?;
@@ -302,10 +327,13 @@ async fn accept(
     let [theirs, ours] =
         Cipher::pair(&stream.connection, send.id().into()).ok_or(NoLane::NoKeys)?;
     let tokens = [ours.token(), theirs.token()];
+    // A host that dialled again at once could be used to scan ports.
+    let forbids = |fault| fault == LaneFault::Slow || !offer.addresses.is_empty();
+    if shared.lanes.pause(endpoint).is_some_and(forbids) {
+        return Err(NoLane::Paused);
+    }
     let (meeting, addresses) = if offer.addresses.is_empty() {
         listen(shared, tokens[1]).ok_or(NoLane::NoPort)?
-    } else if shared.lanes.setback(endpoint).until > clock::since_boot() {
-        return Err(NoLane::Paused);
     } else {
         (stream.dial(shared, offer.addresses), Vec::new())
     };

@@ -42,6 +42,8 @@ pub(super) enum Fallback {
     InvalidRecord,
     #[error("TCP has stopped delivering")]
     Stalled,
+    #[error("QUIC is much faster")]
+    Slow,
     #[error("the stream is idle")]
     Idle,
     #[error("the peer has left the lane")]

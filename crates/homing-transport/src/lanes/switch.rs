@@ -50,8 +50,6 @@ pub(super) struct State {
     /// The traffic on QUIC since the stream last asked for a lane.
     traffic: u64,
     pub is_asking: bool,
-    /// How often the peer has refused. Each time, the stream waits four times as long.
-    pub refusals: u32,
     pub phase: Phase,
     /// Whether a lane has ended with bytes missing, which only the peer's failure can cause.
     pub lost_input: bool,
@@ -241,7 +239,7 @@ impl Switch {
     /// Asks for a lane once the stream is busy.
     fn count(self: &Arc<Self>, state: &mut State, bytes: usize) {
         state.traffic += bytes as u64 + OPERATION_BYTES;
-        if state.traffic >= BUSY_BYTES << (2 * state.refusals.min(6)) && !state.is_asking {
+        if state.traffic >= BUSY_BYTES && !state.is_asking {
             state.traffic = 0;
             state.is_asking = self.source.get().is_some_and(|source| source.ask(self));
         }

@@ -88,7 +88,7 @@ fn every_byte_arrives_once_whatever_happens_to_tcp() {
                 0 if seed % 4 == 1 => is_cut = true,
                 0 if seed % 4 == 2 => end.flow.leave_tcp(super::reasons::Fallback::Closed),
                 0..8 if seed % 4 == 3 && size / 8 < end.tcp.len() => end.tcp[size / 8] ^= 1,
-                0..16 => end.flow.tick(!other.tcp.is_empty(), STALL),
+                0..16 => _ = end.flow.tick(!other.tcp.is_empty(), STALL),
                 16..48 if step < 400 => end.write(&dice[size % 64..]),
                 16..48 => end.flow.end(),
                 48..112 => end.send(size),
@@ -112,7 +112,7 @@ fn a_paused_reader_keeps_its_lane_and_holds_up_the_writer() {
         a.write(&vec![0; RECORD_BYTES_MAX]);
         a.flow.tick(false, STALL);
         a.tell(&mut b);
-        b.flow.tick(true, STALL);
+        assert!(!b.flow.tick(true, STALL).is_behind);
     }
     assert!(a.flow.uses_tcp() && b.flow.uses_tcp());
     assert_eq!(a.written.len() as u64, WINDOW_BYTES);

@@ -40,7 +40,7 @@ pub(super) enum Kind {
     Start = 1,
     /// The sender has read this much.
     Ack = 2,
-    /// The sender has written this much, and has had no acknowledgement for a while.
+    /// The sender has written this much, not all of which is acknowledged.
     Written = 3,
     /// The sender's records end here, and the rest is on the QUIC stream.
     End = 4,
