@@ -97,6 +97,7 @@ impl Dialer {
     /// Creates a dialer with an empty table of streams.
     pub fn new(agent: AgentHandle, transport: Transport, health: Arc<Health>) -> Self {
         let (exchanges, streams) = (Exchanges::new(agent.clone()), Streams::new(agent.clone()));
+        streams.receipts.get_or_init(|| transport.receipts());
         let (fleet_names, fleets_refreshed, fleet_activity) = Default::default();
         Self {
             agent,

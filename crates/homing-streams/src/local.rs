@@ -9,8 +9,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_system::boxed;
-use rustix::net::{AddressFamily, SocketType, getsockname, sockopt};
+use homing_system::{boxed, linger};
+use rustix::net::{AddressFamily, RecvFlags, SocketType, getsockname, recv, sockopt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, Ready};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -99,6 +99,16 @@ impl Local {
         }
     }
 
+    /// Returns whether bytes are waiting to be read.
+    pub fn has_input(&self) -> bool {
+        recv(self, &mut [0_u8; 1], RecvFlags::PEEK).is_ok_and(|(count, _)| count > 0)
+    }
+
+    /// Returns whether this is a TCP socket that has been reset. Its input can still be read.
+    pub(crate) fn is_reset(&self) -> bool {
+        matches!(self, Local::Tcp(stream) if stream.peer_addr().is_err())
+    }
+
     /// Borrows both halves. An owned write half would send FIN when dropped.
     fn halves(&mut self) -> (Reader<'_>, Writer<'_>) {
         match self {
@@ -135,21 +145,35 @@ impl Stream {
     /// read from it.
     #[doc(hidden)]
     #[boxed]
-    pub async fn carry_over(self, mut local: Local, prefix: Vec<u8>) -> Result<(), ApiError> {
+    pub async fn carry_over(mut self, mut local: Local, prefix: Vec<u8>) -> Result<(), ApiError> {
         local.reset_on_close(true);
         let kind = match &local {
             Local::Tcp(socket) => {
                 sockopt::set_socket_keepalive(socket, true).ok();
                 sockopt::set_tcp_keepidle(socket, KEEPALIVE).ok();
+                // An earlier read or write may have taken the error.
+                if local.is_reset()
+                    && !matches!(socket.take_error(), Ok(Some(error)) if linger::follows_end(&error))
+                {
+                    self.on_local_reset();
+                }
                 LocalKind::Tcp(socket.peer_addr().ok().zip(socket.local_addr().ok()))
             }
             Local::Unix(_) => LocalKind::Pipe,
             Local::Pair { .. } => LocalKind::Process,
         };
         let (from, to) = local.halves();
-        let ended = self.carry_as(kind, Cursor::new(prefix).chain(from), to).await;
+        let ended = self.transfer(kind, Cursor::new(prefix).chain(from), to).await;
         if ended.is_ok() {
             local.reset_on_close(false);
+        } else if self.has_peer_failed()
+            && let Local::Tcp(socket) = &mut local
+        {
+            tokio::select! {
+                biased;
+                () = self.severed() => {}
+                () = linger::deliver(socket) => {}
+            }
         }
         ended
     }

@@ -39,6 +39,8 @@ use crate::node::Node;
 
 /// The default connect timeout.
 const TIMEOUT_DEFAULT_MS: u64 = 10_000;
+/// How long the output of a caller that has gone is still sent. It may have been interrupted.
+const LAST_OUTPUT_MAX: Duration = Duration::from_secs(1);
 /// The longest single attempt to connect. The core holds it even if the caller disconnects.
 const ATTEMPT_MAX: Duration = Duration::from_secs(60);
 /// Keeps an attempt that will be repeated from reporting a timeout of its own.
@@ -302,6 +304,10 @@ async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<
         ended = &mut carrying => ended,
         released = handover::ended(&mut caller) => {
             if !released {
+                node.shared.streams.fail(id);
+                if let Ok(ended) = timeout(LAST_OUTPUT_MAX, &mut carrying).await {
+                    return ended;
+                }
                 node.shared.streams.abort(id, ResetCause::Exited);
             }
             carrying.await

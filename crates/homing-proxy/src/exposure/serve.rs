@@ -10,7 +10,7 @@ use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_control::agent::AgentHandle;
 use homing_streams::streams::{Group, Listener, Stream, Streams};
-use homing_system::task;
+use homing_system::{linger, task};
 use homing_transport::reset::ResetCause;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -280,13 +280,20 @@ async fn serve_bytes(
     let Some(stream) = stream.admit_bytes() else { return };
     let local = match local {
         Some(local) => Ok(local),
-        None => reach(context, abandoned(&stream)).await,
+        None if seen.is_empty() => reach(context, abandoned(&stream)).await,
+        None => {
+            // These bytes count as read, so the caller's reset has not waited for the target.
+            let severed = stream.severed();
+            let gone = abandoned(&stream).then(|()| timeout(linger::GRACE, severed)).map(drop);
+            reach(context, gone).await
+        }
     };
     let TargetConnection { mut local, received, place: _place } = match local {
         Ok(local) => local,
         Err(unreached) => return unreached.end(stream),
     };
-    if local.write_all(&seen).await.is_err() {
+    // A target that has turned the caller away at once may have said why.
+    if local.write_all(&seen).await.is_err() && received.is_empty() && !local.has_input() {
         return stream.refuse(ResetCause::TargetDown, DOWN);
     }
     let idle = stream.idle_for(IDLE_MAX);

@@ -37,7 +37,8 @@ impl Preview {
 
     /// Takes the copied bytes out of the socket, and returns those that have not been sent.
     pub(super) fn finish(self, local: &Local) -> io::Result<Vec<u8>> {
-        self.error.map_or(Ok(()), Err)?;
+        // Carrying finds a reset again, and first sends what came before it.
+        self.error.filter(|_| !local.is_reset()).map_or(Ok(()), Err)?;
         let mut discarded = vec![0; self.copied];
         while !discarded.is_empty() {
             let (count, _) = recv(local, &mut discarded[..], RecvFlags::empty())?;

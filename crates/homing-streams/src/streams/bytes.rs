@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ impl AsyncWrite for Stream {
     /// Half-closes the stream. Data already written is still delivered.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.switch.poll_finish(cx))?;
+        self.open.entry.ending.is_finished.store(true, Ordering::Relaxed);
         AsyncWrite::poll_shutdown(Pin::new(&mut self.send), cx)
     }
 }

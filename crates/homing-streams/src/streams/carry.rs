@@ -1,15 +1,15 @@
 //! Copies bytes between a stream and a local socket or process.
 //!
 //! Each direction ends on its own, at end of file or when its reader closes. A reader that closes
-//! with input left over is an error, reported after the other direction has been delivered. Any
-//! other failure resets both directions at once.
+//! with input left over is an error, reported after the other direction has been delivered. So is
+//! a program that fails: see `failure`. Anything else resets both directions at once.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use homing_api::streams::StreamState;
 use homing_api::{ApiError, Code};
 use homing_base::with_causes;
 use homing_system::child::UNREAD_BYTES_MAX;
+use homing_system::linger::{self, FLOOD_BYTES, Linger};
 use homing_system::sockets;
 use homing_transport::lanes::limits::RECORD_BYTES_MAX;
 use homing_transport::lanes::{Received, Switch};
@@ -29,6 +30,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::{Level, debug};
 
+use super::failure::Failure;
 use super::{Entry, Stream};
 
 /// The copy buffer: large enough for UDP segmentation offload, small enough for many idle streams.
@@ -36,11 +38,15 @@ const CHUNK_BYTES_MAX: usize = 64 * 1_024;
 /// The receive buffer until a read fills it. Clearing a large one delays a new stream's first bytes.
 const CHUNK_BYTES_FIRST: usize = 2 * 1_024;
 /// The `STOP_SENDING` code of a reader that closed normally.
-const CLOSED: VarInt = VarInt::from_u32(0);
+pub(super) const CLOSED: VarInt = VarInt::from_u32(0);
 /// How often a half-closed local end is checked for a full close.
 const PROBE_PERIOD: Duration = Duration::from_millis(250);
 /// How long no byte must pass before the log says what the stream waits for.
 const SILENCE: Duration = Duration::from_secs(2);
+/// A failed program has left nothing more once its output has been quiet for so many checks.
+const QUIET_CHECKS: u32 = 3;
+/// More than any socket holds. A source that yields this much after a failure is still being fed.
+const LAST_BYTES_MAX: u64 = 64 << 20;
 
 /// The kind of local end, which determines what a failed write means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +94,16 @@ impl Stream {
     pub async fn carry_as(
         mut self,
         kind: LocalKind,
+        from_local: impl AsyncRead + Unpin,
+        to_local: impl AsyncWrite + Unpin,
+    ) -> Result<(), ApiError> {
+        self.transfer(kind, from_local, to_local).await
+    }
+
+    /// Carries the stream and records its outcome. A broken one is reset when it is dropped.
+    pub(crate) async fn transfer(
+        &mut self,
+        kind: LocalKind,
         mut from_local: impl AsyncRead + Unpin,
         mut to_local: impl AsyncWrite + Unpin,
     ) -> Result<(), ApiError> {
@@ -100,6 +116,7 @@ impl Stream {
             sent: Notify::new(),
             received: Notify::new(),
             loss: OnceLock::new(),
+            discarded: AtomicU64::new(0),
             is_writing_to_peer: AtomicBool::new(false),
             is_writing_locally: AtomicBool::new(false),
         };
@@ -112,10 +129,18 @@ impl Stream {
         let ended = tokio::select! {
             biased;
             _ = severed.wait_for(|severed| *severed) => Ok(()),
+            () = transfer.outlast_failure() => Ok(()),
             ended = async { tokio::try_join!(sending, receiving) } => ended.map(|_| ()),
             never = transfer.log_silences(), if tracing::enabled!(Level::DEBUG) => match never {},
         };
-        entry.end(ended.and(transfer.loss.get().cloned().map_or(Ok(()), Err)));
+        match (ended, transfer.loss.get()) {
+            (Ok(()), Some(loss)) => entry.fail(Failure::Peer, loss.clone()),
+            (ended, _) => entry.end(ended),
+        }
+        let is_stalled = transfer.is_writing_to_peer.load(Ordering::Relaxed);
+        if entry.ending.has_failed_locally() && !is_stalled {
+            self.deliver().await;
+        }
         entry.state().1.map_or(Ok(()), Err)
     }
 
@@ -136,7 +161,13 @@ impl Stream {
     /// Marks the stream as broken, so that dropping it resets it.
     #[doc(hidden)]
     pub fn cut(&self) {
-        self.open.entry.end(Err(gone()));
+        self.cut_with(gone());
+    }
+
+    /// Works like [`Stream::cut`], and records this reason.
+    #[doc(hidden)]
+    pub fn cut_with(&self, why: ApiError) {
+        self.open.entry.end(Err(why));
     }
 }
 
@@ -156,6 +187,8 @@ struct Transfer<'a> {
     received: Notify,
     /// Set when a program on either side leaves input unread.
     loss: OnceLock<ApiError>,
+    /// The bytes that were read for a program that has failed.
+    discarded: AtomicU64,
     is_writing_to_peer: AtomicBool,
     is_writing_locally: AtomicBool,
 }
@@ -176,9 +209,12 @@ impl Transfer<'_> {
             }
             let read = tokio::select! {
                 biased;
-                read = local.read_buf(&mut buffer) => read.map_err(|e| self.local_error(&e))?,
+                read = local.read_buf(&mut buffer) => read.map_err(|e| self.on_local_error(&e))?,
                 stop = &mut stopped => break stop,
             };
+            if read == 0 && !self.is_end_genuine() {
+                return Err(gone());
+            }
             if read == 0 {
                 debug!("the local program has ended its output");
                 if !self.entry.incoming {
@@ -187,6 +223,7 @@ impl Transfer<'_> {
                 let finished = poll_fn(|cx| self.switch.poll_finish(cx)).await;
                 finished.map_err(|error| self.connection_error(&error))?;
                 send.finish().ok();
+                self.entry.ending.is_finished.store(true, Ordering::Relaxed);
                 break stopped.await;
             }
             self.entry.watch_sent(&buffer);
@@ -205,16 +242,24 @@ impl Transfer<'_> {
             None => return Ok(()),
             Some(CLOSED) => {}
             Some(code) if code == ResetCause::Unread.code() => self.on_undelivered(),
-            Some(code) => return Err(self.entry.on_peer_reset(ResetCause::from_code(code))),
+            Some(code) => {
+                let error = self.on_peer_reset(code);
+                if self.entry.ending.failure() != Some(Failure::Peer) {
+                    return Err(error);
+                }
+            }
         }
         // Keep reading: a program that is blocked writing would never read the peer's response.
         buffer.resize(CHUNK_BYTES_MAX, 0);
         loop {
             tokio::select! {
                 () = self.received.notified() => return Ok(()),
-                read = local.read(&mut buffer) => match read.map_err(|e| self.local_error(&e))? {
+                read = local.read(&mut buffer) => match read.map_err(|e| self.on_local_error(&e))? {
                     0 => return Ok(()),
-                    _ => self.on_undelivered(),
+                    count => {
+                        self.discarded.fetch_add(count as u64, Ordering::Relaxed);
+                        self.on_undelivered();
+                    }
                 },
             }
         }
@@ -254,13 +299,17 @@ impl Transfer<'_> {
             if bytes.is_empty() {
                 debug!("the peer has ended its output");
                 self.entry.on_peer_end();
-                if self.loss.get().is_none() {
+                if self.loss.get().is_none() && !self.entry.ending.has_failed_locally() {
                     // This fails if the program has read everything and closed.
                     local.shutdown().await.ok();
                 }
                 return Ok(());
             }
             self.entry.on_received(bytes.len());
+            if self.entry.ending.has_failed_locally() {
+                self.discard(bytes)?;
+                continue;
+            }
             self.entry.watch_received(bytes);
             self.is_writing_locally.store(true, Ordering::Relaxed);
             let written = local.write_all(bytes).await;
@@ -268,7 +317,10 @@ impl Transfer<'_> {
             match written {
                 Ok(()) => {}
                 Err(_) if self.kind == LocalKind::Process => unread += bytes.len(),
-                Err(error) => return Err(self.local_error(&error)),
+                Err(error) => {
+                    self.on_local_error(&error);
+                    self.discard(bytes)?;
+                }
             }
             if matches!(received, Received::Quic(CHUNK_BYTES_FIRST)) {
                 buffer.resize(CHUNK_BYTES_MAX, 0);
@@ -279,6 +331,42 @@ impl Transfer<'_> {
         }
         recv.stop(if unread > 0 { ResetCause::Unread.code() } else { CLOSED }).ok();
         Ok(())
+    }
+
+    /// Resolves when a program has failed, and its output is used up or no longer moves.
+    async fn outlast_failure(&self) {
+        self.entry.ending.failed().await;
+        let is_local = self.entry.ending.has_failed_locally();
+        let output = if is_local { &self.entry.sent } else { &self.entry.received };
+        let mut position = output.load(Ordering::Relaxed);
+        let position_max = position + LAST_BYTES_MAX;
+        let mut linger = Linger::start();
+        let mut quiet = 0;
+        while quiet < QUIET_CHECKS
+            && position < position_max
+            && !linger.is_over(position, self.discarded.load(Ordering::Relaxed))
+        {
+            linger.tick().await;
+            let before = std::mem::replace(&mut position, output.load(Ordering::Relaxed));
+            let is_moving = position != before || self.is_writing_to_peer.load(Ordering::Relaxed);
+            quiet = if is_local && !is_moving { quiet + 1 } else { 0 };
+        }
+    }
+
+    /// Drops input for a failed program. Fails once the peer has the end of the output, because it
+    /// would then take a finished upload for a success.
+    fn discard(&self, bytes: &[u8]) -> Result<(), ApiError> {
+        self.discarded.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        if self.entry.ending.is_finished.load(Ordering::Relaxed) { Err(gone()) } else { Ok(()) }
+    }
+
+    /// Returns whether the end of the local output may be passed on as a clean one.
+    fn is_end_genuine(&self) -> bool {
+        match self.entry.ending.failure() {
+            Some(Failure::Local) => false,
+            Some(Failure::LocalAfterEnd) => self.discarded.load(Ordering::Relaxed) < FLOOD_BYTES,
+            Some(Failure::Peer) | None => true,
+        }
     }
 
     /// Logs what the stream waits for, once each time that it falls silent.
@@ -305,7 +393,7 @@ impl Transfer<'_> {
     /// Tells a close from a half-close: an empty write fails only if there is no reader.
     fn is_closed(&self, local: &mut (impl AsyncWrite + Unpin)) -> Result<bool, ApiError> {
         match (local.write(&[]).now_or_never(), self.kind) {
-            (Some(Err(error)), LocalKind::Tcp(_)) => Err(self.local_error(&error)),
+            (Some(Err(error)), LocalKind::Tcp(_)) => Err(self.on_local_error(&error)),
             // TCP sends the same FIN for both, and the host's proxy hides it from the server.
             (_, LocalKind::Tcp(Some((client, server)))) => {
                 Ok(self.entry.awaits_response() && sockets::has_closed(client, server))
@@ -318,9 +406,18 @@ impl Transfer<'_> {
         self.loss.get_or_init(|| ResetCause::Unread.error());
     }
 
+    fn on_peer_reset(&self, code: VarInt) -> ApiError {
+        let cause = ResetCause::from_code(code);
+        let error = self.entry.on_peer_reset(cause);
+        if self.entry.ending.is_announced(cause) {
+            self.entry.fail(Failure::Peer, error.clone());
+        }
+        error
+    }
+
     fn read_error(&self, error: &ReadError) -> ApiError {
         match error {
-            ReadError::Reset(code) => self.entry.on_peer_reset(ResetCause::from_code(*code)),
+            ReadError::Reset(code) => self.on_peer_reset(*code),
             other => self.connection_error(other),
         }
     }
@@ -338,8 +435,11 @@ impl Transfer<'_> {
             .hint("try again; to survive outages, use --resume on both sides")
     }
 
-    fn local_error(&self, error: &io::Error) -> ApiError {
-        self.entry.cause.get_or_init(|| ResetCause::Exited);
-        gone().why(error.to_string())
+    fn on_local_error(&self, error: &io::Error) -> ApiError {
+        let has_ended = matches!(self.kind, LocalKind::Tcp(_)) && linger::follows_end(error);
+        let failure = if has_ended { Failure::LocalAfterEnd } else { Failure::Local };
+        let error = gone().why(error.to_string());
+        self.entry.fail(failure, error.clone());
+        error
     }
 }

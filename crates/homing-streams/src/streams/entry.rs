@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::activity::Activity;
+use super::failure::Ending;
 use super::outcomes::{Facts, Outcome};
 use crate::calls::{CallSource, RunningCall, Tap, is_recorded};
 
@@ -35,6 +36,7 @@ pub(crate) struct Entry {
     pub(super) switch: Weak<Switch>,
     pub(super) calls: Arc<CallSource>,
     pub(super) end: Mutex<Option<Result<(), ApiError>>>,
+    pub(super) ending: Ending,
     /// The reason sent to the peer if the stream breaks.
     pub(super) cause: OnceLock<ResetCause>,
     /// The reason that the peer has sent.
@@ -70,6 +72,7 @@ impl Entry {
             activity: Activity::new(),
             switch,
             end: Mutex::new(None),
+            ending: Ending::default(),
             cause: OnceLock::new(),
             peer_cause: OnceLock::new(),
             severed: watch::Sender::new(false),
@@ -196,13 +199,17 @@ impl Entry {
         }
     }
 
-    /// Resets the stream for its local program. HTTP clients drop their idle connections and event
-    /// feeds that way, which is not a failed call.
+    /// Resets the stream for its local program.
     pub(super) fn abort(&self, cause: ResetCause, why: ApiError) {
+        self.dismiss_if_answered();
+        self.reset(cause, why);
+    }
+
+    /// HTTP clients drop their idle connections and event feeds, which is not a failed call.
+    pub(super) fn dismiss_if_answered(&self) {
         if self.state().0 == StreamState::Open && self.tap.lock().is_answered(self.protocol) {
             self.is_dismissed.store(true, Ordering::Release);
         }
-        self.reset(cause, why);
     }
 
     pub(super) fn reset(&self, cause: ResetCause, why: ApiError) {

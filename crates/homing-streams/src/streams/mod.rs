@@ -17,6 +17,7 @@ mod console;
 mod drain;
 mod entry;
 mod evidence;
+mod failure;
 mod listener;
 mod outcomes;
 mod peers;
@@ -44,6 +45,7 @@ use homing_control::agent::AgentHandle;
 use homing_control::problem;
 use homing_system::opaque::Opaque;
 use homing_transport::lanes::{LaneAccess, Switch};
+use homing_transport::queries::receipts::{Receipts, Registration};
 use homing_transport::reset::ResetCause;
 use homing_transport::windows::WindowAccess;
 use homing_transport::{OpenedStream, spans};
@@ -136,6 +138,7 @@ impl Stream {
     /// `send` or `recv` directly, so an embedder's streams have neither.
     #[doc(hidden)]
     pub fn allow_lanes(&self) {
+        self.open.entry.ending.is_counted.store(true, Ordering::Relaxed);
         let Some(streams) = self.open.streams.upgrade() else { return };
         if let Some(windows) = streams.windows.get() {
             windows.allow(&self.switch, &self.connection, &self.send);
@@ -192,6 +195,7 @@ impl Stream {
 struct OpenStream {
     entry: Arc<Entry>,
     streams: Weak<Streams>,
+    _receipts: Option<Registration>,
 }
 
 impl Drop for OpenStream {
@@ -255,6 +259,7 @@ pub struct Streams {
     pub lanes: OnceLock<LaneAccess>,
     /// Lets the windows of streams grow.
     pub windows: OnceLock<WindowAccess>,
+    pub(crate) receipts: OnceLock<Receipts>,
     rates: Arc<Rates>,
     /// What is behind each exposed service.
     backends: Mutex<BTreeMap<Service, Backend>>,
@@ -278,6 +283,7 @@ impl Streams {
             calls: Arc::default(),
             lanes: OnceLock::new(),
             windows: OnceLock::new(),
+            receipts: OnceLock::new(),
             rates: Arc::default(),
             backends: Mutex::default(),
             permit_changes: AtomicU64::new(0),
@@ -329,7 +335,10 @@ impl Streams {
             self.recheck_evidence(entry.clone());
         }
         drop(tables);
-        let open = OpenStream { entry, streams: self.me.clone() };
+        let reader: Weak<Entry> = Arc::downgrade(&entry);
+        let receipts =
+            self.receipts.get().map(|it| it.register(&connection, send.id().into(), reader));
+        let open = OpenStream { entry, streams: self.me.clone(), _receipts: receipts };
         Stream { send, recv, open, connection, switch, is_shareable: false }
     }
 
