@@ -71,7 +71,7 @@ async fn connect(
     tokio::spawn(async move {
         let _permit = permit;
         if let Ok(near) = upgrade.await {
-            tunnel::carry_connect(near, far).await;
+            tunnel::carry(near, far).await;
         }
     });
     Ok(Response::new(Either::Right(Full::default())))
@@ -180,7 +180,7 @@ fn relay_response(
         tokio::spawn(async move {
             let _held = held;
             if let (Ok(near), Ok(far)) = tokio::join!(near, far) {
-                tunnel::carry(TokioIo::new(near), TokioIo::new(far)).await;
+                tunnel::carry(near, Box::new(TokioIo::new(far))).await;
             }
         });
     }

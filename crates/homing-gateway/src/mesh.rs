@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, Name, NodeId};
 use homing_retry::Call;
+use homing_system::linger;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -15,9 +16,18 @@ use tokio::net::TcpStream;
 use crate::target::{Peer, Target};
 
 /// A bidirectional stream to a peer's service. Reads fail once trust ends.
+#[async_trait]
 pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     /// Marks the stream to be reset on drop instead of closed cleanly.
     fn abort(&mut self);
+
+    /// Waits until a reset would discard nothing that has been written.
+    async fn deliver(&mut self);
+
+    /// Returns whether what came before a failure is still to be passed on.
+    fn has_last_bytes(&self) -> bool {
+        true
+    }
 
     /// Notes that the stream carries the requests that [`Mesh::begin_request`] reports. Returns the
     /// agent at the other end, if there is one.
@@ -26,20 +36,15 @@ pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     }
 }
 
+#[async_trait]
 impl MeshStream for TcpStream {
     fn abort(&mut self) {
         // RST instead of FIN, RFC 9293 §3.10.4.
         let _ = self.set_zero_linger();
     }
-}
 
-impl MeshStream for Box<dyn MeshStream> {
-    fn abort(&mut self) {
-        (**self).abort();
-    }
-
-    fn on_pooled(&self) -> Option<Arc<dyn Host>> {
-        (**self).on_pooled()
+    async fn deliver(&mut self) {
+        linger::deliver(self).await;
     }
 }
 

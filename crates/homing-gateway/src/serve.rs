@@ -166,7 +166,10 @@ async fn http1(gateway: Arc<Gateway>, stream: TcpStream) {
     let Some(mut stream) = served.into_parts().map(|parts| parts.io.into_inner()) else { return };
     match last.close(&ended) {
         Close::Now => {}
-        Close::Reset => stream.abort(),
+        Close::Reset => {
+            stream.abort();
+            stream.deliver().await;
+        }
         Close::Linger => downstream::linger(&mut stream).await,
     }
 }

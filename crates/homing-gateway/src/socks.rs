@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use crate::http::MESH_ONLY_USER;
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::serve::Gateway;
+use crate::splice::splice;
 use crate::target::Destination;
 use crate::tunnel;
 
@@ -67,7 +68,7 @@ pub(crate) async fn serve(gateway: &Gateway, mut stream: TcpStream) {
     if stream.write_all(&answer).await.is_ok()
         && let Ok(far) = opened
     {
-        tunnel::carry(stream, far).await;
+        splice(Box::new(stream), Vec::new(), far).await;
     }
 }
 

@@ -1,17 +1,18 @@
 //! Raw TCP tunnels to peers and other hosts.
 
+use async_trait::async_trait;
 use homing_api::{ApiError, Code, HOMING};
 use homing_http::Scheme;
 use homing_retry::{Call, CallLimit};
+use homing_system::linger;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
 
 use crate::external::ExternalHost;
-use crate::limits::CHUNK_BYTES_MAX;
 use crate::mesh::MeshStream;
 use crate::serve::Gateway;
+use crate::splice::splice;
 use crate::target::Destination;
 
 /// Connects to the destination of a `CONNECT` or SOCKS request.
@@ -41,30 +42,19 @@ pub(crate) fn blocked_host(host: &str) -> ApiError {
 }
 
 /// No abort is needed: HTTP/2 resets dropped streams, and upgraded protocols mark their own end.
+#[async_trait]
 impl MeshStream for TokioIo<Upgraded> {
     fn abort(&mut self) {}
-}
 
-/// Copies both ways until both directions end. If one side fails, both are reset.
-pub(crate) async fn carry(mut near: impl MeshStream, mut far: impl MeshStream) {
-    let size = CHUNK_BYTES_MAX;
-    if let Err(error) = copy_bidirectional_with_sizes(&mut near, &mut far, size, size).await {
-        tracing::debug!(%error, "a tunnel failed");
-        near.abort();
-        far.abort();
+    async fn deliver(&mut self) {
+        linger::give_grace(self).await;
     }
 }
 
-/// Runs [`carry`] on an upgraded `CONNECT` request.
-pub(crate) async fn carry_connect(near: Upgraded, mut far: impl MeshStream) {
-    let parts = match near.downcast::<TokioIo<TcpStream>>() {
-        Ok(parts) => parts,
-        Err(near) => return carry(TokioIo::new(near), far).await,
-    };
-    let mut near = parts.io.into_inner();
-    if far.write_all(&parts.read_buf).await.is_ok() {
-        return carry(near, far).await;
+/// Joins a client's upgraded connection to `far`, by its socket if it has one to itself.
+pub(crate) async fn carry(near: Upgraded, far: Box<dyn MeshStream>) {
+    match near.downcast::<TokioIo<TcpStream>>() {
+        Ok(parts) => splice(Box::new(parts.io.into_inner()), parts.read_buf.into(), far).await,
+        Err(near) => splice(Box::new(TokioIo::new(near)), Vec::new(), far).await,
     }
-    near.abort();
-    far.abort();
 }

@@ -19,7 +19,7 @@ use crate::exchange::{Exchange, note_farewell};
 use crate::failure::{Failure, fate_of};
 use crate::forwarded::Forwarded;
 use crate::kept::{Carrier, KeptStreams, Key};
-use crate::mesh::{Mesh, MeshStream, Replica};
+use crate::mesh::{Mesh, Replica};
 use crate::outcome::Judge;
 use crate::received::Received;
 use crate::target::Target;

@@ -227,9 +227,18 @@ impl TrustedStream {
     }
 }
 
+#[async_trait]
 impl MeshStream for TrustedStream {
     fn abort(&mut self) {
         self.stream.cut();
+    }
+
+    async fn deliver(&mut self) {
+        self.stream.deliver().await;
+    }
+
+    fn has_last_bytes(&self) -> bool {
+        self.stream.has_last_bytes()
     }
 
     fn on_pooled(&self) -> Option<Arc<dyn Host>> {

@@ -33,6 +33,8 @@ struct State {
     ahead: Option<io::Result<Option<u8>>>,
     /// Whether the stream has yet to be read to its end.
     may_answer: bool,
+    /// The reset that a write has taken from a socket, which then reads as if it had ended cleanly.
+    reset: Option<io::Error>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,7 +53,8 @@ enum Phase {
 
 impl Wire {
     pub(super) fn new(stream: Box<dyn Stream>) -> Self {
-        let state = State { stream, phase: Phase::Answered, ahead: None, may_answer: true };
+        let state =
+            State { stream, phase: Phase::Answered, ahead: None, may_answer: true, reset: None };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -60,7 +63,7 @@ impl Wire {
         let mut first = [0];
         let read = stream.read(&mut first).await;
         let ahead = Some(read.map(|count| (count > 0).then_some(first[0])));
-        let state = State { stream, phase: Phase::Resuming, ahead, may_answer: true };
+        let state = State { stream, phase: Phase::Resuming, ahead, may_answer: true, reset: None };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -130,8 +133,17 @@ impl State {
 
     /// Hides a failed write until the stream has been read to its end. A server may answer during an
     /// upload and close (RFC 9112 §9.5), but hyper gives up at the first failed write.
-    fn excuse<T>(&self, written: io::Result<T>, all: T) -> io::Result<T> {
-        if written.is_err() && self.may_answer { Ok(all) } else { written }
+    fn excuse<T>(&mut self, written: io::Result<T>, all: T) -> io::Result<T> {
+        match written {
+            Err(error) if self.may_answer => {
+                if error.raw_os_error().is_some() && error.kind() == io::ErrorKind::ConnectionReset
+                {
+                    self.reset = Some(error);
+                }
+                Ok(all)
+            }
+            written => written,
+        }
     }
 }
 
@@ -152,7 +164,8 @@ impl AsyncRead for Wire {
         };
         state.phase = Phase::Answered;
         state.may_answer &= buffer.filled().len() > before;
-        Poll::Ready(read)
+        let has_ended = !state.may_answer;
+        Poll::Ready(state.reset.take_if(|_| has_ended).map_or(read, Err))
     }
 }
 

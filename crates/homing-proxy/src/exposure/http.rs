@@ -149,7 +149,8 @@ async fn connection(
     match last.close(&ended) {
         Close::Now => {}
         Close::Reset => {
-            context.cut(ApiError::new(Code::StreamBroken, "the response was truncated"))
+            io.stream.cut_with(ApiError::new(Code::StreamBroken, "the response was truncated"));
+            io.stream.deliver().await;
         }
         Close::Linger => downstream::linger(&mut io).await,
     }

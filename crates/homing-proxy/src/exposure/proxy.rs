@@ -11,7 +11,7 @@ use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, NodeId};
 use homing_gateway::client::{Client, SendError, SourceBody};
-use homing_gateway::hop;
+use homing_gateway::{hop, splice};
 use homing_system::task;
 use homing_transport::reset::ResetCause;
 use http_body_util::{Either, Full};
@@ -39,6 +39,7 @@ use super::origin::{FOREIGN_ORIGIN, OwnName};
 use super::places::Places;
 use super::probe::Upstream;
 use super::problem::problem;
+use super::replay::ReplayStream;
 use super::roots::FilteredBody;
 use super::{framing, headers};
 
@@ -409,9 +410,12 @@ fn leaves(path: &str) -> bool {
 /// Joins two upgraded connections until they close, trust ends or the caller's rules forbid it.
 async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, upgrade: Upgrade, context: Arc<StreamContext>) {
     let carried = async {
-        let (ours, theirs) = tokio::try_join!(ours, theirs).map_err(std::io::Error::other)?;
-        let (mut ours, mut theirs) = (TokioIo::new(ours), TokioIo::new(theirs));
-        tokio::io::copy_bidirectional(&mut ours, &mut theirs).await
+        let (ours, theirs) = tokio::try_join!(ours, theirs).ok()?;
+        // Only HTTP/1 switches protocols, and it has the stream to itself.
+        let ours = ours.downcast::<TokioIo<ReplayStream>>().ok()?;
+        let theirs = Box::new(TokioIo::new(theirs));
+        splice(Box::new(ours.io.into_inner()), ours.read_buf.into(), theirs).await;
+        Some(())
     };
     // The stream is reset before it is dropped, or the peer would see a clean end.
     let filtered = async {
@@ -421,7 +425,7 @@ async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, upgrade: Upgrade, context: A
     tokio::select! {
         biased;
         () = filtered => {}
-        carried = carried => debug!(ok = carried.is_ok(), "upgraded connection closed"),
+        _ = carried => debug!("upgraded connection closed"),
         () = context.ended() => {}
     }
 }

@@ -4,6 +4,8 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use async_trait::async_trait;
+use homing_gateway::MeshStream;
 use homing_streams::streams::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
@@ -64,6 +66,21 @@ impl ReplayStream {
     /// Returns the stream and the bytes already read.
     pub(super) fn into_parts(self) -> (Stream, Vec<u8>) {
         (self.stream, self.seen)
+    }
+}
+
+#[async_trait]
+impl MeshStream for ReplayStream {
+    fn abort(&mut self) {
+        self.stream.cut();
+    }
+
+    async fn deliver(&mut self) {
+        self.stream.deliver().await;
+    }
+
+    fn has_last_bytes(&self) -> bool {
+        self.stream.has_last_bytes()
     }
 }
 
