@@ -204,6 +204,12 @@ impl Session {
         self.outgoing.is_complete()
     }
 
+    /// Returns whether the peer has acknowledged every byte of local output so far.
+    #[must_use]
+    pub fn is_output_delivered(&self) -> bool {
+        self.outgoing.is_drained()
+    }
+
     /// Ends the session cleanly because the program exited while its input was open but idle.
     /// Does nothing until [`Session::is_output_complete`] holds and a stream is attached.
     pub fn close_input(&mut self) {

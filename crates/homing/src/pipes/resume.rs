@@ -16,6 +16,7 @@ use homing_core::session::{
 use homing_node::child::{Group, UNREAD_BYTES_MAX};
 use homing_node::identity_file::random_seed;
 use homing_node::reset::ResetCause;
+use homing_system::linger::{self, Linger};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -24,6 +25,7 @@ use super::ByteCounts;
 use super::carry::{abort, local_error};
 use super::dial::Dialer;
 use super::end::End;
+use super::socket::Socket;
 
 const CHUNK_BYTES: usize = 64 * 1_024;
 /// How long to wait for the peer to close the last stream.
@@ -54,8 +56,7 @@ pub(crate) async fn open(
     let mut pipe =
         Pipe::new(session, client, Streams::Dialled { dialler, pending: None }, &mut end);
     pipe.take(NewStream::Dialled(first));
-    let (carried, result) = pipe.run().await;
-    (carried, end.close(result).await)
+    pipe.run().await.close(end).await
 }
 
 /// Runs the host's side on the streams from `arrivals`.
@@ -65,9 +66,27 @@ pub(crate) async fn serve(
     arrivals: mpsc::Receiver<Arrival>,
     mut end: End,
 ) -> (ByteCounts, Result<Option<i32>, ApiError>) {
-    let (carried, result) =
-        Pipe::new(session, client, Streams::Accepted(arrivals), &mut end).run().await;
-    (carried, end.close(result).await)
+    let ended = Pipe::new(session, client, Streams::Accepted(arrivals), &mut end).run().await;
+    ended.close(end).await
+}
+
+/// How a session has ended.
+struct Ended {
+    carried: ByteCounts,
+    result: Result<(), ApiError>,
+    /// Whether the peer has ended it, as opposed to the loss of trust or of the network.
+    is_by_peer: bool,
+}
+
+impl Ended {
+    async fn close(self, mut end: End) -> (ByteCounts, Result<Option<i32>, ApiError>) {
+        if self.is_by_peer
+            && let End::Socket(Socket::Tcp(socket)) = &mut end
+        {
+            linger::deliver(socket).await;
+        }
+        (self.carried, end.close(self.result).await)
+    }
 }
 
 /// An incoming stream whose `open` frame has been read.
@@ -145,6 +164,8 @@ enum Event {
     ToLocal(io::Result<Option<usize>>),
     NewStream(Result<NewStream, ApiError>),
     Deadline,
+    /// It is time to check on the last bytes of a failed program.
+    Linger,
     ProcessExited,
     PeerExited,
 }
@@ -165,8 +186,13 @@ struct Pipe<'a> {
     /// The deadline for a new stream after the peer's process closed the previous one.
     reconnect_by: Option<Instant>,
     local_error: Option<io::Error>,
+    /// Runs while the last bytes of a failed program are delivered.
+    linger: Option<Linger>,
+    is_socket: bool,
     /// Whether local input is still open.
     readable: bool,
+    /// Whether its end has been passed on.
+    has_finished: bool,
     /// Whether the local end still accepts data.
     writable: bool,
     flush_due: bool,
@@ -179,6 +205,7 @@ struct Pipe<'a> {
 
 impl<'a> Pipe<'a> {
     fn new(session: Session, client: Client, streams: Streams, end: &'a mut End) -> Self {
+        let is_socket = matches!(end, End::Socket(_));
         let (end, process) = end.parts();
         let (from_local, to_local) = tokio::io::split(end);
         Self {
@@ -194,7 +221,10 @@ impl<'a> Pipe<'a> {
             exit: None,
             reconnect_by: None,
             local_error: None,
+            linger: None,
+            is_socket,
             readable: true,
+            has_finished: false,
             writable: true,
             flush_due: false,
             outbox: WriteBuffer::default(),
@@ -205,15 +235,38 @@ impl<'a> Pipe<'a> {
         }
     }
 
-    async fn run(mut self) -> (ByteCounts, Result<(), ApiError>) {
+    async fn run(mut self) -> Ended {
         let result = self.carry().await;
-        (self.carried, result)
+        let is_by_peer = matches!(self.session.ending(), Some(SessionFailure::Reset(_)));
+        if is_by_peer && self.process.is_none() {
+            self.write_rest().await;
+        }
+        Ended { carried: self.carried, result, is_by_peer }
+    }
+
+    /// Writes the chunk that has been acknowledged, but that the local end has not taken yet.
+    async fn write_rest(&mut self) {
+        let mut linger = Linger::start();
+        let mut discarded = 0;
+        while self.flush_due && !linger.is_over(self.carried.received_bytes, discarded) {
+            tokio::select! {
+                () = linger.tick() => {}
+                wrote = write_local(&mut self.to_local, self.inbox.rest(), true) => self.on_written(wrote),
+                read = self.from_local.read(&mut self.local_buffer), if self.readable => {
+                    let count = read.unwrap_or(0);
+                    self.readable = count > 0;
+                    discarded += count as u64;
+                }
+            }
+        }
     }
 
     async fn carry(&mut self) -> Result<(), ApiError> {
         loop {
             self.deliver().await;
-            if self.unread > UNREAD_BYTES_MAX && self.session.is_output_complete() {
+            let is_refused = self.unread > UNREAD_BYTES_MAX && self.session.is_output_complete();
+            let has_failed = self.local_error.is_some() && !self.readable;
+            if is_refused || (has_failed && self.session.is_output_delivered()) {
                 self.session.abandon();
             }
             if self.outbox.rest().is_empty() && self.stream.is_some() {
@@ -229,7 +282,14 @@ impl<'a> Pipe<'a> {
 
     /// Moves the next received chunk into the local write buffer.
     async fn deliver(&mut self) {
-        while self.inbox.rest().is_empty() && !self.flush_due && self.unread <= UNREAD_BYTES_MAX {
+        // Discarded input is acknowledged. That frees a blocked writer, but after the end of the
+        // output it would complete the session.
+        let has_failed = self.local_error.is_some();
+        if has_failed && self.has_finished {
+            return;
+        }
+        let unread_max = if has_failed { usize::MAX } else { UNREAD_BYTES_MAX };
+        while self.inbox.rest().is_empty() && !self.flush_due && self.unread <= unread_max {
             match self.session.poll_delivery() {
                 Some(Delivery::Bytes(bytes)) if self.writable => {
                     self.inbox.put(bytes);
@@ -237,6 +297,7 @@ impl<'a> Pipe<'a> {
                 }
                 // The process has stopped reading.
                 Some(Delivery::Bytes(bytes)) => self.unread += bytes.len(),
+                Some(Delivery::End) if has_failed => {}
                 Some(Delivery::End) => {
                     let _ = self.to_local.shutdown().await;
                 }
@@ -259,6 +320,7 @@ impl<'a> Pipe<'a> {
         tokio::select! {
             () = if_some(exit) => Event::ProcessExited,
             () = if_some(self.reconnect_by.map(tokio::time::sleep_until)) => Event::PeerExited,
+            () = if_some(self.linger.as_mut().map(Linger::tick)) => Event::Linger,
             read = read_stream(reader, &mut self.stream_buffer) => Event::FromStream(read),
             wrote = write_stream(writer, self.outbox.rest()) => Event::ToStream(wrote),
             read = self.from_local.read(&mut self.local_buffer[..room]), if readable => {
@@ -293,6 +355,12 @@ impl<'a> Pipe<'a> {
                         abort(&self.client, id, ResetCause::Aborted).await;
                     }
                     return self.on_stream_gone().await;
+                }
+            }
+            Event::Linger => {
+                let position = self.carried.sent_bytes + self.session.room() as u64;
+                if self.linger.take_if(|it| it.is_over(position, self.unread as u64)).is_some() {
+                    self.session.abandon();
                 }
             }
             Event::ProcessExited => {
@@ -356,7 +424,10 @@ impl<'a> Pipe<'a> {
 
     fn on_local(&mut self, read: io::Result<usize>) {
         match read {
+            // A socket reports a reset only once, and a clean end after that.
+            Ok(0) if self.local_error.is_some() => self.readable = false,
             Ok(0) => {
+                self.has_finished = true;
                 self.readable = false;
                 self.session.finish();
             }
@@ -364,13 +435,17 @@ impl<'a> Pipe<'a> {
                 self.session.write(&self.local_buffer[..read]);
                 self.carried.sent_bytes += read as u64;
             }
-            Err(error) => self.on_local_error(error),
+            Err(error) => {
+                self.readable = false;
+                self.on_local_error(error);
+            }
         }
     }
 
+    /// Begins to fail the session. The reset follows what the program has written.
     fn on_local_error(&mut self, error: io::Error) {
-        self.local_error = Some(error);
-        self.session.abandon();
+        self.local_error.get_or_insert(error);
+        self.linger.get_or_insert_with(Linger::start);
     }
 
     fn on_written(&mut self, wrote: io::Result<Option<usize>>) {
@@ -384,8 +459,12 @@ impl<'a> Pipe<'a> {
                 self.unread += self.inbox.rest().len();
                 (self.writable, self.flush_due) = (false, false);
                 self.inbox = WriteBuffer::default();
-                if self.process.is_none() {
+                if self.is_socket {
                     self.on_local_error(error);
+                } else if self.process.is_none() {
+                    // Standard input does not end with standard output.
+                    self.local_error = Some(error);
+                    self.session.abandon();
                 }
             }
         }

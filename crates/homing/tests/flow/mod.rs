@@ -28,6 +28,7 @@ mod guides;
 mod history;
 mod homes;
 mod keys;
+mod last_bytes;
 mod launchd;
 mod local_servers;
 mod mcp;

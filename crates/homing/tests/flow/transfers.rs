@@ -45,7 +45,7 @@ pub(crate) struct Side {
     pub(crate) input: Option<Box<dyn Write + Send>>,
     pub(crate) output: Box<dyn Read + Send>,
     pub(crate) process: Option<Running>,
-    socket: Option<TcpStream>,
+    pub(crate) socket: Option<TcpStream>,
 }
 
 impl Side {
@@ -112,7 +112,7 @@ impl Side {
         reader.join().unwrap()
     }
 
-    fn assert_fails(&mut self) {
+    pub(crate) fn assert_fails(&mut self) {
         let read = io::copy(&mut self.output, &mut io::sink());
         match self.socket {
             Some(_) => assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionReset),
@@ -136,7 +136,7 @@ pub(crate) fn routes() -> impl Iterator<Item = Route> {
     })
 }
 
-fn open(a: &Home, b: &Home, route: Route, name: &str) -> (Side, Side) {
+pub(crate) fn open(a: &Home, b: &Home, route: Route, name: &str) -> (Side, Side) {
     let target = TcpListener::bind("127.0.0.1:0").unwrap();
     open_with(a, b, route, name, &target, |address| TcpStream::connect(address).unwrap())
 }
