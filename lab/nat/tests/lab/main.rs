@@ -10,6 +10,7 @@ mod faults;
 mod flavours;
 mod fleets;
 mod harness;
+mod lane_faults;
 mod lanes;
 mod matrix;
 mod members;
@@ -58,6 +59,7 @@ fn main() -> ExitCode {
         strangers::SCENARIOS,
         tun::SCENARIOS,
         lanes::SCENARIOS,
+        lane_faults::SCENARIOS,
         stripes::SCENARIOS,
         sessions::SCENARIOS,
         programs::SCENARIOS,
