@@ -56,7 +56,8 @@ pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
 
 /// Parses `log.level`.
 pub fn filter(level: &str) -> Result<EnvFilter, ParseError> {
-    EnvFilter::try_new(directives::of(level))
+    // That library dumps each route that it cannot parse as an error, and then skips it harmlessly.
+    EnvFilter::try_new(format!("netlink_proto=off,{}", directives::of(level)))
 }
 
 /// Escapes what strangers have put into a log line.
@@ -201,6 +202,18 @@ impl<'a> MakeWriter<'a> for LogFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unparsed_routes_are_logged_only_on_request() {
+        for (level, expected) in [("info", false), ("info,netlink_proto=error", true)] {
+            let subscriber = tracing_subscriber::fmt().with_env_filter(filter(level).unwrap());
+            let is_logged = tracing::subscriber::with_default(
+                subscriber.finish(),
+                || tracing::enabled!(target: "netlink_proto::codecs", tracing::Level::ERROR),
+            );
+            assert_eq!(is_logged, expected, "{level}");
+        }
+    }
 
     #[test]
     fn rotation_keeps_two_old_files() {

@@ -39,7 +39,7 @@ const ALIASES: &[(&str, &str)] = &[
 /// Applies a bare level to our crates only, so that library output does not bury ours, and a
 /// directive for `homing_node` to the crates that the node consists of.
 pub(super) fn of(level: &str) -> String {
-    if matches!(level, "error" | "warn") {
+    if level == "error" {
         return level.to_owned();
     }
     if !level.contains(['=', ',']) {
@@ -94,6 +94,13 @@ mod tests {
         assert!(shows_debug("debug", "homing_proxy::exposure") && !shows_debug("debug", "iroh"));
         assert_eq!(of("info,iroh=debug"), "info,iroh=debug");
         assert!(EnvFilter::try_new(of("trace")).is_ok());
+    }
+
+    #[test]
+    fn the_level_warn_leaves_out_the_warnings_of_libraries() {
+        let filter: Targets = of("warn").parse().unwrap();
+        assert!(filter.would_enable("homing_node::driver", &Level::WARN));
+        assert!(!filter.would_enable("noq_proto::connection", &Level::WARN));
     }
 
     #[test]
