@@ -24,7 +24,7 @@ use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::net::UnixStream;
+use tokio::net::{UnixSocket, UnixStream};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::error::{ApiError, Code};
@@ -255,6 +255,14 @@ impl Client {
     fn not_running(&self, error: &std::io::Error) -> ApiError {
         let socket = self.socket.display();
         match error.kind() {
+            _ if is_sandboxed(error) => {
+                ApiError::new(Code::PermissionDenied, "this process may not use Unix sockets")
+                    .why(format!("a sandbox or security policy refuses them: {error}"))
+                    .hint(format!(
+                        "allow {socket} in the sandbox; or run the daemon outside, and make its \
+                         gateway the sandbox's HTTP proxy"
+                    ))
+            }
             ErrorKind::PermissionDenied => ApiError::new(
                 Code::PermissionDenied,
                 "the daemon's socket belongs to another user",
@@ -275,6 +283,15 @@ impl Client {
                 .hint(format!("{HOMING} up")),
         }
     }
+}
+
+/// Returns whether a connection failed because of a sandbox. A file's mode gives `EACCES` instead,
+/// and only after the socket has been created.
+fn is_sandboxed(error: &std::io::Error) -> bool {
+    const EPERM: i32 = 1;
+    const EAFNOSUPPORT: i32 = if cfg!(target_os = "linux") { 97 } else { 47 };
+    matches!(error.raw_os_error(), Some(EPERM | EAFNOSUPPORT))
+        || (error.kind() == ErrorKind::PermissionDenied && UnixSocket::new_stream().is_err())
 }
 
 impl EventStream {
@@ -395,6 +412,14 @@ mod tests {
         };
         let (response, _open) = tokio::join!(client.raw("POST", op::DRAIN, None), daemon);
         assert_eq!(response.unwrap().status, 204);
+    }
+
+    #[test]
+    fn a_sandbox_is_not_taken_for_another_user() {
+        let client = Client::new("/nonexistent/homing.sock");
+        let message = |errno| client.not_running(&std::io::Error::from_raw_os_error(errno)).message;
+        assert_eq!(message(1), "this process may not use Unix sockets");
+        assert_eq!(message(13), "the daemon's socket belongs to another user");
     }
 
     #[tokio::test]

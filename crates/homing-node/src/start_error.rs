@@ -99,6 +99,16 @@ impl From<&StartError> for homing_api::ApiError {
                  address, move homing.db away; if it was protected: {HOMING} key issue --root FILE",
                 path.display()
             )),
+            StartError::Socket { source, .. }
+                if matches!(
+                    source.raw_os_error(),
+                    Some(nix::libc::EPERM | nix::libc::EAFNOSUPPORT)
+                ) =>
+            {
+                ApiError::new(Code::PermissionDenied, error.to_string())
+                    .why(format!("a sandbox or the file system refuses Unix sockets: {source}"))
+                    .hint("run the daemon outside the sandbox, or choose another --home DIR")
+            }
             StartError::Socket { source, .. } => write_problem(error, source),
             StartError::Tun { name, source } => no_interface(error, name, source),
         }
