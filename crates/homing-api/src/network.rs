@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::RelayLink;
-pub use crate::compat::peers::FullNetcheck;
+pub use crate::compat::peers::{FullNetcheck, NetworkReport};
 use crate::peers::{Path, PeerSummary};
 use crate::schema::{Schema, described};
 
@@ -62,6 +62,27 @@ pub struct PeerDiagnosis {
     pub their_network: Option<NetworkFacts>,
     /// The peer's direct addresses, which only trusted peers report.
     pub candidates: Vec<SocketAddr>,
+}
+
+/// The TCP connections that carry the busy streams with one peer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Lanes {
+    /// The number of lanes that are open now.
+    pub open: usize,
+    /// Why the latest lane was given up: `unconnected`, `broken` or `slow`.
+    pub fault: Option<String>,
+    /// The human-readable form of `fault`.
+    pub fault_text: Option<String>,
+}
+
+impl Lanes {
+    /// Returns whether no lane is open and none has failed.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        self.open == 0 && self.fault.is_none()
+    }
 }
 
 /// The result of a check.

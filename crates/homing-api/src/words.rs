@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use homing_base::Service;
 
+use crate::network::Lanes;
 use crate::peers::{Path, PathKind, Presence};
 use crate::stamp::Stamp;
 use crate::trust::{GrantEffect, TrustFacts, TrustState};
@@ -136,6 +137,18 @@ pub fn path(path: &Path) -> String {
         (PathKind::Direct, Some(at)) => format!("direct {at}"),
         (PathKind::Relay, Some(relay)) => format!("relay {relay}"),
         (kind, _) => presence(kind.into()).to_owned(),
+    }
+}
+
+/// Describes the lanes with a peer, such as `2 TCP lanes open`.
+#[must_use]
+pub fn lanes(lanes: &Lanes) -> String {
+    let open = format!("{} open", count(lanes.open, "TCP lane"));
+    match (lanes.open, &lanes.fault_text) {
+        (0, None) => "none".to_owned(),
+        (0, Some(fault)) => fault.clone(),
+        (_, None) => open,
+        (_, Some(fault)) => format!("{open}; {fault}"),
     }
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use homing_base::fleet::Membership;
 use homing_base::statement::SignedStatement;
-use homing_base::{Certificate, Generation, InstanceId, Mono, Name, NodeId, Record, Wall};
+use homing_base::{
+    Certificate, Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Wall,
+};
 
 use crate::agent::access::Relation;
 pub use crate::io::{Convergence, DhtContactView, DhtView, GossipView, PortCounts, RequestView};
@@ -39,6 +41,8 @@ pub struct PeerView {
     pub undelivered: bool,
     /// Whether it is a public node that this agent sends lookups to.
     pub neighbour: bool,
+    /// The relay whose node it is, among those that this agent dials.
+    pub relay: Option<RelayRef>,
 }
 
 /// The state of trust with a peer and the statements behind it.

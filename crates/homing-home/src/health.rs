@@ -107,6 +107,18 @@ items! {
         "no relay is reachable", "check the connection: " HOMING " netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),
         "one of the relays is unreachable", "check the connection: " HOMING " netcheck";
+    "relay_dns_failed" Warning after 0, None,
+        "DNS does not resolve a relay's name",
+        "check the name in the relay's URL, and this machine's name servers in /etc/resolv.conf";
+    "relay_dns_slow" Info after 0, None,
+        "DNS is slow to resolve a relay's name",
+        "remove or repair the name servers in /etc/resolv.conf that do not answer";
+    "ipv6_broken" Info after 0, None,
+        "IPv6 does not reach a relay, so IPv4 is used",
+        "check this machine's IPv6 route and firewall; if other networks see it too, the relay's AAAA record";
+    "mtu_black_hole" Warning after 0, None,
+        "full packets to or from a relay are lost, so small ones are used",
+        "lower the MTU of this machine's interface, container or VPN to 1280, or let ICMP through";
     "relay_overloaded" Warning after 0, None,
         "this relay is short of processor time and refuses some new connections",
         "give it more CPU, or add a relay on a machine with the fleet key: homing fleet relay add URL";
@@ -119,6 +131,9 @@ items! {
     "udp_blocked" Warning after 5, Some("mtu_too_small"),
         "UDP is blocked between this agent and its relay",
         "for direct connections, allow outbound UDP and open the relay's UDP ports (default: 7842, 7843)";
+    "relay_udp_silent" Info after 5, None,
+        "UDP reaches a peer but not the relay, so peers behind a NAT may stay relayed",
+        "open the relay's UDP ports (default: 7842, 7843) in its firewall and in this network's";
     "no_relay" Info after 0, None,
         "no relay is configured",
         "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";

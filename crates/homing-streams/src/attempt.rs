@@ -210,7 +210,7 @@ impl Dialer {
             let hint = "try again, with fewer connections at once";
             return busy(ApiError::new(Code::Timeout, message).hint(hint));
         }
-        self.with_missing_relay(problem::silent(label, waited)).into()
+        self.with_own_fault(problem::silent(label, waited)).into()
     }
 
     async fn of_stream(

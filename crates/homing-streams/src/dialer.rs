@@ -213,7 +213,16 @@ impl Dialer {
         }
     }
 
-    pub(crate) fn with_missing_relay(&self, error: ApiError) -> ApiError {
+    /// Adds what on this side may be the reason for a peer's silence.
+    pub(crate) fn with_own_fault(&self, error: ApiError) -> ApiError {
+        if self.transport.facts().online {
+            self.with_missing_relay(error)
+        } else {
+            problem::blame_relays(error, &self.transport.relays())
+        }
+    }
+
+    fn with_missing_relay(&self, error: ApiError) -> ApiError {
         if self.transport.relays().is_empty() { problem::without_relay(error) } else { error }
     }
 

@@ -2,6 +2,7 @@
 
 use homing_base::RelayRef;
 use homing_core::io::EndpointFacts;
+use homing_core::message::Network;
 
 /// One relay's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,10 @@ impl RelayHealth {
 pub struct NetworkState {
     /// What the endpoint knows about its own connectivity.
     pub facts: EndpointFacts,
+    /// The measurements in `facts`, corrected by the direct paths that work.
+    pub network: Network,
+    /// What is wrong on the way to each relay.
+    pub faults: Vec<(RelayRef, RelayFault)>,
     /// The state of the connection to each relay.
     pub relays: Vec<RelayHealth>,
     /// The MTU, if it is too small for QUIC.

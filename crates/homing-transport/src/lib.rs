@@ -20,6 +20,7 @@ mod batch_socket;
 mod choice;
 mod compat;
 mod detour;
+mod diagnosis;
 mod dial;
 mod discovery;
 mod door_key;
@@ -79,7 +80,6 @@ use admission::Admission;
 use door_key::DoorKey;
 use doors::Doors;
 use fleet_passes::FleetPasses;
-use health::NetworkState;
 use links::Links;
 use pool::Streams;
 use ports::Ports;
@@ -386,28 +386,11 @@ impl Transport {
         self.shared.relays.latencies()
     }
 
-    #[doc(hidden)]
-    pub fn network_state(&self) -> NetworkState {
-        let insufficient_mtu = self.insufficient_mtu();
-        NetworkState { facts: self.facts(), relays: self.relays(), insufficient_mtu }
-    }
-
     /// Returns the main UDP port, preferring the IPv4 socket's.
     #[doc(hidden)]
     pub fn udp_port(&self) -> Option<u16> {
         let bound = self.bound();
         bound.iter().find(|a| a.is_ipv4()).or(bound.first()).map(SocketAddr::port)
-    }
-
-    /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.
-    #[doc(hidden)]
-    pub fn insufficient_mtu(&self) -> Option<u32> {
-        let facts = self.facts();
-        if !facts.network.is_udp_blocked() {
-            return None;
-        }
-        let relay = facts.relays.first().and_then(|relay| relay.authority().parse().ok());
-        network_watch::mtu_v4(relay).filter(|mtu| *mtu < limits::MTU_V4_MIN)
     }
 
     /// Returns the bound UDP addresses; none after [`Transport::close`].

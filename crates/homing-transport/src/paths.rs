@@ -4,18 +4,20 @@
 //! same cause: `symmetric_nat_local` on one side is `symmetric_nat_remote` on the other. The codes
 //! are stable and listed in `docs/reference/paths.md`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use homing_api::HOMING;
-use homing_api::network::NetworkFacts;
+use homing_api::network::{Lanes, NetworkFacts};
 use homing_api::peers::{Path, PathKind};
 use homing_base::Mono;
 use homing_core::io::{Door, TrustState};
 use homing_core::message::Network;
 use homing_core::view::{LinkView, PeerView};
 
+use crate::health::LaneFault;
 use crate::limits::MTU_V4_MIN;
-use crate::{PathView, Transport, Via};
+use crate::{PathFault, PathView, Transport, Via};
 
 /// How long hole punching may take before it counts as failed.
 const PUNCHING_MAX: Duration = Duration::from_secs(10);
@@ -49,6 +51,37 @@ pub fn best(peer: &PeerView, transport: &Transport) -> BestPath {
             let kind = if peer.links.is_empty() { PathKind::Offline } else { PathKind::Connecting };
             BestPath { path: Path::new(kind, None), rtt: None, link: None }
         }
+    }
+}
+
+/// Returns why the direct path to a peer was left, while there is none.
+pub fn fault(peer: &PeerView, transport: &Transport) -> Option<PathFault> {
+    peer.links.iter().find_map(|link| transport.path_fault(link.link))
+}
+
+/// Describes the lanes with a peer, if it can have any.
+pub fn lanes(peer: &PeerView, transport: &Transport) -> Option<Lanes> {
+    if peer.links.is_empty() || peer.trust.effective_state() != TrustState::Mutual {
+        return None;
+    }
+    let endpoints: BTreeSet<_> = peer.links.iter().map(|link| link.endpoint).collect();
+    let mut lanes = Lanes::default();
+    for endpoint in endpoints {
+        let state = transport.lanes().with(endpoint);
+        lanes.open += state.open;
+        if let Some((code, text)) = state.fault.map(lane_fault) {
+            lanes.fault = Some(code.to_owned());
+            lanes.fault_text = Some(text.to_owned());
+        }
+    }
+    Some(lanes)
+}
+
+fn lane_fault(fault: LaneFault) -> (&'static str, &'static str) {
+    match fault {
+        LaneFault::Unconnected => ("unconnected", "the last TCP lane did not connect"),
+        LaneFault::Broken => ("broken", "the last TCP lane broke or stalled"),
+        LaneFault::Slow => ("slow", "the last TCP lane was slower than QUIC"),
     }
 }
 
@@ -110,6 +143,8 @@ pub struct PathConditions<'a> {
     pub age: Option<Duration>,
     /// This machine's MTU, if it is too small for QUIC.
     pub insufficient_mtu: Option<u32>,
+    /// Why an earlier direct path was left.
+    pub fault: Option<PathFault>,
 }
 
 impl PathConditions<'_> {
@@ -135,12 +170,36 @@ pub fn why_relayed(c: &PathConditions<'_>) -> Reason {
         let text = format!("{peer} has not sent its direct addresses yet");
         return Reason::new("connecting", text, None);
     };
+    // A path that carried anything proves that UDP is not blocked. After a silent one, the
+    // measurements come first, because they name the side.
+    let has_udp = matches!(c.fault, Some(PathFault::Lossy | PathFault::Slow));
     c.insufficient_mtu
         .map(small_mtu)
-        .or_else(|| blocked(peer, c.ours, theirs))
+        .or_else(|| blocked(peer, c.ours, theirs).filter(|_| !has_udp))
+        .or_else(|| c.fault.map(|fault| left(peer, fault)))
         .or_else(|| no_common_family(peer, c.ours, theirs))
         .or_else(|| symmetric(c, theirs))
         .unwrap_or_else(|| unpunched(c, theirs))
+}
+
+fn left(peer: &str, fault: PathFault) -> Reason {
+    let (code, what, hint) = match fault {
+        PathFault::Silent => (
+            "direct_silent",
+            "stopped carrying packets",
+            "check the firewalls, routes and MTU between the two hosts",
+        ),
+        PathFault::Lossy => (
+            "direct_lossy",
+            "lost most of its traffic, as when its MTU is too small",
+            "check that UDP packets of 1280 bytes pass both ways, and that nothing polices UDP",
+        ),
+        PathFault::Slow => {
+            ("direct_slow", "was slow", "look for a limit on the rate of UDP between the two hosts")
+        }
+    };
+    let text = format!("the direct path to {peer} {what}; it is tried again automatically");
+    Reason::new(code, text, Some(hint))
 }
 
 fn small_mtu(mtu: u32) -> Reason {
@@ -241,9 +300,33 @@ mod tests {
     }
 
     fn at_age(age: Duration, ours: Network, theirs: impl Into<Option<Network>>) -> &'static str {
-        let (theirs, trust) = (theirs.into(), TrustState::Mutual);
-        let (age, insufficient_mtu) = (Some(age), None);
-        why_relayed(&PathConditions { peer: "p", trust, ours, theirs, age, insufficient_mtu }).code
+        why_relayed(&PathConditions { age: Some(age), ..conditions(ours, theirs.into()) }).code
+    }
+
+    fn conditions(ours: Network, theirs: Option<Network>) -> PathConditions<'static> {
+        let trust = TrustState::Mutual;
+        PathConditions {
+            peer: "p",
+            trust,
+            ours,
+            theirs,
+            age: None,
+            insufficient_mtu: None,
+            fault: None,
+        }
+    }
+
+    #[test]
+    fn a_path_that_was_left_is_explained_by_its_fault() {
+        for (ours, fault, expected) in [
+            (CONE, PathFault::Silent, "direct_silent"),
+            (SYMMETRIC, PathFault::Lossy, "direct_lossy"),
+            (BLOCKED, PathFault::Slow, "direct_slow"),
+            (BLOCKED, PathFault::Silent, "udp_blocked_local"),
+        ] {
+            let left = PathConditions { fault: Some(fault), ..conditions(ours, Some(CONE)) };
+            assert_eq!(why_relayed(&left).code, expected);
+        }
     }
 
     #[test]
@@ -277,10 +360,8 @@ mod tests {
 
     #[test]
     fn strangers_are_relayed_on_purpose() {
-        let (ours, theirs, trust) = (CONE, Some(CONE), TrustState::Pending);
-        let (peer, age, insufficient_mtu) = ("p", None, None);
-        let reason =
-            why_relayed(&PathConditions { peer, trust, ours, theirs, age, insufficient_mtu });
+        let trust = TrustState::Pending;
+        let reason = why_relayed(&PathConditions { trust, ..conditions(CONE, Some(CONE)) });
         assert_eq!(reason.code, "relay_forced");
         assert_eq!(reason.hint.as_deref(), Some("homing approve p"));
     }

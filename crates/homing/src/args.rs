@@ -13,9 +13,9 @@ use homing_api::{ApiError, Code};
 use crate::commands::timeout::Scope;
 use crate::commands::{
     a2a, attest, audit, card, completions, config, content, daemon, dht, dns, drain, expose, fetch,
-    find, forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference,
-    registry, relay, resolve, restart, run, send, service, start, status, streams, tools, topic,
-    trust, url, wait,
+    find, forward, gossip, info, key, lab, listen, mcp, name, netcheck, ping, record, recv,
+    reference, registry, relay, resolve, restart, run, send, service, start, status, streams,
+    tools, topic, trust, url, wait,
 };
 use crate::output::Format;
 
@@ -193,7 +193,7 @@ pub(crate) enum Command {
     Calls(crate::commands::calls::CallsArgs),
     Verify(audit::VerifyArgs),
     // NETWORK
-    Netcheck(tools::NetcheckArgs),
+    Netcheck(netcheck::NetcheckArgs),
     #[command(subcommand)]
     Relay(relay::RelayCommand),
     #[command(subcommand)]

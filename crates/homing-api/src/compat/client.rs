@@ -14,7 +14,7 @@ use crate::fleets::{
     InviteRequest, Invited, PolicyVerdict, TestPolicy,
 };
 use crate::messages::InboxList;
-use crate::network::Netcheck;
+use crate::network::{FullNetcheck, Netcheck};
 use crate::operations as op;
 use crate::peers::{Resolution, Status};
 use crate::streams::FullStreamOutcome;
@@ -26,6 +26,11 @@ impl Client {
     /// Works like [`Client::full_status`] without each peer's presence.
     pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
         self.ask(Method::GET, op::STATUS, json!({"peer": peer})).await
+    }
+
+    /// Works like [`Client::network_report`] without the faults and the count of lanes.
+    pub async fn full_netcheck(&self, peer: Option<&str>) -> Result<FullNetcheck, ApiError> {
+        Ok(self.network_report(peer).await?.rest)
     }
 
     /// Works like [`Client::full_netcheck`] without the peer's presence.

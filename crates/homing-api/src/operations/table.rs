@@ -406,8 +406,8 @@ operations! {
 
     // The daemon
     /// Check NAT behaviour and connectivity
-    NETCHECK = GET "/v1/netcheck" ?[peer] -> FullNetcheck
-        fn netcheck as full_netcheck(peer: Option<&str>) { node.netcheck_as(peer.as_deref(), |full| full).await }
+    NETCHECK = GET "/v1/netcheck" ?[peer] -> NetworkReport
+        fn netcheck as network_report(peer: Option<&str>) { node.network_report(peer.as_deref()).await }
     /// Run the daemon's self-checks
     DOCTOR = GET "/v1/doctor" -> Doctor
         fn doctor() { node.full_doctor().await }

@@ -198,13 +198,26 @@ pub fn with_dead_relays(error: ApiError, failure: &Failure, relays: &[RelayHealt
     if !is_unreachable(failure) || relays.is_empty() {
         return error;
     }
+    blame_relays(error, relays)
+}
+
+/// Adds that this agent has no relay, so that the user does not wait for a peer that is running.
+pub fn blame_relays(error: ApiError, relays: &[RelayHealth]) -> ApiError {
+    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    error.why(before + &no_relay_answers(relays)).hint(check_relays())
+}
+
+/// Lists the relays of an agent that is connected to none, each with its failure.
+pub fn no_relay_answers(relays: &[RelayHealth]) -> String {
     let describe =
         |relay: &RelayHealth| format!("{} ({})", relay.relay.authority(), relay.why_down());
     let dead: Vec<_> = relays.iter().map(describe).collect();
-    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
-    error
-        .why(format!("{before}no relay answers: {}", dead.join(", ")))
-        .hint(format!("check the relay and your connection to it: {HOMING} netcheck"))
+    format!("no relay answers: {}", dead.join(", "))
+}
+
+/// Returns the next step for an agent that is connected to no relay.
+pub fn check_relays() -> String {
+    format!("check the relay and your connection to it: {HOMING} netcheck")
 }
 
 /// Explains trust that has expired or been withdrawn. Such peers disconnect, but are not offline.

@@ -287,6 +287,7 @@ impl Agent {
             software: connections.links.of(peer).find_map(|link| link.software.clone()),
             undelivered: is_undelivered(now, &pair),
             neighbour: connections.is_public(peer),
+            relay: state.dialer.relay_of(peer).cloned(),
             trust: TrustView {
                 relation,
                 state: match (pair.state(now), relation) {

@@ -99,6 +99,7 @@ impl Node {
         let facts = self.shared.transport.facts();
         let home = facts.relays.first();
         let relays = self.shared.transport.relays().into_iter();
+        let connected = self.shared.transport.connected_relays();
         let latencies = self.shared.transport.relay_latencies();
         let latency = |relay: &RelayRef| {
             latencies.iter().find(|(known, _)| known == relay).map(|(_, latency)| *latency)
@@ -106,7 +107,7 @@ impl Node {
         let mut links: Vec<_> = relays
             .map(|health| RelayLink {
                 label: health.relay.authority().to_owned(),
-                connected: health.error.is_none() && facts.online,
+                connected: facts.online && connected.contains(&health.relay),
                 home: home == Some(&health.relay),
                 latency_ms: latency(&health.relay).map(super::millis),
                 error: health.error,

@@ -201,6 +201,7 @@ impl Node {
             theirs: Some(transport.facts().network),
             age: paths::age(paths::best(view, transport).link, self.now().mono),
             insufficient_mtu: None,
+            fault: paths::fault(view, transport),
         });
         Some(reason.text)
     }

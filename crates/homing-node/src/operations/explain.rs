@@ -2,10 +2,11 @@
 //!
 //! This file finds the two agents. `own` checks a call of which this agent is an end, `others` one
 //! between two other members, and `steps` has the words. `policy_test` answers for the rules alone.
-//! `tags` looks at the members behind a tag.
+//! `tags` looks at the members behind a tag, and `path` at the network.
 
 mod others;
 mod own;
+mod path;
 mod policy_test;
 mod request;
 mod steps;
@@ -44,7 +45,10 @@ impl Node {
         let (from, targets, denials) = match ends {
             Ok(ends) => ends,
             Err(error) if error.code == Code::Usage => return Err(error),
-            Err(error) => return Ok(Steps::unresolved(&error).finish()),
+            Err(error) => {
+                let finding = self.finding_of(&error).await?;
+                return Ok(Steps::unresolved(error.code, finding).finish());
+            }
         };
         let mut first = None;
         for to in targets {

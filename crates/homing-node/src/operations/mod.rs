@@ -13,6 +13,7 @@ mod console;
 mod content;
 mod dht;
 mod directory;
+mod doctor;
 mod drain;
 mod explain;
 #[cfg(feature = "registry")]
@@ -111,7 +112,10 @@ fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> WithPres
         software: peer.software.clone(),
         dht: false,
     };
-    WithPresence::new(status, presence)
+    let mut status = WithPresence::new(status, presence);
+    status.lanes = paths::lanes(peer, &shared.transport);
+    status.relay = peer.relay.as_ref().map(|relay| relay.authority().to_owned());
+    status
 }
 
 /// Adds the reason to a path.
@@ -148,6 +152,11 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
             let text = "it is running; fleet members connect on demand".to_owned();
             Some(Reason { code: OFFLINE, text, hint: None })
         }
+        PathKind::Offline if !shared.transport.facts().online => {
+            let cause = problem::no_relay_answers(&shared.transport.relays());
+            let text = format!("this agent cannot tell whether it is running, because {cause}");
+            Some(Reason { code: OFFLINE, text, hint: Some(problem::check_relays()) })
+        }
         PathKind::Offline => {
             let mut reason = why_offline(peer, &label, now.wall);
             if shared.transport.relays().is_empty() {
@@ -162,6 +171,7 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
             theirs: peer.network,
             age: paths::age(best.link, now.mono),
             insufficient_mtu: shared.transport.insufficient_mtu(),
+            fault: paths::fault(peer, &shared.transport),
         })),
     }
 }
@@ -189,7 +199,7 @@ fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
 }
 
 fn network_of(shared: &Shared) -> NetworkFacts {
-    paths::facts_of(shared.transport.facts().network)
+    paths::facts_of(shared.transport.network())
 }
 
 fn millis(duration: std::time::Duration) -> f64 {

@@ -1,20 +1,25 @@
-//! `netcheck` and `doctor`.
+//! `netcheck`, and the facts about the network that `doctor` and `explain` share with it.
 
 use std::net::{IpAddr, SocketAddr};
 
-use homing_api::network::{Check, Doctor, Netcheck, Outcome, PeerDiagnosis};
+use homing_api::agent::HealthItem;
+use homing_api::network::{Netcheck, NetworkReport, PeerDiagnosis};
 use homing_api::peers::{PathKind, WithPresence};
-use homing_api::trust::exceptions;
-use homing_api::{ApiError, HOMING, Schema};
+use homing_api::{ApiError, Schema};
 use homing_base::Service;
+use homing_control::network_health::{RELAY_FAULTS, UDP_FAULTS};
 use homing_core::message::Network;
-use homing_home::health::{ITEMS, advice};
+use homing_core::view::PeerView;
+use homing_home::config::Value;
 use homing_transport::paths;
 
 use super::lookup::TAG_LOOKUP_MAX;
-use super::standing::outliving_grants;
-use super::{network_of, reason_if_asked, status_of};
+use super::{reason_if_asked, status_of};
 use crate::node::Node;
+
+/// What [`Node::lacks_relay_link`] means for an agent that is online.
+pub(super) const NO_RELAY_LINK: &str =
+    "a relay accepts this agent's connection, but does not answer through it";
 
 impl Node {
     /// Reports network conditions and, optionally, the path to one peer.
@@ -25,8 +30,19 @@ impl Node {
         self.netcheck_as(peer, |diagnosis| diagnosis.rest).await
     }
 
+    /// Works like [`Node::netcheck`], and adds faults and lanes.
+    pub(crate) async fn network_report(
+        &self,
+        peer: Option<&str>,
+    ) -> Result<NetworkReport, ApiError> {
+        let check = self.netcheck_as(peer, |full| full).await?;
+        let peers = self.views().await?;
+        let faults = self.conditions(&[&RELAY_FAULTS[..], &UDP_FAULTS[..]].concat());
+        Ok(NetworkReport::new(check, faults, self.lanes_open(&peers)))
+    }
+
     /// Works like [`Node::netcheck`], and lets `select` keep or drop the peer's presence.
-    pub(crate) async fn netcheck_as<P>(
+    async fn netcheck_as<P>(
         &self,
         peer: Option<&str>,
         select: fn(WithPresence<PeerDiagnosis>) -> P,
@@ -35,16 +51,16 @@ impl Node {
             Some(peer) => Some(select(self.diagnosis(peer).await?)),
             None => None,
         };
-        let facts = self.shared.transport.facts();
+        let network = self.shared.transport.network();
         let (global_v4, global_v6) = self.shared.transport.seen_from_outside();
         Ok(Netcheck {
             schema: Schema::new(),
-            network: network_of(&self.shared),
+            network: paths::facts_of(network),
             global_v4,
             global_v6,
-            nat: nat(facts.network, global_v4, homing_transport::own_v4()).to_owned(),
+            nat: nat(network, global_v4, homing_transport::own_v4()).to_owned(),
             relays: self.relay_links(),
-            direct: facts.direct,
+            direct: self.shared.transport.facts().direct,
             peer: diagnosis,
         })
     }
@@ -72,62 +88,30 @@ impl Node {
         }))
     }
 
-    /// Reports the result of every health check.
-    #[must_use]
-    pub fn doctor(&self) -> Doctor {
+    /// Lists the visible health conditions that have these codes, in their order.
+    pub(super) fn conditions(&self, codes: &[&str]) -> Vec<HealthItem> {
         let visible = self.health();
-        let checks =
-            ITEMS.iter().map(|item| match visible.iter().find(|found| found.code == item.code) {
-                None => Check::new(item.code, Outcome::Ok, "not detected"),
-                Some(found) => Check::new(
-                    item.code,
-                    outcome(found.severity),
-                    format!("{}: {}", found.title, found.text),
-                )
-                .hint(advice(item.code)),
-            });
-        Doctor { schema: Schema::new(), checks: checks.chain([self.reachability()]).collect() }
+        codes
+            .iter()
+            .filter_map(|code| visible.iter().find(|it| it.code == *code).cloned())
+            .collect()
     }
 
-    /// Works like [`Node::doctor`], and adds the checks that have to ask the agent.
-    pub(crate) async fn full_doctor(&self) -> Result<Doctor, ApiError> {
-        self.check_key().await?;
-        let found = exceptions::list(&self.full_trust_list().await?, self.node_id(), None);
-        let mut doctor = self.doctor();
-        for exception in found.into_iter().filter(|exception| exception.exceeds) {
-            let check = Check::new("grant_beyond_policy", Outcome::Warn, exception.text);
-            doctor.checks.push(check.hint(exception.remedy));
-        }
-        let now = self.now();
-        doctor.checks.extend(self.query(move |agent| outliving_grants(agent, now)).await?);
-        Ok(doctor)
+    /// Counts the open lanes with these peers, unless lanes are turned off.
+    pub(super) fn lanes_open(&self, peers: &[PeerView]) -> Option<usize> {
+        let is_off = self.shared.settings.iter().any(|setting| {
+            setting.key == "transport.tcp" && matches!(setting.value, Some(Value::Bool(false)))
+        });
+        let lanes = peers.iter().filter_map(|peer| paths::lanes(peer, &self.shared.transport));
+        (!is_off).then(|| lanes.map(|lanes| lanes.open).sum())
     }
 
-    /// Fails whenever peers cannot reach this agent, whatever the health conditions say.
-    fn reachability(&self) -> Check {
-        let (health, facts) = (&self.shared.health, self.shared.transport.facts());
-        let failed = |why: &str| Check::new("reachable", Outcome::Fail, format!("no: {why}"));
-        if health.holds("key_replaced") || health.holds("key_retired") {
-            failed("peers no longer accept this key")
-        } else if health.holds("identity_in_use") {
-            failed("peers connect to the newer instance of this identity")
-        } else if let Some(why) = health.text_of("relay_unreachable") {
-            failed(&why).hint(format!("{HOMING} netcheck"))
-        } else if facts.relays.is_empty() && facts.direct.is_empty() {
-            failed("this machine has no network address").hint("connect it to a network")
-        } else {
-            let way = if facts.relays.is_empty() { "at its addresses" } else { "through a relay" };
-            Check::new("reachable", Outcome::Ok, way)
-        }
-    }
-}
-
-fn outcome(severity: homing_api::agent::Severity) -> Outcome {
-    use homing_api::agent::Severity;
-    match severity {
-        // `doctor` shows informational items as warnings.
-        Severity::Info | Severity::Warning => Outcome::Warn,
-        Severity::Error => Outcome::Fail,
+    /// Returns whether this agent depends on relays and has a link to none of their nodes. A
+    /// relay's connection can be up and yet carry nothing.
+    pub(super) fn lacks_relay_link(&self, peers: &[PeerView]) -> bool {
+        self.shared.relay.is_none()
+            && !self.shared.transport.relays().is_empty()
+            && !peers.iter().any(|peer| peer.relay.is_some() && !peer.links.is_empty())
     }
 }
 

@@ -1,11 +1,13 @@
 //! `homing info`, and the summary of the agent that `up` also prints.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use clap::Args;
 use homing_api::agent::{Info, Severity};
 use homing_api::dht::DhtBrief;
 use homing_api::keys::KeyCertificate;
+use homing_api::network::NetworkFacts;
 use homing_api::{ApiError, Code, HOMING};
 use homing_node::home::Home;
 use homing_node::identity_file;
@@ -135,8 +137,7 @@ pub(crate) fn reachable(info: &Info) -> String {
     if info.superseded {
         return "no: a newer instance of this identity is running elsewhere".into();
     }
-    let mut ways: Vec<String> =
-        info.direct.first().map(|a| format!("direct udp {a}")).into_iter().collect();
+    let mut ways: Vec<_> = udp(&info.direct, info.network).into_iter().collect();
     for link in info.relays.iter().filter(|l| l.connected) {
         let latency =
             link.latency_ms.map(|ms| format!(" {}", words::millis(ms))).unwrap_or_default();
@@ -155,6 +156,17 @@ pub(crate) fn reachable(info: &Info) -> String {
     }
 }
 
+/// Names the best UDP address. It counts as a direct way only once UDP is known to work.
+fn udp(addresses: &[SocketAddr], network: NetworkFacts) -> Option<String> {
+    let find = |works: Option<bool>| {
+        addresses
+            .iter()
+            .find(|it| works == if it.is_ipv4() { network.udp_v4 } else { network.udp_v6 })
+    };
+    let working = find(Some(true)).map(|address| format!("direct udp {address}"));
+    working.or_else(|| find(None).map(|address| format!("udp {address} (untested)")))
+}
+
 fn health(info: &Info) -> String {
     let line = |severity: Severity| match severity {
         Severity::Info => "note",
@@ -171,5 +183,24 @@ pub(crate) fn tilde(path: &str) -> String {
     match path.strip_prefix(&home) {
         Some(rest) if !home.is_empty() && rest.starts_with('/') => format!("~{rest}"),
         _ => path.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_called_direct_only_if_udp_works_in_its_family() {
+        let addresses = ["192.0.2.1:1", "[2001:db8::1]:1"].map(|it| it.parse().unwrap());
+        for (udp_v4, udp_v6, expected) in [
+            (Some(true), Some(true), Some("direct udp 192.0.2.1:1")),
+            (Some(false), Some(true), Some("direct udp [2001:db8::1]:1")),
+            (Some(false), Some(false), None),
+            (None, None, Some("udp 192.0.2.1:1 (untested)")),
+        ] {
+            let network = NetworkFacts { udp_v4, udp_v6, mapping_varies: None };
+            assert_eq!(udp(&addresses, network).as_deref(), expected);
+        }
     }
 }

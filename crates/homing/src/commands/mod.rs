@@ -35,6 +35,7 @@ pub(crate) mod listen;
 pub(crate) mod logs;
 pub(crate) mod mcp;
 pub(crate) mod name;
+pub(crate) mod netcheck;
 mod owners;
 pub(crate) mod ping;
 mod preflight;
@@ -138,7 +139,7 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
         Command::Audit(command) => audit::run(session, command).await,
         Command::Calls(args) => calls::run(session, args).await,
         Command::Verify(args) => audit::verify(session, &args).await,
-        Command::Netcheck(args) => tools::netcheck(session, &args).await,
+        Command::Netcheck(args) => netcheck::run(session, &args).await,
         Command::Relay(command) => relay::run(session, command).await,
         Command::Registry(command) => registry::run(session, command).await,
         Command::Dns(command) => dns::run(session, command).await,

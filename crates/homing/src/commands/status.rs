@@ -116,6 +116,7 @@ fn signature(overview: &Overview) -> String {
     let status = &overview.output;
     let peer = |p: &WithPresence<PeerStatus>| {
         format!("{}{:?}{:?}{:?}{:?}", p.peer.node_id, p.path, p.trust, p.why, p.instance)
+            + &listed(p.lanes.as_ref().map(words::lanes))
             + &verdict(overview, p).unwrap_or_default()
     };
     let peers: Vec<_> = status.peers.iter().map(peer).collect();
@@ -124,9 +125,10 @@ fn signature(overview: &Overview) -> String {
 
 fn table(overview: &Overview) -> String {
     let status = &overview.output;
-    let (dht_only, known): (Vec<_>, Vec<_>) = status.peers.iter().partition(|p| only_dht(p));
+    let (relays, others): (Vec<_>, Vec<_>) = status.peers.iter().partition(|p| only_relay(p));
+    let (dht_only, known): (Vec<_>, Vec<_>) = others.into_iter().partition(|p| only_dht(p));
     let mut text = Table::of(known)
-        .column("NAME", |p| p.peer.label())
+        .column("NAME", name)
         .column("ADDRESS", |p| p.peer.address.fmt_short())
         .column("PATH", |p| words::path_or(&p.path, p.presence))
         .list("RTT", |p| p.rtt_ms.map(words::millis))
@@ -136,9 +138,11 @@ fn table(overview: &Overview) -> String {
         .list("VERSION", |p| p.software.as_deref().map(words::version))
         .optional(&["RX/TX", "ADDRESS", "RTT", "LAST", "VERSION"])
         .notes(|p| verdict(overview, p).map(|line| format!("attestation {line}")))
+        .notes(|p| p.lanes.as_ref().filter(|lanes| !lanes.is_unused()).map(words::lanes))
         .notes(|p| problem(p).map(|why| format!("why: {why}")))
         .notes(|p| p.hint.as_ref().map(|hint| format!("try: {hint}")))
         .render_or(&format!("no peers yet; to add one: {HOMING} handshake PEER\n"));
+    text.extend(relays.into_iter().map(relay_line));
     if !dht_only.is_empty() {
         let nodes = words::count(dht_only.len(), "node");
         text.push_str(&format!("and {nodes} in the DHT: {HOMING} dht peers\n"));
@@ -173,6 +177,28 @@ fn interface(tun: &TunFacts) -> String {
     )
 }
 
+/// Returns whether the peer is a relay's node and nothing else to this agent.
+fn only_relay(peer: &WithPresence<PeerStatus>) -> bool {
+    peer.relay.is_some() && peer.trust.state == TrustState::None
+}
+
+fn name(peer: &WithPresence<PeerStatus>) -> String {
+    match (&peer.peer.name, &peer.relay) {
+        (None, Some(relay)) => format!("relay {relay}"),
+        _ => peer.peer.label(),
+    }
+}
+
+/// Describes the link to a relay's node, such as `using relay example.net:3340, 12 ms, version 0.2.0`.
+fn relay_line(node: &WithPresence<PeerStatus>) -> String {
+    let relay = listed(&node.relay);
+    let Some(rtt) = node.rtt_ms.map(words::millis) else {
+        return format!("no link to relay {relay}: {HOMING} netcheck\n");
+    };
+    let version = listed(node.software.as_deref().map(words::version));
+    format!("using relay {relay}, {rtt}, version {version}\n")
+}
+
 /// Returns whether the peer is only a DHT contact.
 fn only_dht(peer: &PeerStatus) -> bool {
     peer.dht && peer.trust.state == TrustState::None
@@ -197,12 +223,14 @@ fn problem(peer: &WithPresence<PeerStatus>) -> Option<&str> {
 
 fn one(peer: &WithPresence<PeerStatus>, overview: &Overview) -> String {
     let mut pairs = identity(&peer.peer);
+    pairs.extend(peer.relay.clone().map(|relay| ("relay", relay)));
     pairs.extend([
         ("path", words::path_or(&peer.path, peer.presence)),
         ("RTT", listed(peer.rtt_ms.map(words::millis))),
         ("last seen", last_seen(peer)),
         ("trust", trust(overview, peer)),
         ("streams", peer.streams.to_string()),
+        ("lanes", listed(peer.lanes.as_ref().map(words::lanes))),
         ("received", words::bytes(peer.received_bytes)),
         ("sent", words::bytes(peer.sent_bytes)),
         ("record", listed(peer.sequence.map(|s| format!("sequence {s}")))),

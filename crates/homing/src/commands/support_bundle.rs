@@ -106,7 +106,7 @@ async fn gather(session: &Session, bundle: &mut Bundle) {
     bundle.add("info.json", Ok(info));
     bundle.add("running-settings.json", limited(client.config()).await);
     bundle.add("status.json", limited(client.status(None)).await);
-    bundle.add("netcheck.json", limited(client.full_netcheck(None)).await);
+    bundle.add("netcheck.json", limited(client.network_report(None)).await);
     bundle.add("fleets.json", limited(client.fleets()).await);
     bundle.add("key-status.json", limited(client.key_status()).await);
     bundle.add("services.json", limited(client.services()).await);

@@ -1,4 +1,4 @@
-//! Diagnostic commands: `netcheck`, `events`, `metrics`, `api` and `schema`.
+//! Diagnostic commands: `events`, `metrics`, `api` and `schema`.
 
 use std::io::Read;
 use std::time::Duration;
@@ -6,24 +6,14 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use homing_api::client::EventStream;
 use homing_api::exact_json::ExactJson;
-use homing_api::network::FullNetcheck;
 use homing_api::operations::Kind;
-use homing_api::peers::Presence;
 use homing_api::{ApiError, Code, OPERATIONS};
 use serde_json::{Value, json};
 
 use super::{OK, Outcome};
-use crate::render::{Table, fields_in, listed, words, yes_no};
+use crate::render::{Table, yes_no};
 use crate::session::{Session, daemon_stopped};
 use crate::{help, output};
-
-/// Check UDP, NAT and relays, or the path to one peer
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("netcheck"))]
-pub(crate) struct NetcheckArgs {
-    /// Name, address or node ID of a trusted peer
-    peer: Option<String>,
-}
 
 /// Print the daemon's events as they occur
 #[derive(Debug, Args)]
@@ -70,44 +60,6 @@ enum Part {
     Errors,
     // Commands and their arguments.
     Commands,
-}
-
-pub(crate) async fn netcheck(session: &Session, args: &NetcheckArgs) -> Outcome {
-    let check = session.client()?.full_netcheck(args.peer.as_deref()).await?;
-    session.finish(&check, Vec::new, || netcheck_text(&check))
-}
-
-/// The longest label of a netcheck: `UDP over IPv4`.
-const NETCHECK_WIDTH: usize = 13;
-
-fn netcheck_text(check: &FullNetcheck) -> String {
-    let mut pairs = vec![
-        ("UDP over IPv4", check.network.udp_v4.map_or("unknown", yes_no).to_owned()),
-        ("UDP over IPv6", check.network.udp_v6.map_or("unknown", yes_no).to_owned()),
-        ("NAT", check.nat.clone()),
-        ("public IPv4", listed(check.global_v4)),
-    ];
-    pairs.extend(check.global_v6.map(|v6| ("public IPv6", v6.to_string())));
-    pairs.push(("addresses", listed(&check.direct)));
-    let relays = Table::of(&check.relays)
-        .column("RELAY", |link| &link.label)
-        .column("STATE", |link| match (&link.error, link.connected) {
-            (Some(error), _) => error.as_str(),
-            (None, true) if link.home => "home",
-            (None, true) => "connected",
-            (None, false) => "not connected",
-        })
-        .list("RTT", |link| link.latency_ms.map(words::millis));
-    let text = fields_in(NETCHECK_WIDTH, &pairs) + &relays.render_or("");
-    let Some(peer) = &check.peer else { return text };
-    let code = peer.path.reason.as_ref().or(peer.why_code.as_ref());
-    let pairs = [
-        ("path", words::path_or(&peer.path, peer.presence)),
-        ("reason", listed(code.filter(|_| peer.presence != Some(Presence::Idle)))),
-        ("why", listed(peer.path.reason_text.as_ref().or(peer.why.as_ref()))),
-        ("try", listed(&peer.hint)),
-    ];
-    format!("{text}path to {}\n{}", peer.peer.label(), fields_in(NETCHECK_WIDTH, &pairs))
 }
 
 pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {

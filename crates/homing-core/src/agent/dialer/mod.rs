@@ -130,6 +130,14 @@ impl Dialer {
         self.seed_peers().any(|seed| seed == peer)
     }
 
+    /// Returns the relay at which a peer has answered as its node.
+    pub(crate) fn relay_of(&self, peer: NodeId) -> Option<&RelayRef> {
+        self.seeds.iter().find_map(|seed| match &seed.target {
+            SeedTarget::Relay(relay) if seed.peer == Some(peer) => Some(relay),
+            _ => None,
+        })
+    }
+
     /// Returns whether a peer is the node of a relay to which this agent is connected.
     pub(crate) fn is_connected_relay(&self, peer: NodeId) -> bool {
         let mut seeds = self.connected.iter().filter_map(|relay| self.seed_at(relay));

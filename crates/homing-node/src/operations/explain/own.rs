@@ -57,10 +57,12 @@ impl Node {
         }
         let Shared { agent, dialer, streams, exposures, .. } = &*self.shared;
         let card = dialer.open_card(peer).await;
-        match &card {
-            Ok(_) => steps.set(Step::Path, Finding::ok(format!("{} answers", other.label))),
-            Err(error) => steps.set(step_of(error), Finding::of_error(error).naming(other)),
-        };
+        let failure = card.as_ref().err().cloned();
+        if let Some(error) = failure {
+            steps.set(step_of(&error), self.finding_of(&error).await?.naming(other));
+        } else {
+            steps.set(Step::Path, self.working_path(other).await?);
+        }
         if !is_caller {
             let example = case.request.example();
             let own =

@@ -85,10 +85,10 @@ pub(super) struct Steps(BTreeMap<Step, Finding>);
 
 impl Steps {
     /// Describes a call of which one end was not found.
-    pub(super) fn unresolved(error: &ApiError) -> Self {
-        let is_known = matches!(error.code, Code::NotAMember | Code::InvitationInvalid);
+    pub(super) fn unresolved(code: Code, finding: Finding) -> Self {
+        let is_known = matches!(code, Code::NotAMember | Code::InvitationInvalid);
         let step = if is_known { Step::Membership } else { Step::Name };
-        Self(BTreeMap::from([(step, Finding::of_error(error))]))
+        Self(BTreeMap::from([(step, finding)]))
     }
 
     /// Records a step, and returns whether the call can get past it.

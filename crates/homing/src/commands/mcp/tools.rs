@@ -195,7 +195,7 @@ impl Agent {
         annotations(title = "Network check", read_only_hint = true, open_world_hint = true)
     )]
     async fn netcheck(&self, Parameters(of): Parameters<MaybePeer>) -> CallToolResult {
-        answer(self.client.full_netcheck(of.peer.as_deref()).await)
+        answer(self.client.network_report(of.peer.as_deref()).await)
     }
 
     #[tool(

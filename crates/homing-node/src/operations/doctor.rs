@@ -1,0 +1,116 @@
+//! The daemon's checks for `doctor`.
+
+use homing_api::agent::Severity;
+use homing_api::network::{Check, Doctor, Outcome};
+use homing_api::trust::exceptions;
+use homing_api::{ApiError, HOMING, Schema, words};
+use homing_control::events::summary_of;
+use homing_core::view::PeerView;
+use homing_home::health::{ITEMS, advice};
+use homing_transport::paths;
+
+use super::network::NO_RELAY_LINK;
+use super::reason;
+use super::standing::outliving_grants;
+use crate::node::Node;
+
+/// One fault can affect every peer, and `status` lists them all.
+const PEERS_NAMED_MAX: usize = 3;
+
+impl Node {
+    /// Reports the result of every health check.
+    #[must_use]
+    pub fn doctor(&self) -> Doctor {
+        self.health_checks(None)
+    }
+
+    fn health_checks(&self, peers: Option<&[PeerView]>) -> Doctor {
+        let visible = self.health();
+        let checks =
+            ITEMS.iter().map(|item| match visible.iter().find(|found| found.code == item.code) {
+                None => Check::new(item.code, Outcome::Ok, "not detected"),
+                Some(found) => Check::new(
+                    item.code,
+                    outcome(found.severity),
+                    format!("{}: {}", found.title, found.text),
+                )
+                .hint(advice(item.code)),
+            });
+        Doctor { schema: Schema::new(), checks: checks.chain([self.reachability(peers)]).collect() }
+    }
+
+    /// Works like [`Node::doctor`], and adds the checks that have to ask the agent.
+    pub(crate) async fn full_doctor(&self) -> Result<Doctor, ApiError> {
+        self.check_key().await?;
+        let found = exceptions::list(&self.full_trust_list().await?, self.node_id(), None);
+        let peers = self.views().await?;
+        let mut doctor = self.health_checks(Some(&peers));
+        let left = peers.iter().filter_map(|peer| self.left_path_check(peer));
+        doctor.checks.extend(left.take(PEERS_NAMED_MAX));
+        doctor.checks.push(self.lanes_check(&peers));
+        for exception in found.into_iter().filter(|exception| exception.exceeds) {
+            let check = Check::new("grant_beyond_policy", Outcome::Warn, exception.text);
+            doctor.checks.push(check.hint(exception.remedy));
+        }
+        let now = self.now();
+        doctor.checks.extend(self.query(move |agent| outliving_grants(agent, now)).await?);
+        Ok(doctor)
+    }
+
+    /// Fails whenever peers cannot reach this agent, whatever the health conditions say.
+    fn reachability(&self, peers: Option<&[PeerView]>) -> Check {
+        let health = &self.shared.health;
+        let facts = self.shared.transport.facts();
+        let failed = |why: &str| Check::new("reachable", Outcome::Fail, format!("no: {why}"));
+        if health.holds("key_replaced") || health.holds("key_retired") {
+            failed("peers no longer accept this key")
+        } else if health.holds("identity_in_use") {
+            failed("peers connect to the newer instance of this identity")
+        } else if let Some(why) = health.text_of("relay_unreachable") {
+            failed(&why).hint(format!("{HOMING} netcheck"))
+        } else if facts.relays.is_empty() && facts.direct.is_empty() {
+            failed("this machine has no network address").hint("connect it to a network")
+        } else if peers.is_some_and(|peers| self.lacks_relay_link(peers)) {
+            // Only a warning, because every new connection begins this way.
+            Check::new("reachable", Outcome::Warn, format!("not yet: {NO_RELAY_LINK}"))
+                .hint(format!("if that lasts, check the relay's log and: {HOMING} netcheck"))
+        } else {
+            let way = if facts.relays.is_empty() { "at its addresses" } else { "through a relay" };
+            Check::new("reachable", Outcome::Ok, way)
+        }
+    }
+
+    /// Reports a direct path that has failed. Many peers never have one.
+    fn left_path_check(&self, peer: &PeerView) -> Option<Check> {
+        paths::fault(peer, &self.shared.transport)?;
+        let reason = reason(&self.shared, peer, self.now(), false)?;
+        Some(Check { hint: reason.hint, ..Check::new("direct_path", Outcome::Warn, reason.text) })
+    }
+
+    /// Describes the lanes. A failure is not a warning, because it is normal between two NATs.
+    fn lanes_check(&self, peers: &[PeerView]) -> Check {
+        let Some(open) = self.lanes_open(peers) else {
+            return Check::new("lanes", Outcome::Ok, "off, because transport.tcp is false");
+        };
+        let failure = |peer: &PeerView| {
+            let fault = paths::lanes(peer, &self.shared.transport)?.fault_text?;
+            Some(format!("{}: {fault}", summary_of(peer).label()))
+        };
+        let failures: Vec<_> = peers.iter().filter_map(failure).take(PEERS_NAMED_MAX).collect();
+        let open = format!("{} open", words::count(open, "TCP lane"));
+        if failures.is_empty() {
+            return Check::new("lanes", Outcome::Ok, open);
+        }
+        Check::new("lanes", Outcome::Ok, format!("{open}; {}", failures.join("; "))).hint(
+            "streams work without lanes; for more speed, allow TCP to either agent's `listen` port",
+        )
+    }
+}
+
+fn outcome(severity: Severity) -> Outcome {
+    match severity {
+        // `doctor` shows informational items as warnings.
+        Severity::Info | Severity::Warning => Outcome::Warn,
+        Severity::Error => Outcome::Fail,
+    }
+}

@@ -1,0 +1,61 @@
+//! Describes the path of a call, and says when the fault is on this side.
+
+use homing_api::{ApiError, Code, words};
+use homing_control::network_health::RELAY_FAULTS;
+use homing_control::problem;
+use homing_home::health::advice;
+use homing_transport::paths;
+
+use super::steps::{End, Finding};
+use crate::node::Node;
+use crate::operations::network::NO_RELAY_LINK;
+use crate::operations::status_of;
+
+impl Node {
+    /// Describes the path over which a peer has just answered.
+    pub(super) async fn working_path(&self, other: &End) -> Result<Finding, ApiError> {
+        let now = self.now();
+        let peer = other.id;
+        let view = self.query(move |agent| agent.peer(now, peer)).await?;
+        let status = status_of(&self.shared, &view, now, false);
+        let mut finding =
+            Finding::ok(format!("{} answers", other.label)).noting(&words::path(&status.path));
+        if let Some(why) = &status.why {
+            finding = finding.noting(why);
+        }
+        if let Some(lanes) = status.lanes.as_ref().filter(|lanes| !lanes.is_unused()) {
+            finding = finding.noting(&words::lanes(lanes));
+        }
+        finding = self.with_network_fault(finding);
+        Ok(match paths::fault(&view, &self.shared.transport).and(status.rest.hint) {
+            Some(hint) => finding.hint(hint),
+            None => finding,
+        })
+    }
+
+    /// Describes an error. An agent that is cut off cannot know that a peer is offline or unknown.
+    pub(super) async fn finding_of(&self, error: &ApiError) -> Result<Finding, ApiError> {
+        use Code::{NoRoute, NotFound, PeerOffline, Timeout};
+        let transport = &self.shared.transport;
+        if !matches!(error.code, NoRoute | NotFound | PeerOffline | Timeout) {
+            return Ok(Finding::of_error(error));
+        }
+        let cause = if !transport.facts().online {
+            problem::no_relay_answers(&transport.relays())
+        } else if self.lacks_relay_link(&self.views().await?) {
+            NO_RELAY_LINK.to_owned()
+        } else {
+            return Ok(Finding::of_error(error));
+        };
+        let finding = Finding::failed(format!("this agent is cut off, because {cause}"));
+        Ok(self.with_network_fault(finding.hint(problem::check_relays())))
+    }
+
+    /// Adds the worst fault on the way to a relay. Those of UDP are in the reason for a path.
+    fn with_network_fault(&self, finding: Finding) -> Finding {
+        match self.conditions(&RELAY_FAULTS).first() {
+            Some(fault) => finding.noting(&fault.title).hint(advice(&fault.code)),
+            None => finding,
+        }
+    }
+}

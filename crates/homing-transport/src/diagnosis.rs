@@ -1,0 +1,59 @@
+//! Answers the questions of `doctor` and `netcheck` from what the transport has seen. It sends nothing.
+
+use homing_base::RelayRef;
+use homing_core::message::Network;
+
+use crate::health::NetworkState;
+use crate::{Transport, Via, limits, network_watch, path};
+
+impl Transport {
+    /// Returns what the health conditions of the network are derived from.
+    #[doc(hidden)]
+    pub fn network_state(&self) -> NetworkState {
+        NetworkState {
+            facts: self.facts(),
+            network: self.network(),
+            faults: self.shared.relays.faults(),
+            relays: self.relays(),
+            insufficient_mtu: self.insufficient_mtu(),
+        }
+    }
+
+    /// Returns what is known about UDP. A direct path proves that it works, even if the relay's UDP
+    /// ports are closed.
+    #[doc(hidden)]
+    pub fn network(&self) -> Network {
+        let mut network = self.shared.facts.borrow().network;
+        if network.udp_v4 == Some(true) || network.udp_v6 == Some(true) {
+            return network;
+        }
+        let connections = self.shared.links.connections();
+        let direct = connections.iter().find_map(|it| match path::view(it, &self.shared)?.via {
+            Via::Direct(address) | Via::Predicted(address) => Some(address),
+            Via::Relay(_) => None,
+        });
+        match direct {
+            Some(address) if address.is_ipv4() => network.udp_v4 = Some(true),
+            Some(_) => network.udp_v6 = Some(true),
+            None => {}
+        }
+        network
+    }
+
+    /// Returns the relays that are connected. One without an error may still be connecting.
+    #[doc(hidden)]
+    pub fn connected_relays(&self) -> Vec<RelayRef> {
+        self.shared.relays.connected()
+    }
+
+    /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.
+    #[doc(hidden)]
+    pub fn insufficient_mtu(&self) -> Option<u32> {
+        let facts = self.facts();
+        if !facts.network.is_udp_blocked() {
+            return None;
+        }
+        let relay = facts.relays.first().and_then(|relay| relay.authority().parse().ok());
+        network_watch::mtu_v4(relay).filter(|mtu| *mtu < limits::MTU_V4_MIN)
+    }
+}
