@@ -28,11 +28,17 @@ pub(crate) async fn run(shared: Arc<Shared>, mut changes: watch::Receiver<Option
     let mut asked = shared.book.discovery();
     let (mut is_measuring, mut is_needed) = (!shared.book.in_use().is_empty(), true);
     let mut timer = pin!(sleep(DISCOVERY_LINGER));
+    let mut was_connected = false;
     loop {
         let best = choose(&shared, &mut silent);
         let is_new = best != asked && best.is_some();
         asked = best;
-        if (is_new || is_needed && !is_measuring) && !shared.book.in_use().is_empty() {
+        // What kept the relay from connecting, such as slow DNS, has also failed the measurement.
+        let connected = asked.as_ref().filter(|relay| shared.relays.connected().contains(relay));
+        let is_outdated = !was_connected && connected.is_some_and(|relay| silent.contains(relay));
+        was_connected = connected.is_some();
+        if (is_new || is_outdated || is_needed && !is_measuring) && !shared.book.in_use().is_empty()
+        {
             shared.doors.measure(&shared.book, asked.as_ref()).await;
             is_measuring = true;
             timer.set(sleep(DISCOVERY_LINGER));
