@@ -5,6 +5,7 @@
 
 mod containers;
 mod detours;
+mod diagnosis;
 mod families;
 mod faults;
 mod flavours;
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
         ports::SCENARIOS,
         containers::SCENARIOS,
         subnet::SCENARIOS,
+        diagnosis::SCENARIOS,
         families::SCENARIOS,
         moves::SCENARIOS,
         relays::SCENARIOS,
