@@ -109,6 +109,14 @@ impl Node {
         for view in self.views().await? {
             let idle = online.contains(&view.node_id);
             let status = status_of(&self.shared, &view, self.now(), idle).rest;
+            // A relay's node would look like a stranger here. `netcheck` lists the relays.
+            if view.relay.is_some()
+                && status.peer.name.is_none()
+                && status.trust.state == TrustState::None
+            {
+                known.remove(&view.node_id);
+                continue;
+            }
             let listed = unconnected(view.node_id, view.record.as_ref());
             let agent = KnownAgent {
                 peer: status.peer,
