@@ -1,4 +1,4 @@
-//! Answers the questions of `doctor` and `netcheck` from what the transport has seen. It sends nothing.
+//! Answers the questions of `doctor` and `netcheck` from what the transport has seen.
 
 use homing_base::RelayRef;
 use homing_core::message::Network;
