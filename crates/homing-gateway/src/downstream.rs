@@ -1,16 +1,15 @@
 //! What both proxies do on a client's connection, so that a response arrives as the server gave it.
 
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use hyper::body::{Body, Frame, Incoming};
+use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1::Builder;
 use hyper::{Request, Version};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
 
+pub use crate::flushing::{DeferredError, FlushWatch, watch_flushes};
 use crate::limits::{CHUNK_BYTES_MAX, FIELDS_MAX, HEAD_BYTES_MAX, LINGER_IDLE_MAX, LINGER_MAX};
 use crate::shared::is_upgrade;
 
@@ -69,36 +68,4 @@ pub async fn linger(client: &mut (impl AsyncRead + Unpin)) {
         }
     };
     timeout(LINGER_MAX, discard).await.ok();
-}
-
-/// Holds a response body's error back for one poll. hyper discards what it has buffered when a body
-/// fails, which is the end of what the server did send, and possibly the status.
-#[derive(Debug)]
-pub struct DeferredError<E>(Option<E>);
-
-impl<E> Default for DeferredError<E> {
-    fn default() -> Self {
-        Self(None)
-    }
-}
-
-impl<E> DeferredError<E> {
-    /// Polls a body for its next frame.
-    pub fn poll<B: Body<Error = E> + Unpin>(
-        &mut self,
-        body: &mut B,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, E>>> {
-        if let Some(error) = self.0.take() {
-            return Poll::Ready(Some(Err(error)));
-        }
-        match ready!(Pin::new(body).poll_frame(cx)) {
-            Some(Err(error)) => {
-                self.0 = Some(error);
-                cx.waker().wake_by_ref();
-                Poll::Pending
-            }
-            frame => Poll::Ready(frame),
-        }
-    }
 }

@@ -22,6 +22,7 @@ mod exchange;
 mod expectation;
 mod external;
 mod failure;
+mod flushing;
 mod forwarded;
 mod guard;
 mod headers;

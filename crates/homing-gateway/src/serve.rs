@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::client::Client;
-use crate::downstream::{self, Close, LastRequest};
+use crate::downstream::{self, Close, FlushWatch, LastRequest};
 use crate::guard::OwnNames;
 use crate::limits::{
     CONNECTIONS_MAX, CONNECTIONS_MIN, DRAIN_BYTES_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT,
@@ -160,11 +160,13 @@ async fn http1(gateway: Arc<Gateway>, stream: TcpStream) {
         last.set(&request);
         running::answer(gateway.clone(), Box::new(request))
     });
-    let mut served =
-        downstream::http1(HEAD_MAX).serve_connection(TokioIo::new(stream), service).with_upgrades();
-    let ended = (&mut served).await;
-    let Some(mut stream) = served.into_parts().map(|parts| parts.io.into_inner()) else { return };
+    let io = TokioIo::new(FlushWatch(stream));
+    let mut served = downstream::http1(HEAD_MAX).serve_connection(io, service).with_upgrades();
+    let ended = downstream::watch_flushes(&mut served).await;
+    let Some(mut stream) = served.into_parts().map(|parts| parts.io.into_inner().0) else { return };
     match last.close(&ended) {
+        // With an upload unread, the close after a truncated response is a reset too.
+        Close::Now if ended.as_ref().is_err_and(hyper::Error::is_user) => stream.deliver().await,
         Close::Now => {}
         Close::Reset => {
             stream.abort();

@@ -10,6 +10,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
 use crate::external::ExternalHost;
+use crate::flushing::FlushWatch;
 use crate::mesh::MeshStream;
 use crate::serve::Gateway;
 use crate::splice::splice;
@@ -53,8 +54,8 @@ impl MeshStream for TokioIo<Upgraded> {
 
 /// Joins a client's upgraded connection to `far`, by its socket if it has one to itself.
 pub(crate) async fn carry(near: Upgraded, far: Box<dyn MeshStream>) {
-    match near.downcast::<TokioIo<TcpStream>>() {
-        Ok(parts) => splice(Box::new(parts.io.into_inner()), parts.read_buf.into(), far).await,
+    match near.downcast::<TokioIo<FlushWatch<TcpStream>>>() {
+        Ok(parts) => splice(Box::new(parts.io.into_inner().0), parts.read_buf.into(), far).await,
         Err(near) => splice(Box::new(TokioIo::new(near)), Vec::new(), far).await,
     }
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
 use homing_api::{ApiError, Code};
-use homing_gateway::downstream::{self, Close, DeferredError, LastRequest};
+use homing_gateway::downstream::{self, Close, DeferredError, FlushWatch, LastRequest};
 use homing_gateway::hop::UNPROCESSED;
 use homing_gateway::limits::HEAD_BYTES_MAX;
 use homing_gateway::received::Received;
@@ -46,7 +46,7 @@ pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Ar
     let stopped = seldom(io.stream.send.stopped());
     let activity = io.stream.activity();
     activity.set_http(true);
-    let connection = connection(TokioIo::new(io), first, context, activity);
+    let connection = connection(TokioIo::new(FlushWatch(io)), first, context, activity);
     tokio::select! {
         served = connection => {
             if let Err(error) = served {
@@ -77,7 +77,7 @@ macro_rules! serve_or_drain {
 }
 
 async fn connection(
-    io: TokioIo<ReplayStream>,
+    io: TokioIo<FlushWatch<ReplayStream>>,
     first: DetectedProtocol,
     context: Arc<StreamContext>,
     activity: Arc<Activity>,
@@ -135,8 +135,10 @@ async fn connection(
     let mut served = server.serve_connection(io, answer).with_upgrades();
     let was_closed = AtomicBool::new(false);
     let closing = closing.map(|()| was_closed.store(true, Ordering::Relaxed));
-    let ended = serve_or_drain!(Pin::new(&mut served), closing);
-    let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner()) else {
+    let closing = pin!(closing);
+    let serving = async { serve_or_drain!(Pin::new(&mut served), closing) };
+    let ended = downstream::watch_flushes(serving).await;
+    let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner().0) else {
         let upgrade = upgrade.lock().take();
         if let Some(upgrade) = upgrade {
             Box::pin(shared::serve(upgrade, &context, &activity)).await;

@@ -11,6 +11,7 @@ use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, NodeId};
 use homing_gateway::client::{Client, SendError, SourceBody};
+use homing_gateway::downstream::FlushWatch;
 use homing_gateway::{hop, splice};
 use homing_system::task;
 use homing_transport::reset::ResetCause;
@@ -412,9 +413,9 @@ async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, upgrade: Upgrade, context: A
     let carried = async {
         let (ours, theirs) = tokio::try_join!(ours, theirs).ok()?;
         // Only HTTP/1 switches protocols, and it has the stream to itself.
-        let ours = ours.downcast::<TokioIo<ReplayStream>>().ok()?;
+        let ours = ours.downcast::<TokioIo<FlushWatch<ReplayStream>>>().ok()?;
         let theirs = Box::new(TokioIo::new(theirs));
-        splice(Box::new(ours.io.into_inner()), ours.read_buf.into(), theirs).await;
+        splice(Box::new(ours.io.into_inner().0), ours.read_buf.into(), theirs).await;
         Some(())
     };
     // The stream is reset before it is dropped, or the peer would see a clean end.
