@@ -25,6 +25,7 @@ pub const TARGETS: &[Target] = &[
     ("lane_frames", lane_frames),
     ("no_proxy", no_proxy),
     ("peer_spelling", peer_spelling),
+    ("relay_frame", relay_frame),
     ("sse_events", sse_events),
     ("stream_header", stream_header),
     ("time_stamp", time_stamp),
@@ -110,6 +111,11 @@ pub fn fleet_policy_file(data: &[u8]) {
     if let Ok(policy) = policy_file::parse(&String::from_utf8_lossy(data)) {
         assert_eq!(policy_file::parse(&policy_file::print(&policy)), Ok(policy));
     }
+}
+
+/// Fuzzes the frames that a relay sends.
+pub fn relay_frame(data: &[u8]) {
+    homing_node::fuzzing::read_relay_frame(data);
 }
 
 /// Fuzzes the frames of detours.

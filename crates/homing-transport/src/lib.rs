@@ -99,6 +99,7 @@ pub use links::MessageBytes;
 pub use network_watch::own_v4;
 pub use path::{PathView, Via};
 pub use proxy::Proxy;
+pub use relays::client::read_relay_frame;
 pub use stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
 pub use types::OwnRelay;
 pub use types::RelayPlan;

@@ -2,7 +2,8 @@
 //! no clock.
 //!
 //! [`gauge`] says what is wrong with a path, and [`direct`] when a direct path is left and sought
-//! again. [`lane`] does the same for TCP lanes. `docs/design/paths.md` has the rules in words.
+//! again. [`lane`] does the same for TCP lanes, and [`uplink`] for relay connections.
+//! `docs/design/paths.md` has the rules in words.
 
 pub(crate) mod direct;
 pub(crate) mod gauge;

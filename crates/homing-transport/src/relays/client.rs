@@ -183,6 +183,18 @@ pub(super) fn decode(message: Message, keys: &KeyCache) -> Option<RelayToClientM
     })
 }
 
+/// Reads `bytes` as a frame from a relay, for the fuzz target `relay_frame`.
+///
+/// # Panics
+/// If a datagram's sender or contents are not those in the frame.
+pub fn read_relay_frame(bytes: &[u8]) {
+    let frame = decode(Message::binary(Bytes::copy_from_slice(bytes)), &KeyCache::new(0));
+    if let Some(RelayToClientMsg::Datagrams { remote_endpoint_id, datagrams }) = frame {
+        assert!(bytes[1..].starts_with(remote_endpoint_id.as_bytes()));
+        assert!(bytes.ends_with(&datagrams.contents));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,7 +12,7 @@
 //! The reasons are in `docs/decisions/019-own-relay-connections.md`.
 
 mod choice;
-mod client;
+pub(crate) mod client;
 mod connection;
 mod connector;
 mod diagnosis;
