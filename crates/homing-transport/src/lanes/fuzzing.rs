@@ -10,8 +10,10 @@ use super::limits::STALL;
 use super::records::Cipher;
 use super::wire::{Kind, Offer};
 use crate::queries::Query;
+use crate::windows::control::Header;
 
-/// Reads `bytes` as an offer, as a query, and as the frames of a peer that has been sent a record.
+/// Reads `bytes` as an offer, a query, a stripe's header, and as the frames of a peer that has been
+/// sent a record.
 ///
 /// Between frames, a letter and a size stand for a local event or for bytes that arrive.
 ///
@@ -24,6 +26,9 @@ pub fn read_lane(mut bytes: &[u8]) {
     }
     if let Some(query) = Query::decode(bytes) {
         assert_eq!(Query::decode(&cbor::encode(&query)), Some(query));
+    }
+    if let Some(header) = Header::decode(bytes) {
+        assert_eq!(Header::decode(&cbor::encode(&header)), Some(header));
     }
     let mut flow = Flow::new(Cipher::new(&[1; 32]), Cipher::new(&[2; 32]));
     flow.start(0);
