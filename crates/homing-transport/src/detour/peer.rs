@@ -189,6 +189,10 @@ impl Watcher {
         Ok(forwarder)
     }
 
+    fn has_only_possible_path(&self) -> bool {
+        matches!(self.route, Route::Direct(_)) && self.shared.facts.borrow().direct.len() <= 1
+    }
+
     fn set_ranks(&mut self, ranks: Vec<(SocketAddr, Rank)>) {
         self.shared.detours.selector.replace(&self.ranks, &ranks);
         self.ranks = ranks;
@@ -208,6 +212,8 @@ impl Watcher {
             Action::Tell(fault, length) => signal(Signal::Stay(fault, length)),
             // In QUIC, only the dialler of a connection opens paths.
             Action::Move | Action::Search if !is_dialler => {}
+            // The peer may only be overloaded, and a crowd's vain punches would make that worse.
+            Action::Search if self.has_only_possible_path() => {}
             Action::Move => punches.moves.notify_one(),
             Action::Search => punches.searches.notify_one(),
         }
