@@ -1695,6 +1695,16 @@ type KnownAgent struct {
 	LastSeen time.Time `json:"last_seen,omitzero"`
 }
 
+// Lanes is the TCP connections that carry the busy streams with one peer.
+type Lanes struct {
+	// The number of lanes that are open now.
+	Open int `json:"open"`
+	// Why the latest lane was given up: unconnected, broken or slow.
+	Fault string `json:"fault,omitzero"`
+	// The human-readable form of fault.
+	FaultText string `json:"fault_text,omitzero"`
+}
+
 // LayerTime: Time spent in one layer.
 type LayerTime struct {
 	// The name of the lookup layer.
@@ -1811,6 +1821,10 @@ type Netcheck struct {
 	Relays []RelayLink `json:"relays"`
 	// The diagnosis of the path to one peer.
 	Peer *PeerDiagnosis `json:"peer,omitzero"`
+	// The health conditions that name a fault of DNS, IPv6, UDP or the MTU.
+	Faults []HealthItem `json:"faults,omitzero"`
+	// The number of open TCP lanes with all peers; absent if lanes are turned off.
+	LanesOpen *int `json:"lanes_open,omitzero"`
 }
 
 // NetworkFacts: Measured properties of a node's network; unset means unknown.
@@ -1949,6 +1963,10 @@ type PeerDiagnosis struct {
 	Candidates []string `json:"candidates"`
 	// Whether the peer is there, which path cannot tell without a link. Older daemons omit it.
 	Presence Presence `json:"presence,omitzero"`
+	// The TCP lanes with the peer; absent unless it is trusted and has a link.
+	Lanes *Lanes `json:"lanes,omitzero"`
+	// The host:port of the relay, if this is a relay's own node.
+	Relay string `json:"relay,omitzero"`
 }
 
 // PeerRequest is the request body of POST /v1/reject, POST /v1/trust/revoke and POST
@@ -2000,6 +2018,10 @@ type PeerStatus struct {
 	DHT bool `json:"dht"`
 	// Whether the peer is there, which path cannot tell without a link. Older daemons omit it.
 	Presence Presence `json:"presence,omitzero"`
+	// The TCP lanes with the peer; absent unless it is trusted and has a link.
+	Lanes *Lanes `json:"lanes,omitzero"`
+	// The host:port of the relay, if this is a relay's own node.
+	Relay string `json:"relay,omitzero"`
 }
 
 // PeerSummary is the identity of a peer.

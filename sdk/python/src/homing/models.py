@@ -111,6 +111,7 @@ __all__ = [
     "KeyStatus",
     "KeySupport",
     "KnownAgent",
+    "Lanes",
     "LayerTime",
     "LedgerUsage",
     "ListenReady",
@@ -2055,6 +2056,18 @@ class KnownAgent(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class Lanes(Model):
+    """The TCP connections that carry the busy streams with one peer."""
+
+    open: int
+    """The number of lanes that are open now."""
+    fault: str | None = None
+    """Why the latest lane was given up: `unconnected`, `broken` or `slow`."""
+    fault_text: str | None = None
+    """The human-readable form of `fault`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class LayerTime(Model):
     """Time spent in one layer."""
 
@@ -2166,6 +2179,10 @@ class Netcheck(Model):
     """Relays, nearest first."""
     peer: PeerDiagnosis | None = None
     """The diagnosis of the path to one peer."""
+    faults: list[HealthItem] = dataclasses.field(default_factory=list)
+    """The health conditions that name a fault of DNS, IPv6, UDP or the MTU."""
+    lanes_open: int | None = None
+    """The number of open TCP lanes with all peers; absent if lanes are turned off."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2314,6 +2331,10 @@ class PeerDiagnosis(Model):
     presence: Presence | None = None
     """Whether the peer is there, which `path` cannot tell without a link. Older daemons omit
     it."""
+    lanes: Lanes | None = None
+    """The TCP lanes with the peer; absent unless it is trusted and has a link."""
+    relay: str | None = None
+    """The `host:port` of the relay, if this is a relay's own node."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2361,6 +2382,10 @@ class PeerStatus(Model):
     presence: Presence | None = None
     """Whether the peer is there, which `path` cannot tell without a link. Older daemons omit
     it."""
+    lanes: Lanes | None = None
+    """The TCP lanes with the peer; absent unless it is trusted and has a link."""
+    relay: str | None = None
+    """The `host:port` of the relay, if this is a relay's own node."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
