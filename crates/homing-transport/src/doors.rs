@@ -24,7 +24,7 @@ use crate::error::TransportError;
 use crate::relay_book::{BookResolver, RelayBook};
 use crate::relays::loopback::{self, Loopback};
 use crate::types::{ALPN_MESH, ALPN_SHARED, ALPN_STREAM, TransportConfig};
-use crate::{limits, quic};
+use crate::{limits, quic, stale_acks};
 
 /// The front door's only address, the discard port. Without any, iroh would try to punch a hole ten
 /// times a second for as long as a link lasts.
@@ -70,6 +70,7 @@ impl Doors {
         };
         let main = base(config, book, loopback, &keys[0], relays(discovery))
             .external_addr(entry::address(keys[0].secret.public()))
+            .crypto_provider(stale_acks::keys::provider())
             .path_selector(selector);
         let main = bind_main(config, main).await?;
         let front = match keys.get(1) {

@@ -58,6 +58,7 @@ pub mod reset;
 mod shared;
 mod sharing;
 pub mod spans;
+mod stale_acks;
 pub mod stream;
 mod streams;
 mod tasks;

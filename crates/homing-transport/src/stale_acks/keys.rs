@@ -1,0 +1,102 @@
+//! Wraps ring's packet keys, to see each packet before it is encrypted. No cryptography changes.
+
+use std::sync::{Arc, LazyLock};
+
+use rustls::crypto::cipher::{AeadKey, Iv};
+use rustls::crypto::{CipherSuiteCommon, CryptoProvider, ring};
+use rustls::quic::{Algorithm, HeaderProtectionKey, PacketKey, Tag};
+use rustls::{Error, SupportedCipherSuite, Tls13CipherSuite};
+
+/// Returns the provider for the main door.
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    // rustls wants suites that live for ever, so they are made once.
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        let mut provider = ring::default_provider();
+        for suite in &mut provider.cipher_suites {
+            *suite = wrap(*suite).unwrap_or(*suite);
+        }
+        Arc::new(provider)
+    });
+    PROVIDER.clone()
+}
+
+/// Returns `None` for a suite that QUIC cannot use.
+fn wrap(suite: SupportedCipherSuite) -> Option<SupportedCipherSuite> {
+    let suite = suite.tls13()?;
+    let quic: &'static dyn Algorithm = Box::leak(Box::new(WrappedAlgorithm(suite.quic?)));
+    let CipherSuiteCommon { suite: id, hash_provider, confidentiality_limit } = suite.common;
+    let common = CipherSuiteCommon { suite: id, hash_provider, confidentiality_limit };
+    let wrapped = Tls13CipherSuite { common, quic: Some(quic), ..*suite };
+    Some(SupportedCipherSuite::Tls13(Box::leak(Box::new(wrapped))))
+}
+
+struct WrappedAlgorithm(&'static dyn Algorithm);
+
+impl Algorithm for WrappedAlgorithm {
+    fn packet_key(&self, key: AeadKey, iv: Iv) -> Box<dyn PacketKey> {
+        Box::new(WrappedKey(self.0.packet_key(key, iv)))
+    }
+
+    fn header_protection_key(&self, key: AeadKey) -> Box<dyn HeaderProtectionKey> {
+        self.0.header_protection_key(key)
+    }
+
+    fn aead_key_len(&self) -> usize {
+        self.0.aead_key_len()
+    }
+}
+
+struct WrappedKey(Box<dyn PacketKey>);
+
+impl PacketKey for WrappedKey {
+    fn encrypt_in_place_for_path(
+        &self,
+        path: u32,
+        number: u64,
+        header: &[u8],
+        payload: &mut [u8],
+    ) -> Result<Tag, Error> {
+        super::blank(payload);
+        self.0.encrypt_in_place_for_path(path, number, header, payload)
+    }
+
+    fn encrypt_in_place(
+        &self,
+        number: u64,
+        header: &[u8],
+        payload: &mut [u8],
+    ) -> Result<Tag, Error> {
+        self.0.encrypt_in_place(number, header, payload)
+    }
+
+    fn decrypt_in_place_for_path<'a>(
+        &self,
+        path: u32,
+        number: u64,
+        header: &[u8],
+        payload: &'a mut [u8],
+    ) -> Result<&'a [u8], Error> {
+        self.0.decrypt_in_place_for_path(path, number, header, payload)
+    }
+
+    fn decrypt_in_place<'a>(
+        &self,
+        number: u64,
+        header: &[u8],
+        payload: &'a mut [u8],
+    ) -> Result<&'a [u8], Error> {
+        self.0.decrypt_in_place(number, header, payload)
+    }
+
+    fn tag_len(&self) -> usize {
+        self.0.tag_len()
+    }
+
+    fn confidentiality_limit(&self) -> u64 {
+        self.0.confidentiality_limit()
+    }
+
+    fn integrity_limit(&self) -> u64 {
+        self.0.integrity_limit()
+    }
+}

@@ -1,0 +1,85 @@
+//! Keeps acknowledgements from before an outage out of the packets that follow it.
+//!
+//! noq 1.6 repeats the last acknowledgement of a path that has timed out. If the first copy was
+//! lost, the peer takes the whole outage for a round trip, and waits three times as long before it
+//! sends that path's lost data again. Neither noq nor iroh has a setting for this, so [`keys`] turns
+//! such a frame into padding before the packet is encrypted. To QUIC it is simply lost again.
+
+pub(crate) mod keys;
+
+use std::time::Duration;
+
+/// The age from which an acknowledgement is left out. A path times out after 15 s.
+const AGE_MAX: Duration = Duration::from_secs(10);
+/// The unit of a frame's delay, with the default exponent (RFC 9000 §18.2).
+const DELAY_UNIT_MICROS: u64 = 8;
+
+const PADDING: u8 = 0x00;
+/// `PING`, `HANDSHAKE_DONE` and `IMMEDIATE_ACK`: all that noq writes before acknowledgements.
+const WITHOUT_BODY: [u8; 3] = [0x01, 0x1e, 0x1f];
+/// The frame types of draft-ietf-quic-multipath-21 §4.1.
+const PATH_ACK: u8 = 0x3e;
+const PATH_ACK_ECN: u8 = 0x3f;
+
+/// Overwrites the stale acknowledgements at the start of an outgoing packet's frames.
+fn blank(mut frames: &mut [u8]) {
+    while let Some((length, age)) = measure(frames) {
+        let (frame, rest) = frames.split_at_mut(length);
+        if age >= AGE_MAX {
+            frame.fill(PADDING);
+        }
+        frames = rest;
+    }
+}
+
+/// Returns the length and age of the first frame, or `None` if no acknowledgement is left.
+fn measure(frames: &[u8]) -> Option<(usize, Duration)> {
+    let (kind, mut rest) = frames.split_first()?;
+    let ecn_counts = match *kind {
+        PATH_ACK => 0,
+        PATH_ACK_ECN => 3,
+        _ => return WITHOUT_BODY.contains(kind).then_some((1, Duration::ZERO)),
+    };
+    let _path = take_integer(&mut rest)?;
+    let _largest = take_integer(&mut rest)?;
+    let delay = take_integer(&mut rest)?;
+    let further_ranges = take_integer(&mut rest)?;
+    let _first_range = take_integer(&mut rest)?;
+    for _ in 0..2 * further_ranges + ecn_counts {
+        take_integer(&mut rest)?;
+    }
+    let age = Duration::from_micros(delay.saturating_mul(DELAY_UNIT_MICROS));
+    Some((frames.len() - rest.len(), age))
+}
+
+/// Reads a variable-length integer (RFC 9000 §16).
+fn take_integer(bytes: &mut &[u8]) -> Option<u64> {
+    let first = *bytes.first()?;
+    let (integer, rest) = bytes.split_at_checked(1 << (first >> 6))?;
+    *bytes = rest;
+    Some(integer[1..].iter().fold(u64::from(first & 0x3f), |sum, it| (sum << 8) | u64::from(*it)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// It is 25 s old, and has two ranges.
+    const STALE: &[u8] = &[PATH_ACK_ECN, 0, 0x41, 0xb7, 0x80, 0x30, 0, 0, 1, 4, 2, 2, 9, 0, 0];
+    const FRESH: &[u8] = &[PATH_ACK, 1, 7, 0x40, 0x80, 0, 3];
+    const PING: &[u8] = &[0x01];
+    /// The header of a frame whose data fills the packet.
+    const STREAM: &[u8] = &[0x08, 4];
+
+    #[test]
+    fn only_a_stale_acknowledgement_becomes_padding() {
+        let mut frames = [PING, FRESH, STALE, FRESH, STREAM, STALE].concat();
+        blank(&mut frames);
+        assert_eq!(frames, [PING, FRESH, &[PADDING; STALE.len()], FRESH, STREAM, STALE].concat());
+    }
+
+    #[test]
+    fn an_incomplete_frame_is_left_alone() {
+        assert!((0..STALE.len()).all(|length| measure(&STALE[..length]).is_none()));
+    }
+}
