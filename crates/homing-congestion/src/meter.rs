@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 const BUSY_MAX: Duration = Duration::from_millis(150);
 /// The same for silence, with a round trip on top. A peer may hold an acknowledgement for 25 ms.
 const SILENCE_MAX: Duration = Duration::from_millis(40);
-/// The window of a path that is held: one packet.
-const HELD_WINDOW_BYTES: u64 = 1_500;
+/// The room that one packet needs in a window.
+const PACKET_BYTES: u64 = 1_500;
 
 /// What a path has done since its meter was last read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +44,8 @@ struct Readings {
     shortest_round_trip: Option<Duration>,
     round_trip: Duration,
     is_held: bool,
+    /// What the window has on top until the next acknowledgement.
+    probe_bytes: u64,
     bell: Option<Waker>,
 }
 
@@ -67,6 +69,12 @@ impl Meter {
     /// Keeps new data off the path until its next acknowledgement, if one is outstanding.
     pub fn hold(&self) {
         self.update(|readings| readings.is_held = readings.first_unanswered.is_some());
+    }
+
+    /// Makes room for one more packet on a silent path, unless it is held. QUIC's own probes pass a
+    /// full window too, but they are 15 s apart after a minute.
+    pub fn allow_probe(&self) {
+        self.update(|readings| readings.probe_bytes += PACKET_BYTES * u64::from(!readings.is_held));
     }
 
     fn update(&self, change: impl FnOnce(&mut Readings)) {
@@ -123,6 +131,7 @@ impl Controller for Metered {
         self.meter.update(|readings| {
             readings.first_unanswered = None;
             readings.is_held = false;
+            readings.probe_bytes = 0;
             readings.round_trip = rtt.get();
             readings.traffic.unanswered = Duration::ZERO;
             readings.traffic.delivered += bytes;
@@ -183,7 +192,9 @@ impl Controller for Metered {
     }
 
     fn window(&self) -> u64 {
-        if self.meter.0.lock().is_held { HELD_WINDOW_BYTES } else { self.inner.window() }
+        let readings = self.meter.0.lock();
+        let window = if readings.is_held { PACKET_BYTES } else { self.inner.window() };
+        window.saturating_add(readings.probe_bytes)
     }
 
     fn metrics(&self) -> ControllerMetrics {

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use homing_base::InstanceId;
+use homing_congestion::Meter;
 use homing_system::{clock, task};
 use iroh::TransportAddr;
 use iroh::endpoint::Connection;
@@ -112,7 +113,7 @@ impl Monitor {
         });
         let expects_streams = self.retired.is_some() && shared.links.reaches(endpoint);
         match verdict {
-            Verdict::Doubtful => shared.windows.ping(&connection),
+            Verdict::Doubtful => probe(&shared, &connection),
             // Its keep-alives would cost both sides and their relay for ever. Only the dialler
             // knows that no stream is on its way. The host can still read what it has received.
             Verdict::Delivered if connection.side().is_client() && !expects_streams => {
@@ -135,6 +136,15 @@ impl Monitor {
         let open = shared.streams.connections_with(self.endpoint);
         open.into_iter().find(|it| it.stable_id() == self.id)
     }
+}
+
+/// Sends a packet that needs an acknowledgement, even if the congestion window is full.
+fn probe(shared: &Shared, connection: &Connection) {
+    let paths = connection.paths();
+    for meter in paths.iter().filter_map(|it| Meter::of(connection.congestion_state(it.id())?)) {
+        meter.allow_probe();
+    }
+    shared.windows.ping(connection);
 }
 
 fn counts(connection: &Connection) -> Counts {
