@@ -121,8 +121,6 @@ pub(crate) const UPLINK_BATCH_MAX: usize = 32;
 pub(crate) const RELAY_TCP_TIMEOUT: Duration = Duration::from_millis(3_900);
 /// The same while the other door is trying too. It ends before the SYN is repeated.
 pub(crate) const RELAY_TCP_TIMEOUT_BRIEF: Duration = Duration::from_millis(900);
-/// How long a throttled uplink stays disconnected, so that its peers move to another relay.
-pub(crate) const UPLINK_ABSENCE: Duration = Duration::from_millis(700);
 /// The timeout for the handshake with a relay.
 pub(crate) const UPLINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the first connection to a relay may take before the relay counts as down. It also applies
@@ -142,6 +140,8 @@ pub(crate) const ROUTE_IDLE: Duration = Duration::from_secs(60);
 pub(crate) const ROUTE_UNANSWERED_MAX: u8 = 3;
 /// How long a doubted route has to answer before other relays are tried as well.
 pub(crate) const ROUTE_PATIENCE: Duration = Duration::from_millis(300);
+/// The same before a relay is tried that was left as throttled.
+pub(crate) const ROUTE_PATIENCE_AVOIDING: Duration = Duration::from_secs(1);
 /// How long a route must be silent to be replaced by another on which the endpoint is heard.
 pub(crate) const ROUTE_SWITCH_AFTER: Duration = Duration::from_millis(100);
 /// The parsed endpoint keys that the local relay keeps for each door, and an uplink to this node's

@@ -28,8 +28,8 @@ const LATE: Duration = Duration::from_millis(50);
 const SPAN: Duration = Duration::from_secs(2);
 /// The bytes in a span that count as throttled. Fewer explain no delay, and 12 Mbit/s are enough.
 const THROTTLED_BYTES: std::ops::Range<usize> = 32_000..3_000_000;
-/// How long a relay that has lost to another is not judged again. It doubles each time, because the
-/// traffic may have no other way.
+/// How long a relay that has lost to another is avoided and not judged again. It doubles each time,
+/// because the traffic may have no other way.
 const RESPITE: Duration = Duration::from_secs(10);
 const RESPITE_MAX: Duration = Duration::from_secs(600);
 /// How long a handshake may take before full segments are suspected.
@@ -142,6 +142,11 @@ impl Judge {
         Verdict::Ping
     }
 
+    /// Returns whether the relay has lately lost to another.
+    pub(crate) fn is_avoided(&self, now: Mono) -> bool {
+        now < self.respite_ends
+    }
+
     pub(crate) fn is_stalled(&self, now: Mono) -> bool {
         self.stalls_at().is_some_and(|at| now >= at)
     }
@@ -194,7 +199,7 @@ impl Judge {
         let span = self.span.take()?;
         let is_mostly_late = span.late_answers >= span.prompt_answers.max(3);
         // A longer span has ended in a rest.
-        let is_current = length < SPAN + 2 * PING_PERIOD && now >= self.respite_ends;
+        let is_current = length < SPAN + 2 * PING_PERIOD && !self.is_avoided(now);
         let is_delayed = is_mostly_late || span.delay >= SPAN / 2;
         (is_current && is_delayed && THROTTLED_BYTES.contains(&span.bytes))
             .then(|| span.delay / span.late_answers)

@@ -24,8 +24,8 @@ use super::uplink::{State, Uplink};
 use super::{Relays, diagnosis};
 use crate::choice::uplink::{Segments, Verdict};
 use crate::limits::{
-    KEYS_CACHED, KEYS_CACHED_REMOTE, PROBE_AGAIN, PROBE_PERIOD, UPLINK_ABSENCE, UPLINK_BATCH_MAX,
-    UPLINK_IDLE, UPLINK_SILENCE_MAX,
+    KEYS_CACHED, KEYS_CACHED_REMOTE, PROBE_AGAIN, PROBE_PERIOD, UPLINK_BATCH_MAX, UPLINK_IDLE,
+    UPLINK_SILENCE_MAX,
 };
 use crate::relay_server::RelayServer;
 use crate::types::Change;
@@ -45,7 +45,7 @@ pub(super) struct Connection {
 /// Why a connection is no longer used.
 enum End {
     Lost,
-    /// Another relay is faster.
+    /// Its traffic has moved to a faster relay. Closing it discards the backlog.
     Outrun,
     Replaced(Connected),
     Released,
@@ -63,7 +63,6 @@ impl Connection {
                 end => {
                     self.set(State::Connecting);
                     if matches!(end, End::Outrun) {
-                        sleep(UPLINK_ABSENCE).await;
                         // Late packets would draw the peers back.
                         while queue.try_recv().is_ok() {}
                     } else if clock::since_boot().since(began) < PROBE_PERIOD {
@@ -181,7 +180,7 @@ impl Connection {
                         return None;
                     }
                 }
-                Verdict::Throttled(time) if self.is_outrun(time).await => return Some(End::Outrun),
+                Verdict::Throttled(time) if self.give_way(time).await => return Some(End::Outrun),
                 Verdict::Wait(due) => tokio::select! {
                     () = self.uplink.news.notified() => {}
                     () = sleep(due.map_or(UPLINK_SILENCE_MAX, |due| due.since(now))) => {}
@@ -200,8 +199,9 @@ impl Connection {
         }
     }
 
-    /// Returns whether another relay answers within `time`. If none does, the bottleneck is shared.
-    async fn is_outrun(&self, time: Duration) -> bool {
+    /// Moves the traffic to another relay that answers within `time`. If none does, the bottleneck
+    /// is shared, and this returns `false`.
+    async fn give_way(&self, time: Duration) -> bool {
         let rivals = self.switch.rivals(&self.uplink);
         if rivals.is_empty() || self.server.is_own() {
             return false;
@@ -210,12 +210,13 @@ impl Connection {
             rival.check(clock::since_boot());
         }
         sleep(time).await;
-        let is_outrun = rivals.iter().any(|rival| rival.judge().answers_within(time));
-        if is_outrun {
-            info!(relay = self.server.authority(), "the relay is slow; moving traffic to another");
-            self.uplink.judge().on_outrun(clock::since_boot());
-        }
-        is_outrun
+        let Some(rival) = rivals.iter().find(|it| it.judge().answers_within(time)) else {
+            return false;
+        };
+        info!(relay = self.server.authority(), "the relay is slow; moving traffic to another");
+        self.uplink.judge().on_outrun(clock::since_boot());
+        self.switch.divert(&self.uplink, rival);
+        true
     }
 
     /// Finds out whether small segments are needed, because a stall can have other causes.

@@ -2,6 +2,7 @@
 //!
 //! Packets go to the relay on which the endpoint was last heard. If there is none, or it has failed,
 //! or the endpoint has stopped answering there, they go to every relay at which it may be.
+//! A throttled relay is the last resort: small packets pass it quickly, and its backlog keeps arriving.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use tracing::debug;
 
 use super::uplink::Uplink;
 use crate::limits::{
-    ROUTE_IDLE, ROUTE_PATIENCE, ROUTE_SWITCH_AFTER, ROUTE_UNANSWERED_MAX, ROUTES_MAX,
+    ROUTE_IDLE, ROUTE_PATIENCE, ROUTE_PATIENCE_AVOIDING, ROUTE_SWITCH_AFTER, ROUTE_UNANSWERED_MAX,
+    ROUTES_MAX,
 };
 
 /// How many packets of an endpoint are remembered, to recognise their copies on other relays.
@@ -96,8 +98,14 @@ impl Routes {
         // over a route that works.
         let is_expected =
             || uplink.is_kept() || route.listed.iter().any(|r| r.url == uplink.relay.url);
-        let stays = other.is_some_and(|via| via.is_up() && !route.is_stale(now))
-            && (now.since(route.heard) < ROUTE_SWITCH_AFTER || !is_expected());
+        let stays = other.is_some_and(|via| {
+            if uplink.judge().is_avoided(now) {
+                return route.can_avoid(now);
+            }
+            let is_recent =
+                now.since(route.heard) < ROUTE_SWITCH_AFTER && !via.judge().is_avoided(now);
+            via.is_up() && !route.is_stale(now) && (is_recent || !is_expected())
+        });
         route.recent.rotate_right(1);
         route.recent[0] = tag;
         if !stays {
@@ -118,6 +126,27 @@ impl Routes {
             (route.heard, route.unanswered, route.waiting_since) = (now, 0, None);
         }
         true
+    }
+
+    /// Moves the endpoints of a throttled uplink to another, unless they are known not to be there.
+    /// Their answers follow, because they hear from us only that way.
+    pub(super) fn divert(&mut self, from: &Arc<Uplink>, to: &Arc<Uplink>) {
+        for route in self.table.values_mut() {
+            let may_be_there = route.listed.is_empty()
+                || route.listed.iter().any(|it| it.is_same_relay(&to.relay));
+            if may_be_there && route.via.as_ref().is_some_and(|via| Arc::ptr_eq(via, from)) {
+                route.via = Some(to.clone());
+                route.unanswered = 0;
+                route.waiting_since = None;
+            }
+        }
+    }
+
+    /// Returns whether an endpoint's packets keep off an uplink that was left as throttled.
+    pub(super) fn avoids(&self, now: Mono, endpoint: EndpointId, uplink: &Arc<Uplink>) -> bool {
+        let Some(route) = self.table.get(&endpoint) else { return false };
+        let is_other = route.via.as_ref().is_some_and(|via| !Arc::ptr_eq(via, uplink));
+        is_other && route.can_avoid(now) && uplink.judge().is_avoided(now)
     }
 
     /// Notes that an endpoint has left a relay, and returns whether its packets went that way.
@@ -154,6 +183,12 @@ impl Routes {
 }
 
 impl Route {
+    /// Returns whether the route works well enough to do without a throttled relay.
+    fn can_avoid(&self, now: Mono) -> bool {
+        self.via.as_ref().is_some_and(|via| via.is_up())
+            && self.waiting_since.is_none_or(|since| now.since(since) < ROUTE_PATIENCE_AVOIDING)
+    }
+
     fn is_stale(&self, now: Mono) -> bool {
         self.waiting_since.is_some_and(|since| now.since(since) >= ROUTE_PATIENCE)
     }
@@ -220,6 +255,24 @@ mod tests {
         assert!(!routes.on_gone(peer(1), &theirs));
         assert!(goes_by(&mut routes, 1_000, &ours));
         assert!(routes.on_gone(peer(1), &ours));
+    }
+
+    #[test]
+    fn a_throttled_relay_wins_a_route_back_only_if_the_other_stays_silent() {
+        let mut routes = Routes::default();
+        let slow = uplink(1, true);
+        let fast = uplink(2, true);
+        routes.on_packet(at(0), peer(1), &slow, &[1; 20]);
+        slow.judge().on_outrun(at(0));
+        routes.divert(&slow, &fast);
+        assert!(routes.on_packet(at(500), peer(1), &slow, &[2; 20]), "its backlog");
+        for _ in 0..ROUTE_UNANSWERED_MAX {
+            assert!(goes_by(&mut routes, 500, &fast));
+        }
+        assert!(routes.avoids(at(1_000), peer(1), &slow));
+        assert!(!routes.avoids(at(1_500), peer(1), &slow));
+        routes.on_packet(at(1_500), peer(1), &slow, &[3; 20]);
+        assert!(goes_by(&mut routes, 1_500, &slow));
     }
 
     #[test]

@@ -79,6 +79,10 @@ impl Switch {
         all
     }
 
+    pub(super) fn divert(&self, from: &Arc<Uplink>, to: &Arc<Uplink>) {
+        self.routes.lock().divert(from, to);
+    }
+
     /// Has every relay pinged once a caller's first packets should have arrived.
     pub(super) fn expect_caller(&self) {
         let by = clock::since_boot().after(ROUTE_PATIENCE);
@@ -118,6 +122,7 @@ impl Switch {
                         all.push(uplink);
                     }
                 }
+                all.retain(|uplink| !self.routes.lock().avoids(now, to, uplink));
                 all.iter().for_each(|uplink| uplink.check_if_silent(now));
                 all
             }
