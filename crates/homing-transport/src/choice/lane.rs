@@ -23,6 +23,8 @@ const LEAD_MIN: u64 = 2;
 /// The length of a race, with eight round trips on top for QUIC's slow start.
 const RACE_TIME_MIN: Duration = Duration::from_millis(500);
 const RACE_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long the padding of a race may hold up TCP.
+const RACE_SILENCE: Duration = Duration::from_secs(1);
 /// The least padding in a race. A policer lets less than this through in one burst.
 const RACE_BYTES_MIN: u64 = 64 << 10;
 /// The most padding in a race.
@@ -52,6 +54,8 @@ pub(crate) enum Verdict {
     Stay,
     /// Stay, and see whether QUIC brings so many bytes in this time.
     Race(u64, Duration),
+    /// Stay, and bear so much more silence, because padding may fill the queues on the way.
+    Bear(Duration),
     Leave,
 }
 
@@ -100,6 +104,7 @@ impl Choice {
         );
         match self.gauge.limit() {
             Some(rate) if self.is_worth_a_race(now, rate) => self.race(now, rate, rtt),
+            _ if now < self.racing_until => Verdict::Bear(RACE_SILENCE),
             _ => Verdict::Stay,
         }
     }

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use iroh::endpoint::{RecvStream, SendStream};
-use rustix::net::{RecvFlags, recv};
+use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -17,7 +17,7 @@ use super::limits::{REASON_TIMEOUT, TICK};
 use super::reasons::Fallback;
 use super::switch::{Lane, Phase, Switch};
 use super::wire::{FRAME_BYTES, Kind};
-use crate::choice::lane::Arrivals;
+use crate::choice::lane::{Arrivals, Verdict};
 
 /// A stream's lane, which ends when this is dropped.
 pub(super) struct Control(Arc<Switch>);
@@ -35,14 +35,14 @@ impl Control {
     }
 
     /// Runs the lane to its end, and returns whether TCP failed to connect or to deliver.
-    /// `should_leave` judges each sample.
+    /// `judge` gets each sample.
     pub(super) async fn run(
         self,
         (mut send, mut recv): (SendStream, RecvStream),
         connecting: impl Future<Output = Option<TcpStream>>,
         stopped: Stopped,
         stall_max: Duration,
-        should_leave: impl FnMut(Arrivals) -> bool,
+        judge: impl FnMut(Arrivals) -> Verdict,
     ) -> bool {
         let watch_stream = async {
             if !matches!(stopped.await, Ok(None)) {
@@ -64,7 +64,7 @@ impl Control {
         tokio::select! {
             biased;
             () = watch_stream => {}
-            () = self.watch_tcp(connecting, stall_max, should_leave) => {}
+            () = self.watch_tcp(connecting, stall_max, judge) => {}
             () = read_frames => {}
             // This comes last, so that it sees what the others have changed.
             () = self.write_frames(&mut send) => {}
@@ -108,8 +108,14 @@ impl Control {
     /// Keeps TCP supplied, and returns the next frames, or `None` once the lane is over.
     fn poll_frames(&self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
         let state = &mut *self.0.state.lock();
-        if let Some(reason) = state.lane.as_mut().and_then(|lane| lane.flow.fallback.take()) {
+        if let Some(lane) = &mut state.lane
+            && let Some(reason) = lane.flow.fallback.take()
+        {
             debug!(%reason, "falling back to QUIC");
+            // What TCP still holds would compete with the same bytes on QUIC.
+            if let (Fallback::Stalled | Fallback::Slow, Some(socket)) = (reason, &lane.socket) {
+                shutdown(socket, Shutdown::Both).ok();
+            }
         }
         let lane = state.lane.as_mut().filter(|_| state.phase != Phase::Reset);
         let Some(lane) = lane.filter(|lane| !lane.flow.is_done()) else { return Poll::Ready(None) };
@@ -126,17 +132,20 @@ impl Control {
         &self,
         connecting: impl Future<Output = Option<TcpStream>>,
         stall_max: Duration,
-        mut should_leave: impl FnMut(Arrivals) -> bool,
+        mut judge: impl FnMut(Arrivals) -> Verdict,
     ) {
         self.on_connected(connecting.await);
+        let mut allowance = Duration::ZERO;
         loop {
             sleep(TICK).await;
             let arrivals = self.change(|lane| {
                 let has_input = lane.tcp().is_some_and(has_input);
-                let arrivals = lane.flow.tick(has_input, stall_max);
+                let arrivals = lane.flow.tick(has_input, stall_max + allowance);
                 lane.flow.uses_tcp().then_some(arrivals)
             });
-            if arrivals.is_some_and(&mut should_leave) {
+            let verdict = arrivals.map(&mut judge);
+            allowance = if let Some(Verdict::Bear(time)) = verdict { time } else { Duration::ZERO };
+            if verdict == Some(Verdict::Leave) {
                 self.change(|lane| lane.flow.leave_tcp(Fallback::Slow));
             }
         }

@@ -231,15 +231,14 @@ impl Candidate {
         };
         let rtt = path::view(&self.connection, shared).map(|view| view.rtt).unwrap_or_default();
         let mut ticks = 0;
-        let should_leave = |arrivals| {
+        let judge = |arrivals| {
             ticks += 1;
             if ticks == TICKS_TO_SUCCESS {
                 lanes.peer(endpoint).choice.on_success(clock::since_boot());
             }
-            self.should_leave(arrivals, rtt)
+            self.judge(arrivals, rtt)
         };
-        let running =
-            control.run(halves, connecting, self.stopped.clone(), STALL + 2 * rtt, should_leave);
+        let running = control.run(halves, connecting, self.stopped.clone(), STALL + 2 * rtt, judge);
         let has_failed = tokio::select! {
             biased;
             has_failed = running => has_failed,
@@ -262,8 +261,8 @@ impl Candidate {
     }
 
     /// Has a sample of the lane judged, and starts a race if that is the verdict.
-    fn should_leave(&self, arrivals: Arrivals, rtt: Duration) -> bool {
-        let Some(shared) = self.shared.upgrade() else { return false };
+    fn judge(&self, arrivals: Arrivals, rtt: Duration) -> Verdict {
+        let Some(shared) = self.shared.upgrade() else { return Verdict::Stay };
         let endpoint = remote_of(&self.connection);
         let verdict = shared.lanes.peer(endpoint).choice.sample(clock::since_boot(), arrivals, rtt);
         if let Verdict::Race(bytes, time) = verdict {
@@ -272,7 +271,7 @@ impl Candidate {
                 race::run(shared, self.connection.clone(), bytes, time),
             );
         }
-        verdict == Verdict::Leave
+        verdict
     }
 }
 
