@@ -49,6 +49,7 @@ mod problem;
 mod proxy;
 pub mod queries;
 mod quic;
+mod received;
 pub mod relay_book;
 pub mod relay_node;
 pub mod relay_pass;
@@ -91,7 +92,7 @@ use shared::Shared;
 use tasks::Tasks;
 
 pub use choice::PathFault;
-pub use detour::is_direct;
+pub use detour::entry::is_direct;
 pub use detour::wire::read_detour_frame;
 pub use error::TransportError;
 pub use homing_congestion::Congestion;
@@ -145,7 +146,7 @@ impl Transport {
         let passes = FleetPasses::new(fleet_passes);
         let relays = Arc::new(Relays::new(book.clone(), &keys, fleet_relays, passes));
         let (loopback, listener) = Loopback::bind().await?;
-        let detours = detour::Detours::default();
+        let detours = detour::table::Detours::default();
         let doors = Doors::open(&config, &book, &loopback, &keys, detours.selector.clone()).await?;
         let (tasks, carriers) = (Arc::new(Tasks::default()), Arc::new(Tasks::default()));
         carriers.spawn(loopback.clone().serve(listener, relays.clone()));
@@ -157,9 +158,9 @@ impl Transport {
             lanes: lanes::table::Lanes::default(),
             links: Links::default(),
             streams: Streams::default(),
-            windows: windows::Windows::default(),
+            windows: Arc::default(),
             ports: Ports::default(),
-            readers: queries::receipts::Readers::default(),
+            readers: queries::readers::Readers::default(),
             facts: watch::Sender::new(facts::at_start(&doors, &relays, &config)),
             relays,
             main_used: Notify::new(),

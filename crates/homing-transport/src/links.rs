@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{Span, debug};
 
 use crate::activity::PendingAnswer;
-use crate::detour::is_direct;
+use crate::detour::entry::is_direct;
 use crate::doors::remote_of;
 use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use crate::link_handle::LinkHandle;

@@ -7,7 +7,7 @@ use homing_base::RelayRef;
 use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 
-use crate::detour::is_direct;
+use crate::detour::entry::is_direct;
 use crate::shared::Shared;
 
 /// A route to a peer.

@@ -9,19 +9,19 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use crate::admission::Admission;
-use crate::detour::Detours;
+use crate::detour::table::Detours;
 use crate::doors::Doors;
 use crate::greetings::Greetings;
 use crate::lanes::table::Lanes;
 use crate::links::Links;
 use crate::pool::Streams;
 use crate::ports::Ports;
-use crate::queries::receipts::Readers;
+use crate::queries::readers::Readers;
 use crate::relay_book::RelayBook;
 use crate::relays::Relays;
 use crate::stream::IncomingStream;
 use crate::types::TransportEvent;
-use crate::windows::Windows;
+use crate::windows::table::Windows;
 
 /// Shared by every task of one transport.
 pub(crate) type Shared = Opaque<State>;
@@ -39,7 +39,7 @@ pub(crate) struct State {
     pub(crate) lanes: Lanes,
     pub(crate) links: Links,
     pub(crate) streams: Streams,
-    pub(crate) windows: Windows,
+    pub(crate) windows: Arc<Windows>,
     pub(crate) ports: Ports,
     pub(crate) readers: Readers,
     pub(crate) relays: Arc<Relays>,

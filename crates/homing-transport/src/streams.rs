@@ -72,7 +72,7 @@ async fn read_header(
     } else if let Some(offer) = lanes::Offer::decode(&bytes) {
         lanes::answer(shared, &connection, offer, (send, recv)).await;
     } else if let Some(stripe) = windows::control::Header::decode(&bytes) {
-        windows::control::answer(shared, &connection, stripe, (send, recv)).await;
+        windows::control::answer(&shared.windows, &connection, stripe, (send, recv)).await;
     } else {
         debug!(
             stream = spans::stream_id(&connection, send.id().into()),

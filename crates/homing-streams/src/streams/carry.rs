@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::{Level, debug};
 
-use super::failure::Failure;
+use super::ending::Failure;
 use super::{Entry, Stream};
 
 /// The copy buffer: large enough for UDP segmentation offload, small enough for many idle streams.

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::activity::Activity;
-use super::failure::Ending;
+use super::ending::Ending;
 use super::outcomes::{Facts, Outcome};
 use crate::calls::{CallSource, RunningCall, Tap, is_recorded};
 

@@ -7,8 +7,7 @@
 //! The stream counts as broken from the start, so it never ends cleanly. The loss of access ends
 //! every one of these waits. Not here: how long they last (`homing_system::linger`).
 
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::FutureExt;
 use homing_api::ApiError;
@@ -17,53 +16,10 @@ use homing_system::linger::{DISCARD_BYTES, Linger};
 use homing_transport::queries::receipts::{self, Reader};
 use homing_transport::reset::ResetCause;
 use tokio::io::AsyncReadExt;
-use tokio::sync::Notify;
 
 use super::carry::CLOSED;
+use super::ending::Failure;
 use super::{Entry, Stream, Streams, gone};
-
-/// Whose program has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Failure {
-    /// The local one. An end of its output is not to be trusted.
-    Local,
-    /// The local one, after it had ended its output.
-    LocalAfterEnd,
-    Peer,
-}
-
-/// What decides the delivery of one stream's last bytes.
-#[derive(Debug, Default)]
-pub(super) struct Ending {
-    failure: OnceLock<Failure>,
-    failed: Notify,
-    /// Whether the end of the output has been sent.
-    pub(super) is_finished: AtomicBool,
-    /// Whether all reads pass through the stream's own methods.
-    pub(super) is_counted: AtomicBool,
-    has_given_receipt: AtomicBool,
-}
-
-impl Ending {
-    pub(super) fn failure(&self) -> Option<Failure> {
-        self.failure.get().copied()
-    }
-
-    pub(super) fn has_failed_locally(&self) -> bool {
-        self.failure().is_some_and(|failure| failure != Failure::Peer)
-    }
-
-    /// Resolves once, after the first failure.
-    pub(super) async fn failed(&self) {
-        self.failed.notified().await;
-    }
-
-    /// Returns whether a reset from the peer comes after bytes that it wants delivered.
-    pub(super) fn is_announced(&self, cause: ResetCause) -> bool {
-        matches!(cause, ResetCause::Exited | ResetCause::Aborted)
-            && self.has_given_receipt.load(Relaxed)
-    }
-}
 
 impl Entry {
     /// Marks the stream as broken, but lets the failed program's bytes go on.

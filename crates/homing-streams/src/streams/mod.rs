@@ -15,6 +15,7 @@ mod bytes;
 mod carry;
 mod console;
 mod drain;
+mod ending;
 mod entry;
 mod evidence;
 mod failure;

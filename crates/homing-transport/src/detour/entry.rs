@@ -3,12 +3,12 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use iroh::EndpointId;
+use iroh::endpoint::{Connection, Path};
+use iroh::{EndpointId, TransportAddr};
 use rustix::net::{AddressFamily, SocketType, sockopt};
 use tokio::net::UdpSocket;
 
-use super::PACKETS_PER_FRAME_MAX;
-use super::wire::Frame;
+use super::wire::{Frame, PACKETS_PER_FRAME_MAX};
 use crate::batch_socket::{BATCH_BYTES, BatchSocket};
 
 /// Entries use this many ports, from this one on. Systems hand out higher ones by themselves.
@@ -18,6 +18,12 @@ const PORTS: u16 = 16_384;
 pub(crate) fn address(endpoint: EndpointId) -> SocketAddr {
     let [high, low, ..] = *endpoint.as_bytes();
     SocketAddr::from((Ipv4Addr::LOCALHOST, PORTS + u16::from_be_bytes([high, low]) % PORTS))
+}
+
+/// Returns whether a path of a connection passes no relay. iroh takes a detour for such a path.
+#[must_use]
+pub fn is_direct(connection: &Connection, path: &Path<'_>) -> bool {
+    matches!(path.remote_addr(), TransportAddr::Ip(it) if *it != address(connection.remote_id()))
 }
 
 pub(super) struct Entry {

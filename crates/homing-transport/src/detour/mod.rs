@@ -15,60 +15,22 @@ pub(crate) mod entry;
 mod peer;
 mod punches;
 pub(crate) mod selector;
+pub(crate) mod table;
 pub(crate) mod wire;
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_base::Mono;
 use homing_system::clock;
-use iroh::endpoint::{Connection, Path};
-use iroh::{EndpointId, TransportAddr};
-use parking_lot::Mutex;
+use iroh::EndpointId;
+use iroh::endpoint::Connection;
 
-use self::peer::Peer;
-use self::punches::Punches;
-use self::selector::Selector;
+use self::table::Peer;
 use self::wire::{Frame, Signal};
-use crate::choice::PathFault;
 use crate::doors::instance_of;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
-
-/// Full packets of this number fit into the 64 KiB that a relay takes at once.
-const PACKETS_PER_FRAME_MAX: usize = 32;
-
-/// The peers that have a connection with the main door.
-#[derive(Default)]
-pub(crate) struct Detours {
-    pub(crate) selector: Arc<Selector>,
-    /// The peers' tasks, which carry the close of a connection and so stop after the doors.
-    pub(crate) tasks: Tasks,
-    peers: Mutex<HashMap<EndpointId, Arc<Peer>>>,
-    punches: Punches,
-}
-
-impl Detours {
-    /// Returns why the direct path to an endpoint was left, while there is none.
-    pub(crate) fn fault(&self, endpoint: EndpointId) -> Option<PathFault> {
-        self.peer(endpoint)?.choice.lock().fault()
-    }
-
-    fn peer(&self, endpoint: EndpointId) -> Option<Arc<Peer>> {
-        self.peers.lock().get(&endpoint).cloned()
-    }
-
-    /// Forgets a peer and returns `true`, unless it has just gained a connection.
-    fn forget(&self, endpoint: EndpointId) -> bool {
-        let mut peers = self.peers.lock();
-        let is_unused = peers.get(&endpoint).is_none_or(|peer| peer.added.lock().is_empty());
-        if is_unused {
-            peers.remove(&endpoint);
-        }
-        is_unused
-    }
-}
 
 /// Starts to take frames from the relays and requests for punches.
 pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
@@ -94,12 +56,6 @@ pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection) {
     });
     peer.added.lock().push(connection.clone());
     peer.changed.notify_one();
-}
-
-/// Returns whether a path of a connection passes no relay. iroh takes a detour for such a path.
-#[must_use]
-pub fn is_direct(connection: &Connection, path: &Path<'_>) -> bool {
-    matches!(path.remote_addr(), TransportAddr::Ip(it) if *it != entry::address(connection.remote_id()))
 }
 
 /// Returns whether the main door lists an address only for the sake of detours.

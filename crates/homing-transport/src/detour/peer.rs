@@ -1,4 +1,4 @@
-//! Samples the connections with one peer, and carries out its [`Choice`].
+//! Samples the connections with one peer, and carries out its choice of path.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,31 +13,20 @@ use homing_congestion::{Meter, Traffic};
 use homing_system::clock;
 use iroh::endpoint::{Connection, Path, WeakConnectionHandle};
 use iroh::{EndpointId, TransportAddr};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
-use super::entry::{self, Entry};
+use super::entry::{self, Entry, is_direct};
 use super::selector::Rank;
+use super::send;
+use super::table::Peer;
 use super::wire::{Frame, Signal};
-use super::{is_direct, send};
-use crate::choice::direct::{Action, Choice, Route};
+use crate::choice::direct::{Action, Route};
 use crate::doors::instance_of;
 use crate::pool::alive;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
-
-/// What a peer's task shares with those that receive its connections and packets.
-#[derive(Default)]
-pub(super) struct Peer {
-    pub(super) choice: Mutex<Choice>,
-    pub(super) entry: Mutex<Option<Arc<Entry>>>,
-    /// The connections that the task has not seen yet.
-    pub(super) added: Mutex<Vec<Connection>>,
-    /// Fires for a new connection or signal.
-    pub(super) changed: Notify,
-}
 
 /// Fires when the meter of a path in use rings.
 #[derive(Default)]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use super::table::Punches;
 use crate::shared::Shared;
 
 /// The port of the addresses that are shown: discard (RFC 863).
@@ -21,13 +22,6 @@ const SHOWN_FOR: Duration = Duration::from_millis(300);
 const MOVE_PAUSE_PER_PEER: Duration = Duration::from_millis(5);
 /// The same before one that may.
 const SEARCH_PAUSE_PER_PEER: Duration = Duration::from_millis(150);
-
-/// The requests for a punch. One punch serves all that wait.
-#[derive(Default)]
-pub(super) struct Punches {
-    pub(super) moves: Notify,
-    pub(super) searches: Notify,
-}
 
 /// Returns whether an address is one of those that are shown.
 pub(super) fn is_shown(address: SocketAddr) -> bool {

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use crate::choice::PathFault;
 
+/// Full packets of this number fit into the 64 KiB that a relay takes at once.
+pub(super) const PACKETS_PER_FRAME_MAX: usize = 32;
 /// Tells a frame from a QUIC packet, whose bytes are random here.
 const MAGIC: &[u8; 8] = b"\0HDETOUR";
 /// The kinds of [`Signal::Stay`].
@@ -37,7 +39,7 @@ impl<'a> Frame<'a> {
             0 => {
                 let stride = u16::try_from(number).ok().filter(|stride| *stride > 0)?;
                 // Each packet can cost a system call.
-                let is_small = bytes.len() <= usize::from(stride) * super::PACKETS_PER_FRAME_MAX;
+                let is_small = bytes.len() <= usize::from(stride) * PACKETS_PER_FRAME_MAX;
                 is_small.then_some(Self::Packets { stride, bytes })?
             }
             1 => Self::Signal(Signal::Ask(number)),

@@ -20,7 +20,9 @@ use tokio::net::TcpStream;
 use super::flow::{Flow, Turn};
 use super::limits::{BUSY_BYTES, OPERATION_BYTES, RECORD_BYTES_MAX};
 use super::reasons::Fallback;
-use crate::windows::stream::{Origin, StreamWindow};
+pub use crate::received::Received;
+use crate::windows::bulk::Origin;
+use crate::windows::stream::StreamWindow;
 
 /// The parts of records that one system call writes.
 const SLICES_MAX: usize = 12;
@@ -84,23 +86,6 @@ pub(super) struct Lane {
 /// A task to wake.
 #[derive(Default)]
 pub(super) struct Waiter(Option<Waker>);
-
-/// The result of a read.
-pub enum Received {
-    /// This many bytes came from QUIC; none at the end of the stream.
-    Quic(usize),
-    /// These bytes came from the TCP lane or from stripes.
-    Lane(BytesMut),
-}
-
-impl Received {
-    pub(crate) fn count(&self) -> usize {
-        match self {
-            Self::Quic(count) => *count,
-            Self::Lane(bytes) => bytes.len(),
-        }
-    }
-}
 
 impl Switch {
     /// Returns at most `max` bytes from the lane, or else the result of reading `quic`.

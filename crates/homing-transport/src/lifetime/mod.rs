@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use self::verdict::{Counts, Evidence, History, Verdict};
-use crate::detour::is_direct;
+use crate::detour::entry::is_direct;
 use crate::doors::remote_of;
 use crate::link_handle::LinkHandle;
 use crate::shared::Shared;

@@ -7,6 +7,7 @@
 //! A query names no service, so an older host refuses it, and an older opener never reads it. See
 //! `spec/06-stream.md`.
 
+pub(crate) mod readers;
 pub mod receipts;
 
 use std::sync::{Arc, Weak};
@@ -17,7 +18,7 @@ use iroh::endpoint::{Connection, RecvStream, SendStream};
 use minicbor::{Decode, Encode};
 use tokio::time::timeout;
 
-use crate::lanes;
+use crate::lanes::race;
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::shared::Shared;
 use crate::stream::{HEADER_BYTES_MAX, read_frame, write_frame};
@@ -49,7 +50,7 @@ impl Query {
     pub(crate) async fn answer(self, shared: &Shared, connection: &Connection, send: SendStream) {
         match self.stream {
             Some(stream) => receipts::answer(shared, connection, stream, self.bytes, send).await,
-            None => lanes::race::answer(shared, connection, self.bytes, send).await,
+            None => race::answer(shared, connection, self.bytes, send).await,
         }
     }
 }
@@ -75,6 +76,7 @@ async fn serve(shared: Arc<Shared>, connection: Connection, halves: (SendStream,
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lanes::Offer;
     use crate::stream::StreamHeader;
 
     #[test]
@@ -83,7 +85,7 @@ mod tests {
             let query = Query { bytes: 23, stream };
             assert_eq!(cbor::encode(&query), bytes);
             assert_eq!(Query::decode(bytes), Some(query));
-            assert!(StreamHeader::decode(bytes).is_err() && lanes::Offer::decode(bytes).is_none());
+            assert!(StreamHeader::decode(bytes).is_err() && Offer::decode(bytes).is_none());
         }
     }
 }

@@ -3,20 +3,18 @@
 //! QUIC's reset discards even the bytes that have arrived, and its acknowledgements say nothing of
 //! the reader. A receipt only delays the reset, so no failure of it can pass for a clean end.
 
-use std::collections::BTreeMap;
+use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use homing_system::task::SpawnBoxed;
 use homing_system::{boxed, clock, linger};
 use iroh::endpoint::{Connection, SendStream};
-use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::Query;
+pub use super::readers::Reader;
 use crate::early;
 use crate::shared::Shared;
 
@@ -24,29 +22,6 @@ use crate::shared::Shared;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a query waits for a stream that it has overtaken, or whose reads are not all counted.
 const UNCOUNTED_MAX: Duration = Duration::from_secs(2);
-
-/// The holder of a stream.
-pub trait Reader: Send + Sync {
-    /// Returns the application bytes that have been read.
-    fn position(&self) -> u64;
-
-    /// Returns whether every read is counted. An embedder can use the QUIC half directly.
-    fn is_counted(&self) -> bool;
-
-    /// Notes that the peer is about to reset the stream, and relies on the delivery of its bytes.
-    fn on_receipt(&self);
-}
-
-/// The open streams, by connection.
-#[derive(Default)]
-pub(crate) struct Readers(Mutex<BTreeMap<usize, ConnectionReaders>>);
-
-#[derive(Default)]
-struct ConnectionReaders {
-    streams: BTreeMap<u64, Weak<dyn Reader>>,
-    /// Accepts a host's queries. It ends with the last stream, because it holds the connection open.
-    acceptor: JoinSet<()>,
-}
 
 /// Lets the streams of one transport give receipts.
 #[derive(Debug)]
@@ -89,12 +64,6 @@ impl Drop for Registration {
         if readers.streams.is_empty() {
             all.remove(&self.connection);
         }
-    }
-}
-
-impl Readers {
-    fn find(&self, connection: &Connection, stream: u64) -> Option<Arc<dyn Reader>> {
-        self.0.lock().get(&connection.stable_id())?.streams.get(&stream)?.upgrade()
     }
 }
 

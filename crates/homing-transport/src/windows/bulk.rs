@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use homing_congestion::shortest_round_trip;
 use homing_system::{clock, task};
-use iroh::endpoint::{Path, ReadError, SendStream, WriteError};
+use iroh::endpoint::{Connection, Path, ReadError, SendStream, WriteError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -14,10 +14,19 @@ use super::budget::Purpose;
 use super::control::{self, Arrivals, Halves};
 use super::limits::{STRIPED_BYTES_MIN, WINDOW_BYTES_MIN};
 use super::sizing::{self, Claim, ConnectionWindow, Growth, Rounds};
-use super::stream::Origin;
 use super::stripes::{Reader, Writer};
+use super::table::Windows;
 use crate::early;
-use crate::lanes::Received;
+use crate::received::Received;
+
+/// Where a stream belongs.
+pub(crate) struct Origin {
+    pub(super) windows: Arc<Windows>,
+    pub(super) connection: Connection,
+    pub(super) id: u64,
+    /// Makes a link leave the connection, once the stream has stripes.
+    pub(super) on_crowded: Box<dyn Fn(&Connection) + Send + Sync>,
+}
 
 /// What a stream's holder shares with the task that controls its stripes.
 pub(super) struct Bulk {
@@ -48,12 +57,11 @@ struct State {
 }
 
 impl Bulk {
-    /// Returns `None` if the transport has stopped.
-    pub(super) fn new(origin: Origin, is_finished: bool) -> Option<Arc<Self>> {
-        let shared = origin.shared.upgrade()?;
+    pub(super) fn new(origin: Origin, is_finished: bool) -> Arc<Self> {
+        let windows = origin.windows.clone();
         let is_opener = origin.connection.side().is_client();
         let state = Mutex::new(State {
-            growth: Growth::new(shared.windows.budget.share(Purpose::Growth)),
+            growth: Growth::new(windows.budget.share(Purpose::Growth)),
             claim: Claim::default(),
             reads: Rounds::default(),
             writes: Rounds::default(),
@@ -67,12 +75,12 @@ impl Bulk {
             is_finished,
             is_closed: false,
         });
-        let connection_window = shared.windows.of(&origin.connection);
+        let connection_window = windows.of(&origin.connection);
         let bulk = Arc::new(Self { origin, news: Notify::new(), connection_window, state });
         if !is_opener {
-            shared.windows.hosted.lock().insert(bulk.key(), Arc::downgrade(&bulk));
+            windows.hosted.lock().insert(bulk.key(), Arc::downgrade(&bulk));
         }
-        Some(bulk)
+        bulk
     }
 
     pub(super) fn poll_read(
@@ -131,9 +139,7 @@ impl Bulk {
     }
 
     pub(super) fn close(&self, is_reset: bool) {
-        if let Some(shared) = self.origin.shared.upgrade() {
-            shared.windows.hosted.lock().remove(&self.key());
-        }
+        self.origin.windows.hosted.lock().remove(&self.key());
         let state = &mut *self.state.lock();
         if let Some(mut writer) = state.writer.take_if(|_| is_reset) {
             writer.reset();

@@ -6,18 +6,18 @@ use std::sync::{Arc, Weak};
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use homing_base::cbor;
+use homing_system::clock;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use minicbor::{Decode, Encode};
 use tokio::io::AsyncReadExt;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 use tracing::debug;
 
-use super::bulk::Bulk;
+use super::bulk::{Bulk, Origin};
 use super::limits::{SHRINK_PERIOD, STRIPES, WINDOW_BYTES_MIN};
-use super::stream::Origin;
-use crate::shared::Shared;
+use super::table::Windows;
+use crate::spans;
 use crate::stream::{HEADER_BYTES_MAX, write_frame};
-use crate::{sharing, spans};
 
 /// The host's answer on each QUIC stream.
 const ACCEPTED: u8 = 1;
@@ -93,13 +93,13 @@ async fn open(origin: &Origin, attempt: u64) -> Option<Vec<Halves>> {
 
 /// Takes one of the opener's QUIC streams, and runs the stripes if it is the last.
 pub(crate) async fn answer(
-    shared: &Shared,
+    windows: &Windows,
     connection: &Connection,
     header: Header,
     halves: Halves,
 ) {
     let key = (connection.stable_id(), header.stream);
-    let bulk = shared.windows.hosted.lock().get(&key).and_then(Weak::upgrade);
+    let bulk = windows.hosted.lock().get(&key).and_then(Weak::upgrade);
     let Some(bulk) = bulk else { return };
     let Some(mut set) = bulk.collect(&header, halves) else { return };
     for (send, _) in &mut set {
@@ -112,11 +112,9 @@ pub(crate) async fn answer(
 
 /// Runs until either side has closed the stream.
 async fn run(bulk: &Bulk, mut set: Vec<Halves>) {
-    let Origin { shared, connection, id } = &bulk.origin;
+    let Origin { connection, id, on_crowded, .. } = &bulk.origin;
     debug!(stream = spans::stream_id(connection, *id), "spreading the stream over stripes");
-    if let Some(shared) = shared.upgrade() {
-        sharing::on_crowded(&shared, connection);
-    }
+    on_crowded(connection);
     let (mut send, mut recv) = set.pop().expect("a set ends with its control stream");
     // A limit must not wait behind the data of the other direction.
     send.set_priority(1).ok();
@@ -134,7 +132,7 @@ async fn run(bulk: &Bulk, mut set: Vec<Halves>) {
 
 /// Announces the reader's progress. A timer runs only while the window is grown.
 async fn send_limits(bulk: &Bulk, send: &mut SendStream) {
-    let mut shrinks_at = Instant::now() + SHRINK_PERIOD;
+    let mut shrinks_at = clock::since_boot().after(SHRINK_PERIOD);
     while !bulk.is_closed() {
         if let Some(limit) = bulk.take_limit()
             && send.write_all(&limit.to_be_bytes()).await.is_err()
@@ -143,11 +141,12 @@ async fn send_limits(bulk: &Bulk, send: &mut SendStream) {
         }
         if bulk.window_bytes() == WINDOW_BYTES_MIN {
             bulk.news.notified().await;
-        } else if timeout_at(shrinks_at, bulk.news.notified()).await.is_ok() {
+        } else if timeout(shrinks_at.since(clock::since_boot()), bulk.news.notified()).await.is_ok()
+        {
             continue;
         } else {
             bulk.shrink();
         }
-        shrinks_at = Instant::now() + SHRINK_PERIOD;
+        shrinks_at = clock::since_boot().after(SHRINK_PERIOD);
     }
 }

@@ -9,46 +9,26 @@
 //! the decisions. See `docs/design/windows.md`.
 
 mod budget;
-mod bulk;
+pub(crate) mod bulk;
 pub(crate) mod control;
 pub(crate) mod limits;
 mod sizing;
 pub(crate) mod stream;
 mod stripes;
+pub(crate) mod table;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use iroh::endpoint::{Connection, SendStream, WeakConnectionHandle};
-use parking_lot::Mutex;
+use iroh::endpoint::{Connection, SendStream};
 
 use crate::lanes::Switch;
-use crate::limits::STREAMS_WINDOW_BYTES;
 use crate::shared::Shared;
-use crate::{Transport, activity};
-use budget::Budget;
-use bulk::Bulk;
-use sizing::ConnectionWindow;
-use stream::Origin;
+use crate::{Transport, sharing};
+use bulk::Origin;
 
 pub use budget::{Purpose, Share};
-
-/// The windows of one transport.
-#[derive(Default)]
-pub(crate) struct Windows {
-    budget: Budget,
-    /// The connections that have carried a bulk stream, by their IDs.
-    connections: Mutex<BTreeMap<usize, Entry>>,
-    /// The streams whose openers may ask for stripes, by the IDs of connection and stream.
-    hosted: Mutex<BTreeMap<(usize, u64), Weak<Bulk>>>,
-}
-
-struct Entry {
-    connection: WeakConnectionHandle,
-    window: Arc<Mutex<ConnectionWindow>>,
-}
 
 /// Lets the windows of one transport's streams grow.
 #[derive(Debug)]
@@ -71,37 +51,14 @@ impl Transport {
 impl WindowAccess {
     /// Allows growth for a stream, all of whose bytes must pass through `switch`.
     pub fn allow(&self, switch: &Switch, connection: &Connection, send: &SendStream) {
+        let Some(windows) = self.0.upgrade().map(|shared| shared.windows.clone()) else { return };
+        let shared = self.0.clone();
+        let on_crowded = Box::new(move |connection: &Connection| {
+            if let Some(shared) = shared.upgrade() {
+                sharing::on_crowded(&shared, connection);
+            }
+        });
         let id = send.id().into();
-        switch.allow_growth(Origin { shared: self.0.clone(), connection: connection.clone(), id });
-    }
-}
-
-impl Entry {
-    /// Returns whether the connection exists. Otherwise a new one may have its ID.
-    fn is_live(&self) -> bool {
-        self.connection.upgrade().is_some()
-    }
-}
-
-impl Windows {
-    /// Pings on a connection that carries streams, and leaves its window as it is.
-    pub(crate) fn ping(&self, connection: &Connection) {
-        let connections = self.connections.lock();
-        let entry = connections.get(&connection.stable_id()).filter(|entry| entry.is_live());
-        let window = entry.map(|entry| entry.window.lock());
-        activity::ping(connection, window.as_ref().map_or(STREAMS_WINDOW_BYTES, |it| it.bytes()));
-    }
-
-    fn of(&self, connection: &Connection) -> Arc<Mutex<ConnectionWindow>> {
-        let mut connections = self.connections.lock();
-        if let Some(entry) = connections.get(&connection.stable_id()).filter(|it| it.is_live()) {
-            return entry.window.clone();
-        }
-        connections.retain(|_, entry| entry.is_live());
-        let window =
-            Arc::new(Mutex::new(ConnectionWindow::new(self.budget.share(Purpose::Stalls))));
-        let entry = Entry { connection: connection.weak_handle(), window: window.clone() };
-        connections.insert(connection.stable_id(), entry);
-        window
+        switch.allow_growth(Origin { windows, connection: connection.clone(), id, on_crowded });
     }
 }

@@ -1,15 +1,14 @@
 //! Reads and writes a stream's bytes on QUIC. A small stream passes straight through.
 
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use iroh::endpoint::{Connection, ReadError, SendStream, WriteError};
+use iroh::endpoint::{ReadError, SendStream, WriteError};
 
-use super::bulk::Bulk;
+use super::bulk::{Bulk, Origin};
 use super::limits::{BULK_BYTES, WINDOW_BYTES_MIN};
-use crate::lanes::Received;
-use crate::shared::Shared;
+use crate::received::Received;
 
 /// The window of one stream. A position counts the stream's bytes on QUIC in one direction.
 #[derive(Default)]
@@ -20,13 +19,6 @@ pub(crate) struct StreamWindow {
     is_finished: bool,
     /// Whether [`StreamWindow::poll_finish`] is waiting.
     pub(crate) is_delivering: bool,
-}
-
-/// Where a stream belongs.
-pub(crate) struct Origin {
-    pub(super) shared: Weak<Shared>,
-    pub(super) connection: Connection,
-    pub(super) id: u64,
 }
 
 impl StreamWindow {
@@ -87,7 +79,7 @@ impl StreamWindow {
 
     fn bulk_at(&mut self, position: u64) -> Option<&Arc<Bulk>> {
         if let Some(origin) = self.origin.take_if(|_| position >= BULK_BYTES) {
-            self.bulk = Bulk::new(origin, self.is_finished);
+            self.bulk = Some(Bulk::new(origin, self.is_finished));
         }
         self.bulk.as_ref()
     }

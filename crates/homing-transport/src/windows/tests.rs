@@ -2,11 +2,13 @@ use std::time::Duration;
 
 use homing_base::{Mono, cbor};
 
+use super::budget::Budget;
 use super::control::Header;
 use super::limits::*;
-use super::sizing::{Claim, Growth, Rounds, is_long};
+use super::sizing::{Claim, ConnectionWindow, Growth, Rounds, is_long};
 use super::*;
 use crate::StreamHeader;
+use crate::limits::STREAMS_WINDOW_BYTES;
 
 const RTT: Duration = Duration::from_millis(200);
 const STALLED: Claim = Claim { is_behind: true, is_striped: false, grown_bytes: 0 };
