@@ -26,7 +26,7 @@ pub struct Site {
 pub enum Packets {
     /// TCP and UDP.
     All,
-    /// UDP.
+    /// All UDP packets.
     Udp,
     /// TCP, except from and to this port.
     TcpExcept(u16),

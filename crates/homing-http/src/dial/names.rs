@@ -1,6 +1,6 @@
 //! Shares the system resolver's answers within the process.
 //!
-//! A name has at most one look-up at a time, which runs to its end whoever still waits. The last
+//! A name has at most one look-up at a time, which runs to its end even if nobody waits. The last
 //! good addresses stand in while the resolver is slow or failing (RFC 8767).
 
 use std::collections::BTreeMap;

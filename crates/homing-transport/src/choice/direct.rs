@@ -32,6 +32,8 @@ const STAY_MIN: Duration = Duration::from_secs(1);
 const STAY_SLOW_MIN: Duration = Duration::from_secs(8);
 /// The longest stay.
 const STAY_MAX: Duration = Duration::from_secs(32);
+/// The silence that ends a stay. It is longer than on a direct path, since the other way was bad too.
+const STAY_SILENCE_MAX: Duration = Duration::from_millis(800);
 /// A path that fails this soon after the return has not healed, so the next stay is twice as long.
 const RELAPSE: Duration = Duration::from_secs(4);
 /// How long a slow path is kept after the detour was no better. It doubles each time.
@@ -75,7 +77,7 @@ pub(crate) struct Choice {
     stay: Option<Stay>,
     /// The length of the latest stay that this side has chosen.
     last_stay: Duration,
-    /// Until when a move is under way, so that the old path's fault is no news.
+    /// Until when a move is under way, so that the old path's fault is expected.
     moving_until: Mono,
     /// Set from the loss of a direct path until there is one again.
     search: Option<Search>,
@@ -145,7 +147,8 @@ impl Choice {
         let stay = self.stay.get_or_insert(Stay { until, rate_before: None });
         stay.until = stay.until.max(until);
         self.fault = Some(fault);
-        if matches!(self.route, Route::Direct(_)) && now >= self.moving_until {
+        // If this side has missed a return, its old detour is closed and has to be opened again.
+        if now >= self.moving_until {
             self.moving_until = now.after(MOVE_TIME);
             self.actions.push(Action::Move);
         }
@@ -261,10 +264,12 @@ impl Choice {
             if is_no_better {
                 self.trial_pause = (2 * self.trial_pause).clamp(TRIAL_PAUSE_MIN, TRIAL_PAUSE_MAX);
                 self.next_trial = now.after(self.trial_pause);
-            }
-            if is_silent || is_no_better {
-                self.stay = None;
                 self.actions.push(Action::Tell(fault, Duration::ZERO));
+            }
+            // The peer is not told of silence, because that would only arrive if the relay worked.
+            let is_dead = self.gauge.silence(now) >= STAY_SILENCE_MAX && now >= self.moving_until;
+            if is_dead || is_no_better {
+                self.stay = None;
             }
         }
         let Some(search) = self.search.as_mut().filter(|_| self.stay.is_none()) else { return };

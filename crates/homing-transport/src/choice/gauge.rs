@@ -52,8 +52,13 @@ impl Gauge {
         }
         self.measure(now, traffic, rtt);
         self.sampled = now;
-        let is_silent = self.silent_since.is_some_and(|it| now.since(it) >= SILENCE_MAX + 2 * rtt);
+        let is_silent = self.silence(now) >= SILENCE_MAX + 2 * rtt;
         if is_silent { Some(PathFault::Silent) } else { self.fault }
+    }
+
+    /// Returns for how long nothing has been acknowledged, although something was sent.
+    pub(crate) fn silence(&self, now: Mono) -> Duration {
+        self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// Returns the bytes per second to which the path has lately held its sender.

@@ -1,6 +1,6 @@
 //! Keeps acknowledgements from before an outage out of the packets that follow it.
 //!
-//! noq 1.6 repeats the last acknowledgement of a path that has timed out. If the first copy was
+//! noq 1.6 repeats the last acknowledgement of a path that has been left. If the first copy was
 //! lost, the peer takes the whole outage for a round trip, and waits three times as long before it
 //! sends that path's lost data again. Neither noq nor iroh has a setting for this, so [`keys`] turns
 //! such a frame into padding before the packet is encrypted. To QUIC it is simply lost again.
@@ -9,8 +9,8 @@ pub(crate) mod keys;
 
 use std::time::Duration;
 
-/// The age from which an acknowledgement is left out. A path times out after 15 s.
-const AGE_MAX: Duration = Duration::from_secs(10);
+/// The age from which an acknowledgement is left out. A timely one is at most 25 ms old.
+const AGE_MAX: Duration = Duration::from_millis(500);
 /// The unit of a frame's delay, with the default exponent (RFC 9000 §18.2).
 const DELAY_UNIT_MICROS: u64 = 8;
 

@@ -160,3 +160,14 @@ fn the_peer_can_ask_for_the_detour_but_not_for_ever() {
     world.run(3, Path::Good, Path::Good);
     assert_eq!(world.route, DIRECT);
 }
+
+#[test]
+fn a_side_that_has_missed_the_return_follows_the_next_move() {
+    let mut world = World::new();
+    world.run(10, Path::Dead, Path::Good);
+    world.run(2, Path::Dead, Path::Dead);
+    world.choice.on_told(world.now, PathFault::Silent, STAY_MAX);
+    let actions = world.choice.sample(world.now, Route::Detour, Path::Dead.traffic(), RTT);
+    assert_eq!(actions, [Action::Move]);
+    assert!(world.choice.prefers_detour());
+}
