@@ -15,7 +15,7 @@ use homing_gateway::seldom;
 use homing_gateway::shared::{declining, is_upgrade, switching};
 use homing_streams::streams::Activity;
 use http_body_util::{Either, Full};
-use hyper::body::{Bytes, Incoming};
+use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
@@ -35,6 +35,9 @@ use super::record::{OptionalBody, Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tools::{RequestBody, ResponseBody};
 use super::{farewell, headers, origin, roots, sessions, shared, tools};
+
+/// The rest of a request's body that hyper can skip with one read. After more, it closes.
+const SKIPPED_BYTES_MAX: u64 = 8 << 10;
 
 /// The body of a response from a web server, a directory, the bridge or this node.
 pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
@@ -171,6 +174,7 @@ pub(super) async fn answer_counted(
     let mut record = Record::begin(&context.calls, &mut request);
     let (is_get, is_http1) =
         (request.method() == Method::GET, request.version() != Version::HTTP_2);
+    let length = request.body().size_hint().lower();
     let wants_farewell = farewell::is_wanted(&request);
     let grpc = guard::grpc_type(request.headers());
     let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
@@ -184,6 +188,9 @@ pub(super) async fn answer_counted(
     let is_last = tally.on_response(&response) && context.may_call_by_tag();
     // A kept connection would pass the streams that wait for its place.
     let is_last = is_last || context.place.is_wanted();
+    // The caller's next request would cross the close that follows an early refusal.
+    let unread = length.saturating_sub(record.received.load(Ordering::Relaxed));
+    let is_last = is_last || (unread > SKIPPED_BYTES_MAX && !response.status().is_success());
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         activity.set_http(false);
     } else if is_http1 && (is_last || context.host.streams.is_draining()) {
