@@ -96,7 +96,7 @@ impl Monitor {
             _ = connection.closed() => {}
             () = retired.notified() => self.retired = None,
         }
-        self.history.restart(link.heard_at(), counts(&connection));
+        self.history.restart(clock::since_boot(), link.heard_at(), counts(&connection));
         Some(())
     }
 

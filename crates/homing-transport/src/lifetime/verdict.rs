@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_core::limits::{SILENCE_GRACE, SILENCE_PROBE};
 
 use crate::limits::{
     DEPARTURE_GAP_MAX, STREAM_CHECK_PERIOD, STREAM_EXIT_GRACE, STREAM_LINGER, STREAM_PING_AFTER,
@@ -42,7 +43,7 @@ pub(super) enum Verdict {
     Exited,
 }
 
-/// What the checks have seen. Durations count checks, so a pause of this process adds nothing.
+/// What the checks have seen. Each adds one period, however long this process was paused.
 #[derive(Debug, Default)]
 pub(super) struct History {
     counts: Counts,
@@ -55,8 +56,11 @@ pub(super) struct History {
 
 impl History {
     /// Starts again, after a link that last heard the peer at `heard_at`.
-    pub(super) fn restart(&mut self, heard_at: Mono, counts: Counts) {
-        *self = Self { counts, heard_at: heard_at.max(self.heard_at), ..Self::default() };
+    pub(super) fn restart(&mut self, now: Mono, heard_at: Mono, counts: Counts) {
+        let heard_at = heard_at.max(self.heard_at);
+        // A link that has lagged ends late, which must not put off the verdict as well.
+        let silent = now.since(heard_at).saturating_sub(SILENCE_PROBE + SILENCE_GRACE);
+        *self = Self { counts, heard_at, silent, ..Self::default() };
     }
 
     /// Takes the counts once in every [`STREAM_CHECK_PERIOD`].
