@@ -24,6 +24,8 @@ const OUTAGE: Duration = Duration::from_secs(65);
 const RELAY_OUTAGE: Duration = Duration::from_secs(40);
 /// The time within which agents are back at a relay that has returned.
 const RELAY_RETURN: Duration = Duration::from_secs(3);
+/// If the direct path returns first, QUIC notices what the relayed one has lost only at this interval.
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Longer than the silence after which a peer is reported as offline.
 const SPIKE: Duration = Duration::from_millis(2_500);
 
@@ -68,7 +70,7 @@ fn total_outage(notes: &mut Notes, layout: Layout) -> Result<()> {
     let lasted = began.elapsed();
     let pause = bed.work.pauses_since(began)?.homing;
     ensure!(pause > OUTAGE / 2, "the outage stopped the streams for only {}", ms(pause));
-    bed.work.finish_within(notes, lasted + PAUSE_LIMIT)
+    bed.work.finish_within(notes, lasted + KEEP_ALIVE + PAUSE_LIMIT)
 }
 
 /// A relay that has been away for long must still be the fallback of connections that were open.
