@@ -56,7 +56,7 @@ impl PacketKey for WrappedKey {
         header: &[u8],
         payload: &mut [u8],
     ) -> Result<Tag, Error> {
-        super::blank(payload);
+        super::blank(path, payload);
         self.0.encrypt_in_place_for_path(path, number, header, payload)
     }
 

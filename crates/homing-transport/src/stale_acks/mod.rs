@@ -21,26 +21,29 @@ const WITHOUT_BODY: [u8; 3] = [0x01, 0x1e, 0x1f];
 const PATH_ACK: u8 = 0x3e;
 const PATH_ACK_ECN: u8 = 0x3f;
 
-/// Overwrites the stale acknowledgements at the start of an outgoing packet's frames.
-fn blank(mut frames: &mut [u8]) {
-    while let Some((length, age)) = measure(frames) {
+/// Overwrites the stale acknowledgements at the start of the frames of a packet on `path`.
+///
+/// Those for that path itself always pass. With full windows, both sides acknowledge only in their
+/// rare probes, and would otherwise wait for each other for ever.
+fn blank(path: u32, mut frames: &mut [u8]) {
+    while let Some((length, is_stale)) = measure(path, frames) {
         let (frame, rest) = frames.split_at_mut(length);
-        if age >= AGE_MAX {
+        if is_stale {
             frame.fill(PADDING);
         }
         frames = rest;
     }
 }
 
-/// Returns the length and age of the first frame, or `None` if no acknowledgement is left.
-fn measure(frames: &[u8]) -> Option<(usize, Duration)> {
+/// Returns the first frame's length and whether it is stale, or `None` if no acknowledgement is left.
+fn measure(path: u32, frames: &[u8]) -> Option<(usize, bool)> {
     let (kind, mut rest) = frames.split_first()?;
     let ecn_counts = match *kind {
         PATH_ACK => 0,
         PATH_ACK_ECN => 3,
-        _ => return WITHOUT_BODY.contains(kind).then_some((1, Duration::ZERO)),
+        _ => return WITHOUT_BODY.contains(kind).then_some((1, false)),
     };
-    let _path = take_integer(&mut rest)?;
+    let acknowledged_path = take_integer(&mut rest)?;
     let _largest = take_integer(&mut rest)?;
     let delay = take_integer(&mut rest)?;
     let further_ranges = take_integer(&mut rest)?;
@@ -49,7 +52,7 @@ fn measure(frames: &[u8]) -> Option<(usize, Duration)> {
         take_integer(&mut rest)?;
     }
     let age = Duration::from_micros(delay.saturating_mul(DELAY_UNIT_MICROS));
-    Some((frames.len() - rest.len(), age))
+    Some((frames.len() - rest.len(), age >= AGE_MAX && acknowledged_path != u64::from(path)))
 }
 
 /// Reads a variable-length integer (RFC 9000 §16).
@@ -74,12 +77,19 @@ mod tests {
     #[test]
     fn only_a_stale_acknowledgement_becomes_padding() {
         let mut frames = [PING, FRESH, STALE, FRESH, STREAM, STALE].concat();
-        blank(&mut frames);
+        blank(1, &mut frames);
         assert_eq!(frames, [PING, FRESH, &[PADDING; STALE.len()], FRESH, STREAM, STALE].concat());
     }
 
     #[test]
+    fn a_late_acknowledgement_passes_on_its_own_path() {
+        let mut frames = STALE.to_vec();
+        blank(0, &mut frames);
+        assert_eq!(frames, STALE);
+    }
+
+    #[test]
     fn an_incomplete_frame_is_left_alone() {
-        assert!((0..STALE.len()).all(|length| measure(&STALE[..length]).is_none()));
+        assert!((0..STALE.len()).all(|length| measure(1, &STALE[..length]).is_none()));
     }
 }
