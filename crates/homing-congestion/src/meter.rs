@@ -15,6 +15,8 @@ use parking_lot::Mutex;
 const BUSY_MAX: Duration = Duration::from_millis(150);
 /// The same for silence, with a round trip on top. A peer may hold an acknowledgement for 25 ms.
 const SILENCE_MAX: Duration = Duration::from_millis(40);
+/// The pause after which a packet on a silent path is a retry, which cannot congest anything.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The room that one packet needs in a window.
 const PACKET_BYTES: u64 = 1_500;
 
@@ -114,7 +116,12 @@ impl Controller for Metered {
     fn on_packet_sent(&mut self, now: Instant, bytes: u16, number: u64) {
         self.meter.update(|readings| {
             let first = *readings.first_unanswered.get_or_insert(now);
-            readings.traffic.unanswered = now.saturating_duration_since(first);
+            let unanswered = now.saturating_duration_since(first);
+            // Ten vain challenges would fill a new path's window, and leave no room to answer the peer's.
+            if unanswered >= readings.traffic.unanswered + RETRY_PAUSE && !readings.is_held {
+                readings.probe_bytes += u64::from(bytes);
+            }
+            readings.traffic.unanswered = unanswered;
         });
         self.inner.on_packet_sent(now, bytes, number);
     }
@@ -211,5 +218,24 @@ impl Controller for Metered {
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Congestion;
+
+    #[test]
+    fn slow_retries_do_not_use_up_a_window_but_a_burst_does() {
+        for (pause, has_room) in [(Duration::from_secs(2), true), (Duration::from_millis(1), false)]
+        {
+            let start = Instant::now();
+            let mut controller = Congestion::Auto.factory().build(start, 1_200);
+            for number in 0..60 {
+                controller.on_packet_sent(start + pause * number, 1_200, number.into());
+            }
+            assert_eq!(controller.window() > 61 * 1_200, has_room);
+        }
     }
 }
