@@ -88,7 +88,7 @@ impl Monitor {
     async fn sleep_while_linked(&mut self) -> Option<()> {
         let retired = self.retired.clone()?;
         let shared = self.shared.upgrade()?;
-        let link = shared.links.handle(*shared.links.ids_with(self.endpoint).last()?)?;
+        let link = self.link(&shared)?;
         let connection = self.connection(&shared)?;
         drop(shared);
         tokio::select! {
@@ -112,6 +112,7 @@ impl Monitor {
             is_superseded: shared.streams.draining().contains(&endpoint),
         });
         let expects_streams = self.retired.is_some() && shared.links.reaches(endpoint);
+        let is_vouched_for = self.retired.is_some() && self.link(&shared).is_some();
         match verdict {
             Verdict::Doubtful => probe(&shared, &connection),
             // Its keep-alives would cost both sides and their relay for ever. Only the dialler
@@ -120,7 +121,7 @@ impl Monitor {
                 drop(connection);
                 shared.streams.close_if_unused(endpoint, self.id);
             }
-            Verdict::Exited if !expects_streams => {
+            Verdict::Exited if !is_vouched_for => {
                 let peer = shared.admission.peer_of(endpoint).map(|peer| peer.fmt_short());
                 info!(peer, "the peer's daemon has exited; ending its streams");
                 shared.streams.abort_openings(endpoint);
@@ -129,6 +130,12 @@ impl Monitor {
             _ => {}
         }
         Some(verdict)
+    }
+
+    /// Returns the newest link on which the peer has spoken. The core does not probe any other.
+    fn link(&self, shared: &Shared) -> Option<LinkHandle> {
+        let ids = shared.links.ids_with(self.endpoint).into_iter();
+        ids.filter_map(|id| shared.links.handle(id)).rfind(|it| it.heard_at() > it.connected_at)
     }
 
     /// Returns the connection if it is open. Otherwise this takes it out of the pool.
