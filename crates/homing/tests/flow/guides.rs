@@ -68,7 +68,7 @@ macro_rules! guides {
 guides! {
     a2a anchoring attestation audit cards console content dns expose fleet_keys fleets forward
     getting_started keys lab mcp messages monitoring references registry replicas spot tool_rules
-    troubleshooting_calls
+    troubleshooting
 }
 
 #[test]

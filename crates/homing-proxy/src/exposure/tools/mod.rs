@@ -9,7 +9,7 @@
 //!
 //! HTTP requests enter at [`answer`], and the raw stream of a command at [`attach`]. The permit is
 //! read again for each message, so a change applies to running sessions.
-//! See docs/reference/tool-rules.md. Not here: rules for methods and paths ([`super::guard`]).
+//! See docs/reference/rules.md. Not here: rules for methods and paths ([`super::guard`]).
 
 mod batches;
 mod body;

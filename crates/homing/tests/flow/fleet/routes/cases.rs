@@ -5,7 +5,7 @@ use std::fmt;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-/// The ways to a service, as in docs/reference/routes.md.
+/// The ways to a service, as in docs/reference/rules.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Route {
     GatewayPath,
