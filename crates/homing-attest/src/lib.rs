@@ -8,7 +8,7 @@
 //!              vendor services ──refresh──► Cache ◄── import, export
 //! ```
 //! [`verify`] reads no clock, file or socket. It establishes what genuine hardware reported; the
-//! caller decides whether that is acceptable. `docs/design/attestation-checks.md` lists every
+//! caller decides whether that is acceptable. `docs/reference/evidence.md` lists every
 //! check.
 
 pub mod binding;

@@ -1,4 +1,4 @@
-//! The checks of `docs/design/attestation-checks.md`, on correctly signed evidence.
+//! The checks of `docs/reference/evidence.md`, on correctly signed evidence.
 
 use homing_base::attestation::EvidenceKind;
 use rcgen::{BasicConstraints, IsCa, KeyUsagePurpose};
