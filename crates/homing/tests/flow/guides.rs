@@ -67,8 +67,8 @@ macro_rules! guides {
 
 guides! {
     a2a anchoring attestation audit cards console content dns expose fleet_keys fleets forward
-    getting_started keys lab mcp messages monitoring references registry replicas spot tool_rules
-    troubleshooting
+    getting_started handshakes keys lab mcp messages monitoring references registry replicas spot
+    tool_rules troubleshooting
 }
 
 #[test]
