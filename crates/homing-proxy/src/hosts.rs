@@ -93,9 +93,7 @@ impl WatchedHost {
     }
 
     fn ack_time_max(&self) -> Duration {
-        let paths = self.connection.paths();
-        let rtt = paths.iter().find(|path| path.is_selected()).map(|path| path.rtt());
-        ACK_DELAY_MAX + 2 * rtt.unwrap_or_default()
+        ACK_DELAY_MAX + 2 * homing_transport::in_use::rtt(&self.connection)
     }
 
     /// Makes a new call, which tells a busy host from a dead one as every call does.

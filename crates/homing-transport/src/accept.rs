@@ -25,7 +25,7 @@ use crate::links::NewLink;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 use crate::types::{ALPN_MESH, ALPN_SHARED, ALPN_STREAM};
-use crate::{detour, early, limits, quic, spans, streams};
+use crate::{detour, in_use, limits, quic, spans, streams};
 
 /// Closes a `homing/stream/1` connection of an endpoint that was not admitted.
 pub(crate) const CLOSE_NOT_ADMITTED: VarInt = VarInt::from_u32(0x101);
@@ -104,7 +104,7 @@ async fn handle_incoming(
         detour::watch(&shared, &connection);
     }
     if let Some(promise) = promise {
-        promise.complete(early::rtt(&connection));
+        promise.complete(in_use::rtt(&connection));
     }
     match connection.alpn() {
         ALPN_MESH => accept_link(&shared, connection, door, &permit).await,

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use homing_base::Mono;
 use homing_system::clock;
-use iroh::endpoint::{Connection, Path};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -124,13 +123,6 @@ impl Drop for Handshake {
 /// Returns the promise of a handshake, which leaves time for the greetings of a link.
 fn implied_promise(rtt: Duration) -> Duration {
     PROMISE_MIN + 3 * rtt
-}
-
-/// Returns the round trip of the path in use.
-pub(crate) fn rtt(connection: &Connection) -> Duration {
-    let paths = connection.paths();
-    let used = paths.iter().find(Path::is_selected).or_else(|| paths.iter().next());
-    used.map(|path| path.rtt()).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ mod fleet_passes;
 mod greetings;
 pub mod health;
 mod https;
+pub mod in_use;
 mod keep_alive;
 pub mod lanes;
 mod lifetime;

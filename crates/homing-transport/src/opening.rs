@@ -22,7 +22,7 @@ use tracing::debug;
 
 use crate::accept::CLOSE_NOT_ADMITTED;
 use crate::activity::{acknowledgements, packets_received};
-use crate::early::{self, EarlyWindow};
+use crate::early::EarlyWindow;
 use crate::pool::{Slot, alive};
 use crate::reset::ResetCause;
 use crate::shared::Shared;
@@ -30,7 +30,7 @@ use crate::stream::{
     Acceptance, OpenedStream, StreamError, StreamHeader, read_frame, read_reply, write_frame,
 };
 use crate::types::ALPN_STREAM;
-use crate::{dial, limits, path, sharing, spans, streams};
+use crate::{dial, in_use, limits, path, sharing, spans, streams};
 
 /// Opens a stream; see [`crate::Transport::open_stream_within`].
 pub(crate) async fn open(
@@ -99,7 +99,7 @@ impl Opening<'_> {
             streams::register(self.shared, &connection);
             (connection, clock::since_boot())
         };
-        *slot.early.lock() = EarlyWindow::after_handshake(connected_at, early::rtt(&connection));
+        *slot.early.lock() = EarlyWindow::after_handshake(connected_at, in_use::rtt(&connection));
         *held = Some(connection.weak_handle());
         Ok((connection, was_there))
     }
@@ -157,7 +157,7 @@ impl Opening<'_> {
     ) -> Result<(OpenedStream, Acceptance), StreamError> {
         write_frame(&mut send, &homing_base::cbor::encode(self.header)).await?;
         let asked = clock::since_boot();
-        let may_send = slot.early.lock().on_header(asked, || early::rtt(connection));
+        let may_send = slot.early.lock().on_header(asked, || in_use::rtt(connection));
         let mut sender = EarlySender { send: &mut send, first: self.first.filter(|_| may_send) };
         let frame = tokio::select! {
             biased;

@@ -8,6 +8,7 @@ use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 
 use crate::detour::entry::is_direct;
+use crate::in_use;
 use crate::shared::Shared;
 
 /// A route to a peer.
@@ -39,7 +40,7 @@ pub struct PathView {
 /// Returns the paths of a connection, or `None` while none is selected.
 pub(crate) fn view(connection: &Connection, shared: &Shared) -> Option<PathView> {
     let paths = connection.paths();
-    let used = paths.iter().find(Path::is_selected).or_else(|| paths.iter().next())?;
+    let used = in_use::path(&paths)?;
     let stats = used.stats();
     // A detour and iroh's own relayed path are the same way.
     let is_other = |it: &Path<'_>| {

@@ -22,7 +22,8 @@ use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStre
 use minicbor::{Decode, Encode};
 use tracing::Span;
 
-use crate::early::{self, Promises};
+use crate::early::Promises;
+use crate::in_use;
 use crate::reset::ResetCause;
 
 /// The maximum size of a header or reply, excluding the length prefix.
@@ -236,7 +237,7 @@ impl IncomingStream {
     /// Lets the peer's next streams bring their first bytes, once this one is accepted.
     #[doc(hidden)]
     pub fn promise_answers(&mut self) {
-        let promise = self.promises.make(early::rtt(&self.connection));
+        let promise = self.promises.make(in_use::rtt(&self.connection));
         self.reply.promise_ms = Some(promise.as_millis() as u32);
     }
 

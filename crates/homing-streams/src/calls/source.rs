@@ -209,7 +209,7 @@ impl CallSource {
         let mut known = self.route.lock();
         if known.is_none_or(|(read, _)| now.since(read) > ROUTE_AGE_MAX)
             && let Some(connection) = self.connection.as_ref().and_then(|weak| weak.upgrade())
-            && let Some(path) = connection.paths().iter().find(|path| path.is_selected())
+            && let Some(path) = homing_transport::in_use::path(&connection.paths())
         {
             let is_direct = homing_transport::is_direct(&connection, &path);
             *known = Some((now, if is_direct { CallRoute::Direct } else { CallRoute::Relayed }));

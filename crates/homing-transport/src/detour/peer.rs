@@ -24,6 +24,7 @@ use super::table::Peer;
 use super::wire::{Frame, Signal};
 use crate::choice::direct::{Action, Route};
 use crate::doors::instance_of;
+use crate::in_use;
 use crate::pool::alive;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
@@ -212,7 +213,7 @@ impl Watcher {
 /// Returns the route of a connection, unless it is between two.
 fn route_of(connection: &Connection) -> Option<Route> {
     let paths = connection.paths();
-    let used = paths.iter().find(Path::is_selected)?;
+    let used = in_use::path(&paths).filter(Path::is_selected)?;
     Some(match used.remote_addr() {
         TransportAddr::Ip(address) if is_direct(connection, &used) => Route::Direct(*address),
         TransportAddr::Ip(_) => Route::Detour,
@@ -223,6 +224,6 @@ fn route_of(connection: &Connection) -> Option<Route> {
 /// Returns the meter and the round trip of the path that a connection uses.
 fn meter_of(connection: &Connection) -> Option<(Meter, Duration)> {
     let paths = connection.paths();
-    let used = paths.iter().find(Path::is_selected)?;
+    let used = in_use::path(&paths).filter(Path::is_selected)?;
     Some((Meter::of(connection.congestion_state(used.id())?)?, used.rtt()))
 }

@@ -37,9 +37,7 @@ use homing_base::cbor;
 use homing_base::limits::DIRECT_ADDRESSES_MAX;
 use homing_congestion::shortest_round_trip;
 use homing_system::{clock, task};
-use iroh::endpoint::{
-    Connection, ConnectionError, Path, RecvStream, SendStream, StoppedError, VarInt,
-};
+use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, StoppedError, VarInt};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{Span, debug};
@@ -47,6 +45,7 @@ use tracing::{Span, debug};
 use crate::choice::lane::{Arrivals, Verdict};
 use crate::doors::remote_of;
 use crate::health::LaneFault;
+use crate::in_use;
 use crate::path::{self, Via};
 use crate::shared::Shared;
 use crate::spans;
@@ -175,7 +174,7 @@ impl Candidate {
     /// Returns whether TCP is likely to do better than the stream's path.
     fn suits(&self, shared: &Shared) -> bool {
         let paths = self.connection.paths();
-        let used = paths.iter().find(Path::is_selected).or_else(|| paths.iter().next());
+        let used = in_use::path(&paths);
         match (path::view(&self.connection, shared).map(|view| view.via), used) {
             // A relay is reached over TCP too, by a longer way.
             (Some(Via::Relay(_)), _) => true,

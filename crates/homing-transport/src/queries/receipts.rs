@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Query;
 pub use super::readers::Reader;
-use crate::early;
+use crate::in_use;
 use crate::shared::Shared;
 
 /// How long a query waits for room, and for its first answer, with four round trips on top.
@@ -70,7 +70,7 @@ impl Drop for Registration {
 /// Waits until the peer has read `bytes` of a stream, or will not tell. `position` follows its reports.
 #[boxed]
 pub async fn request(connection: &Connection, stream: u64, bytes: u64, position: &AtomicU64) {
-    let patience = ANSWER_TIMEOUT + 4 * early::rtt(connection);
+    let patience = ANSWER_TIMEOUT + 4 * in_use::rtt(connection);
     let query = Query { bytes, stream: Some(stream) };
     let Ok(Some((send, mut recv))) = timeout(patience, query.send(connection)).await else {
         return;

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use homing_congestion::shortest_round_trip;
 use homing_system::{clock, task};
-use iroh::endpoint::{Connection, Path, ReadError, SendStream, WriteError};
+use iroh::endpoint::{Connection, ReadError, SendStream, WriteError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -16,7 +16,7 @@ use super::limits::{STRIPED_BYTES_MIN, WINDOW_BYTES_MIN};
 use super::sizing::{self, Claim, ConnectionWindow, Growth, Rounds};
 use super::stripes::{Reader, Writer};
 use super::table::Windows;
-use crate::early;
+use crate::in_use;
 use crate::received::Received;
 
 /// Where a stream belongs.
@@ -222,7 +222,7 @@ impl Bulk {
         if !rounds.is_due(position) {
             return None;
         }
-        rounds.sample(clock::since_boot(), position, || early::rtt(&self.origin.connection))
+        rounds.sample(clock::since_boot(), position, || in_use::rtt(&self.origin.connection))
     }
 
     /// Asks for stripes if a stream with so many `bytes` per round trip needs them.
@@ -238,8 +238,7 @@ impl Bulk {
         }
         let connection = &self.origin.connection;
         let paths = connection.paths();
-        let used = paths.iter().find(Path::is_selected).or_else(|| paths.iter().next());
-        let Some(path) = used else { return };
+        let Some(path) = in_use::path(&paths) else { return };
         // Writes may have filled only a buffer.
         let carried = if is_writing { bytes.min(path.stats().cwnd) } else { bytes };
         let is_fast = self.connection_window.lock().should_stripe(carried);
