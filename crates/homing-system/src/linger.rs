@@ -22,7 +22,7 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 const FLOOD_STALL_MAX: Duration = Duration::from_secs(2);
 /// The discarded input from which a program counts as uploading.
 pub const FLOOD_BYTES: u64 = 1 << 20;
-/// The time that a reader gets if there is no telling what it has read.
+/// The time that a reader gets if its progress is unknown.
 pub const GRACE: Duration = Duration::from_millis(100);
 /// How much input is discarded with one read.
 pub const DISCARD_BYTES: usize = 64 << 10;

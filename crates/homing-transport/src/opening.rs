@@ -201,7 +201,7 @@ impl Opening<'_> {
             // A peer whose link lags too is overloaded. If it is dead, the core closes that link.
             let is_busy = self.is_linked() && self.prompt_acknowledgements() <= acknowledged;
             if packets_received(connection) == packets && !is_busy {
-                // In an outage, a new connection would do no better.
+                // In an outage, a new connection would fail too.
                 if self.is_linked() || !self.has_time() {
                     self.shared.streams.retire(connection);
                 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! direct ──fault──► doubt ──the relay answers, the fault stays──► stay on the detour
-//!    ▲                                                               │ time is up, or it is no better
+//!    ▲                                                               │ time is up, or it is as slow
 //!    └───────────────────── a punch gets through ◄──── search ◄──────┘
 //! ```
 //! A path is only left for one that has just answered. So a pause of the peer, or a delay or outage
@@ -36,7 +36,7 @@ const STAY_MAX: Duration = Duration::from_secs(32);
 const STAY_SILENCE_MAX: Duration = Duration::from_millis(800);
 /// A path that fails this soon after the return has not healed, so the next stay is twice as long.
 const RELAPSE: Duration = Duration::from_secs(4);
-/// How long a slow path is kept after the detour was no better. It doubles each time.
+/// How long a slow path is kept after the detour was just as slow. It doubles each time.
 const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(60);
 const TRIAL_PAUSE_MAX: Duration = Duration::from_secs(1_800);
 /// The pauses between punches for a lost path. They grow with the time since the loss.
@@ -259,16 +259,16 @@ impl Choice {
         {
             let rates = stay.rate_before.zip(self.gauge.limit());
             // Then the bottleneck is on both ways, and the relay can be spared.
-            let is_no_better =
+            let is_as_slow =
                 !is_silent && rates.is_some_and(|(before, rate)| rate < before * 3 / 2);
-            if is_no_better {
+            if is_as_slow {
                 self.trial_pause = (2 * self.trial_pause).clamp(TRIAL_PAUSE_MIN, TRIAL_PAUSE_MAX);
                 self.next_trial = now.after(self.trial_pause);
                 self.actions.push(Action::Tell(fault, Duration::ZERO));
             }
             // The peer is not told of silence, because that would only arrive if the relay worked.
             let is_dead = self.gauge.silence(now) >= STAY_SILENCE_MAX && now >= self.moving_until;
-            if is_dead || is_no_better {
+            if is_dead || is_as_slow {
                 self.stay = None;
             }
         }
