@@ -4,7 +4,7 @@ use homing_base::RelayRef;
 use homing_core::message::Network;
 
 use crate::health::NetworkState;
-use crate::{Transport, Via, limits, network_watch, path};
+use crate::{Transport, limits, network_watch};
 
 impl Transport {
     /// Returns what the health conditions of the network are derived from.
@@ -27,12 +27,8 @@ impl Transport {
         if network.udp_v4 == Some(true) || network.udp_v6 == Some(true) {
             return network;
         }
-        let connections = self.shared.links.connections();
-        let direct = connections.iter().find_map(|it| match path::view(it, &self.shared)?.via {
-            Via::Direct(address) | Via::Predicted(address) => Some(address),
-            Via::Relay(_) => None,
-        });
-        match direct {
+        let direct = self.shared.links.any_direct_address();
+        match direct.map(|it| self.shared.ports.behind(it).unwrap_or(it)) {
             Some(address) if address.is_ipv4() => network.udp_v4 = Some(true),
             Some(_) => network.udp_v6 = Some(true),
             None => {}

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -26,15 +27,17 @@ use crate::doors::remote_of;
 use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use crate::link_handle::LinkHandle;
 use crate::shared::Shared;
-use crate::spans;
 use crate::tasks::Tasks;
 use crate::types::TransportEvent;
+use crate::{in_use, spans};
 
 /// All open links.
 #[derive(Default)]
 pub(crate) struct Links {
     table: Mutex<BTreeMap<LinkId, Link>>,
     by_endpoint: Mutex<BTreeSet<(InstanceId, LinkId)>>,
+    /// The remote addresses of the links that use a direct path.
+    direct: Mutex<BTreeMap<LinkId, SocketAddr>>,
     next: AtomicU64,
     tasks: Tasks,
     bytes: Mutex<MessageBytes>,
@@ -147,6 +150,20 @@ impl Links {
         let table = self.table();
         let mut main = table.values().filter(|link| link.door == Door::Main);
         main.any(|link| !has_direct_path(&link.handle.connection))
+    }
+
+    /// Returns the remote address of any direct path that a link uses.
+    pub(crate) fn any_direct_address(&self) -> Option<SocketAddr> {
+        self.direct.lock().values().next().copied()
+    }
+
+    fn note_path(&self, link: LinkId, direct: Option<SocketAddr>) {
+        // The table stays locked, so that a link that has just ended is not entered again.
+        let table = self.table();
+        match direct.filter(|_| table.contains_key(&link)) {
+            Some(address) => self.direct.lock().insert(link, address),
+            None => self.direct.lock().remove(&link),
+        };
     }
 
     /// Ends every link with an endpoint at once.
@@ -287,6 +304,7 @@ async fn read(
     record_peer();
     debug!(reason = end, "link down");
     shared.links.table().remove(&link);
+    shared.links.note_path(link, None);
     shared.links.by_endpoint.lock().remove(&(up.remote, link));
     handle.end(ByeReason::Idle);
     drop(recv);
@@ -382,11 +400,13 @@ async fn follow_path(
     door: Door,
     mut events: impl futures_util::Stream<Item = PathEvent> + Unpin,
 ) {
-    while let Some(is_direct) = shared.links.connection(link).as_ref().map(has_direct_path) {
+    while let Some(connection) = shared.links.connection(link) {
+        shared.links.note_path(link, in_use::direct_address(&connection));
         // Hole punching needs a fresh external address.
-        if door == Door::Main && !is_direct {
+        if door == Door::Main && !has_direct_path(&connection) {
             shared.main_used.notify_one();
         }
+        drop(connection);
         if events.next().await.is_none() {
             return;
         }
