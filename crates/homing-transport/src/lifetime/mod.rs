@@ -16,7 +16,7 @@ use homing_system::{clock, task};
 use iroh::TransportAddr;
 use iroh::endpoint::Connection;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::info;
 
 use self::verdict::{Counts, Evidence, History, Verdict};
@@ -26,7 +26,7 @@ use crate::link_handle::LinkHandle;
 use crate::shared::Shared;
 use crate::stream::RESET_REFUSED;
 use crate::tasks::Tasks;
-use crate::{activity, limits, path, spans};
+use crate::{activity, limits, path, queries, spans};
 
 /// Looks after a pooled connection until it closes. `retired` fires when it gets no more streams.
 pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection, retired: Arc<Notify>) {
@@ -59,7 +59,8 @@ pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHan
     });
 }
 
-/// Holds no handle between its checks, because that would keep an unused connection open.
+/// Accepts a host's queries between its checks. Another task's handle would keep an unused connection
+/// open.
 struct Monitor {
     shared: Weak<Shared>,
     endpoint: InstanceId,
@@ -79,7 +80,7 @@ impl Monitor {
             if verdict != Verdict::Doubtful {
                 self.sleep_while_linked().await;
             }
-            sleep(limits::STREAM_CHECK_PERIOD).await;
+            self.sleep_until_check().await?;
             verdict = self.check()?;
         }
     }
@@ -93,10 +94,18 @@ impl Monitor {
         drop(shared);
         tokio::select! {
             () = link.ended() => {}
-            _ = connection.closed() => {}
+            () = queries::accept_until_closed(&self.shared, &connection) => {}
             () = retired.notified() => self.retired = None,
         }
         self.history.restart(clock::since_boot(), link.heard_at(), counts(&connection));
+        Some(())
+    }
+
+    /// Returns `None` if the connection has closed.
+    async fn sleep_until_check(&self) -> Option<()> {
+        let connection = self.connection(&*self.shared.upgrade()?)?;
+        let closed = queries::accept_until_closed(&self.shared, &connection);
+        timeout(limits::STREAM_CHECK_PERIOD, closed).await.ok();
         Some(())
     }
 

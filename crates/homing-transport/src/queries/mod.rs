@@ -55,13 +55,16 @@ impl Query {
     }
 }
 
-/// Answers a host's queries. It may open no other streams on a connection that this side has dialled.
-async fn accept(shared: Weak<Shared>, connection: Connection) {
-    while let Ok(halves) = connection.accept_bi().await
+/// Answers a host's queries until the connection closes. It may open no other streams on a connection
+/// that this side has dialled. On any other, `streams` accepts the queries and this only waits.
+pub(crate) async fn accept_until_closed(shared: &Weak<Shared>, connection: &Connection) {
+    while connection.side().is_client()
+        && let Ok(halves) = connection.accept_bi().await
         && let Some(shared) = shared.upgrade()
     {
         task::spawn(serve(shared, connection.clone(), halves));
     }
+    connection.closed().await;
 }
 
 async fn serve(shared: Arc<Shared>, connection: Connection, halves: (SendStream, RecvStream)) {

@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 
 use iroh::endpoint::Connection;
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
 
 /// The holder of a stream.
 pub trait Reader: Send + Sync {
@@ -23,15 +22,11 @@ pub trait Reader: Send + Sync {
 #[derive(Default)]
 pub(crate) struct Readers(pub(super) Mutex<BTreeMap<usize, ConnectionReaders>>);
 
-#[derive(Default)]
-pub(super) struct ConnectionReaders {
-    pub(super) streams: BTreeMap<u64, Weak<dyn Reader>>,
-    /// Accepts a host's queries. It ends with the last stream, because it holds the connection open.
-    pub(super) acceptor: JoinSet<()>,
-}
+/// The streams of one connection, by QUIC ID.
+type ConnectionReaders = BTreeMap<u64, Weak<dyn Reader>>;
 
 impl Readers {
     pub(super) fn find(&self, connection: &Connection, stream: u64) -> Option<Arc<dyn Reader>> {
-        self.0.lock().get(&connection.stable_id())?.streams.get(&stream)?.upgrade()
+        self.0.lock().get(&connection.stable_id())?.get(&stream)?.upgrade()
     }
 }

@@ -7,7 +7,6 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use homing_system::task::SpawnBoxed;
 use homing_system::{boxed, clock, linger};
 use iroh::endpoint::{Connection, SendStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -45,11 +44,7 @@ impl Receipts {
     ) -> Registration {
         if let Some(shared) = self.0.upgrade() {
             let mut all = shared.readers.0.lock();
-            let readers = all.entry(connection.stable_id()).or_default();
-            readers.streams.insert(stream, reader);
-            if readers.acceptor.is_empty() && connection.side().is_client() {
-                readers.acceptor.spawn_boxed(super::accept(self.0.clone(), connection.clone()));
-            }
+            all.entry(connection.stable_id()).or_default().insert(stream, reader);
         }
         Registration { shared: self.0.clone(), connection: connection.stable_id(), stream }
     }
@@ -60,8 +55,8 @@ impl Drop for Registration {
         let Some(shared) = self.shared.upgrade() else { return };
         let mut all = shared.readers.0.lock();
         let Some(readers) = all.get_mut(&self.connection) else { return };
-        readers.streams.remove(&self.stream);
-        if readers.streams.is_empty() {
+        readers.remove(&self.stream);
+        if readers.is_empty() {
             all.remove(&self.connection);
         }
     }
