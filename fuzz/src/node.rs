@@ -22,6 +22,7 @@ pub const TARGETS: &[Target] = &[
     ("fleet_policy_file", fleet_policy_file),
     ("key_file", key_file),
     ("detour_frame", detour_frame),
+    ("stale_acks", stale_acks),
     ("lane_frames", lane_frames),
     ("no_proxy", no_proxy),
     ("peer_spelling", peer_spelling),
@@ -121,6 +122,11 @@ pub fn relay_frame(data: &[u8]) {
 /// Fuzzes the frames of detours.
 pub fn detour_frame(data: &[u8]) {
     homing_node::fuzzing::read_detour_frame(data);
+}
+
+/// Fuzzes the removal of stale acknowledgements from QUIC packets.
+pub fn stale_acks(data: &[u8]) {
+    homing_node::fuzzing::blank_stale_acks(data);
 }
 
 /// Fuzzes the offers, frames and records of TCP lanes.

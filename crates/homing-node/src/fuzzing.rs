@@ -9,7 +9,7 @@ use homing_streams::http1::{Head, Next, Parts, Reader};
 
 pub use homing_proxy::exposure::tools::fuzzing::{has_method_field, is_other_data, judge, sift};
 pub use homing_transport::lanes::fuzzing::read_lane;
-pub use homing_transport::{read_detour_frame, read_relay_frame};
+pub use homing_transport::{blank_stale_acks, read_detour_frame, read_relay_frame};
 
 /// Returns the heads, bodies and ends that are found in one direction of an HTTP/1 connection.
 #[must_use]

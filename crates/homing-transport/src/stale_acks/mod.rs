@@ -4,6 +4,7 @@
 //! lost, the peer takes the whole outage for a round trip, and waits three times as long before it
 //! sends that path's lost data again. Neither noq nor iroh has a setting for this, so [`keys`] turns
 //! such a frame into padding before the packet is encrypted. To QUIC it is simply lost again.
+//! See `docs/design/paths.md`.
 
 pub(crate) mod keys;
 
@@ -63,8 +64,27 @@ fn take_integer(bytes: &mut &[u8]) -> Option<u64> {
     Some(integer[1..].iter().fold(u64::from(first & 0x3f), |sum, it| (sum << 8) | u64::from(*it)))
 }
 
+/// Blanks `bytes` as the frames of a packet, for the fuzz target `stale_acks`.
+///
+/// # Panics
+/// If anything changes but whole acknowledgements that become padding.
+pub fn blank_stale_acks(bytes: &[u8]) {
+    let mut blanked = bytes.to_vec();
+    blank(1, &mut blanked);
+    let mut checked = 0;
+    while let Some(start) = (checked..bytes.len()).find(|at| bytes[*at] != blanked[*at]) {
+        assert!([PATH_ACK, PATH_ACK_ECN].contains(&bytes[start]));
+        let (length, is_stale) = measure(1, &bytes[start..]).expect("only whole frames change");
+        checked = start + length;
+        assert!(is_stale && blanked[start..checked].iter().all(|it| *it == PADDING));
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
     use super::*;
 
     /// It is 25 s old, and has two ranges.
@@ -91,5 +111,47 @@ mod tests {
     #[test]
     fn an_incomplete_frame_is_left_alone() {
         assert!((0..STALE.len()).all(|length| measure(1, &STALE[..length]).is_none()));
+    }
+
+    proptest! {
+        #[test]
+        fn any_acknowledgements_are_blanked_whole_and_data_never(
+            acknowledgements in vec(acknowledgement(), 0..5),
+            data in vec(any::<u8>(), 0..40),
+        ) {
+            let mut frames = Vec::new();
+            let mut expected = Vec::new();
+            let stream = ([STREAM, &data].concat(), false);
+            for (frame, is_stale) in acknowledgements.into_iter().chain([stream]) {
+                expected.extend(frame.iter().map(|it| if is_stale { PADDING } else { *it }));
+                frames.extend(frame);
+            }
+            blank_stale_acks(&frames);
+            blank(1, &mut frames);
+            prop_assert_eq!(frames, expected);
+        }
+    }
+
+    /// Generates a frame, and whether it is stale on path 1.
+    fn acknowledgement() -> impl Strategy<Value = (Vec<u8>, bool)> {
+        let integer = (any::<u64>(), 2..64_u32).prop_map(|(bits, shift)| bits >> shift);
+        let parts = (0..3_u64, any::<bool>(), any::<bool>(), 0..4_usize, vec(integer, 12));
+        parts.prop_map(|(path, is_old, has_ecn, ranges, numbers)| {
+            let delay = if is_old { numbers[0].max(250_000) } else { numbers[0] % 62_500 };
+            let kind = if has_ecn { PATH_ACK_ECN } else { PATH_ACK };
+            let head = [kind.into(), path, numbers[1], delay, ranges as u64];
+            let tail = &numbers[2..3 + 2 * ranges + 3 * usize::from(has_ecn)];
+            (encode(&[&head[..], tail].concat()), is_old && path != 1)
+        })
+    }
+
+    fn encode(integers: &[u64]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for integer in integers {
+            let size = (0..4_u64).find(|size| integer >> ((8_u64 << size) - 2) == 0).unwrap();
+            let marked = integer | (size << ((8_u64 << size) - 2));
+            bytes.extend(&marked.to_be_bytes()[8 - (1_usize << size)..]);
+        }
+        bytes
     }
 }
