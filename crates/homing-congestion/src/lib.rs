@@ -7,6 +7,7 @@
 //! This crate is internal: its public items may change in any release.
 
 mod controller;
+mod full_packets;
 mod meter;
 
 use std::fmt;

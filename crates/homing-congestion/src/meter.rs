@@ -11,6 +11,8 @@ use noq::congestion::{Controller, ControllerFactory, ControllerMetrics};
 use noq_proto::RttEstimator;
 use parking_lot::Mutex;
 
+use crate::full_packets::FullPackets;
+
 /// How long a path may be busy before its meter rings.
 const BUSY_MAX: Duration = Duration::from_millis(150);
 /// The same for silence, with a round trip on top. A peer may hold an acknowledgement for 25 ms.
@@ -32,6 +34,9 @@ pub struct Traffic {
     /// The time between the first and the last packet since the latest acknowledgement. QUIC
     /// repeats an unanswered packet, so this grows on a dead path even if nothing new is written.
     pub unanswered: Duration,
+    /// Whether the latest full packets were lost although a smaller one passed, and more are waiting
+    /// for an answer.
+    pub loses_full_packets: bool,
 }
 
 /// The measurements of one path.
@@ -41,6 +46,7 @@ pub struct Meter(Arc<Mutex<Readings>>);
 #[derive(Debug, Default)]
 struct Readings {
     traffic: Traffic,
+    full_packets: FullPackets,
     first_unanswered: Option<Instant>,
     busy_since: Option<Instant>,
     shortest_round_trip: Option<Duration>,
@@ -64,6 +70,8 @@ impl Meter {
     pub fn read(&self, bell: &Waker) -> Traffic {
         let mut readings = self.0.lock();
         readings.bell = Some(bell.clone());
+        readings.traffic.loses_full_packets =
+            readings.full_packets.are_lost() && readings.full_packets.are_in_flight();
         let unanswered = readings.traffic.unanswered;
         std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
     }
@@ -102,7 +110,9 @@ pub(crate) struct MeteredConfig(pub(crate) Arc<dyn ControllerFactory + Send + Sy
 
 impl ControllerFactory for MeteredConfig {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        Box::new(Metered { inner: self.0.clone().build(now, mtu), meter: Meter::default() })
+        let meter = Meter::default();
+        meter.0.lock().full_packets = FullPackets::new(mtu);
+        Box::new(Metered { inner: self.0.clone().build(now, mtu), meter })
     }
 }
 
@@ -115,6 +125,7 @@ struct Metered {
 impl Controller for Metered {
     fn on_packet_sent(&mut self, now: Instant, bytes: u16, number: u64) {
         self.meter.update(|readings| {
+            readings.full_packets.on_sent(bytes.into(), number);
             let first = *readings.first_unanswered.get_or_insert(now);
             let unanswered = now.saturating_duration_since(first);
             // Ten vain challenges would fill a new path's window, and leave no room to answer the peer's.
@@ -136,6 +147,7 @@ impl Controller for Metered {
         rtt: &RttEstimator,
     ) {
         self.meter.update(|readings| {
+            readings.full_packets.on_delivered(bytes, number);
             readings.first_unanswered = None;
             readings.is_held = false;
             readings.probe_bytes = 0;
@@ -152,7 +164,10 @@ impl Controller for Metered {
     }
 
     fn on_packet_lost(&mut self, bytes: u16, number: u64, now: Instant) {
-        self.meter.update(|readings| readings.traffic.lost += u64::from(bytes));
+        self.meter.update(|readings| {
+            readings.full_packets.on_lost(bytes.into(), number);
+            readings.traffic.lost += u64::from(bytes);
+        });
         self.inner.on_packet_lost(bytes, number, now);
     }
 
@@ -191,6 +206,7 @@ impl Controller for Metered {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
+        self.meter.0.lock().full_packets = FullPackets::new(mtu);
         self.inner.on_mtu_update(mtu);
     }
 

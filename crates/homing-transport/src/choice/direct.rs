@@ -22,6 +22,9 @@ const ASK_PAUSE_MIN: Duration = Duration::from_millis(400);
 const ASK_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// By how much the relay's answer must beat the direct path's.
 const LEAD_MIN: Duration = Duration::from_millis(25);
+/// How long a lossy path is doubted, with a round trip on top. QUIC repairs a single burst in that
+/// time, and on a short path it also finds a smaller packet size.
+const REPAIR_TIME: Duration = Duration::from_millis(300);
 /// How long a silent path is doubted before another direct one is sought.
 const OTHER_PATH_AFTER: Duration = Duration::from_millis(1_500);
 /// The time for moving to the detour, with eight of its round trips on top.
@@ -221,7 +224,8 @@ impl Choice {
         let age = now.since(doubt.since);
         if let Some((answered, rtt)) = doubt.answer {
             // What has delayed this answer, such as a busy peer, may be delaying the other too.
-            if now.since(answered) >= LEAD_MIN + rtt.saturating_sub(2 * direct_rtt) {
+            let has_lead = now.since(answered) >= LEAD_MIN + rtt.saturating_sub(2 * direct_rtt);
+            if has_lead && (fault != PathFault::Lossy || age >= REPAIR_TIME + direct_rtt) {
                 self.leave(now, fault, rtt);
             }
             return;

@@ -9,7 +9,7 @@ use super::PathFault;
 
 /// How often a path is sampled while it needs a look.
 pub(crate) const SAMPLE_PERIOD: Duration = Duration::from_millis(200);
-/// The same during the first second of a silence.
+/// The same during the first second of a silence, or of the loss of full packets.
 const SAMPLE_PERIOD_SILENT: Duration = Duration::from_millis(50);
 /// The silence that is a fault, with two round trips on top. It is short because it can count four
 /// times: QUIC takes it for a round trip, and waits three of those before it repeats the last bytes.
@@ -26,6 +26,7 @@ const FAST_ENOUGH: u64 = 1_500_000;
 pub(crate) struct Gauge {
     sampled: Mono,
     silent_since: Option<Mono>,
+    loses_full_packets: bool,
     /// When the running span began, and its sum so far.
     span: Option<(Mono, Traffic)>,
     /// The bytes per second of the last span, if the path is what limited them.
@@ -52,8 +53,15 @@ impl Gauge {
         }
         self.measure(now, traffic, rtt);
         self.sampled = now;
+        self.loses_full_packets = traffic.loses_full_packets;
         let is_silent = self.silence(now) >= SILENCE_MAX + 2 * rtt;
-        if is_silent { Some(PathFault::Silent) } else { self.fault }
+        if is_silent {
+            Some(PathFault::Silent)
+        } else if self.loses_full_packets {
+            Some(PathFault::Lossy)
+        } else {
+            self.fault
+        }
     }
 
     /// Returns for how long nothing has been acknowledged, although something was sent.
@@ -63,13 +71,17 @@ impl Gauge {
 
     /// Returns the bytes per second to which the path has lately held its sender.
     pub(crate) fn limit(&self) -> Option<u64> {
-        self.limit
+        // Such a loss is known before a span has measured it.
+        self.limit.filter(|_| !self.loses_full_packets || self.fault.is_some())
     }
 
     /// Returns when the next sample is due, unless the path is at rest.
     pub(crate) fn due(&self) -> Option<Mono> {
         match self.silent_since {
             Some(since) if self.sampled.since(since) < Duration::from_secs(1) => {
+                Some(self.sampled.after(SAMPLE_PERIOD_SILENT))
+            }
+            None if self.loses_full_packets && self.fault.is_none() => {
                 Some(self.sampled.after(SAMPLE_PERIOD_SILENT))
             }
             None if self.span.is_none() => None,

@@ -119,6 +119,7 @@ impl Watcher {
             let traffic = meter.read(&bell);
             sum.delivered += traffic.delivered;
             sum.lost += traffic.lost;
+            sum.loses_full_packets |= traffic.loses_full_packets;
             sum.busy = sum.busy.max(traffic.busy);
             sum.unanswered = sum.unanswered.max(traffic.unanswered);
             rtt = rtt.max(round_trip);

@@ -24,6 +24,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs_binary: true,
         run: partly_dead,
     },
+    Scenario {
+        name: "timed::streams_outlast_a_black_hole_on_a_long_path",
+        needs_binary: true,
+        run: black_holes,
+    },
 ];
 
 /// A quarter of what the workload sends.
@@ -37,6 +42,10 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(8);
 const FAULT_TIME: Duration = Duration::from_secs(5);
 /// From the repair until the path is direct.
 const RETURN_LIMIT: Duration = Duration::from_secs(10);
+/// The delay of a long path in each direction.
+const LONG_DELAY: Duration = Duration::from_millis(100);
+/// The time in which a new long path finds its packet size, but not yet its rate.
+const YOUNG_PATH_AGE: Duration = Duration::from_millis(500);
 
 fn dead_or_throttled(notes: &mut Notes) -> Result<()> {
     side_by_side(
@@ -58,6 +67,31 @@ fn partly_dead(notes: &mut Notes) -> Result<()> {
             ("small packets only", &|notes| detour(notes, TwoNats, AAndB, SMALL_PACKETS_ONLY)),
         ],
     )
+}
+
+fn black_holes(notes: &mut Notes) -> Result<()> {
+    side_by_side(
+        notes,
+        &[
+            ("both ways", &|notes| black_hole(notes, AAndB, Effect::Mtu(1_400))),
+            ("towards the caller", &|notes| black_hole(notes, BToA, Effect::Mtu(1_280))),
+            ("small packets only", &|notes| black_hole(notes, AAndB, SMALL_PACKETS_ONLY)),
+        ],
+    )
+}
+
+/// The hole opens on a young path. Its senders have a backlog, so all their packets are full.
+fn black_hole(notes: &mut Notes, span: Span, effect: Effect) -> Result<()> {
+    let mut bed = Testbed::start(TwoNats)?;
+    let cut = bed.impair(AAndB, Packets::Udp, Effect::Drop)?;
+    until_carried_by(&bed, "relay")?;
+    bed.impair(Span::Everywhere, Packets::All, Effect::Delay(LONG_DELAY))?;
+    bed.heal(cut)?;
+    until("the path is direct", || Ok(path_kind(&bed.a.agent, "agent-b")? == "direct"))?;
+    thread::sleep(YOUNG_PATH_AGE);
+    bed.impair(span, Packets::Udp, effect)?;
+    thread::sleep(FAULT_TIME);
+    bed.work.finish_within(notes, PAUSE_LIMIT)
 }
 
 fn detour(notes: &mut Notes, layout: Layout, span: Span, effect: Effect) -> Result<()> {

@@ -11,11 +11,14 @@ enum Path {
     Good,
     Dead,
     SmallPacketsOnly,
+    /// QUIC's probes pass and carry data, but full packets do not.
+    BlackHole,
     Throttled,
 }
 
 impl Path {
-    const ALL: [Self; 4] = [Self::Good, Self::Dead, Self::SmallPacketsOnly, Self::Throttled];
+    const ALL: [Self; 5] =
+        [Self::Good, Self::Dead, Self::BlackHole, Self::SmallPacketsOnly, Self::Throttled];
 
     fn traffic(self) -> Traffic {
         let none = Traffic::default();
@@ -23,6 +26,9 @@ impl Path {
             Self::Good => Traffic { delivered: 1_000_000, ..none },
             Self::Dead => Traffic { unanswered: SAMPLE_PERIOD, ..none },
             Self::SmallPacketsOnly => Traffic { delivered: 100, lost: 2_400, ..none },
+            Self::BlackHole => {
+                Traffic { delivered: 2_400, lost: 4_400, loses_full_packets: true, ..none }
+            }
             Self::Throttled => Traffic { delivered: 25_000, busy: SAMPLE_PERIOD, ..none },
         }
     }
@@ -121,6 +127,24 @@ fn a_dead_path_is_left_for_a_good_one_whatever_came_before() {
             }
         }
     }
+}
+
+#[test]
+fn a_black_hole_is_left_within_a_second() {
+    let mut world = World::new();
+    world.run(1, Path::BlackHole, Path::Good);
+    assert_eq!(world.choice.fault(), Some(PathFault::Lossy));
+}
+
+#[test]
+fn a_lost_burst_moves_nothing_even_if_the_relay_answers_first() {
+    let mut world = World::new();
+    let traffic = Path::BlackHole.traffic();
+    assert_eq!(world.choice.sample(world.now, DIRECT, traffic, RTT), [Action::Ask]);
+    world.choice.on_answer(world.now.after(RTT), world.now);
+    assert_eq!(world.choice.sample(world.now.after(4 * RTT), DIRECT, traffic, RTT), []);
+    world.run(3, Path::Good, Path::Good);
+    assert_eq!(world.actions, []);
 }
 
 #[test]
