@@ -47,6 +47,7 @@ pub struct Meter(Arc<Mutex<Readings>>);
 struct Readings {
     traffic: Traffic,
     full_packets: FullPackets,
+    is_being_left: bool,
     first_unanswered: Option<Instant>,
     busy_since: Option<Instant>,
     shortest_round_trip: Option<Duration>,
@@ -74,6 +75,12 @@ impl Meter {
             readings.full_packets.are_lost() && readings.full_packets.are_in_flight();
         let unanswered = readings.traffic.unanswered;
         std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
+    }
+
+    /// While this is set, a path that loses its full packets sends only probes. Otherwise the oldest
+    /// data would be lost again, just before the path closes and can no longer show that.
+    pub fn set_being_left(&self, is_being_left: bool) {
+        self.0.lock().is_being_left = is_being_left;
     }
 
     /// Keeps new data off the path until its next acknowledgement, if one is outstanding.
@@ -216,6 +223,9 @@ impl Controller for Metered {
 
     fn window(&self) -> u64 {
         let readings = self.meter.0.lock();
+        if readings.is_being_left && readings.full_packets.are_lost() {
+            return 0;
+        }
         let window = if readings.is_held { PACKET_BYTES } else { self.inner.window() };
         window.saturating_add(readings.probe_bytes)
     }

@@ -65,3 +65,9 @@ pub(crate) fn ping(connection: &Connection, window: u32) {
     connection.set_receive_window((window - 1).into());
     connection.set_receive_window(window.into());
 }
+
+/// Makes QUIC notice that a congestion window has grown.
+pub(crate) fn wake(connection: &Connection) {
+    // Any setting wakes a connection, and this one is always zero.
+    connection.set_max_concurrent_uni_streams(0_u32.into());
+}

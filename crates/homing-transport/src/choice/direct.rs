@@ -29,6 +29,8 @@ const REPAIR_TIME: Duration = Duration::from_millis(300);
 const OTHER_PATH_AFTER: Duration = Duration::from_millis(1_500);
 /// The time for moving to the detour, with eight of its round trips on top.
 const MOVE_TIME: Duration = Duration::from_secs(1);
+/// The longest that data is kept back for a move, which may fail.
+const SAVING_TIME_MAX: Duration = Duration::from_secs(2);
 /// The shortest stay after a silent path. A punch only passes it once it has healed.
 const STAY_MIN: Duration = Duration::from_secs(1);
 /// The same after a slow or lossy path, which has to carry the traffic again to show that.
@@ -82,6 +84,10 @@ pub(crate) struct Choice {
     last_stay: Duration,
     /// Until when a move is under way, so that the old path's fault is expected.
     moving_until: Mono,
+    /// Until when data is kept back for the detour.
+    saving_until: Option<Mono>,
+    /// Whether the latest sample found a stay.
+    was_staying: bool,
     /// Set from the loss of a direct path until there is one again.
     search: Option<Search>,
     trial_pause: Duration,
@@ -130,6 +136,7 @@ impl Choice {
             Route::Direct(_) => self.review_direct(now, fault, rtt),
             Route::Detour | Route::Relay => self.review_relayed(now, fault),
         }
+        self.review_saving(now, rtt);
         std::mem::take(&mut self.actions)
     }
 
@@ -162,6 +169,11 @@ impl Choice {
         self.stay.is_some()
     }
 
+    /// Returns whether data that the direct path would lose is kept back for the detour.
+    pub(crate) fn is_saving_data(&self) -> bool {
+        self.saving_until.is_some()
+    }
+
     /// Returns the direct path that is to give way to any other direct one.
     pub(crate) fn doubted(&self) -> Option<SocketAddr> {
         match self.route {
@@ -189,7 +201,7 @@ impl Choice {
     pub(crate) fn due(&self) -> Option<Mono> {
         let stay = self.stay.as_ref().map(|stay| stay.until);
         let next_step = stay.or(self.search.as_ref().map(Search::due));
-        next_step.into_iter().chain(self.gauge.due()).min()
+        next_step.into_iter().chain(self.gauge.due()).chain(self.saving_until).min()
     }
 
     fn enter(&mut self, now: Mono, route: Route) {
@@ -254,6 +266,15 @@ impl Choice {
         self.doubt = None;
         self.fault = Some(fault);
         self.actions.extend([Action::Tell(fault, length), Action::Move]);
+    }
+
+    /// Keeps data back once in a stay. If the move fails, QUIC needs the losses to find a packet size.
+    fn review_saving(&mut self, now: Mono, rtt: Duration) {
+        self.saving_until.take_if(|until| now >= *until);
+        if self.stay.is_some() && !self.was_staying && matches!(self.route, Route::Direct(_)) {
+            self.saving_until = Some(now.after((MOVE_TIME + 4 * rtt).min(SAVING_TIME_MAX)));
+        }
+        self.was_staying = self.stay.is_some();
     }
 
     fn review_relayed(&mut self, now: Mono, fault: Option<PathFault>) {

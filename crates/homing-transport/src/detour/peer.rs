@@ -24,10 +24,10 @@ use super::table::Peer;
 use super::wire::{Frame, Signal};
 use crate::choice::direct::{Action, Route};
 use crate::doors::instance_of;
-use crate::in_use;
 use crate::pool::alive;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
+use crate::{activity, in_use};
 
 /// Fires when the meter of a path in use rings.
 #[derive(Default)]
@@ -46,6 +46,8 @@ struct Watcher {
     bell: Arc<Bell>,
     route: Route,
     ranks: Vec<(SocketAddr, Rank)>,
+    /// The meters of the paths from which data is kept back.
+    being_left: Vec<Meter>,
     /// The task behind the entry.
     forwarder: Option<Tasks>,
 }
@@ -59,6 +61,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         bell: Arc::default(),
         route: Route::Relay,
         ranks: Vec::new(),
+        being_left: Vec::new(),
         forwarder: None,
     };
     // Weak, because a connection closes when its users have dropped it.
@@ -102,6 +105,7 @@ impl Watcher {
         let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
         self.log_change(route);
         self.arrange_paths(&open);
+        self.save_data(&open);
         // A stranger's link carries no stream, and is simply dialled again.
         if self.shared.admission.holds(instance_of(self.endpoint)) {
             for action in actions {
@@ -160,6 +164,24 @@ impl Watcher {
         let detour = self.forwarder.is_some().then_some((address, rank));
         let doubted = self.peer.choice.lock().doubted().map(|it| (it, Rank::Doubted));
         self.set_ranks(detour.into_iter().chain(doubted).collect());
+    }
+
+    /// Begins or ends keeping data back, as the choice says.
+    fn save_data(&mut self, open: &[Connection]) {
+        let is_saving = self.peer.choice.lock().is_saving_data();
+        if is_saving && self.being_left.is_empty() {
+            for (meter, _) in open.iter().filter_map(meter_of) {
+                meter.set_being_left(true);
+                self.being_left.push(meter);
+            }
+        } else if !is_saving && !self.being_left.is_empty() {
+            for meter in self.being_left.drain(..) {
+                meter.set_being_left(false);
+            }
+            for connection in open {
+                activity::wake(connection);
+            }
+        }
     }
 
     fn open_entry(&self, address: SocketAddr) -> std::io::Result<Tasks> {

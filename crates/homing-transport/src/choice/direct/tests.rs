@@ -148,6 +148,15 @@ fn a_lost_burst_moves_nothing_even_if_the_relay_answers_first() {
 }
 
 #[test]
+fn data_is_kept_back_only_once_for_a_move_that_fails() {
+    let mut world = World::new();
+    for second in 0..8 {
+        world.run(1, Path::BlackHole, Path::BlackHole);
+        assert_eq!(world.choice.is_saving_data(), second == 0);
+    }
+}
+
+#[test]
 fn an_outage_of_both_ways_moves_nothing() {
     let mut world = World::new();
     world.run(60, Path::Dead, Path::Dead);
