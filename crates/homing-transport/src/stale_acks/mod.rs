@@ -12,6 +12,11 @@ use std::time::Duration;
 
 /// The age from which an acknowledgement is left out. A timely one is at most 25 ms old.
 const AGE_MAX: Duration = Duration::from_millis(500);
+/// The same for one that shows a few probes after a burst of loss, which is then repeated at once.
+const AGE_MAX_AFTER_LOSS: Duration = Duration::from_secs(2);
+/// The packets that count as a few probes, and as a burst.
+const PROBES_MAX: u64 = 4;
+const BURST_MIN: u64 = 3;
 /// The unit of a frame's delay, with the default exponent (RFC 9000 §18.2).
 const DELAY_UNIT_MICROS: u64 = 8;
 
@@ -48,12 +53,20 @@ fn measure(path: u32, frames: &[u8]) -> Option<(usize, bool)> {
     let _largest = take_integer(&mut rest)?;
     let delay = take_integer(&mut rest)?;
     let further_ranges = take_integer(&mut rest)?;
-    let _first_range = take_integer(&mut rest)?;
-    for _ in 0..2 * further_ranges + ecn_counts {
+    // Ranges and gaps are written as one less than their packets (RFC 9000 §19.3.1).
+    let newest_range = take_integer(&mut rest)? + 1;
+    let mut longest_gap = 0;
+    for _ in 0..further_ranges {
+        longest_gap = u64::max(longest_gap, take_integer(&mut rest)? + 1);
+        let _range = take_integer(&mut rest)?;
+    }
+    for _ in 0..ecn_counts {
         take_integer(&mut rest)?;
     }
+    let shows_loss = newest_range <= PROBES_MAX && longest_gap >= BURST_MIN;
+    let age_max = if shows_loss { AGE_MAX_AFTER_LOSS } else { AGE_MAX };
     let age = Duration::from_micros(delay.saturating_mul(DELAY_UNIT_MICROS));
-    Some((frames.len() - rest.len(), age >= AGE_MAX && acknowledged_path != u64::from(path)))
+    Some((frames.len() - rest.len(), age >= age_max && acknowledged_path != u64::from(path)))
 }
 
 /// Reads a variable-length integer (RFC 9000 §16).
@@ -106,6 +119,14 @@ mod tests {
         let mut frames = STALE.to_vec();
         blank(0, &mut frames);
         assert_eq!(frames, STALE);
+    }
+
+    #[test]
+    fn an_acknowledgement_of_probes_after_a_loss_may_be_a_second_old() {
+        for (newest_range, gap, is_stale) in [(1, 9, false), (1, 0, true), (20, 9, true)] {
+            let frame = encode(&[PATH_ACK.into(), 0, 99, 125_000, 1, newest_range, gap, 5]);
+            assert_eq!(measure(1, &frame), Some((frame.len(), is_stale)));
+        }
     }
 
     #[test]
