@@ -77,6 +77,12 @@ impl Meter {
         std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
     }
 
+    /// Returns whether a packet has been sent since the latest acknowledgement.
+    #[must_use]
+    pub fn is_unanswered(&self) -> bool {
+        self.0.lock().first_unanswered.is_some()
+    }
+
     /// While this is set, a path that loses its full packets sends only probes. Otherwise the oldest
     /// data would be lost again, just before the path closes and can no longer show that.
     pub fn set_being_left(&self, is_being_left: bool) {

@@ -10,11 +10,11 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use crate::doors::remote_of;
-use crate::queries::Query;
+use crate::queries::wire::Query;
 use crate::shared::Shared;
 use crate::stream::{CLOSE_SEVERED, IncomingStream, RESET_REFUSED, StreamHeader, read_frame};
 use crate::types::TransportEvent;
-use crate::{lanes, lifetime, limits, sharing, spans, windows};
+use crate::{lanes, lifetime, limits, queries, sharing, spans, windows};
 
 /// Accepts streams on an admitted peer's connection until it closes.
 pub(crate) async fn serve(
@@ -68,7 +68,7 @@ async fn read_header(
             shared.emit(TransportEvent::Stream(stream)).await;
         }
     } else if let Some(query) = Query::decode(&bytes) {
-        query.answer(shared, &connection, send).await;
+        queries::answer(shared, &connection, query, (send, recv)).await;
     } else if let Some(offer) = lanes::Offer::decode(&bytes) {
         lanes::answer(shared, &connection, offer, (send, recv)).await;
     } else if let Some(stripe) = windows::control::Header::decode(&bytes) {

@@ -9,7 +9,7 @@ use super::flow::{Flow, Turn};
 use super::limits::STALL;
 use super::records::Cipher;
 use super::wire::{Kind, Offer};
-use crate::queries::Query;
+use crate::queries::wire::Query;
 use crate::windows::control::Header;
 
 /// Reads `bytes` as an offer, a query, a stripe's header, and as the frames of a peer that has been

@@ -11,7 +11,7 @@ use tracing::debug;
 
 use crate::choice::lane::RACE_BYTES_MAX;
 use crate::doors::remote_of;
-use crate::queries::Query;
+use crate::queries::wire::Query;
 use crate::shared::Shared;
 use crate::stream::RESET_REFUSED;
 
@@ -22,7 +22,8 @@ const WON: VarInt = VarInt::from_u32(32);
 /// Asks the peer for padding, and notes if it arrives in time.
 pub(super) async fn run(shared: Arc<Shared>, connection: Connection, bytes: u64, time: Duration) {
     let racing = async {
-        let (_, mut recv) = Query { bytes, stream: None }.send(&connection).await?;
+        let query = Query { bytes, stream: None, has_packet: None };
+        let (_, mut recv) = query.send(&connection, &[]).await?;
         let mut piece = vec![0; PIECE_BYTES];
         let mut received = 0;
         while received < bytes {

@@ -3,55 +3,39 @@
 //! ```text
 //! length u32 BE ‖ {12 bytes, 13 stream}   ─────►   a receipt for so many bytes of that stream
 //! length u32 BE ‖ {12 bytes}              ─────►   so much padding, to race a lane
+//! length u32 BE ‖ {12 0, 14 true} ‖ packet ────►   nothing; the packet counts as relayed
 //! ```
 //! A query names no service, so an older host refuses it, and an older opener never reads it. See
 //! `spec/06-stream.md`.
 
+pub(crate) mod handover;
 pub(crate) mod readers;
 pub mod receipts;
+pub(crate) mod wire;
 
 use std::sync::{Arc, Weak};
 
-use homing_base::cbor;
 use homing_system::task;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
-use minicbor::{Decode, Encode};
 use tokio::time::timeout;
 
+use self::wire::Query;
 use crate::lanes::race;
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::shared::Shared;
-use crate::stream::{HEADER_BYTES_MAX, read_frame, write_frame};
+use crate::stream::read_frame;
 
-/// What stands in place of a stream's header.
-#[derive(Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub(crate) struct Query {
-    #[n(12)]
-    pub(crate) bytes: u64,
-    /// The QUIC ID of the stream, for a receipt.
-    #[n(13)]
-    pub(crate) stream: Option<u64>,
-}
-
-impl Query {
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        cbor::decode(bytes, HEADER_BYTES_MAX).ok()
-    }
-
-    /// Sends the query on a stream of its own. Waits while the connection has no room for one.
-    pub(crate) async fn send(&self, connection: &Connection) -> Option<(SendStream, RecvStream)> {
-        let (mut send, recv) = connection.open_bi().await.ok()?;
-        write_frame(&mut send, &cbor::encode(self)).await.ok()?;
-        send.finish().ok()?;
-        Some((send, recv))
-    }
-
-    pub(crate) async fn answer(self, shared: &Shared, connection: &Connection, send: SendStream) {
-        match self.stream {
-            Some(stream) => receipts::answer(shared, connection, stream, self.bytes, send).await,
-            None => race::answer(shared, connection, self.bytes, send).await,
-        }
+/// Does what a query asks for. Its frame has been read.
+pub(crate) async fn answer(
+    shared: &Shared,
+    connection: &Connection,
+    query: Query,
+    (send, recv): (SendStream, RecvStream),
+) {
+    match query.stream {
+        Some(stream) => receipts::answer(shared, connection, stream, query.bytes, send).await,
+        None if query.has_packet == Some(true) => handover::receive(shared, connection, recv).await,
+        None => race::answer(shared, connection, query.bytes, send).await,
     }
 }
 
@@ -72,23 +56,6 @@ async fn serve(shared: Arc<Shared>, connection: Connection, halves: (SendStream,
     if let Ok(Ok(bytes)) = timeout(HANDSHAKE_TIMEOUT, read_frame(&mut recv)).await
         && let Some(query) = Query::decode(&bytes)
     {
-        query.answer(&shared, &connection, send).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::lanes::Offer;
-    use crate::stream::StreamHeader;
-
-    #[test]
-    fn the_bytes_of_queries_are_pinned_and_mean_nothing_to_older_hosts() {
-        for (stream, bytes) in [(Some(4), &[0xa2, 12, 23, 13, 4][..]), (None, &[0xa1, 12, 23])] {
-            let query = Query { bytes: 23, stream };
-            assert_eq!(cbor::encode(&query), bytes);
-            assert_eq!(Query::decode(bytes), Some(query));
-            assert!(StreamHeader::decode(bytes).is_err() && Offer::decode(bytes).is_none());
-        }
+        answer(&shared, &connection, query, (send, recv)).await;
     }
 }

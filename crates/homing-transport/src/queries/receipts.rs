@@ -12,8 +12,8 @@ use iroh::endpoint::{Connection, SendStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-use super::Query;
 pub use super::readers::Reader;
+use super::wire::Query;
 use crate::in_use;
 use crate::shared::Shared;
 
@@ -66,8 +66,8 @@ impl Drop for Registration {
 #[boxed]
 pub async fn request(connection: &Connection, stream: u64, bytes: u64, position: &AtomicU64) {
     let patience = ANSWER_TIMEOUT + 4 * in_use::rtt(connection);
-    let query = Query { bytes, stream: Some(stream) };
-    let Ok(Some((send, mut recv))) = timeout(patience, query.send(connection)).await else {
+    let query = Query { bytes, stream: Some(stream), has_packet: None };
+    let Ok(Some((send, mut recv))) = timeout(patience, query.send(connection, &[])).await else {
         return;
     };
     // Only a peer that has the query can be ignoring it, so an outage does not count.

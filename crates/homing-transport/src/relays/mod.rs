@@ -15,6 +15,7 @@ mod choice;
 pub(crate) mod client;
 mod connection;
 mod connector;
+pub(crate) mod copies;
 mod diagnosis;
 pub(crate) mod loopback;
 pub(crate) mod report;
@@ -31,7 +32,7 @@ use bytes::Bytes;
 use homing_base::{Mono, Record, RelayRef};
 use homing_core::io::{DialError, Door};
 use iroh::EndpointId;
-use iroh_relay::protos::relay::Datagrams;
+use iroh_relay::protos::relay::{Datagrams, RelayToClientMsg};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::debug;
@@ -236,6 +237,18 @@ impl Relays {
     /// Sends a packet from the main door that is not iroh's.
     pub(crate) fn send_packet(&self, to: EndpointId, contents: Bytes) {
         self.switch(Door::Main).send(to, Datagrams { ecn: None, segment_size: None, contents });
+    }
+
+    /// Starts to copy the main door's relayed packets to an endpoint, for one of its connections.
+    pub(crate) fn copy_packets(&self, to: EndpointId, connection: usize) -> copies::Recording {
+        self.switch(Door::Main).copies.start(to, connection)
+    }
+
+    /// Passes a packet to the main door as if a relay had brought it.
+    pub(crate) fn deliver_packet(&self, from: EndpointId, packet: &[u8]) {
+        let frame =
+            RelayToClientMsg::Datagrams { remote_endpoint_id: from, datagrams: packet.into() };
+        self.switch(Door::Main).inbound.try_send(frame).ok();
     }
 
     fn switch(&self, door: Door) -> &Arc<Switch> {

@@ -10,6 +10,7 @@ use iroh_relay::protos::relay::{ClientToRelayMsg, Datagrams, RelayToClientMsg};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
+use super::copies::Copies;
 use super::routes::{Routes, Way};
 use super::uplink::Uplink;
 use crate::door_key::DoorKey;
@@ -35,6 +36,7 @@ pub(super) struct Switch {
     /// Counts iroh's connections.
     pub(super) attached: watch::Sender<u64>,
     pub(super) taker: OnceLock<PacketTaker>,
+    pub(super) copies: Arc<Copies>,
     uplinks: Mutex<Vec<Arc<Uplink>>>,
     routes: Mutex<Routes>,
     created: mpsc::UnboundedSender<NewUplink>,
@@ -49,6 +51,7 @@ impl Switch {
             to_iroh: to_iroh.into(),
             attached: watch::Sender::default(),
             taker: OnceLock::new(),
+            copies: Arc::default(),
             uplinks: Mutex::default(),
             routes: Mutex::default(),
             created,

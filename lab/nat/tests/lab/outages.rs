@@ -16,16 +16,21 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "streams_outlast_a_paused_peer", needs_binary: true, run: paused_peer },
     Scenario { name: "streams_outlast_delay_spikes", needs_binary: true, run: delay_spikes },
     Scenario { name: "timed::streams_outlast_long_outages", needs_binary: true, run: long_outages },
+    Scenario {
+        name: "timed::streams_resume_if_only_the_direct_path_returns",
+        needs_binary: true,
+        run: direct_returns,
+    },
 ];
 
 /// More than the minute that a stream is promised.
 const OUTAGE: Duration = Duration::from_secs(65);
 /// Longer than QUIC keeps an unused path through a relay.
 const RELAY_OUTAGE: Duration = Duration::from_secs(40);
+/// Longer than QUIC keeps a silent direct path, and shorter than a NAT does.
+const DIRECT_OUTAGE: Duration = Duration::from_secs(22);
 /// The time within which agents are back at a relay that has returned.
 const RELAY_RETURN: Duration = Duration::from_secs(3);
-/// If the direct path returns first, QUIC notices what the relayed one has lost only at this interval.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Longer than the silence after which a peer is reported as offline.
 const SPIKE: Duration = Duration::from_millis(2_500);
 
@@ -70,7 +75,30 @@ fn total_outage(notes: &mut Notes, layout: Layout) -> Result<()> {
     let lasted = began.elapsed();
     let pause = bed.work.pauses_since(began)?.homing;
     ensure!(pause > OUTAGE / 2, "the outage stopped the streams for only {}", ms(pause));
-    bed.work.finish_within(notes, lasted + KEEP_ALIVE + PAUSE_LIMIT)
+    bed.work.finish_within(notes, lasted + PAUSE_LIMIT)
+}
+
+fn direct_returns(notes: &mut Notes) -> Result<()> {
+    side_by_side(
+        notes,
+        &[
+            ("two NATs", &|notes| direct_return(notes, Layout::TwoNats)),
+            ("one NAT", &|notes| direct_return(notes, Layout::OneNat)),
+            ("dual stack", &|notes| direct_return(notes, Layout::DualStack)),
+        ],
+    )
+}
+
+fn direct_return(notes: &mut Notes, layout: Layout) -> Result<()> {
+    let mut bed = Testbed::start(layout)?;
+    for span in [Span::AAndRelay, Span::BAndRelay] {
+        bed.impair(span, Packets::All, Effect::Drop)?;
+    }
+    let began = Instant::now();
+    let outage = bed.impair(Span::AAndB, Packets::All, Effect::Drop)?;
+    thread::sleep(DIRECT_OUTAGE);
+    bed.heal(outage)?;
+    bed.work.finish_within(notes, began.elapsed() + PAUSE_LIMIT)
 }
 
 /// A relay that has been away for long must still be the fallback of connections that were open.

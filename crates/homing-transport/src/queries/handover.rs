@@ -1,0 +1,30 @@
+//! Carries packets of a connection's relayed path over another of its paths.
+//!
+//! A peer gains nothing by this that it could not do through a relay.
+
+use iroh::endpoint::{Connection, RecvStream};
+use tokio::time::timeout;
+use tracing::debug;
+
+use super::wire::Query;
+use crate::limits::HANDSHAKE_TIMEOUT;
+use crate::shared::Shared;
+
+const PACKET_BYTES_MAX: usize = 1_500;
+
+/// Sends each packet behind a query of its own.
+pub(crate) async fn send(connection: Connection, packets: Vec<Vec<u8>>) {
+    let query = Query { bytes: 0, stream: None, has_packet: Some(true) };
+    for packet in packets {
+        debug!(bytes = packet.len(), "handing over a packet of the relayed path");
+        if timeout(HANDSHAKE_TIMEOUT, query.send(&connection, &packet)).await.is_err() {
+            return;
+        }
+    }
+}
+
+pub(super) async fn receive(shared: &Shared, connection: &Connection, mut recv: RecvStream) {
+    if let Ok(Ok(packet)) = timeout(HANDSHAKE_TIMEOUT, recv.read_to_end(PACKET_BYTES_MAX)).await {
+        shared.relays.deliver_packet(connection.remote_id(), &packet);
+    }
+}
