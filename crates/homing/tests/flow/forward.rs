@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
+#[cfg(target_os = "linux")]
+use std::{collections::BTreeSet, path::PathBuf};
 
 use homing_testing::{WAIT_LIMIT, postgres, skip, until};
 use sha2::{Digest, Sha256};
@@ -268,17 +270,23 @@ fn a_forward_outlives_its_daemon() {
     assert_eq!(ask(waiting, b"hello"), digest(b"hello"));
 }
 
-/// Counts the sockets that a command and its daemon both have open.
+/// Lists the sockets that a command and its daemon both have open.
 #[cfg(target_os = "linux")]
-fn shared_sockets(home: &Home, command: &Running) -> usize {
-    let sockets = |pid: &str| -> std::collections::BTreeSet<_> {
-        let files = std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
-        // Both may have inherited their standard streams.
-        let links = files.skip(3).filter_map(|file| file.path().read_link().ok());
-        links.filter(|link| link.to_string_lossy().starts_with("socket:")).collect()
-    };
-    let daemon = std::fs::read_to_string(home.path("daemon.pid")).unwrap();
-    sockets(daemon.trim()).intersection(&sockets(&command.0.id().to_string())).count()
+fn shared_sockets(home: &Home, command: &Running) -> BTreeSet<PathBuf> {
+    &daemon_sockets(home) & &sockets_of(&command.0.id().to_string())
+}
+
+#[cfg(target_os = "linux")]
+fn daemon_sockets(home: &Home) -> BTreeSet<PathBuf> {
+    sockets_of(std::fs::read_to_string(home.path("daemon.pid")).unwrap().trim())
+}
+
+#[cfg(target_os = "linux")]
+fn sockets_of(pid: &str) -> BTreeSet<PathBuf> {
+    let files = std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
+    // The standard streams may be inherited.
+    let links = files.skip(3).filter_map(|file| file.path().read_link().ok());
+    links.filter(|link| link.to_string_lossy().starts_with("socket:")).collect()
 }
 
 #[cfg(target_os = "linux")]
@@ -298,7 +306,7 @@ fn the_daemon_accepts_for_a_forward_and_a_waiting_connection_outlives_it() {
         until("the daemon has the listener", || {
             assert_eq!(ask(connect(), b"hello"), digest(b"hello"));
             home.until_json(&["status", "agent-b"], |status| status["peers"][0]["streams"] == 0);
-            shared_sockets(home, &command) == 1
+            shared_sockets(home, &command).len() == 1
         });
         let pid = nix::unistd::Pid::from_raw(command.0.id() as i32);
         kill(pid, Signal::SIGSTOP).unwrap();
@@ -307,9 +315,11 @@ fn the_daemon_accepts_for_a_forward_and_a_waiting_connection_outlives_it() {
     };
     works_without_the_command(&a);
     b.kill();
+    // The command may only now read of the last connection, and hold a copy of that for a moment.
+    let earlier = daemon_sockets(&a);
     let mut waiting = connect();
     // Bytes written any sooner could go with the header, and be lost with the host.
-    until("the command has a copy", || shared_sockets(&a, &command) == 2);
+    until("the command has a copy", || !shared_sockets(&a, &command).is_subset(&earlier));
     waiting.write_all(b"early and ").unwrap();
     a.kill();
     b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
@@ -332,7 +342,7 @@ fn a_forward_prints_how_the_daemons_connections_end() {
         let mut lines = BufReader::new(command.0.stdout.take().unwrap()).lines();
         let mut next = || lines.next().unwrap().unwrap().parse::<serde_json::Value>().unwrap();
         let ready = next();
-        until("the daemon has the listener", || shared_sockets(&a, &command) == 1);
+        until("the daemon has the listener", || shared_sockets(&a, &command).len() == 1);
         let stream = TcpStream::connect(ready["local"].as_str().unwrap()).unwrap();
         assert_eq!(next()["from"], stream.local_addr().unwrap().to_string());
         client(stream);
