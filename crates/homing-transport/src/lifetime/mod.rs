@@ -160,7 +160,7 @@ impl Monitor {
 }
 
 /// Sends a packet that needs an acknowledgement, even if the congestion window is full.
-fn probe(shared: &Shared, connection: &Connection) {
+pub(crate) fn probe(shared: &Shared, connection: &Connection) {
     let paths = connection.paths();
     for meter in paths.iter().filter_map(|it| Meter::of(connection.congestion_state(it.id())?)) {
         meter.allow_probe();

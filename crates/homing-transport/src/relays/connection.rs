@@ -19,6 +19,7 @@ use tracing::{info, warn};
 
 use super::client::{self, Client, Frames};
 use super::connector::{Attempts, Connected, Connector};
+use super::routes::Arrival;
 use super::switch::Switch;
 use super::uplink::{State, Uplink};
 use super::{Relays, diagnosis};
@@ -88,7 +89,7 @@ impl Connection {
         self.uplink.set_open(true);
         self.set(State::Up);
         // The relay may have restarted, and its node with it.
-        self.relays.doubt(self.switch.through(&self.uplink));
+        self.relays.doubt(&self.switch.through(&self.uplink));
         let checking = async {
             Box::pin(self.check_segments(segments)).await;
             pending().await
@@ -116,12 +117,15 @@ impl Connection {
             self.heard.notify_waiters();
             match frame {
                 RelayToClientMsg::Datagrams { remote_endpoint_id, datagrams } => {
-                    self.switch.receive(&self.uplink, remote_endpoint_id, datagrams);
+                    let arrival = self.switch.receive(&self.uplink, remote_endpoint_id, datagrams);
+                    if arrival == Arrival::Rerouted {
+                        self.relays.rerouted.add(&[remote_endpoint_id]);
+                    }
                     // Many frames may be buffered, and iroh needs its turn to take them.
                     tokio::task::consume_budget().await;
                 }
                 RelayToClientMsg::EndpointGone(id) if self.switch.on_gone(&self.uplink, id) => {
-                    self.relays.doubt(vec![id]);
+                    self.relays.doubt(&[id]);
                 }
                 RelayToClientMsg::Ping(token) => self.uplink.enqueue(ClientToRelayMsg::Pong(token)),
                 RelayToClientMsg::Status(Status::RateLimited) if !throttled => {
@@ -215,7 +219,9 @@ impl Connection {
         };
         info!(relay = self.server.authority(), "the relay is slow; moving traffic to another");
         self.uplink.judge().on_outrun(clock::since_boot());
+        let endpoints = self.switch.through(&self.uplink);
         self.switch.divert(&self.uplink, rival);
+        self.relays.rerouted.add(&endpoints);
         true
     }
 

@@ -8,7 +8,7 @@
 //! iroh sees a single relay that never fails ([`loopback`]). Each door's [`switch`] passes its packets
 //! to an [`uplink`] on which the peer was last heard ([`routes`]), so QUIC does not notice when a relay
 //! is lost. [`connector`] connects an uplink as a [`client`], [`connection`] carries its frames, and
-//! [`report`] tells the node about it.
+//! [`report`] tells the node about it. [`recovery`] has QUIC resend what a lost connection took with it.
 //! The reasons are in `docs/decisions/019-own-relay-connections.md`.
 
 mod choice;
@@ -18,6 +18,8 @@ mod connector;
 pub(crate) mod copies;
 mod diagnosis;
 pub(crate) mod loopback;
+mod pending;
+mod recovery;
 pub(crate) mod report;
 mod routes;
 mod switch;
@@ -39,6 +41,7 @@ use tracing::debug;
 
 use self::connection::Connection;
 use self::connector::Attempts;
+use self::pending::PendingEndpoints;
 use self::switch::{NewUplink, PacketTaker, Switch};
 use self::uplink::{State, Uplink};
 use crate::choice::uplink::Segments;
@@ -63,7 +66,9 @@ pub(crate) struct Relays {
     /// Fires when a relay in use is lost, so that those that are down are tried again at once.
     lost: watch::Sender<()>,
     /// The endpoints whose links may have broken.
-    doubted: watch::Sender<Vec<EndpointId>>,
+    doubted: PendingEndpoints,
+    /// The endpoints whose packets may have been lost with their route.
+    rerouted: PendingEndpoints,
     new_uplinks: Mutex<Option<mpsc::UnboundedReceiver<NewUplink>>>,
 }
 
@@ -84,7 +89,8 @@ impl Relays {
             passes,
             changed: watch::Sender::default(),
             lost: watch::Sender::default(),
-            doubted: watch::Sender::default(),
+            doubted: PendingEndpoints::default(),
+            rerouted: PendingEndpoints::default(),
             new_uplinks: Mutex::new(Some(new_uplinks)),
         };
         relays.review();
@@ -274,7 +280,7 @@ impl Relays {
         // A late answer from the only relay is not a reason to replace the links through it.
         let is_lost = before.is_connected() && !state.is_connected();
         if is_lost || (state == State::Doubted && self.has_other_than(&uplink.relay)) {
-            self.doubt(switch.through(uplink));
+            self.doubt(&switch.through(uplink));
         }
         if uplink.is_kept() {
             if before == State::Up {
@@ -288,9 +294,8 @@ impl Relays {
         self.switches.iter().find_map(|switch| switch.uplink(relay)?.state().error())
     }
 
-    fn doubt(&self, endpoints: Vec<EndpointId>) {
-        if !endpoints.is_empty() {
-            self.doubted.send_modify(|doubted| doubted.extend(endpoints));
-        }
+    fn doubt(&self, endpoints: &[EndpointId]) {
+        self.doubted.add(endpoints);
+        self.rerouted.add(endpoints);
     }
 }

@@ -1,13 +1,13 @@
 //! Tells the node and iroh what has happened to the relays.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use homing_core::io::{Door, Input};
 use iroh::{Endpoint, EndpointAddr, Watcher};
 
-use super::loopback;
 use super::switch::Switch;
+use super::{loopback, recovery};
 use crate::doors::instance_of;
 use crate::health::RelayHealth;
 use crate::shared::Shared;
@@ -18,6 +18,7 @@ use crate::types::{ALPN_MESH, TransportEvent};
 pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
     tasks.spawn(states(shared.clone()));
     tasks.spawn(doubts(shared.clone()));
+    tasks.spawn(recovery::run(shared.clone()));
     tasks.spawn(attach(shared.clone()));
 }
 
@@ -46,14 +47,8 @@ async fn states(shared: Arc<Shared>) {
 
 /// Tells the core about peers that a relay has lost. Direct links count too: the peer may have died.
 async fn doubts(shared: Arc<Shared>) {
-    let mut doubted = shared.relays.doubted.subscribe();
-    while doubted.changed().await.is_ok() {
-        let mut endpoints = HashSet::new();
-        shared.relays.doubted.send_if_modified(|doubted| {
-            endpoints.extend(doubted.drain(..));
-            false
-        });
-        for endpoint in endpoints {
+    loop {
+        for endpoint in shared.relays.doubted.take().await {
             for link in shared.links.ids_with(instance_of(endpoint)) {
                 shared.emit(TransportEvent::Input(Input::LinkInDoubt { link })).await;
             }

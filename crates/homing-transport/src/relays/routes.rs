@@ -50,6 +50,16 @@ pub(super) enum Way {
     Everywhere(Vec<RelayRef>, Option<Arc<Uplink>>),
 }
 
+/// What a received packet shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Arrival {
+    New,
+    /// It has already come by a faster relay.
+    Copy,
+    /// Its sender has changed relays after a silence, so our latest packets are probably lost.
+    Rerouted,
+}
+
 impl Routes {
     /// Notes an endpoint's relays before it is dialled.
     pub(super) fn expect(&mut self, now: Mono, endpoint: EndpointId, listed: Vec<RelayRef>) {
@@ -79,20 +89,20 @@ impl Routes {
         }
     }
 
-    /// Notes a packet from an endpoint. Returns `false` for a copy that came by a slower relay.
+    /// Notes a packet from an endpoint.
     pub(super) fn on_packet(
         &mut self,
         now: Mono,
         endpoint: EndpointId,
         uplink: &Arc<Uplink>,
         packet: &[u8],
-    ) -> bool {
-        let Some(route) = self.entry(now, endpoint) else { return true };
+    ) -> Arrival {
+        let Some(route) = self.entry(now, endpoint) else { return Arrival::New };
         // A QUIC packet ends with its authentication tag.
         let tag = packet.last_chunk().map_or(0, |tail| u64::from_le_bytes(*tail));
         let other = route.via.as_ref().filter(|via| !Arc::ptr_eq(via, uplink));
         if other.is_some() && route.recent.contains(&tag) {
-            return false;
+            return Arrival::Copy;
         }
         // Any relay can claim to forward an endpoint's packets, so a stranger's relay cannot take
         // over a route that works.
@@ -106,6 +116,7 @@ impl Routes {
                 now.since(route.heard) < ROUTE_SWITCH_AFTER && !via.judge().is_avoided(now);
             via.is_up() && !route.is_stale(now) && (is_recent || !is_expected())
         });
+        let is_rerouted = other.is_some() && !stays && now.since(route.heard) >= ROUTE_PATIENCE;
         route.recent.rotate_right(1);
         route.recent[0] = tag;
         if !stays {
@@ -125,7 +136,7 @@ impl Routes {
             }
             (route.heard, route.unanswered, route.waiting_since) = (now, 0, None);
         }
-        true
+        if is_rerouted { Arrival::Rerouted } else { Arrival::New }
     }
 
     /// Moves the endpoints of a throttled uplink to another, unless they are known not to be there.
@@ -226,10 +237,14 @@ mod tests {
         let (mut routes, near, far) = (Routes::default(), uplink(1, true), uplink(2, true));
         routes.expect(at(0), peer(1), vec![far.relay.clone(), near.relay.clone()]);
         assert!(matches!(routes.way(at(0), peer(1)), Way::Listed(all) if all.len() == 2));
-        assert!(routes.on_packet(at(10), peer(1), &near, &[1; 20]));
-        assert!(!routes.on_packet(at(500), peer(1), &far, &[1; 20]), "a late copy");
+        assert_eq!(routes.on_packet(at(10), peer(1), &near, &[1; 20]), Arrival::New);
+        assert_eq!(
+            routes.on_packet(at(500), peer(1), &far, &[1; 20]),
+            Arrival::Copy,
+            "a late copy"
+        );
         assert!(goes_by(&mut routes, 500, &near));
-        assert!(routes.on_packet(at(600), peer(1), &far, &[2; 20]));
+        assert_eq!(routes.on_packet(at(600), peer(1), &far, &[2; 20]), Arrival::Rerouted);
         assert!(goes_by(&mut routes, 600, &far), "the peer has changed relays");
     }
 
@@ -265,7 +280,11 @@ mod tests {
         routes.on_packet(at(0), peer(1), &slow, &[1; 20]);
         slow.judge().on_outrun(at(0));
         routes.divert(&slow, &fast);
-        assert!(routes.on_packet(at(500), peer(1), &slow, &[2; 20]), "its backlog");
+        assert_eq!(
+            routes.on_packet(at(500), peer(1), &slow, &[2; 20]),
+            Arrival::New,
+            "its backlog"
+        );
         for _ in 0..ROUTE_UNANSWERED_MAX {
             assert!(goes_by(&mut routes, 500, &fast));
         }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::copies::Copies;
-use super::routes::{Routes, Way};
+use super::routes::{Arrival, Routes, Way};
 use super::uplink::Uplink;
 use crate::door_key::DoorKey;
 use crate::limits::{INBOUND_QUEUE_MAX, ROUTE_PATIENCE, UPLINKS_MAX};
@@ -136,13 +136,19 @@ impl Switch {
     }
 
     /// Passes packets from a relay to iroh, or drops them if iroh is behind.
-    pub(super) fn receive(&self, uplink: &Arc<Uplink>, from: EndpointId, datagrams: Datagrams) {
+    pub(super) fn receive(
+        &self,
+        uplink: &Arc<Uplink>,
+        from: EndpointId,
+        datagrams: Datagrams,
+    ) -> Arrival {
         let packet = &datagrams.contents;
-        let is_new = self.routes.lock().on_packet(clock::since_boot(), from, uplink, packet);
-        if is_new && !self.taker.get().is_some_and(|take| take(from, packet)) {
+        let arrival = self.routes.lock().on_packet(clock::since_boot(), from, uplink, packet);
+        if arrival != Arrival::Copy && !self.taker.get().is_some_and(|take| take(from, packet)) {
             let frame = RelayToClientMsg::Datagrams { remote_endpoint_id: from, datagrams };
             self.inbound.try_send(frame).ok();
         }
+        arrival
     }
 
     /// Notes that an endpoint has left a relay, and returns whether its packets went that way.

@@ -11,14 +11,14 @@ use homing_lab::nat::Nat::Symmetric;
 use homing_lab::topology::Place::{Behind, Public};
 
 use crate::harness::{Notes, Scenario};
-use crate::workload::Workload;
+use crate::workload::{PAUSE_LIMIT, Workload};
 use crate::world::{Machine, World, introduce, ms, status, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "uplinks_pass_broken_ipv6", needs_binary: true, run: broken_ipv6 },
     Scenario { name: "uplinks_start_behind_a_black_hole", needs_binary: true, run: early_hole },
     Scenario { name: "uplinks_outlast_a_new_black_hole", needs_binary: true, run: late_hole },
-    Scenario { name: "uplinks_leave_a_bad_relay", needs_binary: true, run: bad_relay },
+    Scenario { name: "timed::uplinks_leave_a_bad_relay", needs_binary: true, run: bad_relay },
     Scenario { name: "uplinks_spare_a_relay_that_is_out", needs_binary: true, run: outage },
 ];
 
@@ -89,7 +89,7 @@ fn bad_relay(notes: &mut Notes) -> Result<()> {
         notes.add(format!("{effect:?}: left after {}", ms(took)));
         impairments.remove(fault)?;
     }
-    work.finish(notes)
+    work.finish_within(notes, PAUSE_LIMIT)
 }
 
 fn outage(notes: &mut Notes) -> Result<()> {
