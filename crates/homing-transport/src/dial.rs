@@ -12,6 +12,7 @@ use homing_core::io::{DialError, DialId, DialTarget, Door, Input};
 use iroh::endpoint::{ConnectOptions, Connection};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 
+use crate::https::RelayNode;
 use crate::links::NewLink;
 use crate::relays::loopback;
 use crate::shared::Shared;
@@ -63,7 +64,7 @@ async fn connect(
             let (endpoint, addr) = whois::ask(direct).await?;
             reach(shared, endpoint, Door::Main, &[], &[addr], ALPN_MESH).await
         }
-        DialTarget::Relay(relay) => behind(shared, relay).await,
+        DialTarget::Relay(relay) => Box::pin(behind(shared, relay)).await,
     }
 }
 
@@ -109,7 +110,24 @@ pub(crate) async fn reach(
 }
 
 async fn behind(shared: &Arc<Shared>, relay: &RelayRef) -> Result<(Connection, Door), DialError> {
-    let (record, mut direct) = shared.relays.fetch_node(relay).await?;
+    shared.relays.until_usable(relay).await?;
+    let node = match shared.relays.known_node(relay) {
+        Some(known) => tokio::select! {
+            reached = reach_node(shared, relay, &known) => return reached,
+            successor = shared.relays.successor_of(relay, &known) => successor?,
+        },
+        None => shared.relays.fetch_node(relay).await?,
+    };
+    reach_node(shared, relay, &node).await
+}
+
+async fn reach_node(
+    shared: &Arc<Shared>,
+    relay: &RelayRef,
+    node: &RelayNode,
+) -> Result<(Connection, Door), DialError> {
+    let record = &node.record;
+    let mut direct = node.direct.clone();
     direct.extend(record.direct.iter().copied());
     direct.truncate(homing_base::limits::DIRECT_ADDRESSES_MAX);
     let mut relays = record.relays.clone();

@@ -28,6 +28,12 @@ pub const WELL_KNOWN_PATH: &str = "/.well-known/homing";
 /// The health check path, which every relay serves.
 pub(crate) const PING_PATH: &str = "/ping";
 
+/// The node that runs a relay.
+pub(crate) struct RelayNode {
+    pub(crate) record: Record,
+    pub(crate) direct: Vec<SocketAddr>,
+}
+
 /// A kept-alive connection with a relay.
 pub(crate) struct Http {
     sender: SendRequest<Full<Bytes>>,
@@ -100,9 +106,7 @@ pub(crate) fn padded(path: &str) -> Builder {
 }
 
 /// Fetches the verified record and direct addresses of the node that runs a relay.
-pub(crate) async fn well_known(
-    server: &RelayServer,
-) -> Result<(Record, Vec<SocketAddr>), DialError> {
+pub(crate) async fn well_known(server: &RelayServer) -> Result<RelayNode, DialError> {
     let socket = connect(server, Segments::Smallest).await.map_err(DialError::Relay)?;
     let allowed = limits::WELL_KNOWN_TIMEOUT + socket.took * 3;
     let fetched = async {
@@ -119,7 +123,7 @@ pub(crate) async fn well_known(
         .unwrap_or_else(|_| Err(server.silence()))
         .map_err(DialError::Relay)?;
     match record.check_lifetime(Now { mono: Mono::default(), wall: homing_system::clock::wall() }) {
-        Ok(()) => Ok((record, direct)),
+        Ok(()) => Ok(RelayNode { record, direct }),
         Err(_) => Err(DialError::ClockSkew { peer: record.node_id(), issued: record.issued }),
     }
 }

@@ -21,7 +21,7 @@ use crate::types::OwnRelay;
 #[boxed]
 pub async fn fetch(relay: &RelayRef) -> Result<NodeId, String> {
     match https::well_known(&server(relay, None)?).await {
-        Ok((record, _)) => Ok(record.node_id()),
+        Ok(node) => Ok(node.record.node_id()),
         Err(DialError::Relay(cause) | DialError::Unreachable(cause)) => Err(cause),
         Err(_) => Err("its record is out of date; check its clock and this machine's".to_owned()),
     }

@@ -61,6 +61,15 @@ async fn the_node_behind_a_relay_is_found_by_its_record() {
         connect(&mut guest, &mut host, 2, DialTarget::Relay(relay.known.clone())).await;
     assert_eq!(at_guest.remote, host.transport.instance());
     assert_eq!(at_guest.door, Door::Front);
+
+    // The record is kept for as long as the connection on which the node has spoken.
+    relay.well_known.send_replace(Vec::new());
+    connect(&mut guest, &mut host, 3, DialTarget::Relay(relay.known.clone())).await;
+    relay.server.stop().await;
+    guest.facts("losing the relay", |f| !f.online).await;
+    guest.transport.dial(DialId(4), DialTarget::Relay(relay.known.clone()));
+    let error = guest.outcome(DialId(4)).await.unwrap_err();
+    assert!(error.starts_with("Relay"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

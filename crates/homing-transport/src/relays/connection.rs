@@ -86,7 +86,7 @@ impl Connection {
         let Client { frames, tcp } = *client;
         let (sink, stream) = frames.split();
         self.uplink.judge().on_connected(clock::since_boot());
-        self.uplink.set_open(true);
+        self.uplink.set_opened(Some(clock::since_boot()));
         self.set(State::Up);
         // The relay may have restarted, and its node with it.
         self.relays.doubt(&self.switch.through(&self.uplink));
@@ -100,7 +100,7 @@ impl Connection {
             end = self.watch() => end,
             end = checking => end,
         };
-        self.uplink.set_open(false);
+        self.uplink.set_opened(None);
         if !matches!(end, End::Released) {
             tcp.abort();
         }

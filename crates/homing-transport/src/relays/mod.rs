@@ -18,6 +18,7 @@ mod connector;
 pub(crate) mod copies;
 mod diagnosis;
 pub(crate) mod loopback;
+mod node;
 mod pending;
 mod recovery;
 pub(crate) mod report;
@@ -26,13 +27,12 @@ mod switch;
 mod uplink;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use homing_base::{Mono, Record, RelayRef};
-use homing_core::io::{DialError, Door};
+use homing_base::{Mono, RelayRef};
+use homing_core::io::Door;
 use iroh::EndpointId;
 use iroh_relay::protos::relay::{Datagrams, RelayToClientMsg};
 use parking_lot::Mutex;
@@ -48,7 +48,6 @@ use crate::choice::uplink::Segments;
 use crate::door_key::DoorKey;
 use crate::fleet_passes::FleetPasses;
 use crate::health::{RelayFault, RelayHealth};
-use crate::https;
 use crate::relay_book::RelayBook;
 use crate::relay_server::RelayServer;
 use crate::tasks::Tasks;
@@ -164,31 +163,6 @@ impl Relays {
             faults.extend(found.map(|fault| (relay.clone(), fault)));
         }
         faults
-    }
-
-    /// Fetches the record and addresses of a relay's node. While the relay is in doubt or out of
-    /// reach, only its uplinks try it.
-    pub(crate) async fn fetch_node(
-        &self,
-        relay: &RelayRef,
-    ) -> Result<(Record, Vec<SocketAddr>), DialError> {
-        let mut changed = self.changed.subscribe();
-        loop {
-            let mut uplinks = self.uplinks_to(relay);
-            uplinks.retain(|uplink| uplink.is_kept());
-            // A relay that denies access still serves its record.
-            if uplinks.iter().any(|uplink| uplink.is_denied()) {
-                break;
-            }
-            if let Some(error) = uplinks.iter().find_map(|uplink| uplink.state().error()) {
-                return Err(DialError::Relay(error));
-            }
-            let is_doubted = uplinks.iter().any(|uplink| uplink.state() == State::Doubted);
-            if !is_doubted || changed.changed().await.is_err() {
-                break;
-            }
-        }
-        https::well_known(&RelayServer::new(&self.book, relay).map_err(DialError::Relay)?).await
     }
 
     /// Returns the relays in use that are not down, or all of them if all are.

@@ -172,6 +172,12 @@ impl Routes {
         self.table.iter().filter(|(_, route)| uses(route)).map(|(id, _)| *id).collect()
     }
 
+    /// Returns when an endpoint was last heard, if its packets go through this uplink.
+    pub(super) fn heard_on(&self, uplink: &Arc<Uplink>, endpoint: EndpointId) -> Option<Mono> {
+        let route = self.table.get(&endpoint)?;
+        Arc::ptr_eq(route.via.as_ref()?, uplink).then_some(route.heard)
+    }
+
     /// Returns the relay on which an endpoint was last heard, or else the first that it lists.
     pub(super) fn relay(&self, endpoint: EndpointId) -> Option<RelayRef> {
         let route = self.table.get(&endpoint)?;

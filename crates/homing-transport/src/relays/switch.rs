@@ -159,6 +159,10 @@ impl Switch {
         self.routes.lock().on_gone(endpoint, uplink)
     }
 
+    pub(super) fn heard_on(&self, uplink: &Arc<Uplink>, endpoint: EndpointId) -> Option<Mono> {
+        self.routes.lock().heard_on(uplink, endpoint)
+    }
+
     pub(super) fn departure_of(&self, endpoint: EndpointId) -> Option<Mono> {
         self.uplinks.lock().iter().filter_map(|uplink| uplink.departures.of(endpoint)).max()
     }

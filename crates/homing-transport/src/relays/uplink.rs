@@ -1,5 +1,6 @@
 //! One door's connection to one relay, as the switch sees it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 
 use crate::choice::uplink::{Judge, Segments, Verdict};
+use crate::https::RelayNode;
 use crate::lifetime::evidence::Departures;
 use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_MAX, UPLINK_QUEUE_RESERVE};
 
@@ -41,6 +43,8 @@ pub(super) struct Uplink {
     /// Fires when the judge may have a new verdict.
     pub(super) news: Notify,
     pub(super) departures: Departures,
+    /// The relay's node, as last fetched.
+    pub(super) node: Mutex<Option<Arc<RelayNode>>>,
     queue: mpsc::Sender<ClientToRelayMsg>,
     /// Whether the relay is in use. Otherwise the uplink lasts only while it carries packets.
     kept: AtomicBool,
@@ -49,8 +53,8 @@ pub(super) struct Uplink {
 
 struct Status {
     state: State,
-    /// Whether a connection takes packets from the queue.
-    is_open: bool,
+    /// Since when the current connection takes packets from the queue.
+    opened: Option<Mono>,
     /// Whether the latest attempt since the last connection was denied.
     is_denied: bool,
     /// When a packet last passed in either direction.
@@ -65,7 +69,7 @@ impl Uplink {
         let (queue, queued) = mpsc::channel(UPLINK_QUEUE_MAX + UPLINK_QUEUE_RESERVE);
         let status = Mutex::new(Status {
             state: State::Connecting,
-            is_open: false,
+            opened: None,
             is_denied: false,
             used: now,
             segments: Segments::Full,
@@ -76,6 +80,7 @@ impl Uplink {
                 relay,
                 news: Notify::new(),
                 departures: Departures::default(),
+                node: Mutex::default(),
                 queue,
                 kept: AtomicBool::new(false),
                 status,
@@ -88,7 +93,7 @@ impl Uplink {
     pub(super) fn send(&self, now: Mono, packet: ClientToRelayMsg) {
         let mut status = self.status.lock();
         status.used = now;
-        let may_arrive = status.is_open || !matches!(status.state, State::Down(_));
+        let may_arrive = status.opened.is_some() || !matches!(status.state, State::Down(_));
         if may_arrive && self.queue.capacity() > UPLINK_QUEUE_RESERVE {
             if let ClientToRelayMsg::Datagrams { datagrams, .. } = &packet
                 && status.judge.on_packet(now, datagrams.contents.len())
@@ -174,10 +179,14 @@ impl Uplink {
         }
     }
 
-    pub(super) fn set_open(&self, is_open: bool) {
+    pub(super) fn opened(&self) -> Option<Mono> {
+        self.status.lock().opened
+    }
+
+    pub(super) fn set_opened(&self, opened: Option<Mono>) {
         self.departures.clear();
         let mut status = self.status.lock();
-        status.is_open = is_open;
+        status.opened = opened;
         status.is_denied = false;
     }
 
@@ -218,7 +227,7 @@ mod tests {
     fn a_slow_relay_gets_its_packets_and_the_answer_to_its_ping() {
         let now = Mono::default();
         let (uplink, queued) = Uplink::new("https://127.0.0.1/".parse().unwrap(), now);
-        uplink.set_open(true);
+        uplink.set_opened(Some(now));
         uplink.replace_state(State::Down("it is silent".to_owned()));
         for _ in 0..2 * UPLINK_QUEUE_MAX {
             uplink.send(now, ClientToRelayMsg::Ping([0; 8]));
